@@ -44,11 +44,13 @@ impl Leaver {
         !self.due.is_empty()
     }
 
-    /// Deletes each partition that the disk has left, if its grace period is over and its chunks are on the new replicas.
-    /// Returns the numbers of rows and of chunks deleted. `joiner` is used to reach other nodes.
+    /// Deletes the partitions that have moved away from `disk`, and returns how many rows and how many chunks were deleted.
+    ///
+    /// A partition is kept until its grace period is over and the new replicas have its chunks. `joiner` is used to reach those
+    /// replicas.
     ///
     /// # Errors
-    /// If the engine fails; the rest is deleted next time.
+    /// If the engine fails. The next call deletes the rest.
     pub(crate) async fn leave(
         &mut self,
         disk: &DiskReplica,

@@ -1,5 +1,6 @@
-//! Finds out whether the write or upload that stored a chunk (its owner) still needs it. The answers are cached, because an
-//! object's chunks have scattered ids, so a scan meets the same owner repeatedly.
+//! Finds out whether a chunk's owner still needs the chunk. The owner is the write or upload that stored it.
+//!
+//! The answers are cached. An owner's chunks have scattered ids, so a scan meets the same owner repeatedly.
 
 use super::garbage::is_spared;
 use crate::replica::DiskReplica;

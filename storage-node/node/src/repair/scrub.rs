@@ -164,8 +164,8 @@ impl Scrubber<'_> {
             0 => scheduled_rate,
             ordered => ordered,
         };
-        // `floor` is the rate while clients are active. Keep it at or above the scheduled rate, so that a pass ends in time even
-        // on a busy node.
+        // While clients are active, the scrub may slow down to the rate `floor`. That rate is at least `scheduled_rate`, so that
+        // a pass ends in time even on a busy node.
         let floor = self
             .coordinator
             .floor_under(rate, self.pace.bytes_per_s_max)

@@ -70,10 +70,11 @@ impl Default for SweepPace {
 pub(crate) enum Scope {
     /// Only differences that stay the same in two comparisons, and so are not caused by writes in progress.
     Lasting,
-    /// All differences, even those that change between two comparisons. Recently written rows are still skipped.
+    /// Repair all differences between two replicas, without requiring that a second comparison finds them unchanged. Only
+    /// recently written rows are skipped.
     All,
-    /// For a sweep that an operator has requested, and that began at `at_ms`. Like `All`, but also repairs recently written rows
-    /// if they were written before that time.
+    /// Like `All`, but also repairs recent rows, provided that they were written before the sweep began at `at_ms`. Used when an
+    /// operator requests a sweep.
     Ordered { at_ms: u64 },
 }
 
@@ -203,9 +204,11 @@ impl Excess {
         (self.rows.occupied(), self.chunks.occupied())
     }
 
-    /// Returns bit masks, for rows and for chunks, of the leaves (subdivisions of the partition) whose checksums differ by the
-    /// same amount as `before`. Those differences are lasting. A difference caused by writes in progress keeps changing, because
-    /// they reach the two replicas at different times.
+    /// Returns the leaves in which two replicas differ in exactly the same way as `before`. A leaf is a subdivision of the
+    /// partition. The result has one bit mask for rows and one for chunks.
+    ///
+    /// This filters out writes in progress, which reach the two replicas at different times. The differences that such writes
+    /// cause keep changing.
     fn leaves_as_before(&self, before: &Self) -> (u32, u32) {
         (
             self.rows.occupied() & !self.rows.differing(&before.rows),

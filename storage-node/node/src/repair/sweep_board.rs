@@ -51,7 +51,7 @@ struct State {
     /// The number of the running sweep, if an operator requested it.
     current: Option<u64>,
     started_ms: u64,
-    /// The number of the last requested sweep that has ended.
+    /// The sequence number of the most recently finished sweep. Only sweeps that an operator requested are numbered.
     last: u64,
     found: Compared,
     /// The result of the last sweep, whether it was requested or scheduled.

@@ -54,7 +54,7 @@ impl Default for GarbagePace {
         Self {
             every: Duration::from_secs(600),
             chunks_every: Duration::from_secs(2 * 60 * 60),
-            // Reading this many chunks takes a spinning disk about 90 seconds, once every ten minutes.
+            // A spinning disk reads 10,000 chunks in about 90 seconds. A pass runs once every ten minutes.
             chunks_at_once: 10_000,
             tombstone_age: DAY,
             orphan_age: DAY,

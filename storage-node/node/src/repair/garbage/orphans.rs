@@ -1,9 +1,10 @@
-//! Finds and deletes chunks that nothing refers to or ever will (docs/internals/design/garbage.md). Each chunk records its
-//! owner: the key, and the write or upload that stored it.
+//! Finds and deletes chunks that nothing refers to or ever will (docs/internals/design/garbage.md). Each chunk records its owner:
+//! the key, and the write or upload that stored it.
 //!
-//! Most chunks turn out to be in use when their key is read, first on this disk and then on a majority. But a read never
-//! justifies a deletion, because a slow writer may still commit. So the collector first writes the key's value again with a
-//! *birth bound*, which makes the replicas refuse all writes that began before that time.
+//! The collector reads a chunk's key, first on this disk and then on a majority. These reads show that most chunks are in use.
+//!
+//! A read never justifies a deletion, because a slow writer may still commit. So before deleting, the collector writes the key's
+//! value again, together with a time called the *birth bound*. The replicas then refuse all writes that began before that time.
 
 use super::pass::Pass;
 use super::rules::{is_named_here, is_spared, is_young};
@@ -17,18 +18,20 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The maximum number of writes and uploads for which a pass caches which chunks they still need. The chunks of one write have
-/// scattered ids, so a scan meets the same write repeatedly.
+/// The maximum number of owners in a pass's cache. An owner is a write or upload that stored chunks, and the cache says which of
+/// those chunks are still needed.
+///
+/// The cache helps because an owner's chunks have scattered ids, so a scan meets the same owner repeatedly.
 const JUDGED_MAX: usize = 1_000;
 /// The maximum total number of chunk ids in the cache of needed chunks. One large object can have a quarter of a million chunks.
 const NAMED_MAX: usize = 1_000_000;
 
-/// The time allowed for a requested deletion to take effect once its grace period has ended. Until then, later passes skip the
-/// chunk instead of requesting its deletion again.
+/// How long a requested chunk deletion may take after its grace period has ended. Until this time is up, passes skip the chunk
+/// instead of requesting its deletion again.
 const DELETION: Duration = Duration::from_secs(5);
 
-/// The maximum number of an object's older versions to search on this disk for a reference to a chunk. If none of them refers to
-/// it, other disks are asked.
+/// Limits the search for an object version that refers to a given chunk. At most this number of older versions is read on this
+/// disk. If none of them refers to the chunk, other disks are asked.
 const VERSIONS_NEAR: usize = 64;
 
 /// Caches, for each write or upload that this pass has checked, which of its chunks are still needed.
@@ -44,8 +47,8 @@ enum OwnerVerdict {
     /// A read showed that these chunks are in use. The write or upload may have stored other chunks too, about which nothing is
     /// known.
     Living(Owned),
-    /// The write or upload can no longer commit, or its bucket was removed. All chunks that it stored can be deleted, except for
-    /// these.
+    /// The write or upload can no longer commit, or its bucket was removed. The field lists its chunks that are in use. All its
+    /// other chunks can be deleted.
     Dead(Owned),
     /// The write or upload could not be checked, so this pass keeps its chunks.
     Unknown,
@@ -74,7 +77,8 @@ impl OwnerVerdicts {
             self.fates.clear();
             self.named = 0;
         }
-        // If this replaces an entry, the old entry's ids stay in the count. That only makes the cache clear sooner.
+        // If the insert replaces an entry, `self.named` still counts the old entry's chunk ids. This overcount is harmless: the
+        // cache is merely cleared sooner.
         self.named = self.named.saturating_add(named);
         self.fates.insert(owner.clone(), fate);
     }
@@ -177,8 +181,9 @@ impl Pass<'_> {
         }
 
         let coordinator = self.collector.coordinator.clone();
-        // The remaining chunks look unreferenced, but a slow writer could still commit them. Write the key again in a way that
-        // bars all writes that began before `bound`, and then check whether any had already committed.
+        // The `suspects` look unreferenced, but a slow write could still commit and refer to them. So rewrite the key, and make
+        // the replicas refuse all writes that began before `bound`. Then check the suspects again, in case such a write has
+        // committed just in time.
         let state = coordinator
             .write_with_bound::<KeyState>(bucket, row, bound)
             .await?;
@@ -191,8 +196,9 @@ impl Pass<'_> {
         Ok(suspects.into_iter().map(|(chunk, _)| chunk).collect())
     }
 
-    /// Reads the key from a majority, and returns the chunks that it does not refer to. Omits the chunks of writes that began
-    /// at or after `bound`, which may still be in progress.
+    /// Reads the key from a majority, and returns those `chunks` that the key does not refer to.
+    ///
+    /// A write that began at or after `bound` may still be in progress, so its chunks are never returned.
     async fn filter_by_read(
         &mut self,
         bucket: BucketRef,
@@ -215,8 +221,11 @@ impl Pass<'_> {
         Ok(suspects)
     }
 
-    /// Removes from `suspects` the chunks that the key's current value or an older version refers to. Returns, for each write or
-    /// upload that stored a suspect, which of its chunks are in use.
+    /// Removes the chunks that are in use from `suspects`. A chunk is in use if the key's current value or an older version
+    /// refers to it.
+    ///
+    /// Each suspect has an owner, which is the write or upload that stored it. The result maps each owner to its chunks that are
+    /// in use.
     async fn spare_named(
         &self,
         bucket: BucketRef,
@@ -248,8 +257,8 @@ impl Pass<'_> {
         }
     }
 
-    /// Returns the factor from the stored size of `id` to the size of its whole chunk. That is the number of data fragments if
-    /// `id` is an erasure-coded fragment, and otherwise 1.
+    /// Returns how many times larger the whole chunk is than the piece `id`. For an erasure-coded fragment, that is the number of
+    /// data fragments. For a whole chunk, it is 1.
     fn pieces_per_chunk(&self, id: ChunkId) -> u64 {
         let pool = self
             .layout

@@ -62,11 +62,11 @@ impl Collector {
 /// State carried from one pass to the next. Safe to lose.
 #[derive(Debug, Default)]
 pub(crate) struct GarbageMemory {
-    /// The number of passes so far. A partition's replicas take turns to check its rows, and this number determines when it is
-    /// this disk's turn.
+    /// The number of passes so far. A partition's replicas take turns to check the partition's rows. This number decides whose
+    /// turn it is.
     pub(crate) pass: u64,
-    /// Counts the chunk scans. A partition's replicas take turns to check its chunks, and this number determines when it is this
-    /// disk's turn.
+    /// The number of the current chunk scan. A partition's replicas take turns to check the partition's chunks. This number
+    /// decides whose turn it is.
     chunk_pass: u64,
     chunks_begun: Option<Instant>,
     /// Where the next pass resumes the chunk scan, if the last one did not finish it.
@@ -96,8 +96,11 @@ impl GarbageMemory {
         }
     }
 
-    /// Resumes the chunk scan, or starts a new one if the last began at least `rest` ago. For the first scan after startup,
-    /// `first` supplies the initial value of `chunk_pass` and the chunk id to start after.
+    /// Resumes the chunk scan if one is unfinished. Otherwise starts a new scan, provided that the previous scan began at least
+    /// `rest` ago.
+    ///
+    /// `first` is called only for the first scan after startup. It returns the initial `chunk_pass`, and the chunk id to start
+    /// after.
     fn begin_chunks(
         &mut self,
         rest: Duration,
@@ -144,8 +147,10 @@ pub(super) struct Pass<'a> {
     chunks_read: usize,
     tombstones: BTreeMap<PartitionId, Tombstones>,
     gathered: usize,
-    /// For each partition, the floor (the ballot up to which writes are refused) to set after the row scan. This is for
-    /// tombstones dated in the future, whose age is counted from when the floor was raised to cover them (see `undated.rs`).
+    /// For each partition, the floor to set after the row scan. Writes with ballots up to the floor are refused.
+    ///
+    /// A floor is wanted for tombstones that are dated in the future. Their age counts from the moment when the floor reaches
+    /// their ballots (see `undated.rs`).
     floors_wanted: BTreeMap<PartitionId, Ballot>,
     /// Partitions whose tombstones cannot be dropped in this pass, for example because a replica is down. The pass stops
     /// gathering their tombstones, to leave room for those of other partitions.
@@ -262,10 +267,11 @@ impl Pass<'_> {
         };
     }
 
-    /// Checks whether a bucket that may have been removed still exists. If so, the pass stops reading every one of its rows.
+    /// Removes `bucket` from `self.suspicious` if the bucket still exists. The pass then no longer has to read all of the
+    /// bucket's rows.
     ///
-    /// The bucket usually does exist. The only sign of a removal is that the bucket's generation counter has risen, and most
-    /// changes of its settings raise that counter too.
+    /// Most suspicious buckets do exist. A bucket is suspected of being removed whenever its generation counter has risen. But
+    /// most changes to a bucket's settings raise that counter too.
     async fn skip_rest_if_bucket_exists(&mut self, bucket: BucketId) {
         if self.suspicious.contains(&bucket) {
             self.look_for(bucket).await;
@@ -282,8 +288,8 @@ impl Pass<'_> {
 
         let now_ms = self.collector.environment.now_ms();
         let age_ms = self.collector.pace.tombstone_age_ms();
-        // A ballot far in the future comes from a wrong clock, and says nothing about the row's age. If it is only a little
-        // ahead, simply wait until it is old.
+        // A row is undated if its ballot is far in the future. Such a ballot comes from a wrong clock, and says nothing about the
+        // row's age. A ballot that is only a little ahead is trusted, and merely delays the row's collection.
         let far = Timestamp::from_ms(now_ms).plus_ms(age_ms);
         let is_undated = row.ballot.time > far.plus_ms(Clock::REACH_MS + SKEW_MS);
         let cutoff = if is_undated {
@@ -327,8 +333,9 @@ impl Pass<'_> {
 
     /// Returns whether a tombstone that is dated in the future is old enough to drop.
     ///
-    /// Its own date is useless. So its age is counted from when the partition's floor (the ballot up to which writes are refused)
-    /// was raised to cover it. If necessary, this schedules such a raise.
+    /// The age is measured with the partition's floor. Writes with ballots up to the floor are refused. So the tombstone's age
+    /// counts from the moment when the floor was raised to the tombstone's ballot. If necessary, this function schedules that
+    /// raise.
     fn date_by_floor(&mut self, row: &WalkedRow) -> bool {
         let floors = self.memory.floors.entry(row.partition).or_default();
         let is_old = floors.is_old(row.ballot);
@@ -357,14 +364,16 @@ impl Pass<'_> {
         bound::to_ask_for(self.collector.environment.now_ms(), age_ms, SKEW_MS)
     }
 
-    /// Whether the bucket may have been removed, judging by this disk alone. Every removal begins by raising the bucket's
-    /// generation counter, so a bucket whose counter has not risen cannot have been removed.
+    /// Whether the bucket may have been removed, judging by this disk alone. The sign is a raised generation counter, because
+    /// every removal begins by raising that counter.
     pub(super) fn is_suspicious(&self, bucket: BucketId) -> bool {
         bucket != BucketId::SYSTEM && self.may_be_removed(self.disk.generation_of(bucket))
     }
 
-    /// Whether the bucket may have been removed, and the list of buckets does not show otherwise. Listing the buckets once is
-    /// much cheaper than reading all of this bucket's keys from other replicas.
+    /// Whether the bucket may have been removed. If this disk suspects a removal, the suspicion is checked against the cluster's
+    /// list of buckets.
+    ///
+    /// Fetching that list once is much cheaper than reading all of the bucket's keys from other replicas.
     pub(super) async fn may_be_gone(&mut self, bucket: BucketId) -> bool {
         if !self.is_suspicious(bucket) {
             return false;
@@ -381,7 +390,7 @@ impl Pass<'_> {
         generation > first_generation(self.layout.era)
     }
 
-    /// Whether there has been no forced recovery since this pass got its layout. Each recovery raises the layout's `era`.
+    /// Whether this pass's layout has the same `era` as the newest layout. Each forced recovery starts a new era.
     fn is_of_this_era(&self) -> bool {
         let newest = self.collector.coordinator.layout();
         newest.is_some_and(|newest| newest.era == self.layout.era)
@@ -408,8 +417,8 @@ impl Pass<'_> {
         if is_known || self.are_buckets_unknown {
             return;
         }
-        // List the buckets only now, after seeing this id: an earlier list would lack a bucket created since, which would then
-        // look removed.
+        // Fetch a fresh list of buckets. `bucket` may have been created after the previous list was fetched, and would then
+        // wrongly look removed.
         match self.collector.coordinator.bucket_ids().await {
             Ok(buckets) => self.buckets = buckets,
             Err(error) => {
@@ -447,10 +456,10 @@ impl Pass<'_> {
         tokio::time::sleep(self.collector.pace.pause).await;
     }
 
-    /// Deletes a part's row unless its upload is still open, and returns whether it deleted anything.
+    /// Deletes the row of a multipart part unless the part's upload is still open. Returns whether anything was deleted.
     ///
-    /// A linearizable read of the key is proof enough. Parts are written only after their upload was created, so an upload that
-    /// is not open has ended, and it never reopens.
+    /// One linearizable read of the object's key is enough to decide. The part exists, so its upload must have been created. If
+    /// the key does not list the upload as open, the upload has therefore ended for good.
     async fn empty_part(
         &self,
         row: &WalkedRow,
@@ -484,8 +493,10 @@ impl Pass<'_> {
         tokio::time::sleep(self.collector.pace.pause).await;
     }
 
-    /// Whether this disk has rows of an object's older versions that need updating. Each older version has its own row, but its
-    /// removal or change is first recorded only in the object's main row.
+    /// Whether this disk has an outdated row for one of the object's older versions.
+    ///
+    /// Each older version has its own row. When a version is removed or changed, that is first noted in the object's main row.
+    /// The version's row is updated later.
     fn has_outdated_rows(&self, key: &RowKey) -> bool {
         let is_live = |id| {
             let row = RowKey::object(key.bucket, key.key.row_of(id));
@@ -497,11 +508,11 @@ impl Pass<'_> {
         state.removed_versions().into_iter().any(is_live) || state.overrides().amended().count() > 0
     }
 
-    /// Updates the rows of an object's older versions with the removals and changes that are noted in its main row, and clears
-    /// those notes.
+    /// Brings the rows of an object's older versions up to date. The object's main row has notes on which versions were removed
+    /// or changed. This applies the notes, and then clears them.
     ///
-    /// Clearing them writes the main row again, including its body. So if the versions' rows are already up to date, this does
-    /// nothing until the main row is old.
+    /// Clearing the notes is costly, because it rewrites the main row including its body. So if there is nothing to apply, the
+    /// notes stay until the main row is old (`is_old`).
     async fn tidy_key(&mut self, row: &WalkedRow, is_old: bool) {
         let held = self.disk.generation_of(row.key.bucket);
         if self.is_suspicious(row.key.bucket) && self.is_removed(row.key.bucket, held).await {

@@ -6,8 +6,10 @@ use ringfort_coordinator::ReadError;
 use ringfort_engine::walk::WalkedRow;
 
 impl Pass<'_> {
-    /// Cleans up after rewrites of an object's body (for example, to encrypt it). Removes the key's references to abandoned
-    /// rewrites and to replaced bodies, so that the chunk scan finds their chunks unreferenced and deletes them.
+    /// Cleans up after rewrites of an object. A rewrite stores the object's body anew, for example to encrypt it.
+    ///
+    /// The key may still refer to an abandoned rewrite, or to a body that was replaced. This removes those references, so that
+    /// the chunk scan can delete the chunks.
     pub(super) async fn finish_rewrites(&self, row: &WalkedRow) -> Result<(), ReadError> {
         let coordinator = &self.collector.coordinator;
         let pace = &self.collector.pace;

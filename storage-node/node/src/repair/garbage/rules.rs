@@ -22,12 +22,14 @@ pub(super) enum Kind {
     Part(UploadId),
     /// The row of an object key that is still needed, for example because it holds an object or an open upload.
     Key,
-    /// A key whose row still records that an older version was removed or changed.
+    /// An object's main row that has a pending note about an older version. The note says that the version was removed or
+    /// changed. The version's own row may not reflect that yet.
     Untidy {
         /// Whether the row has been unchanged for as long as tombstones are kept.
         is_old: bool,
     },
-    /// An object whose body is being stored anew (for example, to encrypt it), or that still refers to its body from before that.
+    /// An object with an unfinished rewrite. A rewrite stores the object's body anew, for example to encrypt it. Either the new
+    /// body is not committed yet, or the row still refers to the old body.
     Rewriting,
     /// A row that this release cannot fully decode, and must therefore leave alone.
     Unknown,
@@ -82,8 +84,8 @@ pub(super) fn has_turn(rule: &QuorumRule, disk: DiskId, pass: u64) -> bool {
 
 /// Whether `owner` is a write that began at or after `bound`. Such a write may still be in progress, so its chunks must be kept.
 ///
-/// Always false for a multipart upload, whose age does not matter. An upload is recorded in its key before any of its chunks are
-/// written. So if the key does not list it as open, it has ended, and the set of chunks to keep is final.
+/// Always false for a multipart upload, because the object's key shows whether an upload is in progress. The key lists the upload
+/// as open before any chunk is written. Once the upload is no longer listed, the set of chunks to keep is final.
 pub(super) fn is_young(owner: &BodyOwner, bound: Timestamp) -> bool {
     match owner {
         BodyOwner::Operation(operation) => !bound::is_dead(operation.born, bound, false),
@@ -95,8 +97,9 @@ pub(super) fn is_young(owner: &BodyOwner, bound: Timestamp) -> bool {
 /// `false` is no reason to delete it.
 pub(super) fn is_named_here(state: &KeyState, owner: &ChunkOwner, chunk: ChunkId) -> bool {
     if let Some(head) = state.head.as_ref().filter(|head| head.owner == owner.owner) {
-        // A large object's chunk list is not in its row. If a single write created the object, the list is not needed, because
-        // such a write uses every chunk that it stored. That does not hold for a multipart upload, which may have unused parts.
+        // A large object's chunk list is stored outside its row, so the list cannot be searched here. But an object from a single
+        // write uses every chunk that the write stored, so a matching owner is enough. This shortcut does not work for a
+        // multipart upload, which may have unused parts.
         let names_all =
             head.body.has_external_list() && matches!(owner.owner, BodyOwner::Operation(_));
         let ids = ids_in_manifests(chunk);
@@ -113,13 +116,14 @@ pub(super) fn is_named_here(state: &KeyState, owner: &ChunkOwner, chunk: ChunkId
     }
 }
 
-/// Whether the rows that describe the parts of `upload` are still needed. They are if a client's upload is still open, or if it
-/// is an internal upload that is receiving an object from another site.
+/// Whether the part rows of `upload` are still needed. A client's upload needs them while it is open. An internal upload needs
+/// them while it is receiving an object from another site.
 pub(super) fn needs_parts(state: &KeyState, upload: UploadId) -> bool {
     state.has_open(upload) || state.rewrites().protects(BodyOwner::Upload(upload))
 }
 
-/// Whether `chunk` must be kept, given which chunks the write or upload that stored it still needs (`owned`).
+/// Whether `chunk` must be kept. The chunk was stored by a write or upload, and `owned` says which chunks that write or upload
+/// still needs.
 pub(crate) fn is_spared(owned: &Owned, chunk: ChunkId) -> bool {
     match owned {
         Owned::OpenUpload => true,
@@ -128,10 +132,13 @@ pub(crate) fn is_spared(owned: &Owned, chunk: ChunkId) -> bool {
     }
 }
 
-/// Returns the two ids under which an object may refer to the data stored as `stored`.
+/// Returns the two ids by which an object may refer to the data with the id `stored`.
 ///
-/// If `stored` is an erasure-coded fragment, objects use the id of its whole chunk. But earlier releases gave chunks random ids,
-/// which may look like a fragment's by chance, so `stored` itself is returned too.
+/// Objects refer to whole chunks. So if `stored` looks like the id of an erasure-coded fragment, the id of its whole chunk is
+/// returned.
+///
+/// `stored` itself is always returned too. Earlier releases gave whole chunks random ids, and such an id may look like a
+/// fragment's by chance.
 fn ids_in_manifests(stored: ChunkId) -> [ChunkId; 2] {
     [stored, ChunkId(chunk_of(stored.0))]
 }

@@ -396,8 +396,8 @@ async fn space_comes_back() {
         cluster.delete(BUCKET, &format!("k{n}")).await;
     }
     cluster.pass(AGE + Duration::from_secs(2));
-    // Before the collector deletes orphaned chunks, it rewrites the row of their object. That leaves new tombstones, which have
-    // to be collected too.
+    // Before deleting orphaned chunks, the collector writes the row of their key again. If the key has no object, that write
+    // leaves a new tombstone. So collect a second time.
     cluster.collect(3).await;
     cluster.pass(AGE + Duration::from_secs(2));
     cluster.collect(3).await;

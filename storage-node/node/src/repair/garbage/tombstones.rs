@@ -1,6 +1,8 @@
-//! Drops the old tombstones of one partition (docs/internals/design/garbage.md). It checks that all members hold them, raises
-//! each member's floor (the ballot up to which it refuses writes) so that no delayed write can bring a key back, and then removes
-//! the rows.
+//! Drops the old tombstones of one partition (docs/internals/design/garbage.md), in three steps:
+//!
+//! 1. Check that all members hold the tombstones.
+//! 2. Raise each member's floor. Writes with ballots up to the floor are refused, so no delayed write can bring a key back.
+//! 3. Remove the tombstones' rows.
 //!
 //! [`collect`] in `ring` decides what may be dropped. This module sends the requests.
 
@@ -90,8 +92,9 @@ pub(super) async fn collect_partition(
         return DropOutcome::Waits;
     }
 
-    // Drop on all members at once, so that they differ only briefly and background repair rarely notices. If a member misses the
-    // drop, repair copies its tombstone back to the others, and a later pass drops it again.
+    // Drop the tombstones on all members at once. The members then differ only briefly, so background repair rarely notices.
+    //
+    // If a member misses the request, repair copies that member's tombstones back to the others. A later pass drops them again.
     let dropped = members
         .nodes
         .iter()
@@ -114,8 +117,8 @@ pub(super) async fn raise_floor(
     let Some(members) = Members::of(layout, partition) else {
         return false;
     };
-    // Check first that all members are reachable. The new floor is useful only if all of them store it, so while one is down,
-    // each pass would write to the others in vain.
+    // Check first that all members are reachable, because the new floor is useful only if all of them store it. Without this
+    // check, every pass would write in vain for as long as one member is down.
     for (_, node) in &members.nodes {
         if collector.ask(*node, PingRequest {}).await.is_err() {
             return false;

@@ -1,9 +1,13 @@
-//! Measures the age of tombstones whose timestamps (ballots) are far in the future (docs/internals/design/clocks.md). No I/O.
+//! Measures the age of tombstones whose ballots (timestamps) are far in the future (docs/internals/design/clocks.md). No I/O.
 //!
-//! Once a process has run with its clock far ahead, all later ballots lie beyond that date, and say nothing about a row's age.
-//! The collector then raises the partition's *floor* on all members: every new write must use a ballot above it. So a tombstone
-//! at or below the floor was written before the raise, and the time since the raise is its minimum age. That time is measured by
-//! the monotonic clock, and starts over after a restart.
+//! Suppose that a process once ran with its clock far ahead. All later ballots then lie beyond that wrong date, so they say
+//! nothing about a row's age.
+//!
+//! The collector uses the partition's *floor* instead. Every new write must have a ballot above the floor. The collector raises
+//! the floor on all members, and starts a timer. A tombstone at or below the floor must have been written before the timer
+//! started.
+//!
+//! The timer uses the monotonic clock, and starts over after a restart.
 
 use ringfort_ring::ballot::Ballot;
 use std::time::Duration;
@@ -11,14 +15,14 @@ use tokio::time::Instant;
 
 /// Measures the age of one partition's tombstones that are dated in the future.
 ///
-/// A partition refuses writes with ballots up to its *floor*. So a tombstone at or below a floor was written before that floor
-/// was set, and is at least as old.
+/// Every new write must have a ballot above the partition's *floor*. Suppose that the floor was raised an hour ago. Then every
+/// tombstone at or below that floor is at least an hour old.
 #[derive(Debug, Default)]
 pub(super) struct RaisedFloors {
     /// Tombstones at or below this ballot are old enough to be dropped.
     old: Ballot,
-    /// The latest floor (the ballot up to which writes are refused) and when it was set. It moves to `old` once enough time has
-    /// passed.
+    /// The latest floor, and when it was set. Writes with ballots up to the floor are refused. Once the floor has been in force
+    /// long enough, it is moved to the field `old`.
     young: Option<(Ballot, Instant)>,
 }
 
@@ -34,8 +38,10 @@ impl RaisedFloors {
         tombstone <= self.old
     }
 
-    /// Whether the floor (the ballot up to which writes are refused) may be raised again, because the previous raise is old
-    /// enough. Raises are kept rare, because each forces the writes in progress to start over.
+    /// Whether enough time has passed to raise the partition's floor again.
+    ///
+    /// Writes with ballots up to the floor are refused, so each raise forces the writes in progress to start over. Raises are
+    /// therefore kept rare.
     pub(super) fn may_raise(&self) -> bool {
         self.young.is_none()
     }

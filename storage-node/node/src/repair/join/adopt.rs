@@ -1,12 +1,15 @@
-//! When a partition moves, its new members must refuse the same outdated writes as the old ones. So they take over ("adopt")
-//! three limits: the *floor* on a write's ballot, the *birth bound* on its start time, and each bucket's *generation* (the
-//! version of its settings).
+//! Makes a partition's new members refuse the same outdated writes as its old members. The new members take over ("adopt") three
+//! limits:
 //!
-//! A member takes the highest values that a majority of the old members report during the move. A new member also takes over
-//! their Paxos promises, and only then votes.
+//! - The *floor* bars writes whose ballots are too low.
+//! - The *birth bound* bars writes that began too long ago.
+//! - A bucket's *generation* bars writes that rely on outdated settings of that bucket.
 //!
-//! Members that stay through the move adopt too, because they may have been down when a limit was raised. If the number of
-//! replicas changes, such members alone could form a majority of the new set, and the limit would be lost.
+//! During the move, a member asks a majority of the old members, and adopts the highest value of each limit. A new member also
+//! adopts their Paxos promises, and only then votes.
+//!
+//! Members that stay through the move adopt the limits too. Suppose that a member was down when a limit was raised, and the
+//! partition then shrinks to only that member. Without adoption, the raise would be lost.
 
 use super::{Batch, Joiner};
 use crate::replica::{Adoption, Learning};
@@ -19,22 +22,26 @@ use ringfort_types::id::BucketId;
 use ringfort_wire::message::{SyncFactsReply, SyncFactsRequest};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How far ahead of this node's clock the ballots that another disk reports can be if its clock is right, in milliseconds. A disk
-/// records its promises one second in advance. The rest allows for clock skew, with an ample margin.
+/// How far another disk's ballots may plausibly be ahead of this node's clock, in milliseconds. A ballot that is further ahead
+/// comes from a wrong clock.
+///
+/// One second is normal, because a disk records its Paxos promises that far in advance. The other nine are an ample margin for
+/// clock skew.
 const SANE_AHEAD_MS: u64 = 10_000;
 
-/// The limits for refusing outdated writes, as reported by the disks that held a batch's partitions before the move.
+/// What the old members of moving partitions have reported about which writes they refuse as outdated. This disk must refuse the
+/// same writes.
 struct OldMemberReports {
     adoptions: Vec<(Learning, Adoption)>,
     generations: Vec<(BucketId, Generation)>,
 }
 
 impl Joiner {
-    /// Makes the disk a voting member of the batch's partitions. It first takes over the limits by which the old members refuse
-    /// outdated writes.
+    /// Makes the disk a voting member of the batch's partitions. The disk first learns from the old members which outdated writes
+    /// to refuse.
     ///
-    /// If the disk has rows from an earlier time as a member, they are deleted, but only once a majority of the old members has
-    /// answered. Without such a majority, those rows may be the last copy, which a forced recovery can use.
+    /// Any rows from an earlier membership are deleted from the disk. The deletion waits until a majority of the old members has
+    /// answered. Without a majority, those rows may be the last copy, and a forced recovery may need them.
     pub(super) async fn adopt(&self, batch: &mut Batch<'_>) {
         let all: Vec<_> = batch.under_way().map(|one| one.partition).collect();
         let heard = self.ask_old_members(batch, true).await;
@@ -57,8 +64,8 @@ impl Joiner {
         }
     }
 
-    /// Catches up on the limits for refusing outdated writes, in the partitions that the disk holds both before and after the
-    /// move. The disk may have been down when the other members raised those limits.
+    /// Asks the old members which outdated writes to refuse, for the partitions that this disk keeps during the move. The disk
+    /// may have been down when the other members began to refuse those writes.
     pub(super) async fn adopt_as_stayer(&self, layout: &Layout, batch: &mut Batch<'_>) {
         // Skip the partitions that the disk joined in this move. It took over their limits when it began to vote there.
         let stays = |one: &&Learning| one.own.joined < one.epoch;
@@ -87,12 +94,15 @@ impl Joiner {
     }
 
     /// Asks the old members of a batch's partitions which outdated writes they refuse. Marks a partition as failed if no majority
-    /// answers. If `promises` is set, the returned floors (the ballots up to which writes are refused) also cover every ballot
-    /// that the old members may have promised.
+    /// answers.
     ///
-    /// A disk whose clock was once wrong may have promised ballots far in the future. If this disk inherited that promise, it
-    /// would refuse normal ballots until then. So such a reply is used only if it is needed for a majority. Writers then choose
-    /// ballots above the promise, as they already do for the old members.
+    /// The result has a floor for each partition: writes with ballots up to the floor are refused. If `promises` is set, the
+    /// floor also covers every ballot that the old members may have promised in Paxos.
+    ///
+    /// A member whose clock was once wrong may report a ballot far in the future. Adopting that ballot would make this disk
+    /// refuse normal ballots until that date. So such a reply is ignored if the other replies form a majority.
+    ///
+    /// If the reply has to be used, writers choose even higher ballots, as they already do for the old members.
     async fn ask_old_members(&self, batch: &mut Batch<'_>, promises: bool) -> OldMemberReports {
         let learning: Vec<Learning> = batch.under_way().cloned().collect();
         let mut said = Vec::new();
@@ -148,8 +158,10 @@ impl Joiner {
         }
     }
 
-    /// Fetches the limits by which one disk refuses outdated writes: those of the `asked` partitions, and the generation
-    /// (settings version) of every bucket. The generations may take several pages. Returns `None` if any request fails.
+    /// Asks one disk which writes it refuses as outdated. Returns `None` if any request fails.
+    ///
+    /// The reply has the limits on writes for each partition in `asked`. It also has every bucket's generation (settings
+    /// version). Fetching all generations may take several requests.
     pub(super) async fn facts_of(
         &self,
         node: NodeId,
@@ -160,8 +172,8 @@ impl Joiner {
             after,
         };
         let (mut reply, _) = self.ask(node, request(None)).await.ok()?;
-        // Take only the bucket generations from the later pages. There is no need to check the partitions' epochs again:
-        // generations never fall, so later pages are at least as up to date as the first.
+        // Fetch the remaining pages of bucket generations, and ignore the rest of each reply. It does not matter if a partition's
+        // members change meanwhile. Generations never fall, so later pages are at least as up to date as the first.
         while reply.has_more {
             let last = reply.generations.last().map(|(bucket, _)| *bucket);
             let (mut more, _) = self.ask(node, request(last)).await.ok()?;

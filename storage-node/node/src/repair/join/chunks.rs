@@ -49,8 +49,8 @@ impl Wanted for ChunkToCopy {
 struct Cursor {
     disk: DiskId,
     after: Option<ChunkId>,
-    /// The partitions that this member has listed without gaps so far. A partition is removed if the member refuses it on any
-    /// page.
+    /// The partitions for which this member's listing is complete so far. If any reply refuses to list a partition, that
+    /// partition is removed from this set.
     shown: BTreeSet<PartitionId>,
 }
 
@@ -190,9 +190,10 @@ impl Joiner {
             return (stretch, false);
         };
 
-        // Normally, wait for the rate limiter before the fetch, which spreads the traffic evenly. If the previous fetch failed,
-        // wait afterwards instead, and only on success. Otherwise a long series of failures would take so long that the move
-        // would look stalled.
+        // Normally, wait for the rate limiter before the fetch, to spread the traffic evenly.
+        //
+        // After a failed fetch, fetch first, and wait only if that succeeds. Waiting before each of many failing fetches would
+        // make the move look stalled.
         let waits_first = is_copying.load(Ordering::Relaxed);
         if waits_first {
             batch.limiter.take(one.chunk.len as usize).await;

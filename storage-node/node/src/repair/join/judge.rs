@@ -1,5 +1,7 @@
-//! Decides whether a new member may copy a row: a majority of the old members must hold it at the same ballot, and none may
-//! report a higher one (docs/internals/design/moves.md). No I/O.
+//! Decides whether a partition's new member may copy a row from the old members (docs/internals/design/moves.md). No I/O.
+//!
+//! A majority of the old members must hold the row at the same ballot (version). In addition, no old member may report a higher
+//! ballot.
 
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::quorum::majority;

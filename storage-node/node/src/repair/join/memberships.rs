@@ -1,8 +1,9 @@
-//! Makes a disk a voting member of the partitions that are newly assigned to it, even while it is busy copying other partitions.
+//! Makes a disk a voting member of newly assigned partitions, even while the disk is busy copying other partitions.
 //!
-//! Until a new member votes, its partition cannot tolerate a fault. Copying a batch may take hours, so partitions that the disk
-//! gains meanwhile must not wait for that. [`Leaver`](crate::repair::Leaver) must not run concurrently, because it would delete
-//! the writes that the disk accepts in those partitions.
+//! Voting cannot wait for the copying, which may take hours. Until a new member votes, its partition cannot tolerate a fault.
+//!
+//! [`Leaver`](crate::repair::Leaver) must not run concurrently. It would delete the writes that the disk accepts in the new
+//! partitions.
 
 use super::{Batch, Joiner};
 use crate::replica::{Adoption, DiskReplica};
@@ -44,12 +45,12 @@ impl Joiner {
 
         let mut new = disk.learning(layout);
         new.retain(|one| !copying.contains(&one.partition) && disk.must_adopt(one));
-        // Skip the partitions in which this disk is itself one of the old members, because a forced recovery put it there.
-        // Joining as a new member would delete its rows, which may be the last copy.
+        // A forced recovery may have made this disk one of a partition's old members. Skip such partitions. Joining as a new
+        // member would delete the disk's rows, and they may be the last copy.
         new.retain(|one| !one.old.contains(&one.own));
 
-        // Join erasure-coded partitions without asking the old members which outdated row writes to refuse. These partitions hold
-        // only chunks.
+        // Join erasure-coded partitions at once. For other partitions, the disk must first ask the old members which writes to
+        // rows are outdated. But erasure-coded partitions have no rows, only chunks.
         let coded = new.extract_if(.., |one| layout.code_of(one.partition).is_some());
         let coded: Vec<_> = coded.map(|one| (one, Adoption::default())).collect();
         disk.adopt_as_new(&coded, &[]).await?;
@@ -69,11 +70,11 @@ impl Joiner {
         Ok(is_done)
     }
 
-    /// Runs alongside a transfer until `copied` fires, and makes the disk a voting member of the partitions that new layouts
-    /// assign to it.
+    /// Makes the disk a voting member of newly assigned partitions while it is busy copying other partitions. Runs until `copied`
+    /// fires.
     ///
-    /// `copied` is checked only between attempts. An attempt that was cancelled halfway might have recorded the join without
-    /// enabling the vote, and nothing would enable it later.
+    /// `copied` never interrupts a call to `activate_memberships`. An interrupted call might have recorded a membership without
+    /// enabling the disk's vote. Nothing would enable that vote later.
     pub(super) async fn activate_memberships_meanwhile(
         &self,
         disk: &DiskReplica,

@@ -41,8 +41,7 @@ struct Merge<'a> {
 #[derive(Default)]
 struct Survey {
     copies: BTreeMap<PartitionId, Vec<PartitionCopy>>,
-    /// For each partition and each disk that holds it, the leaves (subdivisions of the partition) in which that disk differs from
-    /// this one.
+    /// Where the other disks differ from this disk. There is one entry for each partition on each disk.
     differing: BTreeMap<(PartitionId, DiskId), DifferingLeaves>,
     adoptions: BTreeMap<PartitionId, Adoption>,
     generations: BTreeSet<(BucketId, Generation)>,
@@ -55,8 +54,8 @@ struct DifferingLeaves {
 }
 
 impl Joiner {
-    /// After a restore from backups, merges the data of the other restored disks into each of this disk's partitions that still
-    /// needs it. Returns whether all are merged now.
+    /// Merges the other disks' data into this disk's partitions after a restore from backups. Skips the partitions that are
+    /// already merged. Returns whether all partitions are merged now.
     pub(crate) async fn merge(&self, disk: &DiskReplica, layout: &Layout) -> bool {
         let learning = |&(partition, own): &(PartitionId, Replica)| {
             let row = layout.row(partition)?;
@@ -88,8 +87,10 @@ impl Joiner {
         disk.unmerged().is_empty()
     }
 
-    /// Whether some member of the partition may still have to merge the data of the disks that were restored from backups. Until
-    /// all members have, a disk that has left the partition must keep its rows for them.
+    /// Whether some member of the partition may not have finished its merge.
+    ///
+    /// After a restore from backups, each member merges the data of all restored disks. A disk that has left the partition must
+    /// keep its rows until all members have finished.
     pub(crate) async fn awaits_merge(&self, layout: &Layout, partition: PartitionId) -> bool {
         let members = layout.rule(partition).map(|rule| rule.members());
         // There is no need to wait if any member has joined since the restore. To join, it had to copy from a majority that had
@@ -112,9 +113,10 @@ impl Merge<'_> {
     async fn run(&self) -> MergeResult<()> {
         let mut survey = self.survey().await?;
         self.merge_rows(&survey).await?;
-        // Merge the system partition a second time. A member that finds a credential which may have been deleted moves it to a
-        // new key. Another member may have done so since the first survey, in a part of the partition that was equal then and so
-        // was not scanned.
+        // Merge the system partition a second time, because other members may have added rows since the first survey.
+        //
+        // A member adds a row when it suspects that a credential was deleted: it moves the credential to a new key. The first
+        // merge may have missed that key, because it scanned only the ranges in which the disks differed at the time.
         let system = partition_of_shard([0; 16], Shard(0), self.layout.standard_partitions());
         let mut again = self.survey().await?;
         again.copies.retain(|partition, _| *partition == system);
@@ -127,8 +129,10 @@ impl Merge<'_> {
         Ok(self.disk.adopt_as_new(&adoptions, &generations).await?)
     }
 
-    /// Asks all disks what they hold of the partitions, and fails if a disk in service does not answer. A disk that is marked as
-    /// out of service is optional. It is used if it was restored too, because its backup may date from before it failed.
+    /// Asks all disks what they hold of the partitions. Fails if a disk in service does not answer.
+    ///
+    /// A disk that is marked as out of service need not answer. But if such a disk was restored too, its data is used. Its backup
+    /// may date from before the disk failed.
     async fn survey(&self) -> MergeResult<Survey> {
         let ids = Vec::from_iter(self.partitions.keys().copied());
         let mut survey = Survey::default();
@@ -167,8 +171,9 @@ impl Merge<'_> {
                 let past = reply.mark.rows.remove(&id);
                 let sums = Leaves::from_sums(&sums.rows).zip(Leaves::from_sums(&sums.chunks));
                 let (rows, chunks) = sums.ok_or("a disk's sums are malformed")?;
-                // If that disk was a full member (it has a `past`), the rows that it lacks matter too, because it may have
-                // deleted them. Otherwise only the leaves (subdivisions of the partition) in which it has rows matter.
+                // Choose the leaves (subdivisions of the partition) in which to compare rows. If the other disk has a `past`, it
+                // was a full member. A row that it lacks may then have been deleted, so all leaves matter. Otherwise its empty
+                // leaves can be ignored.
                 let relevant = match past {
                     Some(_) => u32::MAX,
                     None => rows.occupied(),
@@ -202,8 +207,8 @@ impl Merge<'_> {
         let scans = survey.scans(|id, copy| {
             let slots = PoolSlot::of(self.layout, id, copy.disk).zip(copy.past.as_ref());
             match slots.and_then(|(slot, past)| past.holders.get(usize::from(slot.index))) {
-                // Skip that disk. It is responsible for the same fragments as when it was backed up, so they are already where
-                // readers look for them.
+                // Take nothing from `copy.disk`. The layout assigns it the same fragments as at the time of its backup. So its
+                // fragments are already where readers look for them.
                 Some(holder) if *holder == copy.disk => 0,
                 _ => survey.differing[&(id, copy.disk)].chunks,
             }
@@ -275,8 +280,8 @@ impl Merge<'_> {
 }
 
 impl Survey {
-    /// Returns what to scan on each disk. For one partition on one disk, `leaves` returns the bit mask of the leaves
-    /// (subdivisions of the partition) to scan.
+    /// Returns what to scan on each disk. The callback `leaves` is called for each disk's copy of each partition. It returns a
+    /// bit mask that selects the parts of that copy to scan.
     fn scans(
         &self,
         leaves: impl Fn(PartitionId, &PartitionCopy) -> u32,

@@ -1,6 +1,11 @@
-//! Copies the partitions that a disk has gained, so that their moves can finish (docs/internals/design/moves.md). The disk learns
-//! from the old members which outdated writes to refuse, copies the rows, copies the chunks, and records that it has everything
-//! ("synced"). Each step is durable, and copying starts over after a crash.
+//! Copies the partitions that are moving to a disk (docs/internals/design/moves.md). The disk takes four steps:
+//!
+//! 1. It learns from the partition's old members which outdated writes to refuse.
+//! 2. It copies the rows.
+//! 3. It copies the chunks.
+//! 4. It records that it has everything ("synced"), so that the move can finish.
+//!
+//! Each step is durable. After a crash, copying starts over.
 //!
 //! Partitions are copied in batches, with one scan of the old members per batch. If no majority of a partition's old members
 //! answers, that partition is tried again later.
@@ -60,8 +65,9 @@ pub struct JoinPace {
     pub repair_bytes_per_s: Option<u64>,
     /// Bytes per second that a node copies for moves that only rebalance the cluster.
     pub balance_bytes_per_s: Option<u64>,
-    /// The memory that one disk may use to sort the records that it will copy by their position on the source disks. One MiB
-    /// holds about 4,000 rows. More memory means shorter seeks between reads.
+    /// The memory limit for one disk's list of rows or chunks to copy. One MiB holds about 4,000 rows.
+    ///
+    /// The list is sorted by position on the source disks, so a longer list means shorter seeks between reads.
     pub window_bytes: usize,
 }
 
@@ -99,7 +105,7 @@ pub struct JoinTotals {
 pub(crate) enum BatchOutcome {
     /// There is nothing more to copy now.
     Idle,
-    /// There is more, and the next batch can start at once.
+    /// More partitions are waiting to be copied, and the next batch can start at once.
     More,
     /// Nothing could be copied; wait before the next attempt.
     Stuck,
@@ -141,8 +147,8 @@ struct Batch<'a> {
 impl Joiner {
     /// Copies one batch of the partitions that are moving to `disk`.
     ///
-    /// The disk copies a partition only once it is a voting member there. So this also makes it a voting member of newly assigned
-    /// partitions, both before and during the transfer.
+    /// Also makes the disk a voting member of newly assigned partitions, both before and during the transfer. A disk must vote in
+    /// a partition before it may copy that partition.
     pub(crate) async fn join(&self, disk: &DiskReplica, layout: &Layout) -> BatchOutcome {
         if let Err(error) = self
             .activate_memberships(disk, layout, &BTreeSet::new())
@@ -169,8 +175,8 @@ impl Joiner {
         let (mut some, left): (Vec<_>, Vec<_>) = all.into_iter().partition(of_kind);
         let has_more = some.len() > BATCH || !left.is_empty() || !new.is_empty();
 
-        // Start with the partitions that are closest to losing data, which are those that can afford to lose the fewest further
-        // members.
+        // Start with the partitions that are closest to losing data. The fewer members a partition can spare, the more urgent it
+        // is.
         let urgency = |one: &Learning| {
             let code = layout.code_of(one.partition);
             let left = one.old.iter().filter(|old| !is_lost(layout, one, old));
@@ -237,8 +243,11 @@ impl Joiner {
         }
     }
 
-    /// Counts work that copies no data, such as a page of a scan, as progress. Otherwise a long scan would make the partition's
-    /// move look stuck. Nothing is counted once several of the disk's passes in a row have failed.
+    /// Records one step of progress for work that copies no data, such as scanning a page. Otherwise a long scan would make the
+    /// partition's move look stuck.
+    ///
+    /// Does nothing if the disk's last `FRUITLESS_PASSES_MAX` passes completed no partition, because the move then really is
+    /// stuck.
     pub(super) fn note_step(&self, disk: DiskId) {
         let fruitless = self.fruitless_passes.lock().get(&disk).copied();
         self.totals.lock().steps += u64::from(fruitless < Some(FRUITLESS_PASSES_MAX));
@@ -456,7 +465,8 @@ impl<'a> Batch<'a> {
             .all(|old| answered.contains(&(partition, old.disk)))
     }
 
-    /// Returns what to scan on a source disk: the whole of each partition that it holds and that has not failed.
+    /// Returns the partitions to scan on the disk `source`. Each is scanned in full. Partitions that have already failed in this
+    /// batch are left out.
     fn leaf_sets(&self, source: &Source) -> Vec<LeafSet> {
         let under_way = self.under_way();
         under_way

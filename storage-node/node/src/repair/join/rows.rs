@@ -20,8 +20,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// How many rows on which the old members disagree are repaired at the same time.
 const SETTLED_AT_ONCE: usize = 8;
-/// The number of bytes that the rate limiter charges for copying a row, on top of its size, to reflect how much that slows
-/// clients. Repairing a row on which the members disagree costs `SETTLING_COST_BYTES`, because it takes a full replicated write.
+/// The rate limiter's charges per row, which reflect how much the work slows clients.
+///
+/// Copying a row costs `ROW_COST_BYTES` plus the row's size. If the members disagree on a row, it needs a full replicated write
+/// instead. That write costs `SETTLING_COST_BYTES`.
 const ROW_COST_BYTES: u64 = 8 << 10;
 const SETTLING_COST_BYTES: u64 = 64 << 10;
 
@@ -104,8 +106,10 @@ impl Joiner {
         batch.require_majority(&answered, "listed all of its rows");
     }
 
-    /// Fetches pages until every unfinished cursor has a row buffered. Whenever one runs empty, all cursors with less than a page
-    /// buffered fetch more, so that all source disks work at once.
+    /// Fetches pages of rows until every unfinished cursor has a row buffered.
+    ///
+    /// When one cursor runs empty, every cursor with less than a page buffered fetches its next page. That keeps all source disks
+    /// working in parallel.
     async fn fill(&self, batch: &Batch<'_>, cursors: &mut BTreeMap<DiskId, Cursor>) {
         let has_run_out = |cursor: &Cursor| !cursor.is_done && cursor.queue.is_empty();
         while cursors.values().any(has_run_out) {
@@ -156,8 +160,9 @@ impl Joiner {
 
     /// Fetches the `wanted` rows from the source disks, and stores them.
     ///
-    /// If no source has a row at the expected ballot any more, the row has been overwritten since it was listed. It is then
-    /// repaired instead of skipped: the newer write may never reach a majority, so skipping could lose the agreed value.
+    /// A row may have been overwritten since it was listed, so that no source has the expected ballot any more. Such a row is
+    /// repaired instead of copied. Skipping the row could lose its agreed value, because the newer write may never reach a
+    /// majority.
     async fn copy(&self, batch: &mut Batch<'_>, wanted: &mut Window<RowToCopy>) {
         let failures = Mutex::new(std::mem::take(&mut batch.failed));
         let shared = &*batch;

@@ -296,8 +296,8 @@ async fn a_member_that_lost_state_comes_back_empty_and_copies_again() {
         };
         cluster.disk(2).submit_for_test(lost).await;
     }
-    // Let disk 2 rejoin as a new member. It must start empty, because a row that only it holds never reached a majority and must
-    // not reappear.
+    // Let disk 2 rejoin as a new member. The disk must discard its old rows. A row that no other disk holds never reached a
+    // majority, so that row must not reappear.
     let layout = cluster.take_in(
         2,
         moving_from(&[(0, 1), (1, 1), (2, 1)], &[(0, 1), (1, 1), (2, 2)]),
@@ -525,8 +525,8 @@ async fn a_new_member_adopts_the_generations_of_very_many_buckets() {
     }
 }
 
-/// A disk whose clock was once a year ahead has promised ballots that far. A new member must not inherit that promise, or it
-/// would refuse normal ballots for a year.
+/// If a disk's clock was once a year ahead, the disk has promised to refuse all ballots before that date. A new member must not
+/// inherit that promise, or it would refuse normal writes for a year.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_promise_far_ahead_is_not_handed_on() {
     let cluster = Cluster::new().await;

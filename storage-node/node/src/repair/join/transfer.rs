@@ -13,7 +13,8 @@ use tokio::sync::Semaphore;
 
 /// The maximum number of concurrent requests to one source disk, so that it keeps reading while this disk writes.
 const PER_HOLDER: usize = 8;
-/// Concurrency grows with the memory limit: each multiple of this size allows another [`Wanted::AT_ONCE`] requests in flight.
+/// Determines how many fetches run concurrently. The memory limit `window_bytes` is divided by this size, and the result is
+/// clamped to between 1 and 4. That factor multiplies [`Wanted::AT_ONCE`].
 const BYTES_PER_DEPTH: usize = 32 << 20;
 
 impl Joiner {

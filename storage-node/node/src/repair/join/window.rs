@@ -1,7 +1,8 @@
-//! Divides the rows or chunks that a new member has to fetch among the source disks (holders), and decides their order. No I/O.
+//! Decides which source disk delivers each row or chunk to a new member, and in which order. No I/O.
 //!
-//! Each holder goes through the items in the order of its own log, and skips those that another holder has taken. Holders start
-//! at different places, so that each reads long consecutive runs, and a faster one delivers more.
+//! The source disks are called holders. Each holder goes through the items in the order of its own log. It skips the items that
+//! another holder has taken, so a faster holder delivers more. Holders start at different places, so that each reads long
+//! consecutive runs.
 
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_wire::message::RecordName;
@@ -37,8 +38,8 @@ pub(in crate::repair) struct Window<T> {
 #[derive(Default)]
 struct Queue {
     ahead: VecDeque<usize>,
-    /// The items that this source disk skipped because they were assigned to another. If the other fails to deliver them, this
-    /// one tries in the next round.
+    /// The items that this source disk skipped because another disk had taken them. If an item is not delivered, this source disk
+    /// tries it in the next round.
     skipped: Vec<usize>,
 }
 
@@ -64,8 +65,10 @@ impl<T: Wanted> Window<T> {
         self.bytes >= bytes_max
     }
 
-    /// Puts skipped items that are still undelivered back into the source disks' queues. Returns the disks that have items left
-    /// to try.
+    /// Starts another round of fetching, and returns the source disks that have items left to try.
+    ///
+    /// A disk skips the items that another disk has taken. If such an item was not delivered, it now returns to the first disk's
+    /// queue.
     pub(super) fn next_round(&mut self) -> Vec<Holder> {
         self.queues.retain(|_, queue| {
             queue.ahead.extend(queue.skipped.drain(..));
@@ -110,8 +113,8 @@ impl<T: Wanted> Window<T> {
         (!stretch.is_empty()).then_some(stretch)
     }
 
-    /// Puts back the items that `holder` did not deliver, so that other holders can try. If it has stopped answering, it gets
-    /// no more items.
+    /// Puts back the items that `holder` did not deliver, so that other holders can try. `is_silent` means that `holder` has
+    /// stopped answering. A silent holder gets no more items.
     pub(super) fn give_back(&mut self, holder: Holder, items: Stretch<T>, is_silent: bool) {
         for (index, item) in items {
             self.items[index] = Some(item);

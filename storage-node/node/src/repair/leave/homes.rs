@@ -1,8 +1,10 @@
 //! Checks that the chunks of moved partitions have reached their new replicas (docs/internals/design/placement.md).
 //!
-//! A new member copies from only a majority of the old ones, say A and B. If A could not read a chunk and B never got it, only
-//! C has it, and C may be the disk that leaves. So a leaving disk compares checksums with the members, and checks each chunk
-//! where they differ. It sends any chunk that is still needed to every member that lacks it.
+//! A move can miss a chunk, because a new member copies from only a majority of the old members. Suppose that it copies from
+//! disks A and B, while disk C leaves. If A cannot read a chunk and B never received it, only C has that chunk.
+//!
+//! So a leaving disk compares checksums with the members. Where the checksums differ, the disk checks each chunk. If a chunk is
+//! still needed, the disk sends it to every member that lacks it.
 
 use crate::repair::join::Joiner;
 use crate::repair::owners::OwnerCache;
@@ -56,8 +58,8 @@ impl<'a> HandoverCheck<'a> {
         }
     }
 
-    /// Returns the partitions that this disk must keep, because a chunk that is still needed is not on a majority of the
-    /// members.
+    /// Returns those `partitions` that this disk must not delete yet. Each has a needed chunk that has not reached a majority of
+    /// the members.
     pub(super) async fn lacking(
         &mut self,
         partitions: &[PartitionId],
@@ -133,10 +135,11 @@ impl<'a> HandoverCheck<'a> {
         }
     }
 
-    /// Returns a bit mask of the leaves (subdivisions of the partition) whose chunks must be checked one by one. These are the
-    /// leaves in which this disk has chunks, and any member's checksum differs from this disk's.
+    /// Returns a bit mask of the leaves whose chunks must be checked one by one. A leaf is a subdivision of the partition. A leaf
+    /// is skipped if it is empty on this disk, or if all members have the same checksum for it as this disk.
     ///
-    /// It is not enough that a majority matches: a chunk may be damaged on one of those members, and missing on the new member.
+    /// A matching majority would not be enough. A chunk may be damaged on a member of that majority, and missing on the new
+    /// member.
     async fn doubtful_leaves(&mut self, partition: PartitionId) -> u32 {
         let held = self.disk.engine().digest(partition).chunks;
         if held.is_empty() {
@@ -161,8 +164,9 @@ impl<'a> HandoverCheck<'a> {
         held.occupied() & doubtful.fold(0, |mask, (leaf, _)| mask | (1 << leaf))
     }
 
-    /// Sends a chunk to the members that lack it, and returns whether this disk may delete it. It may if a majority has the
-    /// chunk, nothing needs the chunk, or this copy is damaged.
+    /// Sends a chunk to the members that lack it, and returns whether this disk may delete its own copy.
+    ///
+    /// The copy may be deleted if a majority has the chunk, if nothing needs the chunk, or if the copy is damaged.
     async fn hand_over_chunk(&mut self, partition: PartitionId, chunk: ChunkId) -> bool {
         let homes = self.homes_of(partition);
         let mut holders = 0;

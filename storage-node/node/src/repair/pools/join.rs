@@ -1,6 +1,7 @@
-//! Fills a new member of an erasure-coded partition with its share of the data. For every chunk that any member lists, it stores
-//! the piece (a fragment or a whole copy) that belongs on it. That includes chunks that no object refers to yet, because their
-//! writer may be about to commit.
+//! Fills a new member of an erasure-coded partition with its share of the data. That share is one fragment or whole copy of each
+//! chunk.
+//!
+//! Every chunk that any member lists is included, even if no object refers to it. The chunk's writer may be about to commit.
 
 use super::plan::{Step, has_heard_enough};
 use super::rebuilder::{Inventory, PoolPartition, REBUILT_AT_ONCE, RebuildError, Rebuilder};
@@ -48,8 +49,10 @@ struct ChunkToTake<'p> {
     partition: &'p PoolPartition<'p>,
     learning: &'p Learning,
     listed: Inventory<'p>,
-    /// The id of one of the fragments or whole copies to read. Chunks are fetched in the order of these on their source disk, to
-    /// avoid seeks. A chunk's other fragments were written at the same time, so their disks are read in a similar order.
+    /// The id of one fragment or whole copy that will be read for this chunk. Its position on the source disk decides when the
+    /// chunk is fetched, so that the disk avoids seeks.
+    ///
+    /// The chunk's other fragments were written at the same time, so this order suits their disks too.
     leading: ChunkId,
 }
 
@@ -68,8 +71,10 @@ fn note(failed: &Failures, partition: PartitionId, outcome: Result<(), String>) 
 }
 
 impl Rebuilder<'_> {
-    /// Fills this disk with its fragments and whole copies for the erasure-coded partitions in `learning`. Returns the partitions
-    /// that are still incomplete, each with the reason. Even in those, it rebuilds as many chunks as it can.
+    /// Stores this disk's share of every chunk in the erasure-coded partitions in `learning`.
+    ///
+    /// Returns the partitions that are still incomplete, each with the reason. If one chunk cannot be rebuilt, the other chunks
+    /// of its partition are still tried.
     pub(crate) async fn join(
         &self,
         layout: &Layout,
@@ -185,8 +190,8 @@ impl Rebuilder<'_> {
         outcome
     }
 
-    /// Fetches the next page of a member's listing, unless that is already a page ahead of the slowest one. `reached` is the
-    /// position of the slowest listing.
+    /// Fetches the next page of a member's listing. Does nothing if the listing is already a page ahead of `reached`, the
+    /// position of the slowest member's listing.
     async fn list_more(
         &self,
         partition: &PoolPartition<'_>,
@@ -276,8 +281,11 @@ fn members_in(listings: &[Listing], state: fn(ListingState) -> bool) -> Vec<Repl
         .collect()
 }
 
-/// Takes from `listings` the chunks that every member's listing has passed, and returns who holds what of each. A chunk's id
-/// sorts after the ids of its fragments, so a listing that has reached the chunk's id has covered all of them.
+/// Removes the fully listed chunks from `listings`. Returns an inventory for each, which says what each member holds of the
+/// chunk.
+///
+/// A chunk is fully listed once every member's listing has reached the chunk's id. No fragment can come later, because the
+/// fragments' ids sort before the chunk's id.
 fn take_listed<'p>(
     partition: &'p PoolPartition<'_>,
     listings: &mut [Listing],

@@ -1,8 +1,8 @@
-//! Checks whether a disk that has left an erasure-coded partition may delete its pieces (fragments and whole copies of chunks).
-//! It first sends the current members any pieces that they lack.
+//! Checks whether a disk may delete its pieces of an erasure-coded partition that has moved away. A piece is a fragment or a
+//! whole copy of a chunk.
 //!
-//! The disk may have been out of service while the partition moved, so it may hold the one fragment that makes a chunk readable
-//! again.
+//! The disk first sends the current members any pieces that they lack. This matters if the disk was out of service during the
+//! move. It may then hold the one fragment that makes a chunk readable again.
 
 use super::plan::{Survey, pool_slot};
 use super::rebuilder::{PoolPartition, Rebuilder};
@@ -18,8 +18,8 @@ use ringfort_types::manifest::ChunkRef;
 use ringfort_wire::message::{DigestsRequest, StoreChunkReply, StoreChunkRequest};
 
 impl Rebuilder<'_> {
-    /// Prepares to delete an erasure-coded partition that this disk has left, by sending the members the fragments and whole
-    /// copies that they lack. Returns whether the disk may now delete the partition's data.
+    /// Sends the members of an erasure-coded partition the fragments and whole copies that they lack. Called after this disk has
+    /// left the partition. Returns whether the disk may now delete the partition's data.
     pub(crate) async fn hand_over(
         &self,
         layout: &Layout,
@@ -45,8 +45,8 @@ impl Rebuilder<'_> {
                 let is_wanted = !survey.recipients(id.piece()).is_empty();
                 match self.release(&partition, id, &mut survey, &mut owners).await {
                     Ok(true) | Err(EngineError::Corrupt { .. }) => {}
-                    // This piece must be kept because a member does not answer, and the same will apply to most other pieces.
-                    // Stop early, because this disk cannot copy new partitions until this check ends.
+                    // A member does not answer, so this disk must keep this piece and probably most others. Give up now rather
+                    // than check them all, because the disk cannot copy new partitions during this check.
                     Ok(false) if survey.awaits_member() && !is_wanted => return Ok(false),
                     Ok(false) => may_delete = false,
                     Err(error) => return Err(error),
@@ -60,9 +60,10 @@ impl Rebuilder<'_> {
         }
     }
 
-    /// Returns a bit mask of the leaves (subdivisions of the partition) whose chunks must be checked one by one. A leaf is
-    /// included if the members' checksums disagree with each other, or if none equals this disk's. Returns `None` if a member
-    /// does not answer.
+    /// Returns a bit mask of the leaves whose chunks must be checked one by one. Returns `None` if a member does not answer.
+    ///
+    /// A leaf is a subdivision of the partition, with its own checksum. A leaf must be checked if the members disagree on that
+    /// checksum, or if no member has the same checksum as this disk.
     async fn doubtful_leaves(&self, partition: &PoolPartition<'_>) -> Option<u32> {
         let mut members = Vec::new();
         for slot in partition.slots.wanted() {
@@ -103,8 +104,8 @@ impl Rebuilder<'_> {
         let Some(facts) = engine.chunk_facts(id).await? else {
             return Ok(true);
         };
-        // If nothing refers to the chunk and no member has any part of it, it can be deleted. If a member does have a part, the
-        // chunk's write may still be in progress, which only garbage collection can rule out.
+        // This disk may delete its piece if the chunk is unreferenced and the members hold none of the chunk's pieces. If a
+        // member does hold a piece, the chunk's write may still be in progress. Only garbage collection can rule that out.
         if survey.held.is_empty() && owners.is_wanted(id, &facts.owner).await == Some(false) {
             return Ok(true);
         }

@@ -1,8 +1,10 @@
-//! Repairs chunks in pools, which are sets of erasure-coded partitions.
+//! Repairs chunks in pools. A pool is a set of erasure-coded partitions.
 //!
-//! `plan` decides what to do about one chunk, given the pieces (fragments and whole copies) that the members hold, and
-//! `rebuilder` carries that out. Three jobs use them: `queue` repairs the chunks that were found missing or damaged, `join` fills
-//! a new member, and `leave` empties a former one.
+//! `plan` decides what to do about one chunk, and `rebuilder` carries out the decision. Three jobs use these two modules:
+//!
+//! - `queue` repairs the chunks that were found missing or damaged.
+//! - `join` fills a disk that has gained a partition.
+//! - `leave` empties a disk that has left a partition.
 
 mod join;
 mod leave;

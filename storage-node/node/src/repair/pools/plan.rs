@@ -1,8 +1,8 @@
-//! Decides what a disk does about one erasure-coded chunk, given the pieces (fragments and whole copies) that the members hold.
-//! No I/O.
+//! Decides what a disk does about one erasure-coded chunk, given the pieces that the members hold. A piece is a fragment or a
+//! whole copy of the chunk. No I/O.
 //!
-//! A disk deletes only pieces that it stores itself, and never one that the chunk may depend on. It writes to other disks only
-//! if it has left the partition, or has no room for its own piece.
+//! A disk deletes only its own pieces, and never a piece that the chunk may depend on. A disk sends pieces to other disks unasked
+//! in only two cases: it has left the partition, or it has no room for its own piece.
 
 use crate::replica::PoolSlot;
 use ringfort_ring::id::PartitionId;
@@ -69,14 +69,18 @@ impl Survey<'_> {
         fatal.saturating_sub(1)
     }
 
-    /// Whether every member holds the piece (fragment or whole copy) of the chunk that belongs on it. During a move, this
-    /// includes both old and new members. Only then may any extra pieces be deleted.
+    /// Whether every member holds its assigned piece of the chunk. A piece is a fragment or a whole copy. During a move, both old
+    /// and new members count.
+    ///
+    /// Extra pieces may be deleted only when this returns `true`.
     pub(super) fn is_complete(&self) -> bool {
         self.lacking().next().is_none()
     }
 
-    /// Returns the other members that should be told to repair this chunk. These are the members that lack their piece (fragment
-    /// or whole copy). If no member does, they are the members that have extra pieces to delete.
+    /// Returns the other members that should be told to repair this chunk.
+    ///
+    /// Each member should hold one piece of the chunk: a fragment or a whole copy. If some members lack their piece, this returns
+    /// those members. Otherwise it returns the members that have extra pieces to delete.
     pub(super) fn to_notify(&self, own: Replica) -> Vec<Replica> {
         let has_work = |slot: &&Slot| {
             let home = self.piece_for(slot);
@@ -94,8 +98,8 @@ impl Survey<'_> {
             .collect()
     }
 
-    /// Returns the members to which a leaving disk should send `piece`: those that lack it, or can make their missing piece
-    /// from it.
+    /// Returns the members to which a leaving disk should send `piece`. A fragment goes to the members that lack that fragment. A
+    /// whole copy goes to every member that lacks its piece, because any piece can be made from a whole copy.
     pub(super) fn recipients(&self, piece: Piece) -> Vec<Replica> {
         let helped = self
             .lacking()
@@ -106,16 +110,22 @@ impl Survey<'_> {
             .collect()
     }
 
-    /// Whether a disk that has left the partition may delete its `piece` of the chunk. It may if the members hold enough pieces
-    /// for a new write to be acknowledged. It also may if the chunk is beyond repair and a member has the same piece.
+    /// Whether a disk that has left the partition may delete its `piece` of the chunk. That is allowed in two cases:
+    ///
+    /// - The members hold as many pieces as a successful write requires.
+    /// - The chunk is beyond repair, and a member has the same piece.
     pub(super) fn may_release(&self, piece: Piece) -> bool {
         let is_kept = self.held.iter().any(|(_, held)| *held == piece);
         self.is_stored() || is_kept && !self.is_readable() && !self.awaits_member()
     }
 
-    /// Returns the pieces to read in order to make an extra whole copy of the chunk. Returns `None` if no such copy is needed,
-    /// because the members hold enough pieces for a write to be acknowledged. Also returns `None` if a member has yet to answer,
-    /// or too few pieces are left.
+    /// Returns the pieces to read in order to make an extra whole copy of the chunk.
+    ///
+    /// Returns `None` in three cases:
+    ///
+    /// - No copy is needed, because the members hold as many pieces as a successful write requires.
+    /// - A member has yet to answer.
+    /// - Too few pieces are left.
     pub(super) fn sources_of_whole_copy(&self) -> Option<Vec<Source>> {
         if self.is_stored() || self.awaits_member() {
             return None;
@@ -128,7 +138,8 @@ impl Survey<'_> {
         })
     }
 
-    /// The members that may take a whole copy. Each chunk has its own order, so that the copies spread over the disks.
+    /// Returns the members that could store a whole copy of the chunk, in the order in which to try them. The order differs from
+    /// chunk to chunk, so that the copies spread over the disks.
     pub(super) fn takers_of_whole_copy(&self) -> Vec<Replica> {
         let slots = self.slots.all().filter(|slot| slot.takes_part);
         let mut takers: Vec<Replica> = slots.map(|slot| slot.replica).collect();
@@ -145,10 +156,10 @@ impl Survey<'_> {
             .any(|slot| slot.takes_part && self.silent.contains(&slot.replica))
     }
 
-    /// Returns the whole copy that the new member `own` must store in addition to its fragment, if any.
+    /// Decides whether the new member `own` must store a whole copy of the chunk besides its fragment. If so, returns that piece.
     ///
-    /// A chunk with too few fragments is protected by whole copies instead. The member that is being replaced may be about to
-    /// delete one of those, so the new member needs its own.
+    /// Whole copies protect a chunk that has too few fragments. The member that `own` replaces may be about to delete one of
+    /// these copies.
     fn stand_in(&self, own: Replica) -> Option<Piece> {
         let (_, piece) = self.wholes().next()?;
         let is_new = self.slots.old().iter().all(|slot| slot.replica != own);
@@ -167,8 +178,8 @@ impl Survey<'_> {
             .map(<[_]>::to_vec)
     }
 
-    /// Returns each member that is not known to hold the piece (fragment or whole copy) that belongs on it, together with that
-    /// piece.
+    /// Returns the missing pieces of the chunk, each with the member that should hold it. A piece is a fragment or a whole copy.
+    /// If a member has not answered, its piece counts as missing.
     fn lacking(&self) -> impl Iterator<Item = Source> {
         let homes = self
             .slots
@@ -211,11 +222,11 @@ impl Survey<'_> {
     }
 }
 
-/// Whether enough old members have listed their data for a new member to know every chunk that it has to rebuild. Members in
-/// `listed` have answered, those in `silent` have not, and the rest have lost their replicas.
+/// Whether enough old members have listed their chunks, so that a new member knows every chunk to rebuild. Members in `listed`
+/// have answered, and members in `silent` have not. Any others have lost their replicas.
 ///
-/// A chunk may exist only as two whole copies, one of them on the member that is leaving. So that member must have answered,
-/// unless all others have.
+/// Besides a minimum number of answers, this requires an answer from the leaving member, or else from all other members. The
+/// reason is that a chunk may exist only as two whole copies, one of them on the leaving member.
 pub(super) fn has_heard_enough(slots: &Slots, listed: &[Replica], silent: &[Replica]) -> bool {
     let heard = slots
         .old()

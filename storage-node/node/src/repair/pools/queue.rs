@@ -105,9 +105,10 @@ impl Rebuilder<'_> {
         self.disk.rebuilds().rank(chunk, survey.redundancy());
     }
 
-    /// Rebuilds this disk's fragment or copy of a chunk, and deletes any that do not belong here. If too few fragments are left,
-    /// the chunk stays queued, and this returns the write or upload that stored it, so that the caller can check whether an
-    /// object needs it.
+    /// Rebuilds this disk's fragment or copy of a chunk, and deletes the chunk's pieces that do not belong here.
+    ///
+    /// Normally returns `None`. If too few fragments are left, returns the chunk's owner if known, and keeps the chunk queued.
+    /// The owner is the write or upload that stored the chunk. The caller uses it to check whether an object needs the chunk.
     async fn repair(&self, layout: &Layout, chunk: PieceId) -> Option<ChunkOwner> {
         let member = self.membership_or_dequeue(layout, chunk)?;
         let mut inventory = self.survey(&member.partition, chunk).await;

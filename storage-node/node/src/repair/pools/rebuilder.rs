@@ -31,7 +31,7 @@ use tokio::time::Instant;
 pub(super) const REBUILT_AT_ONCE: usize = 3;
 /// How long one request may take.
 const DEADLINE: Duration = Duration::from_secs(10);
-/// After a disk has failed to answer, it is skipped for this multiple of the time that was spent waiting for it.
+/// Determines how long an unresponsive disk is skipped. The time spent waiting for its reply is multiplied by this factor.
 const BACKOFF_FACTOR: u32 = 3;
 
 /// What a node has repaired in erasure-coded partitions since it started.

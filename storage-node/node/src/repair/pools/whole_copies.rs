@@ -1,8 +1,10 @@
-//! Protects an erasure-coded chunk when this disk is too full to store its fragment. If the chunk has less redundancy than a new
-//! write requires, the disk sends whole copies of it to other members.
+//! Protects an erasure-coded chunk when this disk is too full to store its fragment.
 //!
-//! That happens when a write skipped this full disk, and another member is later lost for good. The loss of a member alone is no
-//! reason for whole copies. It affects every chunk of the partition, so the copies would fill the other disks.
+//! Suppose that a write skipped this full disk, and another member is later lost for good. The chunk may then have less
+//! redundancy than a new write requires. If so, this disk sends whole copies of the chunk to other members.
+//!
+//! No whole copies are made just because a member is lost. Such a loss affects every chunk of the partition, so the copies would
+//! fill the other disks.
 
 use super::plan::Source;
 use super::rebuilder::{Inventory, PoolPartition, Rebuilder};
@@ -18,8 +20,9 @@ use ringfort_wire::task::boxed;
 use std::collections::BTreeMap;
 
 impl Rebuilder<'_> {
-    /// Sends whole copies of a chunk to other members, if it has too little redundancy. Returns whether any requests were sent,
-    /// in which case the caller waits longer before it tries again.
+    /// Sends whole copies of a chunk to other members if the chunk has too little redundancy.
+    ///
+    /// Returns whether the members were contacted at all. If they were, the caller waits longer before trying again.
     #[boxed]
     pub(super) async fn add_whole_copies(
         &self,
@@ -63,7 +66,9 @@ impl Rebuilder<'_> {
     }
 
     /// Reads a whole chunk from `sources`, decoding them if they are fragments. Returns `None` if the chunk cannot be read now.
-    /// For fragments, also returns `None` if no object refers to the chunk, because only the object records the chunk's digest.
+    ///
+    /// Fragments do not record the whole chunk's digest, so the digest is looked up in the chunk's object. If there is no such
+    /// object, this also returns `None`.
     async fn read_whole(
         &self,
         partition: &PoolPartition<'_>,

@@ -1,12 +1,14 @@
-//! Tracks the damaged records that a scrub has found, until they are repaired.
+//! Tracks the damaged records that a scrub has found, until they are repaired. The repair depends on the kind of record:
 //!
-//! Partition metadata and rows without an inline body are rewritten from the index. A row with an inline body is written again
-//! through all replicas, with the body from one that can read it. A chunk is fetched from another replica (`replica/missing.rs`).
-//! The damaged record becomes garbage as soon as the index points to its replacement.
+//! - Partition metadata is rewritten from the index. So is a row without an inline body.
+//! - A row with an inline body is written again on all replicas. The body comes from a replica that can read it.
+//! - A chunk is fetched from another replica (`replica/missing.rs`).
 //!
-//! Despite such damage, the disk remains a voting replica, because the index still holds everything that voting depends on. A
-//! body or chunk that no other replica has stays damaged, and is counted as unrepaired. That leaves one object unreadable,
-//! whereas retiring the replica would weaken the whole partition.
+//! The damaged record becomes garbage as soon as the index points to its replacement. If no other replica has the body or chunk,
+//! the record stays damaged and is counted as unrepaired.
+//!
+//! A disk with damaged records keeps voting, because its index still holds everything that voting needs. An unrepaired record
+//! makes only one object unreadable, whereas retiring the replica would weaken the whole partition.
 
 use crate::repair::losses::report_suspicion;
 use crate::replica::DiskReplica;
@@ -67,8 +69,10 @@ impl PendingRepairs {
         self.open.iter().filter(is_hopeless).collect()
     }
 
-    /// Queues the damaged chunks that no other disk has for repair again. Repair reports such a chunk as lost only if an object
-    /// needs it, and that can change: the chunk's multipart upload may have been completed since.
+    /// Queues the unrecoverable chunks for repair again. A damaged chunk is unrecoverable if no other disk has it.
+    ///
+    /// Repair reports such a chunk as lost only if an object needs it. An object may have come to need the chunk since the last
+    /// attempt, for example because a multipart upload was completed.
     pub(super) fn judge_again(&self, disk: &DiskReplica) {
         for rotten in self.unrecoverable(disk) {
             if let CorruptRecord::Chunk { id } = &rotten.record {
@@ -161,9 +165,10 @@ impl PendingRepairs {
     }
 }
 
-/// Returns a message for the operator about unrepaired damage. `left` is the total number of damaged places. Of those,
-/// `unrecoverable` are chunks that no other disk has. Another `pinned` hold no live data, but cannot be removed because they
-/// share a segment with such a chunk.
+/// Returns a message for the operator about unrepaired damage.
+///
+/// `left` counts all damaged places, and includes the other two numbers. `unrecoverable` counts the damaged chunks that no other
+/// disk has. `pinned` counts the places that hold no live data, but must stay because their segment holds an unrecoverable chunk.
 pub(super) fn describe_unmended(left: u64, unrecoverable: u64, pinned: u64) -> String {
     let mut text = format!("{left} damaged places could not be repaired yet");
     if unrecoverable > 0 {

@@ -79,8 +79,8 @@ impl Pass<'_> {
 
         if let Some(why) = doubt {
             self.under_way.pass.trouble = Some(if self.is_mending() {
-                // Mark the index as damaged last, because the disk accepts no writes afterwards. The segments must be repaired
-                // before that, since the next start rebuilds the index from them.
+                // Mark the index as damaged, so that the next start rebuilds it from the log segments. This step comes last,
+                // because the disk accepts no writes afterwards, and the segments have to be repaired first.
                 self.engine().doubt_index(&why);
                 format!("the index may be damaged, and the next start rebuilds it: {why}")
             } else {
@@ -181,14 +181,18 @@ impl Pass<'_> {
         Ok(PassEnd::Finished)
     }
 
-    /// Whether all damage found so far is repaired. Only then may the pass save its position: the list of damage is only in
-    /// memory, so a pass that resumed after a restart would skip it.
+    /// Whether all damage found so far is repaired.
+    ///
+    /// The pass may save its position only if this is true. The list of damage is kept only in memory. After a restart, the pass
+    /// would resume beyond the unrepaired damage and miss it.
     fn is_all_repaired(&self, bad_places: &[CorruptLocation]) -> bool {
         bad_places.is_empty() && self.mending.left() == 0
     }
 
-    /// Handles ranges of a segment that cannot be parsed. If the index points to records in such a range, they are treated as
-    /// damaged. A range without live records is counted separately, and counts as repaired once its segment is removed.
+    /// Handles byte ranges of a log segment that cannot be parsed.
+    ///
+    /// Any live records in such a range are treated as damaged. A range without live records is counted in `bad_places` instead.
+    /// That range counts as repaired once its segment is removed.
     async fn judge(&mut self, places: Vec<CorruptLocation>) -> Result<(), EngineError> {
         for place in &places {
             tracing::warn!(
@@ -233,8 +237,9 @@ impl Pass<'_> {
 
     /// Walks the index to check it, and returns a description of any damage that was not repaired.
     ///
-    /// If `is_scanned` is set, the blocks of the index file have already been verified in file order. The walk then adds only a
-    /// check of the index's sums, at the cost of a seek per page, so it is abandoned as soon as clients are active.
+    /// `is_scanned` means that the blocks of the index file have already been verified. The walk then adds little: it only checks
+    /// the sums that the index keeps, and costs a seek per page. So with `is_scanned`, the walk stops as soon as clients are
+    /// active.
     async fn read_index(&mut self, is_scanned: bool) -> Result<Option<String>, EngineError> {
         // Walk at the full rate even in a slow pass, so that the walk's snapshot of the index is released soon.
         let rate = Some(self.rate.max(self.scrubber.pace.bytes_per_s_max));
@@ -310,8 +315,11 @@ impl Pass<'_> {
         }
     }
 
-    /// Empties and removes the segments that contain unparseable ranges, so that no later start runs into them. A segment has to
-    /// stay if it also holds a damaged chunk that no other disk has. Returns the number of ranges that stay for that reason.
+    /// Empties and removes the log segments that contain unparseable byte ranges, so that a restart does not run into those
+    /// ranges.
+    ///
+    /// A segment has to stay if it holds the only copy of a chunk, and that copy is damaged. Returns the number of unparseable
+    /// ranges that remain in such segments.
     async fn leave_bad_segments(&mut self) -> Result<u64, EngineError> {
         const PIECE_BYTES: u64 = 16 << 20;
         /// Give up on emptying the segments after this many steps of compaction without progress.

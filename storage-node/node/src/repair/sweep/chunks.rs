@@ -35,8 +35,9 @@ impl Sweeper {
         let mut diff = Diff::new();
         let mut my_after: Option<ChunkId> = None;
         let mut their_after: Option<ChunkId> = None;
-        // Only chunks that are still needed get repaired. That skips the chunks of a write in progress, which no object refers to
-        // yet. If a replica misses one of those, the writer tells it, or the next sweep finds it.
+        // Repair only the chunks that are known to be needed. The chunks of a write in progress are skipped, because no object
+        // refers to them yet. If a replica misses such a chunk, the writer notifies the replica, or the next sweep repairs the
+        // chunk.
         let mut owners = OwnerCache::new(&self.coordinator, disk);
         while !diff.is_done() {
             let is_mine = diff.wants_mine();
@@ -88,10 +89,10 @@ impl Sweeper {
         Ok(())
     }
 
-    /// Skips pointless work in erasure-coded partitions that have a member down, by removing it from `differing`.
+    /// Postpones the deletion of extra chunk copies in erasure-coded partitions that have a member down.
     ///
-    /// Some leaves (subdivisions of a partition) hold only temporary extra copies of chunks, which a sweep would try to delete.
-    /// They cannot be deleted until the member returns, and every write adds another, so those leaves are not scanned.
+    /// The extra copies must stay until the member returns, and every write adds another. Scanning them would be wasted work.
+    /// They have their own leaves (subdivisions of the partition), so this removes those leaves from `differing`.
     pub(super) async fn postpone_trims(
         &self,
         layout: &Layout,
@@ -154,12 +155,12 @@ impl Sweeper {
     }
 }
 
-/// A chunk that needs repair: one of the two replicas lacks it, or this disk holds a fragment or copy of it that does not belong
-/// here.
+/// A chunk that needs repair. Either one of the two replicas lacks the chunk, or this disk holds a surplus fragment or copy.
 struct ChunkDifference {
     chunk: ChunkRef,
     owner: ChunkOwner,
-    /// `true` if the other replica has to repair this chunk, and `false` if this disk has to.
+    /// Whether this disk has the chunk and the other replica lacks it. If `true`, the other replica has to repair the chunk. If
+    /// `false`, this disk has to.
     is_here: bool,
 }
 

@@ -1,10 +1,10 @@
 //! Decides what a disk compares in a sweep, and with which other disks. No I/O.
 //!
 //! In each partition, a disk compares itself with the next member in the layout, so the comparisons form a ring. Every difference
-//! is then found by some member, and if one of three disks is down, the other two still compare.
+//! is then found by some member. If one of three disks is down, the other two still compare.
 //!
-//! Replicas that were equal stay equal until one of them changes. Disks count their changes per [stripe](stripe_of) of
-//! partitions, and a sweep skips a stripe if it was equal and neither count has changed since.
+//! Equal replicas need no comparison until one of them changes. So partitions are grouped into [stripes](stripe_of), and each
+//! disk counts its changes to each stripe. Once two disks agree on a stripe, sweeps skip it until either disk's count changes.
 
 use crate::replica::PoolSlot;
 use ringfort_ring::control::place;
@@ -21,13 +21,13 @@ pub(super) struct Pair {
     pub(super) epoch: Epoch,
     pub(super) mine: Replica,
     pub(super) theirs: Replica,
-    /// For an erasure-coded partition, the positions of `mine` and `theirs` among its members, which determine the fragments that
-    /// they store.
+    /// The positions of `mine` and `theirs` in the partition's list of members. A member's position determines which fragment it
+    /// stores. Set only for an erasure-coded partition.
     pub(super) slots: Option<(PoolSlot, PoolSlot)>,
 }
 
-/// Which disks a disk compares itself with under one layout, and which partitions were equal last time. Losing the plan only
-/// causes extra comparisons.
+/// One disk's plan for its sweeps under one layout. The plan lists the disks to compare with, and remembers which partitions were
+/// equal last time. Losing the plan only causes extra comparisons.
 pub(crate) struct Plan {
     layout: (Era, u64),
     pub(super) neighbours: BTreeMap<DiskId, Neighbour>,
@@ -43,15 +43,21 @@ pub(super) struct Neighbour {
 #[derive(Default)]
 struct Stripe {
     partitions: Vec<PartitionId>,
-    /// Both disks' change counts at the last comparison, if that found all of these partitions equal.
+    /// How many changes each of the two disks had made to `partitions` at the last comparison. Set only if that comparison found
+    /// all of the partitions equal.
     equal_at: Option<Stamp>,
 }
 
-/// The version of one stripe (group of partitions) on two disks. For each disk, it has the id of the disk's current start and its
-/// count of changes to the stripe. While the stamp stays the same, neither disk has changed the stripe.
+/// The version of one stripe (group of partitions) on two disks. While the stamp stays the same, neither disk has changed the
+/// stripe.
+///
+/// There is one entry per disk. The `BootId` changes when the disk restarts, and the number counts the disk's changes to the
+/// stripe.
 type Stamp = [(BootId, u64); 2];
 
-/// The change counts of two disks. They must be read before the comparison, so that a write during it counts as a later change.
+/// How many changes each of two disks has made to its partitions.
+///
+/// Read these counts before comparing the disks. A write during the comparison then shows up as a change in the next sweep.
 pub(super) struct Counts {
     pub(super) mine: ChangeCountsReply,
     pub(super) theirs: ChangeCountsReply,
@@ -100,8 +106,10 @@ impl Neighbour {
         partitions.into_iter().filter_map(pair).collect()
     }
 
-    /// Records that all partitions but those in `except` were equal at `counts`, so that sweeps can skip them until the counts
-    /// change.
+    /// Records that the two disks agree on all partitions other than those in `except`.
+    ///
+    /// `counts` says how many changes each disk had made before the comparison. Later sweeps can skip the equal partitions until
+    /// those counts change.
     pub(super) fn note_equal(
         &mut self,
         counts: &Counts,
@@ -159,11 +167,11 @@ fn pair_in(layout: &Layout, partition: PartitionId, my_index: u16) -> Option<Pai
     })
 }
 
-/// Returns the two members of a partition that `disk` (an index in the layout) compares: itself and the next member, wrapping
-/// around.
+/// Returns the two members of a partition that `disk` compares: itself and the next member. The last member is compared with the
+/// first. `disk` is an index in the layout.
 ///
-/// During a move, the new members come last, and are not compared because they are still copying. So the last old member may have
-/// no partner, and gets `None`.
+/// If a move adds members, this returns `None` for the last old member. Its partner would be a new member, and new members are
+/// not compared while they are copying.
 fn compared_in(row: &Row, disk: u16) -> Option<(&Member, &Member)> {
     let settled = row.deciders();
     let at = settled.iter().position(|member| member.disk == disk)?;

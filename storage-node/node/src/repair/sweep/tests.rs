@@ -125,8 +125,7 @@ impl Rig {
         self.link.cluster.disk(index).clone()
     }
 
-    /// Runs one sweep. Returns the number of partitions whose checksums it first requested, and the number of partitions that
-    /// differ.
+    /// Runs one sweep. Returns how many partitions its first request for checksums covered, and how many partitions differ.
     async fn sweep(&mut self, fault: Option<Fault>) -> (usize, u64) {
         *self.link.fault.lock() = fault;
         let sweeper = Sweeper {

@@ -111,8 +111,8 @@ async fn a_bucket_that_comes_back_keeps_what_is_written_to_it() {
     assert_eq!(read.await.unwrap().body, "value");
 }
 
-/// If a forced recovery loses the list of buckets, every bucket looks removed. The collector must keep the data of those buckets,
-/// and delete only the data of buckets that really were removed.
+/// If a forced recovery loses the list of buckets, every bucket looks removed. The collector must keep the data of a bucket that
+/// was merely lost from the list. It must still delete the data of a bucket that really was removed.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_lost_bucket_holds_is_kept_and_what_a_removed_one_held_is_not() {
     let mut cluster = Collected::new().await;

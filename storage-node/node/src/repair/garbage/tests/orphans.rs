@@ -20,8 +20,8 @@ async fn what_a_write_left_behind_goes_when_it_is_old_and_can_never_happen() {
     let key = row(BUCKET.id, "k");
     let put = cluster.propose(BUCKET, &key, &living, named, InlineBody::None);
     put.await.unwrap();
-    // Add orphaned chunks for a key that has no object. Another write follows later, so that it is still recent when these chunks
-    // are old enough to collect.
+    // Add orphaned chunks for a key that has no object. Then let the orphans grow old enough to collect, and start the write
+    // `young`, whose chunks must be kept.
     let other = BodyOwner::Operation(cluster.coordinator().operation(None).id);
     cluster.store(BUCKET, "never", other, LEN).await;
     let before = cluster.collect(3).await;
@@ -62,8 +62,8 @@ async fn chunks_rest_between_passes_and_rows_do_not() {
     let report = cluster.collect(3).await;
     assert_eq!((report.rows_dropped, report.chunks_deleted), (1, 0));
     cluster.collector.pace.chunks_every = Duration::ZERO;
-    // The replicas take turns to check chunks. The earlier passes skipped the chunk scan, which must not cost any replica its
-    // turn.
+    // The three replicas take turns to check chunks, so three passes must find all the orphans. The earlier passes skipped the
+    // chunk scan, and must not have used up any replica's turn.
     let report = cluster.collect(3).await;
     assert_eq!((report.chunks_deleted, report.failed), (3, 0));
 }

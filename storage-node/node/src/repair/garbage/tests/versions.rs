@@ -59,8 +59,10 @@ fn upload(n: u8) -> BodyOwner {
     BodyOwner::Upload(UploadId([n; 16]))
 }
 
-/// If a clock that ran ahead is set back during a write, the new version is dated before that write began. The collector must
-/// find the version even so. If it searched back only to the write's start, it would delete the version's chunks.
+/// The collector must keep the chunks of a version that is dated before the start of its own write. That happens if a clock is
+/// set back during the write.
+///
+/// A search that went back only to the write's start would miss the version, and the chunks would look unreferenced.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_version_that_is_older_than_its_operation_keeps_its_chunks() {
     let mut cluster = Collected::new().await;

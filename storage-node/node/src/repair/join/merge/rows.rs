@@ -55,13 +55,15 @@ impl Merge<'_> {
                 cursors.insert((Some(row_order_key(&last)), disk), Some(last));
             }
 
-            // Take the rows that every scan has passed: all their holders are known now.
+            // Take the rows up to the position of the slowest disk's scan. For each of these rows, all disks that hold it are now
+            // known.
             let rest = cursors.keys().next().map(|it| listed.split_off(&it.0));
             let passed = std::mem::replace(&mut listed, rest.unwrap_or_default());
             let passed = Vec::from_iter(passed.into_values());
 
-            // A row that some disk lacks may have been deleted between the backups. The evidence for that is valid only while no
-            // member has finished merging, so check it against a fresh survey.
+            // A row is doubted if it may have been deleted between one disk's backup and another's. The doubt rests on
+            // differences between the disks, which are valid evidence only until a member finishes merging. So survey the disks
+            // again to confirm any doubt.
             let fresh = match passed.iter().any(|row| is_doubted(survey, row)) {
                 true => self.survey().await?,
                 false => Survey::default(),
@@ -93,8 +95,9 @@ impl Merge<'_> {
                 if let Some(aside) = set_aside(key) {
                     let body = std::mem::take(&mut body);
                     self.disk.copy_row(to, aside, row.clone(), body).await?;
-                    // The credential is now stored under the key `aside`, so put a tombstone at its original key. The tombstone's
-                    // ballot is derived from the row's, so that all members write the same tombstone.
+                    // The row is a credential that may have been deleted, so it has just been copied to the key `aside`. Replace
+                    // the original with a tombstone. Derive the tombstone's ballot from the row's ballot, so that all members
+                    // write the same tombstone.
                     row.accepted = Ballot::last_at(row.accepted.time);
                     row.state = KeyState::default().encode();
                 }
@@ -102,8 +105,8 @@ impl Merge<'_> {
             stores.push(self.disk.copy_row(to, key.clone(), row, body));
         }
 
-        // Save the list of possibly deleted keys before storing their rows. In the other order, a crash in between would erase
-        // the evidence, which is that this disk lacked those rows.
+        // Save the `doubted` keys, which may have been deleted, before storing their rows. The evidence for a deletion is that
+        // this disk lacks the row. If the rows were stored first, a crash could leave neither that evidence nor the list.
         let listed = self.disk.start().mark.lock().perhaps_deleted.len();
         if !doubted.is_empty() && listed < RestoreMark::LISTED_MAX {
             let list = |mark: &mut RestoreMark| mark.perhaps_deleted.extend(doubted);
@@ -112,8 +115,10 @@ impl Merge<'_> {
         Ok(try_join_all(stores).await.map(drop)?)
     }
 
-    /// Fetches the newest readable value of a row from the disks that list it. Returns `None` if there is none. Also returns
-    /// `None` if this disk already has that value, unless the row may have been deleted (`is_doubted`).
+    /// Fetches the newest readable value of a row from the disks that list the row. Returns `None` if no value is readable, or if
+    /// this disk already has that value.
+    ///
+    /// `is_doubted` means that the row may have been deleted. A doubted row is fetched even if this disk already has it.
     async fn fetch(
         &self,
         listed: &Listed,

@@ -20,8 +20,10 @@ async fn an_unnamed_chunk_is_copied_too() {
     assert!(cluster.disk(3).has_chunk(chunk.id));
 }
 
-/// If a partition's members change while a request to store a chunk is being handled, the disk must refuse it, even if it already
-/// has the chunk. Otherwise the writer would count the acknowledgement towards a majority of the outdated members.
+/// A disk must refuse to store a chunk if the partition's members change during the request. This holds even if the disk already
+/// has the chunk.
+///
+/// Otherwise the writer would count the acknowledgement towards a majority of the outdated members.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_chunk_that_is_there_is_not_acknowledged_in_an_epoch_that_has_passed_meanwhile() {
     let cluster = Cluster::new().await;
@@ -51,8 +53,11 @@ async fn a_chunk_that_is_there_is_not_acknowledged_in_an_epoch_that_has_passed_m
     }
 }
 
-/// A new member that does not vote yet must ignore reports that it lacks a chunk, which gateways and other replicas may send. If
-/// it fetched the chunk and its move were then cancelled, nothing would ever delete the chunk from that disk.
+/// Gateways and other replicas may tell a disk to fetch a chunk that it lacks. A new member must ignore such messages until it
+/// votes.
+///
+/// Suppose that the new member fetched the chunk, and the partition's move was then cancelled. Nothing would ever delete the
+/// chunk from that disk.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_has_not_adopted_fetches_no_chunk() {
     let cluster = Cluster::new().await;
@@ -62,7 +67,7 @@ async fn a_member_that_has_not_adopted_fetches_no_chunk() {
     assert!(!disk.note_chunk(chunk, request.owner.clone()));
     cluster.joiner().join(disk, &layout).await;
     assert!(disk.has_chunk(chunk.id));
-    // A voting member that lacks the chunk does queue it.
+    // By contrast, disk 1 is a voting member. When told that it lacks the chunk, it queues the chunk for fetching.
     assert!(cluster.disk(1).note_chunk(chunk, request.owner));
 }
 

@@ -31,8 +31,8 @@ impl Transport for Counting {
 /// read and send them all in vain at each attempt.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_asks_for_no_chunk() {
-    // Choose a reserve so large that the free space is less than half of it. The disk then refuses chunks. It accepts small rows,
-    // because there is more free space than compaction needs.
+    // Make the fourth disk refuse chunks, by reserving more than twice its free space. The disk still accepts small rows, because
+    // they only require enough free space for compaction.
     let free = Cluster::new().await.disk(3).engine().free_bytes_now();
     let cluster = Cluster::with_reserve(free / 9 * 20).await;
     cluster.put("large", &vec![7; 25_000]).await;

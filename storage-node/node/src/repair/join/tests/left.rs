@@ -20,8 +20,11 @@ async fn chunks_of(cluster: &Cluster, index: u16) -> Vec<ringfort_types::id::Chu
         .collect()
 }
 
-/// Before a disk deletes a partition that it has left, it must send the members any chunk that only it has. That happens if the
-/// new member copied from the other two disks, of which one could not read the chunk and the other never received it.
+/// A disk that leaves a partition may have the only good copy of a chunk. The disk must send that chunk to the members before
+/// deleting it.
+///
+/// For example, the new member may have copied from the other two disks. One of them could not read the chunk, and the other
+/// never received it.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_leaves_hands_over_what_only_it_has() {
     let cluster = Cluster::new().await;

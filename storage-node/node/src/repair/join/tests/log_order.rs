@@ -148,7 +148,8 @@ async fn a_row_that_changed_after_it_was_judged_comes_from_another_holder_or_is_
         let cluster = Cluster::new().await;
         let log = cluster.scatter(3).await;
         let unchosen = Ballot::last_at(Timestamp(2));
-        // Pick the `changed_on` source disks that will be asked first. They are asked in the order of their ids.
+        // Make the rows look changed on the source disks that are asked first. `changed_on` is the number of such disks. Disks
+        // are asked in the order of their ids.
         let mut holders = vec![0, 1, 2];
         holders.sort_by_key(|it| cluster.disk(*it).id());
         holders.truncate(changed_on);

@@ -34,8 +34,8 @@ impl Transport for Held {
     }
 }
 
-/// Copying a batch can take hours, and more partitions may start moving to the disk meanwhile. The disk must vote in those, or
-/// the restart of one old member would make them unavailable.
+/// A disk must begin to vote in newly assigned partitions even while it is copying other partitions. The copying can take hours.
+/// Without the disk's vote, the restart of one old member would make the new partitions unavailable.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_copies_votes_where_it_newly_sits() {
     let cluster = Cluster::new().await;

@@ -126,8 +126,11 @@ async fn who_gets_a_partition_with_nobody_left_begins_empty_whatever_it_once_had
     check(&cluster, 20..30).await;
 }
 
-/// A replica that has lost some data stops voting. If there is no majority of others to refill it from, only a forced recovery
-/// lets it vote again. It must then keep the rows that it can still read (docs/internals/design/moves.md).
+/// When a forced recovery lets a damaged replica vote again, the replica must keep its readable rows
+/// (docs/internals/design/moves.md).
+///
+/// A replica stops voting when it loses data. Normally it is refilled from a majority of the partition's members. The forced
+/// recovery is needed if no such majority is left.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_whose_identity_was_over_goes_on_as_it_reads() {
     let cluster = Cluster::new().await;
@@ -160,8 +163,11 @@ async fn a_replica_whose_identity_was_over_goes_on_as_it_reads() {
     check(&cluster, 0..20).await;
 }
 
-/// A forced recovery has given up a disk, but left it listed in a partition that still had a majority. If the disk comes back, it
-/// must not vote there. It must not delete its data either, which may be the last copy.
+/// If a disk comes back after a forced recovery has written it off, the disk must not vote. It must not delete its data either,
+/// because that data may be the last copy.
+///
+/// In this test the layout still lists the disk as a member. The partition had kept its majority, so the recovery did not change
+/// it.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_was_given_up_ends_in_rows_that_still_name_it_and_keeps_what_it_has() {
     let cluster = Cluster::new().await;
@@ -204,9 +210,10 @@ async fn who_was_given_up_ends_in_rows_that_still_name_it_and_keeps_what_it_has(
     assert_eq!(returning.left_behind(&without), []);
 }
 
-/// While a disk is being refilled after losing a partition, the layout lists it as both an old and a new member. It must report
-/// the old member as lost. Otherwise the cluster's status would count one replica too many, and a forced recovery one vote too
-/// many.
+/// A disk that is refilling a partition must report its previous replica of that partition as lost.
+///
+/// During the refill, the layout lists the disk twice: as an old member and as a new member. Without the report, the cluster's
+/// status would count the old member as a replica, and a forced recovery would count its vote.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_disk_was_before_it_fills_a_partition_anew_is_told_as_lost() {
     let cluster = Cluster::new().await;
@@ -288,8 +295,10 @@ async fn a_recovered_member_begins_although_another_recovery_has_followed() {
     assert!(cluster.begin(3, &later).await > 0);
 }
 
-/// A forced recovery assigns a partition to a disk, and the partition starts moving just after the disk last checked for such
-/// assignments. The disk must not mistake itself for a new member of that move, because a new member deletes its rows.
+/// A disk that gets a partition from a forced recovery must keep its rows of that partition.
+///
+/// Here the partition starts moving before the disk has begun to vote in it. The disk could therefore mistake itself for a new
+/// member of the move, and new members delete their rows.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recovered_member_that_has_not_begun_keeps_its_rows() {
     let cluster = Cluster::new().await;
@@ -297,8 +306,8 @@ async fn a_recovered_member_that_has_not_begun_keeps_its_rows() {
     cluster.transport.remove(node_id(0));
     fill(&cluster, 0..20).await;
     cluster.wake(0);
-    // The join epoch `FIRST - 1` is how a forced recovery marks members that had all lost some data. It tells each to keep the
-    // rows that it can read.
+    // Imitate a forced recovery of a partition whose members have all lost some data. The recovery gives such members the join
+    // epoch `FIRST - 1`. That epoch tells a member to keep its readable rows.
     let old = [(0, FIRST - 1), (1, FIRST - 1), (2, FIRST - 1)];
     let new = [old[0], old[1], old[2], (3, FIRST + 1)];
     let recovered = cluster.layout(FIRST, stable_on(&old));
@@ -307,8 +316,8 @@ async fn a_recovered_member_that_has_not_begun_keeps_its_rows() {
     growing.disks[2].given_up = Epoch(FIRST - 1);
     let growing = Arc::new(growing);
     cluster.take_in_all(&growing).await;
-    // Let the other two members vote. A new member deletes its rows only after a majority has answered, so without them the test
-    // could not fail.
+    // Let disks 0 and 1 vote, so that a majority can answer disk 2. A disk deletes its rows only after a majority has answered.
+    // Without that majority, the test would pass even if disk 2 mistook itself for a new member.
     for index in [0, 1] {
         assert!(cluster.begin(index, &growing).await > 0, "{index}");
     }

@@ -4,8 +4,10 @@
 use super::*;
 use ringfort_coordinator::WriteError;
 
-/// Raises two limits while disk 2 is down: a bucket's generation (settings version), and the birth bound (the earliest start time
-/// of an acceptable write). Then shrinks all partitions to the members `new`.
+/// Returns a cluster in which disk 2 has missed two updates, and all partitions have then shrunk to the members `new`.
+///
+/// The first update raises a bucket's generation (settings version). The second raises the birth bound: writes that began before
+/// that time are refused.
 async fn shrink_to(new: &[(u16, u64)]) -> Cluster {
     let cluster = Cluster::new().await;
     fill(&cluster, 0..8).await;
@@ -32,8 +34,11 @@ async fn shrink_to(new: &[(u16, u64)]) -> Cluster {
     cluster
 }
 
-/// Removing a bucket raises its generation counter. The only remaining member must know of a raise that it missed. Otherwise a
-/// gateway that has not heard of the removal could write to the bucket.
+/// When a partition shrinks to one member, that member must learn each bucket's latest generation counter. This holds even if the
+/// member was down when a counter was raised.
+///
+/// Removing a bucket raises its counter. With an outdated counter, the member would accept writes from a gateway that has not
+/// heard of the removal.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_is_left_alone_knows_the_generations_that_it_missed() {
     let cluster = shrink_to(&[(2, 1)]).await;
@@ -50,8 +55,10 @@ async fn a_member_that_is_left_alone_knows_the_generations_that_it_missed() {
     assert!(matches!(written, Err(WriteError::BucketChanged)));
 }
 
-/// Replicas refuse writes that began before the birth bound, because their chunks may have been deleted. The only remaining
-/// member must refuse them too, even if it was down when the bound was raised.
+/// When a partition shrinks to one member, that member must know the latest birth bound. This holds even if the member was down
+/// when the bound was raised.
+///
+/// The birth bound is a time. Writes that began before that time must be refused, because their chunks may have been deleted.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_is_left_alone_knows_the_birth_bounds_that_it_missed() {
     let cluster = shrink_to(&[(2, 1)]).await;
@@ -61,8 +68,8 @@ async fn a_member_that_is_left_alone_knows_the_birth_bounds_that_it_missed() {
     }
 }
 
-/// A member that stays must ask the old members which outdated writes to refuse. A minority may not know, so the member must not
-/// report that it is up to date until a majority has answered.
+/// A member that keeps a partition during a move must ask the old members which outdated writes to refuse. Only a majority is
+/// sure to know the answer. So the member must not report itself up to date until a majority has replied.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_stays_waits_for_a_majority_that_says_what_it_missed() {
     let cluster = Cluster::new().await;

@@ -198,8 +198,8 @@ impl Model {
             || pieces.len() >= self.layout.code_of(PARTITION).unwrap().k()
     }
 
-    /// Whether the chunk stays readable after the loss of any one member. A fragment counts only if it is on the member that it
-    /// belongs on, because readers look nowhere else.
+    /// Whether the chunk stays readable after the loss of any one member. A fragment counts only if its assigned member holds it,
+    /// because readers look nowhere else.
     fn survives_a_loss(&self) -> bool {
         let slots = self.slots();
         slots.all().all(|lost| {
