@@ -1,11 +1,10 @@
-//! Writes that bypass the page cache, using `O_DIRECT`.
+//! Writes that bypass the page cache, using `O_DIRECT`. Most of the kernel's work in a large write goes into managing that cache.
 //!
-//! The kernel spends more time on allocating, filling and writing back pages than on anything else in a large write. Only whole
-//! pages go directly. The partial pages at both ends go through the cache, so no page is ever written both ways at once.
+//! Only whole pages are written directly. The partial pages at both ends go through the cache, so no page is ever written both
+//! ways at once.
 //!
-//! A buffer that is already in huge pages, and lands on a page boundary of the file, is written as it is. Everything else is
-//! first copied into huge pages, because the device writes from them so much faster than from ordinary pages that the copy pays
-//! off.
+//! The device writes much faster from huge pages than from ordinary memory, so the bytes are first copied into huge pages. A
+//! buffer skips that copy if it is already in huge pages and its file offset is page-aligned.
 
 use super::os::write_parts_at;
 use ringfort_wire::buffers::{AlignedBuffer, HUGE_PAGE_BYTES};
@@ -93,9 +92,11 @@ fn whole_pages(offset: u64, len: usize) -> Range<usize> {
     start..len - (len - start) % PAGE_BYTES
 }
 
-/// Finds the bytes that can be written directly, without being copied into an aligned buffer. A part qualifies if its address is
-/// aligned to a huge page and its file offset to an ordinary page. For each such part, returns its offset within the write, and
-/// its bytes up to the last huge page boundary.
+/// Finds the parts of a write that can go to the device without being copied into an aligned buffer.
+///
+/// Such a part must start at a huge page boundary in memory, and at a page boundary in the file.
+///
+/// Returns each such part with its offset within the write. The parts are trimmed to a whole number of huge pages.
 fn huge_pages<'a>(offset: u64, parts: &'a [IoSlice<'_>]) -> Vec<(usize, &'a [u8])> {
     let mut end = 0;
     let runs = parts.iter().filter_map(|part| {

@@ -1,8 +1,9 @@
-//! A cache of read-only file handles, which keeps only a few files open at a time. A large disk has more segment files than a
-//! process is allowed to open.
+//! A cache of read-only file handles. A large disk has more segment files than a process may keep open.
 //!
-//! A file is opened by the first read that needs it. Above the limit, roughly the least recently read file is closed: eviction
-//! visits the files in turn, and spares those that were read since its last visit. A read in progress keeps its file open.
+//! A file is opened by the first read that needs it. When too many files are open, the cache closes one that has not been read
+//! recently. A read in progress keeps its file open.
+//!
+//! Eviction uses the clock algorithm: it visits the files in turn, and spares those that were read since the last visit.
 
 use super::{Disk, DiskFile, is_transient};
 use parking_lot::Mutex;
@@ -36,7 +37,7 @@ struct CachedFile {
 }
 
 impl FileHandleCache {
-    /// Keeps at most `most` of this disk's files open, but at least one.
+    /// Creates a cache that keeps up to `most` of the disk's files open. A limit of zero is treated as one.
     pub fn new(disk: Arc<dyn Disk>, most: usize) -> Arc<Self> {
         Arc::new(Self {
             disk,
@@ -75,7 +76,7 @@ impl FileHandleCache {
             }
             let Some(next) = open.pop_front() else { break };
             let Some(slot) = next.upgrade() else { continue };
-            // The lock holder is opening the file, which may be slow, so do not wait.
+            // Skip a slot that is locked. Another thread may be opening its file, which can be slow.
             let Some(mut slot) = slot.try_lock() else {
                 open.push_back(next);
                 continue;
@@ -142,7 +143,7 @@ impl DiskFile for CachedFile {
     }
 
     fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> bool {
-        // Both opening the file and taking the lock could mean waiting for the disk.
+        // This call must not wait for the disk. So give up if the file is not open, or if another thread holds the lock.
         let open = self.slot.try_lock().and_then(|mut slot| {
             slot.was_read = true;
             slot.file.clone()
@@ -184,8 +185,8 @@ mod tests {
     use super::*;
     use crate::disk::simulated::SimulatedDisk;
 
-    /// Creates `count` files that each contain their own number. The cache keeps `most` of them open, and the disk allows
-    /// `limit`.
+    /// Creates `count` files that each contain their own number. `most` is the capacity of the handle cache, and `limit` is the
+    /// simulated system's limit on open files.
     fn files(count: u8, most: usize, limit: usize) -> (SimulatedDisk, Vec<Arc<dyn DiskFile>>) {
         let disk = SimulatedDisk::new(1);
         let few = FileHandleCache::new(Arc::new(disk.clone()), most);

@@ -75,7 +75,8 @@ pub trait Disk: Send + Sync + Debug {
         false
     }
 
-    /// How long a simulated disk's calls would have taken so far. A simulation's clock stands still during a call.
+    /// The total time that the calls to a simulated disk would have taken on a real one. The disk must track this itself, because
+    /// the simulation's clock does not advance during a call.
     fn simulated_time(&self) -> Duration {
         Duration::ZERO
     }

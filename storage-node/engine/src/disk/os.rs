@@ -1,9 +1,12 @@
 //! A [`Disk`] backed by a real folder.
 //!
-//! Only one process uses it at a time (an exclusive `flock` on the file `lock`, released when the process exits). New files are
-//! preallocated with `fallocate` where supported. `sync` is `fdatasync`, and names are made durable by an fsync of the folder.
-//! Listings omit folders and hidden files, which never belong to a disk: file systems and desktops put `lost+found` and the like
-//! in the root of a mount.
+//! An exclusive `flock` on the file `lock` keeps other processes out until this one exits.
+//!
+//! New files are preallocated with `fallocate` where supported. File contents are synced with `fdatasync`, and file names with an
+//! `fsync` of the folder.
+//!
+//! Listings omit subfolders and hidden files, such as `lost+found`. Those belong to the file system or a desktop, never to the
+//! engine.
 
 #![allow(clippy::disallowed_methods, reason = "a disk on the file system")]
 
@@ -242,8 +245,11 @@ impl Drop for OsFile {
     }
 }
 
-/// Gradually truncates a file that is unlinked and has no other handle. Just closing it would free all its blocks at once. If the
-/// file system discards freed blocks immediately, every sync on the device would wait for that.
+/// Frees a deleted file's blocks gradually, by truncating it in steps. Does nothing if the file still has a name or another
+/// handle.
+///
+/// Just closing the file would free all its blocks at once. Some file systems discard (TRIM) freed blocks immediately, and every
+/// sync on the device would wait for that large discard.
 fn free_in_steps(file: &File) -> io::Result<()> {
     let facts = file.metadata()?;
     if facts.nlink() > 0 || flock(file, FlockOperation::NonBlockingLockExclusive).is_err() {

@@ -29,7 +29,8 @@ impl ReadOnlyDisk {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             opened => Some(opened?),
         };
-        // Ignore all errors but a conflict. A mounted backup may not support locks, but then no node can be running on it either.
+        // Fail only if another process holds the lock. Other errors may mean that the file system has no locks, as with a mounted
+        // backup. No node can run on such a file system.
         let locked = lock
             .as_ref()
             .map(|it| flock(it, FlockOperation::NonBlockingLockShared));

@@ -63,8 +63,10 @@ fn read_metadata(file: &dyn DiskFile, offset: u64, into: &mut [u8]) -> io::Resul
 }
 
 impl AlignedFile {
-    /// Reads one piece of the file (the blocks that one page of checksums covers), and returns whether all its blocks are intact.
-    /// Returns `None` if the piece lies past the end of the file.
+    /// Reads one piece of the file, and returns whether all its blocks are intact. Returns `None` if the piece lies past the end
+    /// of the file.
+    ///
+    /// A piece is a run of `SUMS_PER_PAGE` blocks, and `piece` is its number.
     pub(super) fn is_piece_whole(&self, piece: usize) -> io::Result<Option<bool>> {
         let first = piece * SUMS_PER_PAGE;
         let mut magic = MAGIC;
@@ -82,8 +84,8 @@ impl AlignedFile {
         let are_whole = blocks.all(|((number, it), sum)| {
             trailer(number as u64, it).starts_with(sum)
                 || (sum == [0; 4] && it == [0; DATA_LEN])
-                // Accept a block that was written since the last sync, because its checksum is not on disk yet. redb writes a few
-                // such blocks after each commit, and no durable data refers to them.
+                // Also accept a mismatch if the block was written since the last sync: its new checksum is not on disk yet. redb
+                // writes a few such blocks after each commit, and no durable data refers to them.
                 || self.checksums.lock().unwritten.contains(&number)
         });
         Ok(Some(are_whole && magic == MAGIC))
@@ -191,8 +193,8 @@ impl DiskFile for AlignedFile {
         self.file.set_len(block_at(blocks))?;
         let mut checksums = self.checksums.lock();
         checksums.unwritten.retain(|it| *it < blocks);
-        // Reset the checksums of the added blocks. With a checksum left over from before a truncation, a new block of zeros would
-        // look like data that was wiped.
+        // Reset the checksums of the added blocks, which contain only zeros. If the file was once longer, old checksums may
+        // remain for these blocks, and would make them look damaged.
         checksums.all.truncate(before);
         let pages = (before..blocks).filter(|it| *it == before || it.is_multiple_of(SUMS_PER_PAGE));
         checksums.unwritten.extend(pages);

@@ -20,37 +20,43 @@ pub struct ChunkEntry {
     pub(crate) sequence: u64,
     /// The record that holds the chunk's bytes.
     pub(crate) location: Location,
-    /// Set only if this chunk is a link, which shares the bytes of another chunk. This field then locates the small log record
-    /// that created the link, and `location` locates the other chunk's record with the bytes.
+    /// The location of the small log record that created this chunk as a link, or `None` for an ordinary chunk.
+    ///
+    /// A link shares the bytes of another chunk. For a link, `location` points at that other chunk's record.
     pub(crate) link: Option<Location>,
-    /// The chunk's digest and owner, duplicated from its log record so that garbage collection need not read that record, which
-    /// may be damaged. Is `None` in entries written by Ringfort's first release, which does not know this field.
+    /// The chunk's digest and owner. They are also in the chunk's log record, but garbage collection needs them even if that
+    /// record is damaged.
+    ///
+    /// This is `None` in entries that Ringfort's first release wrote.
     pub described: Option<([u8; 32], ChunkOwner)>,
 }
 
 impl ChunkEntry {
-    /// Returns the key that decides between two entries for one chunk: the higher rank wins. At equal sequence numbers, an entry
-    /// with its own bytes beats a link (which shares another chunk's bytes). This tie arises because compaction keeps the
-    /// sequence number when it replaces a link with a full copy.
+    /// Returns this entry's rank. Of two entries for the same chunk, the one with the higher rank wins.
+    ///
+    /// The sequence number decides first. Compaction keeps that number when it replaces a link (a pointer to another chunk's
+    /// bytes) with a full copy. So the second field breaks the tie in favour of the full copy.
     pub(crate) const fn rank(&self) -> (u64, bool) {
         (self.sequence, self.link.is_none())
     }
 
-    /// Returns the location of the log record that was written for this chunk id. If the chunk is a link (it shares another
-    /// chunk's bytes), that is the link's small record, not the one with the bytes.
+    /// Returns the location of the log record that created this chunk.
+    ///
+    /// Usually that record holds the chunk's bytes. If the chunk is a link, the record only points at another chunk's bytes.
     pub(crate) fn own_record(&self) -> Location {
         self.link.unwrap_or(self.location)
     }
 
-    /// Returns the log records that this chunk needs: the one with its bytes and, if it only links to another chunk's bytes, the
-    /// record of that link.
+    /// Returns the locations of the log records that this chunk needs.
+    ///
+    /// The first record holds the bytes. If the chunk is a link to another chunk's bytes, the link's own record follows.
     pub(crate) fn records(&self) -> impl Iterator<Item = Location> + use<> {
         std::iter::once(self.location).chain(self.link)
     }
 
-    /// Builds a log entry that stores this chunk with its own bytes, rather than as a link to another chunk. That needs the
-    /// chunk's digest and owner. Returns `None` if this index entry lacks them, as entries written by Ringfort's first release
-    /// do.
+    /// Builds an ordinary `Entry::Chunk` for this chunk, even if the chunk is now a link to another chunk's bytes.
+    ///
+    /// Returns `None` if the index does not have the chunk's digest and owner. Ringfort's first release did not store them there.
     pub(crate) fn to_whole(&self, id: ChunkId) -> Option<Entry> {
         let (digest, owner) = self.described.clone()?;
         Some(Entry::Chunk {
@@ -62,8 +68,9 @@ impl ChunkEntry {
         })
     }
 
-    /// Reconstructs the log entry of a link (a chunk that shares another chunk's bytes) from its index entry. Returns `None`
-    /// unless this chunk is a link that was logged at `at`.
+    /// Reconstructs this chunk's `Entry::Link`, the log entry that points at another chunk's bytes.
+    ///
+    /// Returns `None` if this chunk is not a link, or if the link's record is not at `at`.
     pub(crate) fn link_at(&self, id: ChunkId, at: Location) -> Option<Entry> {
         let (digest, owner) = self.described.clone().filter(|_| self.link == Some(at))?;
         Some(Entry::Link {

@@ -47,8 +47,10 @@ impl Digests {
         &self.changes
     }
 
-    /// Returns a partition's digest for updating, and counts the change. Every update must use this method: the comparison of
-    /// replicas would overlook a change that is not counted.
+    /// Returns a partition's digest for updating, and increments the matching counter in `changes`.
+    ///
+    /// Every update must go through this method. The comparison of replicas relies on that counter to notice that a digest has
+    /// changed.
     fn change(&mut self, partition: PartitionId) -> &mut Digest {
         self.changes[stripe_of(partition)] += 1;
         self.trees.entry(partition).or_default()

@@ -52,7 +52,7 @@ pub struct CheckpointFacts {
     pub counts: TableCounts,
     /// Whether this checkpoint was written in the middle of a rebuild of the index.
     pub(crate) is_rebuilding: bool,
-    /// Identifies this checkpoint. Is zero in checkpoints of release 0.4.0 and earlier, which neither write nor read it.
+    /// Identifies this checkpoint. Releases up to 0.4.0 do not know this field, so the stamp of their checkpoints reads as zero.
     pub(crate) stamp: Stamp,
 }
 

@@ -12,8 +12,10 @@ use crate::segment::location::Position;
 use crate::segment::record_format::FieldReader;
 use ringfort_types::id::ChunkId;
 
-/// A key in the index's table of links (chunks that share another chunk's bytes): the position of the shared bytes, and the
-/// link's chunk id. Keys sort in the same order as their encodings.
+/// A key in the index's table of links. A link is a chunk that shares another chunk's bytes.
+///
+/// `target` is the position of the shared bytes, and `id` is the link's own chunk id. Keys sort in the same order as their
+/// encodings.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct LinkKey {
     pub target: Position,
@@ -21,8 +23,9 @@ pub struct LinkKey {
 }
 
 impl LinkKey {
-    /// Returns a key that sorts just before all links to `target`. It uses the offset one byte earlier, where no record can begin
-    /// because records are aligned.
+    /// Returns a key that sorts just before all links to `target`.
+    ///
+    /// The key uses the offset one byte before `target`. Records are aligned, so no real link has that offset.
     pub(crate) fn before(target: Position) -> Self {
         let offset = target.offset.saturating_sub(1);
         Self {
@@ -72,8 +75,8 @@ pub(super) fn update(
     old: Option<&[u8]>,
     new: Option<&ChunkEntry>,
 ) -> Result<(), redb::Error> {
-    // If the chunk's old entry cannot be decoded, its key in `links` is unknown and cannot be removed. Readers skip such stale
-    // keys, and the next scrub finds them.
+    // If the chunk's old entry cannot be decoded, we cannot work out which key to remove from `links`. A stale key may then
+    // remain. Readers skip stale keys, and the next scrub finds them.
     let old = old.and_then(|old| ChunkEntry::decode(&id.0, old).ok());
     if let Some(link) = old.and_then(|old| LinkKey::of(id, &old)) {
         links.remove(&link.encode()[..])?;

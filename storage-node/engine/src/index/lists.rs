@@ -1,10 +1,12 @@
-//! The index's secondary lists. They hold the keys in each leaf (hash bucket) of a partition, the object rows that may hold
-//! garbage, and the rows that mention uploads. With them, comparisons, garbage collection and listings of uploads need no full
-//! scan.
+//! The index's secondary lists. They let replica comparison, garbage collection and upload listings avoid a full scan.
 //!
-//! The lists are derived from the index's primary tables, and are updated in the same commit. They also store which checkpoint
-//! last updated them. If that is not the latest checkpoint, for example because Ringfort's first release has run on the disk, the
-//! lists are stale. Stale lists are ignored, and are removed and rebuilt in small steps.
+//! There are three lists. `leaves` groups each partition's keys by hash. `bare` holds the object rows that may contain garbage.
+//! `uploads` holds the rows that mention uploads.
+//!
+//! The lists are derived from the index's primary tables, and are updated in the same commit.
+//!
+//! The lists also record which checkpoint last updated them. They are stale if the index has a newer checkpoint, such as one
+//! written by Ringfort's first release. Stale lists are ignored, and are removed and rebuilt in small steps.
 //!
 //! ```text
 //! leaves: key := partition 4 (big-endian), leaf 1, kind 1 (0 object, 1 part, 2 chunk) ‖ key in that table
@@ -141,14 +143,16 @@ impl LeafEntry {
     }
 }
 
-/// Whether garbage collection needs to visit an object's row: the row has no current object, or it names an older version that
-/// was removed or changed. The index keeps such rows in its list `bare`.
+/// Whether garbage collection needs to visit the object row with this `state`. The index keeps such rows in its list `bare`.
+///
+/// A row qualifies if it has no current object. It also qualifies if it records that an older version was removed or changed.
 pub(crate) fn may_hold_garbage(state: &[u8]) -> bool {
     is_bare(state) || overrides_rows(state)
 }
 
-/// Whether a key's row holds no current object. Looks only at the second byte of the encoded `KeyState`, which follows the format
-/// version and is the tag of the optional object.
+/// Whether a row's encoded `KeyState` holds no current object.
+///
+/// This needs no decoding. The first byte is the format version, and the second byte is zero if there is no object.
 pub fn is_bare(state: &[u8]) -> bool {
     matches!(state, [_, 0, ..])
 }
@@ -172,8 +176,10 @@ impl BuildProgress {
         }
     }
 
-    /// Whether the secondary lists can be used. Their `stored` progress must say that they are fully built, and that they were
-    /// last updated by `checkpoint`, the index's latest.
+    /// Whether the secondary lists are complete and up to date.
+    ///
+    /// `stored` is their encoded `BuildProgress`, which names the checkpoint that last updated them. `checkpoint` is the index's
+    /// latest checkpoint. The two must match.
     pub(super) fn is_whole(stored: Option<&[u8]>, checkpoint: Option<&[u8]>) -> bool {
         match (stored.and_then(Self::decode), checkpoint) {
             (Some(it), Some(checkpoint)) => it.reached.is_none() && it.checkpoint == checkpoint,
@@ -216,8 +222,10 @@ impl BuildProgress {
 /// Updates the index's secondary lists within one write transaction.
 pub(super) struct ListWriter<'t> {
     leaves: Table<'t>,
-    /// Entries to insert into `leaves` at the end. Rows arrive in key order, which scatters them over all leaves. Sorting them
-    /// first means that each page is read and written only once.
+    /// New entries for the table `leaves`, buffered until `close` sorts and inserts them.
+    ///
+    /// Rows arrive in key order, but `leaves` is ordered by hash. Inserting in the table's own order reads and writes each page
+    /// only once.
     added: Vec<(Vec<u8>, Vec<u8>)>,
     bare: Table<'t>,
     uploads: Table<'t>,
@@ -313,8 +321,8 @@ impl<'t> ListWriter<'t> {
         let Some((row, value)) = new else {
             return Ok(());
         };
-        // The row's entry in `leaves` needs no update if the row has only moved in the log, as in compaction. This is safe even
-        // if `leaves` is being rebuilt and lacks the entry, because the rebuild will add it.
+        // Skip the update of `leaves` if only the row's position in the log has changed, as in compaction. If `leaves` is being
+        // rebuilt and does not list the row yet, the rebuild will add it.
         if !is_as_before(row) {
             self.add_to_leaf(table, key, row);
         }
@@ -495,8 +503,10 @@ fn get(
 mod tests {
     use super::*;
 
-    /// Lists in format version 1 must be rebuilt even if they are marked as complete. After a downgrade, the older software keeps
-    /// the lists that it knows up to date, but leaves stale entries in `uploads`.
+    /// Secondary lists in format version 1 must be rebuilt, even if they are marked as complete.
+    ///
+    /// Suppose that a node is downgraded to a release that writes version 1. That release does not update the `uploads` list, but
+    /// still marks the lists as complete.
     #[test]
     fn lists_of_version_one_are_cleared_and_rebuilt() {
         let backend = redb::backends::InMemoryBackend::new();

@@ -121,7 +121,7 @@ pub trait Snapshot: Send {
     fn facts(&self) -> Result<Vec<(FactKey, FactEntry)>, IndexError>;
     fn segments(&self) -> Result<BTreeMap<u64, SegmentEntry>, IndexError>;
     fn digests(&self) -> Result<Vec<(PartitionId, Digest)>, IndexError>;
-    /// Returns the stored usage totals, and whether the last checkpoint wrote them. If it did not, they are stale.
+    /// Returns the stored usage totals, and whether they are up to date. They are up to date if the last checkpoint wrote them.
     fn sums(&self) -> Result<(StoredSums, bool), IndexError>;
     /// Returns the last checkpoint, or `None` if none was ever written.
     fn checkpoint(&self) -> Result<Option<CheckpointFacts>, IndexError>;
@@ -142,7 +142,8 @@ pub struct IndexBatch<'a> {
     /// count as stale.
     pub(crate) sums: Option<StoredSums>,
     pub checkpoint: CheckpointFacts,
-    /// Whether to update the [lists], if they exist. Otherwise they go stale until they are rebuilt.
+    /// Whether this checkpoint also updates the secondary [lists], if they exist. If `false`, the lists are stale until they are
+    /// rebuilt.
     pub(crate) with_lists: bool,
 }
 
@@ -160,18 +161,23 @@ pub trait Index: Send + Sync + Debug {
     fn reread(&self) -> Result<Box<dyn Snapshot>, IndexError>;
     /// Writes atomically and durably. Blocks; for the checkpoint thread only.
     fn write(&self, changes: &IndexBatch<'_>) -> Result<(), IndexError>;
-    /// Runs one step of rebuilding the stale secondary lists, handling about `entries` entries. Without `has_room`, it only
-    /// removes old entries. Returns whether there is more to do. Blocks, and checkpoints wait until the step has finished.
+    /// Runs one step of rebuilding the stale secondary lists, and returns whether more steps are needed.
+    ///
+    /// A step removes or adds about `entries` list entries. Entries are added only if `has_room` is set.
+    ///
+    /// The call blocks, and checkpoints wait for it.
     fn list_on(&self, entries: usize, has_room: bool) -> Result<bool, IndexError>;
     /// Runs one step of copying the index to a new file, and returns whether there is more to do. The last step replaces the old
     /// file with the new one. Checkpoints continue between steps, and are written to both files. Blocks.
     fn renew_on(&self) -> Result<bool, IndexError>;
-    /// Sets the folder and format of the new file into which [`Self::renew_on`] copies the index. If such a file is partly
-    /// written, it is abandoned.
+    /// Sets the folder and format of the new file into which [`Self::renew_on`] copies the index. Any copy in progress is
+    /// abandoned.
     fn renew_into(&self, place: IndexPlace);
     fn place(&self) -> IndexPlace;
-    /// Verifies one fixed-size section of the index file, the one with the number `piece`. Returns whether all its blocks match
-    /// their checksums, including unused blocks. Returns `None` if the section lies past the end of the file.
+    /// Returns whether every block in one piece of the index file matches its checksum. Unused blocks are checked too.
+    ///
+    /// Pieces have a fixed size, and `piece` is the number of the one to check. Returns `None` if that piece lies past the end of
+    /// the file.
     fn is_piece_whole(&self, piece: usize) -> Option<bool>;
     /// The length of the file, and whether it is [aligned].
     fn file_facts(&self) -> Result<(u64, bool), IndexError>;

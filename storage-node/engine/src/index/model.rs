@@ -1,8 +1,12 @@
-//! A randomised test of the index. It mixes checkpoints, long-lived snapshots and the copying of the index to a new file, on a
-//! disk that may fail any call or lose power.
+//! A randomised test of the index. It mixes checkpoints, long-lived snapshots, and copying the index to a new file. The disk may
+//! fail any call or lose power.
 //!
-//! A snapshot that is held keeps returning the same data, or reports that it has ended. A new snapshot shows one whole
-//! checkpoint: the last successful one, or a later one that reported failure. A transient error is never reported as damage.
+//! An open snapshot must keep returning the same data, or report that it is no longer valid.
+//!
+//! A new snapshot must show exactly one checkpoint. That is either the last successful checkpoint, or a later one that took
+//! effect despite reporting an error.
+//!
+//! A transient error must never be reported as damage.
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 

@@ -1,5 +1,7 @@
-//! Where a disk's index is stored: beside its segments, or in a folder on a faster device. The index is moved by copying it to
-//! that folder. The disk switches to the copy at the moment when the original file is removed.
+//! Where a disk's index is stored: beside the segments, or in a folder on a faster device.
+//!
+//! To move the index, the engine copies the file to that folder and then removes the original. The removal is what makes the move
+//! take effect.
 
 use super::redb_index::INDEX_NAME;
 use crate::disk::Disk;
@@ -60,8 +62,8 @@ pub(crate) fn forget_index(disk: &dyn Disk) -> io::Result<()> {
     }
     disk.create(DOUBT_NAME, 0)?;
     if had_inventory {
-        // Replace the inventory file with an empty one instead of leaving none. Without that file, the next start would ignore
-        // the separate index folder and build the index on the data disk, which may have no room for it.
+        // Write an empty inventory file in place of the deleted one. A disk without that file ignores the separate index folder.
+        // The next start would then build the index on the data disk, which may have no room for it.
         Inventory::default().write(disk).map_err(io::Error::other)?;
     }
     disk.sync_directory()
@@ -77,9 +79,10 @@ impl Engine {
         Ok(Inventory::read(disk)?.is_some_and(|it| it.is_index_moved) && !has_index(disk)?)
     }
 
-    /// Upgrades the disk to the formats of feature level 5: writes an inventory (a file that lists the segments that the disk
-    /// needs), and converts the index to aligned blocks. Also moves the index to [`EngineOptions::index_folder`], if set. Does
-    /// nothing if the disk is already upgraded, or lacks the space.
+    /// Upgrades the disk to the formats of feature level 5. Does nothing if the disk is already upgraded, or lacks the space.
+    ///
+    /// The upgrade writes the inventory file, which lists the disk's segments, and converts the index to aligned blocks. If
+    /// [`EngineOptions::index_folder`] is set, the index also moves to that folder.
     ///
     /// # Errors
     /// As [`Engine::renew_index`].
@@ -106,7 +109,8 @@ impl Store {
             return Ok(false);
         }
         self.gate.check()?;
-        // Set the inventory in memory first: even a failed write may leave one on disk, which must then be kept up to date.
+        // Set the in-memory inventory before writing the inventory file. Even a failed write may create the file, and the engine
+        // must keep it up to date from then on.
         self.inventory.lock().get_or_insert_default().is_index_moved = wanted.is_moved;
         self.update_inventory()?;
         let synced = self.disk.sync_directory();

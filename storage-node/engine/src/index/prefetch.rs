@@ -50,7 +50,8 @@ impl DatabaseHandle {
             }
             Ok::<_, IndexError>(false)
         };
-        // Sample again after reading the whole file, because memory may be too small to keep all of it.
+        // Stop if a sample of lookups is fast. Otherwise try reading the whole file, and take a second sample. The second sample
+        // is needed because the file may not fit into memory.
         if !is_cold(0)? || (self.read_whole(entries.len()) && !is_cold(share / 2)?) {
             return Ok(());
         }
@@ -68,8 +69,10 @@ impl DatabaseHandle {
         })
     }
 
-    /// Reads the whole file into the page cache if that is cheaper than `lookups` seeks, and returns whether it did. Errors are
-    /// not reported: a bad block may be unused, and otherwise a later lookup reports it.
+    /// Reads the whole index file into the page cache, if that is cheaper than `lookups` random reads. Returns whether the file
+    /// was read.
+    ///
+    /// A read error just returns `false`. The bad block may be unused. If it is in use, a later lookup reports the error.
     pub(super) fn read_whole(&self, lookups: usize) -> bool {
         const PIECE_BYTES: usize = 1 << 20;
         let most = SMALL_INDEX_BYTES.min(BYTES_PER_SEEK.saturating_mul(lookups as u64));

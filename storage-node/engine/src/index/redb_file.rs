@@ -1,4 +1,5 @@
-//! Runs redb on a [`Disk`](crate::disk::Disk), so that it sees the same faults as the segments and reads only what it wrote.
+//! Runs redb on a [`Disk`](crate::disk::Disk), and adds a checksum to every block of its file. Simulated disk faults thus reach
+//! the index as well as the segments.
 //!
 //! ```text
 //! file  := block*                     block := 4096 bytes of redb's file ‖ crc32c 4 ‖ 1 as 4 bytes
@@ -7,9 +8,11 @@
 //!
 //! From feature level 5, the same blocks are stored [aligned](super::aligned).
 //!
-//! redb does not check pages that it reads: a flipped bit in a branch would make it answer "there is no such row", which no
-//! checksum of a value can catch. So every block carries one. Block 0, redb's header, is verified only by redb's own checksums.
-//! It is overwritten in place, so a power loss can tear it, and our checksum would then condemn an index that redb can recover.
+//! The block checksums are needed because redb does not verify the pages that it reads. A flipped bit in a branch page could make
+//! a row seem absent, and the row's own checksum would never be checked.
+//!
+//! Our checksum is ignored for block 0, which holds redb's header. redb overwrites that block in place, so a power loss can leave
+//! it half written. redb can recover from that using its own checksums, whereas ours would reject the file.
 //!
 //! redb gives up on a file after one failed call, so a failed read is retried before redb sees the error.
 
@@ -45,7 +48,8 @@ pub(super) enum AccessMode {
 /// more detail than redb reports.
 #[derive(Debug)]
 pub(super) struct FileLease {
-    /// The calls in progress. The lock is released during each call, so that a hung disk cannot block other threads on it.
+    /// The disk calls in progress. This lock is not held during a call, so a hung disk cannot block the threads that need the
+    /// lock.
     calls: Mutex<ActiveCalls>,
     finished: Condvar,
     has_failed: AtomicBool,

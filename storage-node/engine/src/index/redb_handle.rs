@@ -1,5 +1,7 @@
-//! One open redb instance on the index file. redb refuses all further work after one failed disk call. The engine then discards
-//! the instance and opens a new one, with which readers continue.
+//! One open redb instance on the index file.
+//!
+//! redb refuses all further work after one failed disk call. The engine then replaces the instance, and readers continue with the
+//! new one.
 //!
 //! redb does not check what it reads, and panics on some damage. So every value carries our checksum, and every call catches
 //! panics. Damage then leads to a rebuild of the index, and never takes the process down.
@@ -55,8 +57,9 @@ pub(super) fn failed<E: Into<redb::Error>>(what: &str) -> impl Fn(E) -> IndexErr
 }
 
 pub(super) struct DatabaseHandle {
-    /// The tables that are kept open for lookups. Is `None` during a commit, and replaced after it. This field comes first so
-    /// that it is dropped before the database.
+    /// The tables that are kept open for lookups. A commit sets this to `None`, and installs new tables when it ends.
+    ///
+    /// This field is declared first so that it is dropped before `database`.
     open_tables: RwLock<Option<Arc<OpenTables>>>,
     database: Database,
     pub(super) file: Arc<dyn DiskFile>,
@@ -151,8 +154,9 @@ impl DatabaseHandle {
         })
     }
 
-    /// Writes a checkpoint to the new file into which the index is being copied. This skips the secondary lists, which are built
-    /// once the file is complete. Ringfort's first release writes all its checkpoints this way.
+    /// Writes a checkpoint without updating the secondary lists, just as Ringfort's first release does.
+    ///
+    /// This is used on the new file while the index is being copied. The new file gets its lists once the copy is complete.
     pub(super) fn write_to_copy(&self, changes: &IndexBatch<'_>) -> Result<(), IndexError> {
         self.commit("checkpoint", |transaction| {
             write_changes(transaction, changes, None)

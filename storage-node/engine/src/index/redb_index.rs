@@ -17,8 +17,8 @@ use std::io;
 use std::sync::Arc;
 
 pub(crate) const INDEX_NAME: &str = "index.redb";
-/// The name of the new file into which the index is copied. Once complete, it replaces the index file. If a crash leaves it
-/// behind, it is discarded.
+/// The name of the temporary file into which the index is copied. A complete copy replaces the index file. A copy that a crash
+/// has left behind is discarded.
 pub(crate) const RENEWED_NAME: &str = "index-renewed";
 
 /// The open index file.
@@ -122,8 +122,10 @@ impl RedbIndex {
         }
     }
 
-    /// Replaces the index file with a complete copy. The caller hands over the locks `writing` and `renewal`, which ensure that
-    /// the copy misses no checkpoint and that no other copy begins.
+    /// Replaces the index file with `renewed`, a complete copy of it.
+    ///
+    /// The caller passes in the guards `writing` and `renewal`. While these are held, no checkpoint can be written and no other
+    /// copy can begin.
     fn replace_by(
         &self,
         renewed: DatabaseHandle,
@@ -210,9 +212,11 @@ impl Index for RedbIndex {
     fn write(&self, changes: &IndexBatch<'_>) -> Result<(), IndexError> {
         let _writing = self.writing.lock();
         let handle = self.handle_to_write()?;
-        // If the index is being copied to a new file, pause the copying until this checkpoint is in both files. Applying a
-        // checkpoint needs each entry's old value, to update the derived tables. So the copying must not bring the new values
-        // into the new file first.
+        // The index may be in the middle of being copied to a new file. This lock pauses the copying until the checkpoint is in
+        // both files.
+        //
+        // Otherwise the copying could bring the checkpoint's values into the new file early. The checkpoint would then not find
+        // the old values there, and it needs them to update the derived tables.
         let mut renewal = self.renewal.lock();
         let written = handle.write(changes);
         if written.is_err() {
@@ -242,8 +246,8 @@ impl Index for RedbIndex {
             Some(renewal) => renewal,
             none => none.insert(self.begin_renewal()?),
         };
-        // Take the snapshot and copy from it while holding the `renewal` lock. A checkpoint that is newer than the snapshot then
-        // reaches the new file afterwards, and is not overwritten with older entries.
+        // Hold the `renewal` lock from taking the snapshot until this step has been copied. Otherwise a checkpoint could write to
+        // the new file in between, and the snapshot's older entries would overwrite the checkpoint's.
         let copied = renewal.copy_on(|| self.read());
         let may_go_on = renewal.may_go_on();
         drop(slot);
@@ -258,8 +262,8 @@ impl Index for RedbIndex {
 
         let writing = self.writing.lock();
         let mut slot = self.renewal.lock();
-        // The lock was released above. Meanwhile, another caller may have installed the new index file and begun yet another, so
-        // check that the current one is complete.
+        // Check again that the copy in `slot` is complete. While the lock was released, another caller may have installed our
+        // copy and started a new one.
         match slot.take_if(|it| it.is_complete()) {
             Some(renewal) => self
                 .replace_by(renewal.finish()?, writing, slot)
@@ -282,9 +286,11 @@ impl Index for RedbIndex {
         let _writing = self.writing.lock();
         let file = self.handle_to_read().ok().and_then(|it| it.aligned.clone());
         let checked = file.and_then(|it| it.is_piece_whole(piece).ok());
-        // Return `Some(false)` if the blocks could not be verified, because a read failed or the file has the older, unaligned
-        // format. The caller then walks the B-trees. Only that walk can tell whether a suspect block (unreadable, or all zeros in
-        // the older format) is in use.
+        // `checked` is `None` if a read failed, or if the file has the older, unaligned format. Report the piece as not intact,
+        // so that the caller walks the B-trees instead.
+        //
+        // An unreadable block matters only if it is in use, and only the walk can tell. The same goes for a block of zeros in the
+        // older format.
         checked.unwrap_or(Some(false))
     }
 

@@ -23,8 +23,10 @@ use std::sync::Arc;
 pub(super) struct RedbSnapshot {
     transaction: ReadTransaction,
     handle: Arc<DatabaseHandle>,
-    /// Set if this snapshot was taken through a second redb instance, opened to bypass the cache. The main instance does not know
-    /// about that reader, so this field holds the same snapshot there, which keeps the pages from being overwritten.
+    /// A matching snapshot in the main redb instance, held so that the main instance does not overwrite the pages being read.
+    ///
+    /// This is set only if `self` reads through a second redb instance, to bypass the cache. The main instance does not know
+    /// about such readers.
     held: Option<Box<Self>>,
 }
 

@@ -114,8 +114,8 @@ pub(crate) fn part_key(
     .concat()
 }
 
-/// Decodes an index key of the table `objects`, without its leading bucket id. The result names an object or one of its older
-/// versions. Returns `None` if the bytes are invalid.
+/// Decodes a key of the index's `objects` table, and returns the part after the bucket id. That part names an object or one of
+/// its older versions. Returns `None` if the bytes are invalid.
 fn object_of(bytes: &[u8]) -> Option<ObjectKey> {
     let key = bytes.get(size_of::<BucketId>()..)?;
     ObjectKey::parse_row(std::str::from_utf8(key).ok()?)

@@ -1,5 +1,7 @@
-//! Stores the [usage totals](crate::sums) in the index. Like the [lists](super::lists), they record the checkpoint that wrote
-//! them, so that stale totals can be recognised.
+//! Stores the [usage totals](crate::sums) in the index.
+//!
+//! The table also records which checkpoint last updated it, so that stale totals can be recognised. The [lists](super::lists) do
+//! the same.
 //!
 //! ```text
 //! key := partition 4 ‖ bucket 16, or nothing for the partition's records      value := objects 8, bytes 8 ‖ crc32c
@@ -13,8 +15,10 @@ use crate::usage::UsageDelta;
 use ringfort_ring::id::PartitionId;
 use ringfort_types::id::BucketId;
 
-/// Identifies a total. With a bucket, it is that bucket's usage in the partition. Without one, it is the size of all the
-/// partition's live records.
+/// Identifies a usage total.
+///
+/// `(Some(bucket), partition)` is the bucket's usage within the partition. `(None, partition)` is the size of all the partition's
+/// live records.
 pub(crate) type SumKey = (Option<BucketId>, PartitionId);
 
 #[derive(Debug, Default)]

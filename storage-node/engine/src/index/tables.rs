@@ -16,17 +16,20 @@ pub(super) const SEGMENTS: Definition = TableDefinition::new("segments");
 pub(super) const DIGESTS: Definition = TableDefinition::new("digests");
 pub(super) const SUMS: Definition = TableDefinition::new("sums");
 pub(super) const META: Definition = TableDefinition::new("meta");
-/// Duplicates the object rows that hold unpublished change events. This table is queried every second, so unlike the optional
-/// secondary lists it is never dropped. A downgrade cannot make it stale: Ringfort versions that do not know this table cannot
-/// read rows with events either.
+/// Holds a duplicate of each object row that has unpublished change events.
+///
+/// The table is queried every second, so it is always kept complete, unlike the optional secondary lists.
+///
+/// A downgrade cannot make the table stale. A release that does not know the table cannot read rows with events either.
 pub(super) const OUTBOXES: Definition = TableDefinition::new("outboxes");
 /// The [lists](super::lists), which are derived from the other tables.
 pub(super) const LEAVES: Definition = TableDefinition::new("leaves");
 pub(super) const BARE: Definition = TableDefinition::new("bare");
 pub(super) const UPLOADS: Definition = TableDefinition::new("uploads");
 
-/// The tables that are copied when the index moves to a new file, in that order: all except the secondary lists. Each table must
-/// precede those that are derived from it.
+/// The tables to copy when the index moves to a new file. These are all tables except the secondary lists.
+///
+/// They are copied in this order. A derived table must come after its source table.
 pub(super) const ALL: [Definition; 10] = [
     OBJECTS, PARTS, CHUNKS, LINKS, FACTS, SEGMENTS, DIGESTS, OUTBOXES, SUMS, META,
 ];

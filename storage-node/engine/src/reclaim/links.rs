@@ -1,9 +1,10 @@
-//! A *link* is a chunk that shares the bytes of another chunk. Before compaction deletes a segment, this module gives each link
-//! that points into it a full copy of those bytes.
+//! Handles *links* during compaction. A link is a chunk that shares the bytes of another chunk.
 //!
-//! The new record keeps the link's sequence number, like every record that compaction copies. The space for it is already
-//! accounted for, both when a segment is chosen and in the disk's free space: each link adds its full size to the live bytes of
-//! the segment that it points into.
+//! Before a segment is deleted, each link that points into it is replaced with a full copy of the bytes. The copy keeps the
+//! link's sequence number, like every record that compaction copies.
+//!
+//! Each link already counts at full size in the live bytes of the segment that it points into. So compaction sees the cost of
+//! these copies when it chooses a segment, and the disk has set space aside for them.
 
 use super::{Compactor, InFlight, read_whole};
 use crate::index::doubt;
@@ -14,8 +15,9 @@ use crate::types::{CompactReport, EngineError};
 use bytes::Bytes;
 
 impl Compactor {
-    /// Rewrites the links (chunks that share bytes stored in `segment`) as chunks with their own bytes, starting after `after`.
-    /// Returns the last link handled, or `None` if no more follow.
+    /// Replaces the links that point into `segment` with full copies. A link is a chunk that shares another chunk's bytes.
+    ///
+    /// Starts with the first link after `after`. Returns the last link handled, or `None` if no more follow.
     pub(super) fn copy_links(
         &self,
         segment: &SegmentFile,
@@ -48,8 +50,8 @@ impl Compactor {
                     in_flight.bytes += chunk.location.record_len();
                     report.bytes_copied += chunk.location.record_len();
                 }
-                // The shared bytes are damaged, so skip this link. Compaction's final check will see that it still points into
-                // this segment, report the damage, and keep the segment.
+                // The link points at damaged bytes, so skip it. Compaction's final check will find that the link still points
+                // into this segment. That check then reports the damage and keeps the segment.
                 Err(EngineError::Corrupt { .. }) => {}
                 Err(error) => return Err(error.clone()),
             }

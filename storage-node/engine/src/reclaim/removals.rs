@@ -13,14 +13,16 @@ use crate::types::EngineError;
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// Rows looked up in one step.
+/// The number of rows that one call of `repeat_removals` looks up in the index before it returns.
 const ROWS_A_PIECE: usize = 10_000;
 
 impl Compactor {
-    /// Writes a new removal record for each deleted row that a segment older than `victim` still holds. `victim` is damaged, and
-    /// the original removal records may have been in it. Newer segments need no scan, because a row always precedes its removal.
+    /// Writes new removal records for deleted rows, because the originals may have been in the damaged segment `victim`.
     ///
-    /// Scans at most one segment, starting at `from`. Returns where to resume, or `None` at the end.
+    /// A deleted row needs a new removal if the row's record is in a segment older than `victim`. Newer segments need no scan,
+    /// because a row always precedes its removal.
+    ///
+    /// Each call scans at most one segment, starting at `from`. Returns where to resume, or `None` at the end.
     pub(super) fn repeat_removals(
         &self,
         victim: u64,
@@ -64,7 +66,8 @@ impl Compactor {
         }))
     }
 
-    /// Queues a removal for the row in `record` if the row is gone from the index, but a rebuild would bring it back.
+    /// Queues a new removal record if the row in `record` has been deleted. Without a removal in the log, a rebuild of the index
+    /// would bring the row back.
     fn remove_if_gone(&self, record: &Record, in_flight: &mut InFlight) -> Result<(), EngineError> {
         let Entry::Row { key, ballot, .. } = &record.entry else {
             return Ok(());

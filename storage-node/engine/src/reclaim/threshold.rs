@@ -1,16 +1,21 @@
 //! Decides how much garbage makes a segment worth compacting. The fuller the disk, the lower the threshold. No I/O.
 //!
-//! While clients only overwrite data, compaction waits: each segment's garbage keeps growing, so compacting later means copying
-//! less. It does not wait if the amount of data shrinks, because users expect deletes to free space. Nor does it wait if the
-//! amount grows, as when partitions move to this disk, because the space will be needed soon.
+//! The threshold stays high while the amount of live data is steady, that is, while clients only overwrite. Each segment's
+//! garbage then keeps growing, so compacting later means copying less.
+//!
+//! There is no such delay while live data shrinks, because users expect deletes to free space. There is none while live data
+//! grows either, as when partitions move to this disk: the space will be needed soon.
 
 /// The percentage of garbage that a segment may keep on a disk with plenty of room.
 const PERCENT_MAX: u64 = 40;
-/// The percentage of garbage that a segment may keep on a disk that is almost full. Compaction thus copies at most 49 bytes for
-/// each byte that it frees.
+/// The lowest threshold for compaction, in percent of garbage per segment. It applies on a disk that is almost full.
+///
+/// At 2 %, compaction copies at most 49 bytes for each byte that it frees.
 const PERCENT_MIN: u64 = 2;
-/// Below this size, a segment's garbage may be only the padding between commits. Compaction would not free that, because the
-/// copied records are padded too.
+/// The least garbage for which a mostly live segment is compacted.
+///
+/// A smaller amount may be only the padding between commits. Compaction would not free that, because the copied records are
+/// padded too.
 const BYTES_MIN: u64 = 64 << 10;
 
 /// A disk's live bytes when compaction last ran out of work. It is the baseline that tells whether the amount of data is steady.
@@ -34,16 +39,21 @@ pub(super) struct Garbage {
 /// How much garbage a segment of this disk may contain before it is worth compacting.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct GarbageThreshold {
-    /// The percentage of garbage that a segment may keep. Is `None` on a full disk, where deletes are waiting for any space.
+    /// The percentage of garbage that a segment may keep.
+    ///
+    /// On a full disk this is `None`, and no percentage is tolerated. Even deletes need space, so small gains matter there.
     percent: Option<u64>,
 }
 
 impl GarbageThreshold {
-    /// Computes the threshold from the room that the log has left to grow. For example, if that room is 10 % of the space
-    /// available to the log, a segment may keep 10 % garbage.
+    /// Computes the threshold from how much room the log has left to grow. For example, with 90 GiB written and 10 GiB of room, a
+    /// segment may keep 10 % garbage.
     ///
-    /// The room excludes twice the reserve, so compaction stops only when the disk is well clear of being full. If the amount of
-    /// data `is_steady`, the threshold stays at its maximum until the room is almost gone.
+    /// The room is `free_bytes` minus twice `reserve_bytes`. This margin keeps compaction going until the disk is well clear of
+    /// being full.
+    ///
+    /// `is_steady` means that live data is neither growing nor shrinking. The threshold then stays at its maximum until the room
+    /// is almost gone.
     pub(super) fn new(
         written_bytes: u64,
         free_bytes: u64,

@@ -1,5 +1,7 @@
-//! The first phase of recovery: loads the state of the last checkpoint. It reads the anchor file (the disk's ids and synced
-//! position), the inventory (its list of needed segments) and the index.
+//! The first phase of recovery, which loads the state of the last checkpoint from the index.
+//!
+//! This phase reads two more files. The anchor holds the disk's ids and the log's synced position. The inventory lists the
+//! segments that must exist.
 
 use super::removals::{ContestedKeys, Removals};
 use super::{Recovery, io_failure, lost, missing};
@@ -181,8 +183,9 @@ fn cannot_open_index(error: &IndexError) -> EngineError {
     }
 }
 
-/// Returns a checkpoint stamp with a fresh run id, which marks all checkpoints until the disk is next opened. The id differs from
-/// the previous one even if the random value `boot` is the same.
+/// Returns a stamp with a new run id. All checkpoints carry this id until the disk is next opened.
+///
+/// The hash includes the disk's previous state, so the id changes even if the random value `boot` repeats.
 fn new_run(boot: [u8; 16], anchor: &Anchor, inventory: Option<&Inventory>) -> Stamp {
     let mut hasher = blake3::Hasher::new();
     let mut stamp = Stamp::default();
@@ -216,9 +219,12 @@ fn empty_state(stamp: Stamp, first_segment: u64) -> State {
     }
 }
 
-/// Stores the run id, which is new each time the disk is opened, in the inventory file. Checkpoints carry that id, so the disk
-/// can tell its own index from that of a clone. Call this before changing the log or writing a checkpoint, or the disk could
-/// later trust a clone's index.
+/// Stores the current run id in the disk's inventory file.
+///
+/// The run id changes each time the disk is opened, and every checkpoint of the index carries it. The next start compares the
+/// two, to detect an index that belongs to a clone of this disk.
+///
+/// Call this before changing the log or writing a checkpoint. Otherwise a clone's index could pass that comparison.
 fn record_run(
     disk: &dyn Disk,
     inventory: &mut Inventory,
@@ -231,11 +237,11 @@ fn record_run(
     inventory.write(disk)
 }
 
-/// Raises the next sequence number above that in every segment's header. The records alone do not show which numbers were used,
-/// because compaction may have deleted the newest ones.
+/// Raises `next_sequence` above the sequence numbers in all segment headers. The records alone do not show which numbers were
+/// used, because compaction may have deleted the newest records.
 ///
-/// Numbers must never go back: a new removal record with too low a number would look older than every other segment, and
-/// compaction would drop it as obsolete.
+/// Sequence numbers must never go backwards. Compaction drops a removal record once no older segment remains. With too low a
+/// number, a new removal would be dropped too early.
 fn skip_used_sequences(state: &mut State) {
     let first_sequences = state.segments.values().map(|it| it.file.first_sequence);
     if let Some(begun) = first_sequences.max() {
@@ -341,7 +347,8 @@ impl<'a> SegmentLoader<'a> {
                 continue;
             }
 
-            // Only the log above the checkpoint is read and checked for continuity, so older files need not be opened.
+            // Do not open segments that are older than the checkpoint. Recovery reads and checks only the log after the
+            // checkpoint.
             let is_below = number < stored.checkpoint.position.segment;
             let file = if is_below {
                 SegmentFile::listed(
@@ -363,8 +370,8 @@ impl<'a> SegmentLoader<'a> {
             state.segments.insert(number, segment);
         }
 
-        // The first checkpoint should write the whole list of segments, but writes only those marked as changed. The loop above
-        // has marked the existing segments, so mark the missing ones too.
+        // Mark the missing segments as changed, so that the next checkpoint updates their entries in the index. The loop above
+        // has already marked the existing segments.
         state.active.segments.extend(&self.gone);
         Ok(())
     }

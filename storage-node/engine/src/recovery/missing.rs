@@ -1,12 +1,17 @@
-//! Checks that no segment is missing before the index is rebuilt.
+//! Checks that no segment file is missing before the index is rebuilt.
 //!
-//! Compaction deletes segments, so a gap in their numbers proves nothing. If a segment really is missing, the rebuilt index lacks
-//! its rows. It also lacks that segment's removal records, so deleted data may come back. So before the old index is deleted, the
-//! disk durably records that it must not vote in any partition. It also logs again the metadata, such as epochs, that survives
-//! only in the index. It then joins each partition as a new replica, and copies what it lacks.
+//! A rebuild without a segment would lose that segment's rows. It would also lose the segment's removal records, so deleted data
+//! could come back. A gap in the segment numbers proves nothing, because compaction deletes segments too. So the check uses the
+//! old index's list of segments.
 //!
-//! If the old index is unreadable, the inventory still lists the segments. But it does not say what a missing segment held, so
-//! the disk refuses to open. A disk without an inventory cannot notice the loss, and the rebuild proceeds.
+//! If a segment is missing, the disk takes two steps before it deletes the old index. It durably records that it must not vote in
+//! any partition. It also logs any metadata, such as epochs, that now exists only in the index. Later the disk joins each
+//! partition as a new replica, and copies the data that it lacks.
+//!
+//! If the old index is unreadable, the check uses the list in the inventory file instead. That list does not say what a missing
+//! segment held, so a disk that lacks a segment refuses to open.
+//!
+//! With neither a readable index nor an inventory, a loss goes unnoticed and the rebuild proceeds.
 
 use super::super::index::facts::{CheckpointFacts, SegmentEntry};
 use super::super::index::place::IndexPlace;
@@ -98,9 +103,10 @@ pub(crate) fn missing_segments(
 ) -> Vec<u64> {
     // A segment without live records is not needed: compaction may have deleted it.
     let listed = listed.into_iter().filter(|(_, entry)| entry.live_bytes > 0);
-    // Compaction never deletes a segment that is newer than the checkpoint, so every number from there on must exist. The
-    // exception is a checkpoint written during an index rebuild: it lies in the middle of the old log, and gaps after it are
-    // normal.
+    // Expect every segment number from the checkpoint's onwards, because compaction deletes only older segments.
+    //
+    // This does not hold for a checkpoint written during a rebuild of the index. Such a checkpoint lies in the middle of an
+    // already compacted log, so gaps after it are normal.
     let newest = there.last().copied().unwrap_or(0);
     let above = (checkpoint.position.segment..=newest).filter(|_| !checkpoint.is_rebuilding);
     let expected: BTreeSet<u64> = listed.map(|(number, _)| number).chain(above).collect();

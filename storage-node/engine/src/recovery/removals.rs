@@ -1,12 +1,17 @@
-//! Makes an index rebuild apply *removals* (log records that delete a row or chunk) correctly, using bounded memory however many
-//! there are.
+//! Handles *removals* during a rebuild of the index. A removal is a log record that deletes a row or chunk.
 //!
-//! Records are applied in log order. Compaction copies removals forward, so one may come after a newer write; its lower sequence
-//! number shows that it does not apply to that write. One case needs more care: a row was removed and rewritten with a lower
-//! ballot, as on a disk that left a partition and came back. Until the removal is reached, the removed row hides the new one,
-//! because the higher ballot wins. Such keys are *contested*. Their hashes are recorded in a fixed number of bits, which may give
-//! false positives. They are decided again at the end, when their removals are known: in batches, with as many passes over the
-//! log as needed.
+//! The rebuild applies records in log order. Compaction copies removals to the end of the log, so an old removal may follow a
+//! newer write. The rebuild compares their sequence numbers, and keeps the newer write.
+//!
+//! One case needs more care. Suppose that a row is written with ballot 9, removed, and then written with ballot 5. This can
+//! happen when a disk leaves a partition and rejoins it. If compaction has moved the removal, the rebuild sees both writes first.
+//! The higher ballot wins, so the rebuild wrongly discards the second write.
+//!
+//! The rebuild therefore marks such a key as *contested*. At the end, it reads the log again to find the removals of contested
+//! keys, and corrects their rows.
+//!
+//! Memory use is bounded. The marks are kept in a bitmap of fixed size, which may give false positives. The removals are
+//! collected in batches, and each batch rereads the log.
 
 use super::super::index::rows::{RowTable, index_key};
 use super::super::segment::file::SegmentFile;
@@ -19,8 +24,8 @@ use ringfort_types::id::{ChunkId, RowKey};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-/// Tracks whether the rows and chunks in corrupt records were deleted later. Maps each of them to the sequence number of its
-/// latest removal.
+/// Tracks whether the rows and chunks in corrupt records were deleted later. For each such row or chunk, the maps hold the
+/// sequence number of the latest removal.
 #[derive(Debug, Default)]
 pub(super) struct Removals {
     rows: HashMap<(RowTable, Vec<u8>), u64>,
@@ -70,9 +75,10 @@ impl Removals {
 /// 1 in 64 other keys is a false positive.
 const BITS: u128 = 1 << 26;
 
-/// The keys that an index rebuild must revisit, because the log has two rows for them and the earlier row has the higher ballot.
-/// That row wins unless it was removed, which is known only at the end of the log. The set stores hashes, so it may report false
-/// positives.
+/// The set of keys that a rebuild of the index must revisit at the end. It stores hashes, so it may report false positives.
+///
+/// A key is added if the log has two rows for it, and the earlier row has the higher ballot. The earlier row wins unless it was
+/// removed, and the rebuild learns that only by reading the rest of the log.
 #[derive(Debug, Default)]
 pub(super) struct ContestedKeys {
     bits: Vec<u64>,
@@ -110,8 +116,10 @@ impl ContestedKeys {
     }
 }
 
-/// The removals that one pass over the log collects. For keys whose hash lies in `from..=to`, it holds the sequence number of the
-/// latest removal. The range shrinks whenever it has more than `most` keys.
+/// The removals that one pass over the log collects.
+///
+/// A pass handles only the keys whose hash lies in `from..=to`. `removed_at` maps each such hash to the sequence number of the
+/// key's latest removal. Whenever the map exceeds `most` entries, the range is halved.
 #[derive(Debug)]
 struct RemovalRange {
     from: u128,
@@ -149,9 +157,12 @@ pub(super) struct Log<'a> {
 }
 
 impl Recovery {
-    /// Corrects the rebuilt index for *contested* keys: those where an earlier row has a higher ballot than a later one. The
-    /// replay kept the earlier row, which is wrong if that row had been removed. Each round reads the log again, and handles as
-    /// many keys as fit in memory.
+    /// Corrects the rows of *contested* keys in the rebuilt index.
+    ///
+    /// A key is contested if the log has two rows for it, and the earlier row has the higher ballot. The replay kept the earlier
+    /// row, which is wrong if that row had been removed.
+    ///
+    /// This works in rounds. Each round reads the log again, and handles as many keys as fit in memory.
     pub(super) fn decide_contested(&mut self, log: &Log<'_>) -> Result<(), EngineError> {
         let contested = std::mem::take(&mut self.contested);
         if contested.bits.is_empty() {
@@ -177,8 +188,10 @@ impl Recovery {
             })?;
 
             if !part.removed_at.is_empty() {
-                // Drop each row that is older than its key's latest removal from the index, and apply each newer row. One pass is
-                // enough, because every record of a removed row lies earlier in the log than the rows written after the removal.
+                // Compare each row with the latest removal of its key. If the row is older, take it out of the index. If the row
+                // is newer, apply it.
+                //
+                // One pass is enough, because a key's removed rows all come before its newer rows in the log.
                 self.each_of(log, |opening, record| {
                     let Entry::Row { key, .. } = &record.entry else {
                         return Ok(());

@@ -63,8 +63,9 @@ impl Recovery {
         Ok(())
     }
 
-    /// Reports as lost every link (a chunk that shares another chunk's bytes) whose shared bytes are corrupt. Call this only
-    /// after the whole log has been applied, because its last records may add or remove links.
+    /// Reports a loss for each link that points at corrupt bytes. A link is a chunk that shares another chunk's bytes.
+    ///
+    /// Call this only after the whole log has been applied, because the log's last records may add or remove links.
     pub(super) fn name_rotten_links(&mut self, survey: &LogSummary) -> Result<(), EngineError> {
         let positions = survey.bad_payloads.iter().map(|it| it.location.position);
         for at in positions.filter(|at| *at < survey.known) {
@@ -74,8 +75,10 @@ impl Recovery {
         Ok(())
     }
 
-    /// Uses the index to report what the missing segments held. Returns the records that can be written again from the index
-    /// alone: facts (such as a partition's epoch) and links to other chunks' bytes.
+    /// Reports what the missing segments held, according to the index.
+    ///
+    /// Returns replacements for the lost records that the index can reconstruct. These are facts (small values such as a
+    /// partition's epoch) and links (pointers to another chunk's bytes).
     pub(super) fn name_missing(&mut self) -> Result<Vec<QueuedRecord>, EngineError> {
         const PAGE: usize = 10_000;
         let missing: HashMap<u64, SegmentEntry> = self.missing.drain(..).collect();
@@ -110,8 +113,9 @@ impl Recovery {
             }
         }
 
-        // A chunk is lost if its bytes were in a missing segment. But if the chunk only links to bytes that are stored elsewhere,
-        // its record can be written again from the index.
+        // Report each chunk whose bytes were in a missing segment as lost.
+        //
+        // A link is a small record that points at another chunk's bytes. If only the link is missing, rewrite it from the index.
         let mut links = Vec::new();
         let mut after = None;
         loop {
@@ -144,15 +148,15 @@ impl Recovery {
             }
         }
 
-        // Facts (small values such as a partition's epoch) are stored in full in the index, so those in missing segments can be
-        // written again.
+        // Rewrite the facts whose records were in the missing segments. A fact is a small value such as a partition's epoch. The
+        // index holds each fact's value, so none is lost.
         let state = self.store.state.read();
         let sequence = state.next_sequence.saturating_sub(1);
         let gone = state.facts.iter();
         let gone = gone.filter(|(_, fact)| is_gone(fact.location.position));
         let anew = gone.map(|(key, fact)| {
-            // Queue the value as if compaction were copying its record. The index then keeps the old entry, and so the value,
-            // until the new record replaces it.
+            // Queue the fact as `Copied`, as compaction would. The fact's old entry then stays in the index until the new record
+            // is written, so its value is never missing.
             let from = fact.location;
             fact_item(*key, fact.value, RecordSource::Copied { sequence, from })
         });
@@ -170,7 +174,8 @@ impl Recovery {
         self.report.lost_partitions.extend(all);
     }
 
-    /// Returns the records that end this disk's identity (its right to vote) in each partition where it has lost data.
+    /// Returns a `Lost` record for each partition in which this disk has lost data. The record ends the disk's right to vote in
+    /// that partition.
     pub(super) fn identities_ended(&self) -> Vec<QueuedRecord> {
         let lost = self.report.lost_partitions.iter().map(|partition| {
             let joined = self.store.fact(FactKey::Joined(*partition)).time.0;
@@ -181,8 +186,9 @@ impl Recovery {
     }
 }
 
-/// Encodes the epoch at which the disk `joined` a partition as the value of a [`FactKey::Lost`]. A stored zero means that nothing
-/// was lost, so the value is the epoch plus one.
+/// Returns the value to store under [`FactKey::Lost`]. `joined` is the epoch at which the disk joined the lost partition.
+///
+/// The value is `joined` plus one, because a stored zero means that nothing was lost.
 fn lost_value(joined: u64) -> ringfort_ring::ballot::Ballot {
     number(joined.saturating_add(1))
 }

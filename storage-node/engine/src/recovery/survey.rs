@@ -62,9 +62,11 @@ impl Recovery {
         Scanner::new(segment, offset, verifies).map_err(io_failure("scan a segment"))
     }
 
-    /// Whether the log ends before the index's checkpoint. That happens if the disk was rolled back while its index, on another
-    /// device, was not. `survey` covers only the log after the checkpoint. If that part is empty, this scans `segment` from its
-    /// start to find the real end.
+    /// Whether the log ends before the position of the index's checkpoint. This can happen if the index is on another device, and
+    /// only the data disk was rolled back.
+    ///
+    /// `survey` describes only the log after the checkpoint. If the survey found nothing there, this scans `segment` from its
+    /// start to find where the log really ends.
     fn ends_before_checkpoint(
         &self,
         segment: &SegmentFile,
@@ -96,7 +98,7 @@ impl Recovery {
         let known = survey.known;
         let place = |segment: u64, offset: u64| format!("segment {segment:016x} offset {offset}");
 
-        // Everything up to the known-synced position must still be there.
+        // The log is known to have been synced up to `known`, so nothing before that position may be missing.
         let is_there = segments.iter().any(|it| it.number == known.segment);
         if !is_there {
             let what = "a segment with acknowledged records is missing".to_owned();

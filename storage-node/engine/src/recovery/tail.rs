@@ -1,11 +1,14 @@
-//! Makes the log's *tail* durable. The tail is the part after the known-synced position: it can be read, but may be only in the
-//! page cache.
+//! Makes the log's *tail* durable. The tail is everything after the last position that is known to be synced. It can be read, but
+//! may exist only in the page cache.
 //!
-//! The tail is first appended to a fresh segment, along with recovery's own records. Then it is rewritten in place, so that a
-//! sync brings it to disk even if an earlier sync failed. Rewriting the same bytes is harmless if the power fails meanwhile.
+//! First, recovery appends a copy of the tail to a fresh segment, along with its own records. It skips this copy only if the disk
+//! has no space.
 //!
-//! Appending comes first because a power loss may corrupt the sector that is being rewritten, which may hold acknowledged data.
-//! Appending is skipped only if the disk has no space for it.
+//! Second, recovery writes the tail again at its original offsets, and syncs. This brings the tail to disk even if an earlier
+//! sync failed. The bytes are the same, so a partly finished write is harmless.
+//!
+//! The copy comes first because a power loss may corrupt the very sector that is being rewritten. That sector may hold
+//! acknowledged data.
 
 use super::super::queue::{QueuedRecord, RecordSource};
 use super::super::segment::file::SegmentFile;
@@ -92,9 +95,13 @@ impl Recovery {
         Ok(())
     }
 
-    /// Writes the log's last, possibly unsynced records over themselves, and syncs them. A sync alone is not enough: after an
-    /// earlier failed sync, the kernel marks pages as clean although they never reached the disk. A power loss would then leave
-    /// unidentifiable bytes in the log, even if the records were also appended elsewhere.
+    /// Makes the records in `tail` durable, by writing them again at the same offsets and syncing. These are the log's last
+    /// records, which may never have been synced.
+    ///
+    /// A sync alone is not enough. After a failed sync, the kernel marks pages as clean although they never reached the disk.
+    ///
+    /// Appending copies of the records is not enough either. A power loss would still leave unidentifiable bytes at the old
+    /// offsets.
     fn rewrite_in_place(&self, tail: &[TailRecord]) -> Result<(), EngineError> {
         let mut written = BTreeMap::new();
         for record in tail {

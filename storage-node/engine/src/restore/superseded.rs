@@ -1,13 +1,15 @@
 //! Decides which damaged records a restore can do without.
 //!
-//! The log is append-only. When a scrub repairs a chunk or a client overwrites a row, the old record stays until its segment is
-//! compacted, which may never happen. Damage in such a *superseded* record loses nothing, so it must not spoil a backup.
+//! When a scrub repairs a chunk or a client overwrites a row, the old record is *superseded*. It stays in the log until its
+//! segment is compacted, which may never happen. Damage to a superseded record loses nothing, so it must not make a restore fail.
 //!
-//! A record's header has its own checksum, so a record with a damaged payload still says which row or chunk it held. The index
-//! of a copy cannot be trusted, so this module searches the log for a removal or an intact replacement. It ranks records as
-//! `Store::apply` does when the next start rebuilds the index.
+//! A record's header has its own checksum, so a record with a damaged payload still names its row or chunk. This module searches
+//! the log for a removal or an intact replacement of that row or chunk. It cannot ask the backup's index, which is not
+//! trustworthy.
 //!
-//! Memory grows only with the number of damaged records and of the links to them. An intact log is not read again.
+//! Records are ranked as in `Store::apply`, so the result agrees with the index that the next start builds.
+//!
+//! Memory use grows only with the number of damaged records and of the links to them. If nothing is damaged, there is no search.
 
 use crate::segment::location::Position;
 use crate::segment::record_format::Entry;
@@ -20,8 +22,8 @@ use std::io;
 /// The records whose header is intact but whose payload is damaged, and what the rest of the log says about them.
 #[derive(Debug, Default)]
 pub(super) struct DamagedPayloads {
-    /// Maps the position of each damaged record to the writes that need its payload: the record itself, and every link (a chunk
-    /// that shares those bytes).
+    /// Maps the position of each damaged record to the writes that need its payload. One such write is the record itself. The
+    /// others are links, which are chunks that share the payload.
     users: HashMap<Position, Vec<Write>>,
     /// The history of each row or chunk that appears in `users`.
     histories: HashMap<Subject, History>,
@@ -41,7 +43,8 @@ struct Write {
     rank: Rank,
 }
 
-/// Orders the writes of one row or chunk: the highest is current. Compaction moves records, so their positions cannot decide.
+/// Decides which write of a row or chunk is current: the one with the highest rank. Positions in the log cannot decide this,
+/// because compaction moves records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     /// The ballot of a row. Chunks and links have none.
@@ -55,15 +58,17 @@ struct Rank {
 /// What the intact records say about one row or chunk.
 #[derive(Debug, Default)]
 struct History {
-    /// The sequence number of the latest removal, or zero. All writes with a lower number are removed.
+    /// The sequence number of the latest removal of this row or chunk, or zero if there is none. That removal cancels every write
+    /// with a lower sequence number.
     removed_at: u64,
     /// The highest rank of an intact write that is not removed.
     current: Option<Rank>,
 }
 
 impl DamagedPayloads {
-    /// Remembers `record` if its payload is damaged, or if it links to a damaged payload. Call this for every record in log
-    /// order, in which a link always follows its target.
+    /// Remembers `record` if its payload is damaged, or if it is a link to a damaged payload.
+    ///
+    /// Call this for every record, in log order. That order ensures that a damaged payload is seen before the links to it.
     pub(super) fn note(&mut self, record: &Record) {
         let users = match &record.entry {
             Entry::Link { target, .. } => self.users.get_mut(&target.position),
@@ -97,8 +102,11 @@ impl DamagedPayloads {
             read_histories(&mut self)?;
         }
 
-        // A row can be removed and then written again with a lower ballot. If compaction has moved the removal to the end of
-        // the log, the removed row hid the new one during the first pass. A second pass knows all removals from its start.
+        // Read the log a second time if the first pass may have overlooked a row.
+        //
+        // Suppose that a row is removed, and then written again with a lower ballot. Compaction then moves the removal to the end
+        // of the log. The first pass sees both writes before the removal, and discards the newer write for its lower ballot. The
+        // second pass knows the removal from the start.
         let may_be_hidden =
             |write: &Write| self.histories[&write.subject].removed_at > 0 && self.is_live(write);
         if self.users.values().flatten().any(may_be_hidden) {
@@ -120,8 +128,8 @@ impl DamagedPayloads {
                 self.learn_write(record, record.location.position);
             }
             Entry::Link { target, .. } => {
-                // A link shares the bytes at `target`. If their segment is not restored, the index will ignore the link, so it
-                // cannot count as a replacement for a damaged record.
+                // A link has no bytes of its own, and points at those in `target`. Count the link as a write only if the target's
+                // segment is being restored. Otherwise the index will ignore the link, so it cannot replace a damaged record.
                 if kept.binary_search(&target.position.segment).is_ok() {
                     self.learn_write(record, target.position);
                 }
@@ -152,7 +160,7 @@ impl DamagedPayloads {
     fn is_live(&self, write: &Write) -> bool {
         let history = &self.histories[&write.subject];
         let is_removed = write.rank.sequence < history.removed_at;
-        // An equal rank counts as a replacement too: it means that one record is an exact copy of the other, as compaction makes.
+        // Use `>=`, because an intact write of equal rank is an exact copy of this one. Compaction makes such copies.
         let is_replaced = history.current >= Some(write.rank);
         !is_removed && !is_replaced
     }

@@ -1,9 +1,11 @@
 //! Scrubs the index: reads all of it back from the disk.
 //!
-//! A rotten block may have gone unnoticed, because redb caches pages. So the walk starts with an empty cache, and reads the
-//! blocks that a restart would. Unused blocks do not matter: a block torn by a power loss was free, and stays free until it is
-//! rewritten. If everything can still be read, from memory or from intact blocks, the index is copied to a new file. Otherwise it
-//! is in doubt, and is rebuilt from the segments at the next start.
+//! redb's page cache can hide a damaged block until the next restart. So the scrub walks the index with an empty cache.
+//!
+//! The walk skips unused blocks. A power loss may have left them half written, but they are always rewritten before use.
+//!
+//! If the scrub finds damage, every entry may still be readable from the cache or from intact blocks. The index is then repaired
+//! by copying it to a new file. Otherwise the next start rebuilds the index from the segments.
 
 use crate::budget::next_turn;
 use crate::disk::watchdog::in_task;
@@ -38,17 +40,22 @@ struct IndexScan {
     stage: Stage,
     counts: TableCounts,
     digests: HashMap<PartitionId, Digest>,
-    /// Verifies the secondary list of rows that may hold garbage. The scan adds each such row of the primary table to this
-    /// checksum, and subtracts each entry of the list. The result must be zero.
+    /// A running checksum that verifies the list `bare`, which holds the rows that may contain garbage.
+    ///
+    /// The scan adds each row that belongs on the list, and subtracts each row that is on it. A correct list gives zero.
     bare: Leaves,
-    /// Verifies the secondary list of rows that mention uploads. The scan adds each such row of the primary table to this
-    /// checksum, and subtracts each entry of the list. The result must be zero.
+    /// A running checksum that verifies the list `uploads`, which holds the rows that mention uploads.
+    ///
+    /// The scan adds each row that belongs on the list, and subtracts each row that is on it. A correct list gives zero.
     uploads: Leaves,
-    /// Verifies the secondary list of rows with unpublished events. The scan adds each such row of the primary table to this
-    /// checksum, and subtracts each entry of the list. The result must be zero.
+    /// A running checksum that verifies the list `outboxes`, which holds the rows with unpublished events.
+    ///
+    /// The scan adds each row that belongs on the list, and subtracts each row that is on it. A correct list gives zero.
     outboxes: Leaves,
-    /// Verifies the table of links (chunks that share another chunk's bytes). The scan adds each link among the chunks to this
-    /// checksum, and subtracts each entry of that table. The result must be zero.
+    /// A running checksum that verifies the `links` table against the `chunks` table.
+    ///
+    /// The scan adds a CRC for each chunk that is a link, and subtracts a CRC for each entry of `links`. If the tables agree, the
+    /// result is zero.
     links: u32,
     /// The approximate number of bytes that the last step read.
     bytes: u64,
@@ -263,10 +270,12 @@ impl Drop for RewriteInProgress<'_> {
 }
 
 impl Engine {
-    /// Verifies the blocks of an index on a spinning disk in file order, which needs few seeks.
+    /// Verifies the index file's blocks in file order. Runs only on a spinning disk, where this order saves seeks.
     ///
-    /// Returns `true` if [`Engine::walk_index`] may be skipped: all blocks are intact, no record is in a missing segment, and the
-    /// file is large. A small file is in the page cache after this scan, so walking it is cheap.
+    /// Returns `true` if the caller may skip the more thorough [`Engine::walk_index`]. That requires that all blocks are intact,
+    /// and that no record is in a missing segment.
+    ///
+    /// A small file always gives `false`. This scan leaves such a file in the page cache, so the walk is cheap.
     ///
     /// # Errors
     /// `Io` if the disk does not respond.
@@ -290,9 +299,12 @@ impl Engine {
         Ok(false)
     }
 
-    /// Checks the whole index file as it is on disk: block and value checksums, order, entry counts and partition checksums.
-    /// Returns a description of what is wrong, or `None`. Keeps roughly to the given bytes per second, if any. The file may grow
-    /// meanwhile, because checkpoints cannot reuse the pages of the walk's snapshot.
+    /// Verifies the whole index file as it is on disk. Returns a description of the problem, or `None` if there is none.
+    ///
+    /// The checks cover the order and number of entries, and the checksums of blocks, values and partitions. If `bytes_per_s` is
+    /// given, reading is throttled to about that rate.
+    ///
+    /// The walk holds a snapshot, whose pages checkpoints cannot reuse. So the file may grow during the walk.
     ///
     /// # Errors
     /// `Io` if the disk does not respond. `WritesClosed` if the engine stops.
@@ -332,7 +344,8 @@ impl Engine {
                 })
                 .await?;
             if let Err(error) = step {
-                // The index may have been reopened meanwhile, overwriting pages that the walk had yet to read.
+                // Do not report damage if the index was reopened during the walk. The snapshot's pages may have been overwritten
+                // since, so the error proves nothing.
                 return Ok(Err(match back.snapshot.is_over() {
                     true => IndexError::Transient(in_words(error)),
                     false => error,
@@ -345,11 +358,12 @@ impl Engine {
         Ok(Ok(()))
     }
 
-    /// Copies the index to a new file, which replaces the old one, at roughly the given bytes per second, if any. Checkpoints
-    /// continue meanwhile.
+    /// Copies the index to a new file, which then replaces the old one. Checkpoints continue meanwhile. If `bytes_per_s` is
+    /// given, copying is throttled to about that rate.
     ///
     /// # Errors
-    /// `Corrupt` if it does not read back: the old one stays, and nothing is closed yet ([`Engine::doubt_index`]).
+    /// `Corrupt` if the index cannot be read. The old file then stays, and the disk stays open until the caller uses
+    /// [`Engine::doubt_index`].
     /// `Full` if there is no room for a copy. `Io` if the disk does not respond. `WritesClosed`.
     pub async fn renew_index(&self, bytes_per_s: Option<u64>) -> Result<(), EngineError> {
         let _renewing = RewriteInProgress(&self.inner);

@@ -79,8 +79,8 @@ impl Engine {
             };
             store.note_rot(at.position.segment);
             let mut others = store.links_to(at.position)?;
-            // If `id` only links to these bytes, also report the chunk that originally stored them. That chunk's id must be read
-            // from the record's header. If the header is damaged too, a later scrub finds the chunk.
+            // If the chunk `id` is itself a link, also report the original chunk whose bytes it shares. The original's id is in
+            // the header of the damaged record. If that header is unreadable too, a later scrub finds the original.
             if others.contains(&id)
                 && let Some(file) = store.segment(at.position.segment)
                 && let Ok(Entry::Chunk { id: first, .. }) =
@@ -149,8 +149,8 @@ pub(crate) fn live_records(
         after = Some(*last);
         for (id, chunk) in page {
             if let Some(link) = chunk.link.filter(is_in) {
-                // This record holds only a link to another chunk's bytes. The index can reconstruct it, so report it as holding
-                // no live data.
+                // A link's own record contains no chunk data, only a pointer to another chunk's bytes. The record can be
+                // rewritten from the index, so report it as `Superseded`: nothing is lost if it is damaged.
                 let held = CorruptContent::Superseded;
                 found.push(live(CorruptRecord::Chunk { id }, link, None, held));
             }

@@ -52,8 +52,10 @@ pub(crate) fn segment_number(name: &str) -> Option<u64> {
     (segment_name(number) == name).then_some(number)
 }
 
-/// Derives the seed of a segment's record checksums. The seed is not stored, so a corrupt header cannot lose it. Clients do not
-/// know it, so bytes in a stored body cannot pass for a record.
+/// Derives the salt that is mixed into the checksums of a segment's records.
+///
+/// Clients do not know the salt, so they cannot upload bytes that a scan would mistake for a record. The salt is derived rather
+/// than stored, so that it survives damage to the segment's header.
 pub(crate) fn salt(disk: DiskId, cluster: ClusterId, number: u64) -> [u8; 16] {
     let mut hasher = blake3::Hasher::new_derive_key("ringfort segment record salt, version 1");
     hasher.update(&disk.0);

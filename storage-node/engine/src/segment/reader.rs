@@ -99,7 +99,8 @@ pub(crate) fn read_payload(
         }
     };
 
-    // One read if the record is small or the range starts in its first frame; otherwise read head and frames separately.
+    // Use a single read if the record is small, or if the range starts in the payload's first frame. Otherwise read the record's
+    // head and the wanted frames separately.
     let (front, payload) = if bytes_from == 0 || front_len + bytes_to <= ONE_READ_LEN {
         let mut front = read(at, front_len + bytes_to)?;
         let payload = front.split_off(front_len).slice(bytes_from..);
@@ -117,8 +118,9 @@ pub(crate) fn read_payload(
     Ok(payload.slice(range.start - bytes_from..range.end - bytes_from))
 }
 
-/// Reads a range of an encrypted chunk without verifying it: decryption will check the authentication tags. Returns `None` if the
-/// chunk is not encrypted, because the caller sends the result without TLS, and must not expose plaintext.
+/// Reads a range of an encrypted chunk. The bytes are not verified here, because decryption will detect any damage.
+///
+/// Returns `None` if the chunk is not encrypted. The caller sends the result without TLS, so it must never get plaintext.
 pub(crate) fn read_ciphertext(
     file: &dyn DiskFile,
     salt: &[u8; 16],

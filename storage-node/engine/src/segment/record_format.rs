@@ -326,7 +326,8 @@ pub(crate) struct EncodedRecord {
     pub(crate) payload_len: u32,
 }
 
-/// Appends zeros to the fields of a record at `offset`, until its payload starts at a multiple of `align`.
+/// Pads `fields` with zeros, so that the record's payload starts at a multiple of `align` in the file. `offset` is where the
+/// record begins.
 pub(crate) fn align_payload(fields: &mut Vec<u8>, offset: u64, payload_len: usize, align: usize) {
     let front_len = HEAD_LEN + fields.len() + 4 * payload_len.div_ceil(FRAME_LEN);
     let padding = (offset + front_len as u64).wrapping_neg() % align as u64;

@@ -54,8 +54,8 @@ pub struct Scanner<'a> {
     offset: u64,
     verifies: bool,
     hashes_chunks: bool,
-    /// Whether to continue even if every sector of a read fails. If this is `false`, the scan returns an error in that case,
-    /// because the whole device seems to be gone.
+    /// Whether the scan continues after a read in which every sector failed. An ordinary scan takes such a read to mean that the
+    /// device is gone, and returns an error.
     is_salvaging: bool,
     window: Vec<u8>,
     window_at: u64,

@@ -1,9 +1,12 @@
-//! The one writer of the log: group commit.
+//! The log's only writer. It uses group commit: the records that are queued during one commit form the next.
 //!
-//! Whatever was queued during the last commit's sync goes into the next: one large write, one `fdatasync`, then the records enter
-//! the index, then their submitters are notified. Only writes to a spinning disk ever wait for a timer. A commit stays within one
-//! segment, and only one is in flight at a time, and each record stores how far the log was synced before its commit. So any
-//! intact record proves to recovery that the log is durable up to that position.
+//! A commit makes one large write and one `fdatasync`. It then adds its records to the index, and notifies their submitters. A
+//! commit never spans two segments.
+//!
+//! The next commit normally starts at once. Only on a spinning disk may the writer wait for more records.
+//!
+//! Commits run one at a time, and each record stores how far the log was synced before its commit. So any intact record proves to
+//! recovery that the log is durable up to that position.
 
 mod link;
 mod recover;
@@ -40,8 +43,10 @@ use write::write_commit;
 
 /// After this much idle time, the last synced position is written to the anchor file (docs/internals/design/disks.md).
 const QUIET_AFTER: Duration = Duration::from_millis(50);
-/// Replaces [`QUIET_AFTER`] on a spinning disk after a commit of only large chunks. With the shorter time, a slow upload would
-/// look idle after each chunk, and pay a seek to store the synced position in the anchor file.
+/// How long the writer must be idle before it updates the anchor file, during an upload to a spinning disk.
+///
+/// This replaces [`QUIET_AFTER`] after a commit that held only large chunks. With that shorter time, a slow upload would trigger
+/// an update after each chunk, and each update costs a seek.
 const STREAM_QUIET_AFTER: Duration = Duration::from_millis(500);
 /// The interval between commits while uploads stream to a spinning disk. A sync costs about three seeks, so chunks should share
 /// it.
@@ -63,7 +68,7 @@ pub struct Writer {
     zeros: Preallocation,
     next_sequence: u64,
     is_recovering: bool,
-    /// Set while recovery re-appends records: the lowest sequence number among them.
+    /// The lowest sequence number among the records that crash recovery is appending again. This is `None` outside recovery.
     lowest_recovered: Option<u64>,
     free_asked_at: u64,
     /// Whether the last commit left a large chunk in the queue, to acknowledge small objects sooner. The next commit must not
@@ -129,9 +134,10 @@ impl Writer {
         }
     }
 
-    /// Stores in the anchor file how far the log is synced. Call this when the writer is idle. It does nothing if another thread
-    /// is writing that file, because waiting for that thread's syncs could delay the next commit. The next idle period catches
-    /// up.
+    /// Records in the anchor file how far the log is synced. Call this when the writer is idle.
+    ///
+    /// If another thread is writing the anchor, the update is left to the next idle period. Waiting for that thread could delay
+    /// the next commit.
     pub(crate) fn on_quiet(&self) {
         if !self.store.anchor.is_locked() {
             self.write_anchor();
@@ -165,9 +171,11 @@ impl Writer {
         }
 
         self.ask_free_bytes_now_and_then();
-        // Wait for a checkpoint if too many changes are in memory, but never during recovery. If recovery crashed after a
-        // checkpoint, the next start would resume from there. It would miss the records that recovery had yet to append again,
-        // and any damage that it had yet to record.
+        // If too many changes are in memory, wait for a checkpoint.
+        //
+        // Recovery must finish without a checkpoint, so it never waits. Suppose that it wrote one and then crashed. The next
+        // start would replay only the log after that checkpoint, and so skip recovery's unfinished work. Records would not be
+        // appended again, and damage would go unrecorded.
         if !self.is_recovering && self.checkpointer.is_overrun() {
             self.checkpointer.wait_or_give_up();
         }
@@ -209,8 +217,8 @@ impl Writer {
             if chunks == commit.len() {
                 self.quiet_after = STREAM_QUIET_AFTER;
             }
-            // Write everything through the page cache. Direct writes would reach the disk first, and the disk would have to seek
-            // back for the cached pages between them.
+            // Write the whole commit through the page cache, so that it reaches the spinning disk in order. Mixing direct and
+            // cached writes would leave gaps, and the disk would have to seek back to fill them.
             for record in commit {
                 record.item.caching = CachePolicy::Keep;
             }
@@ -265,8 +273,8 @@ impl Writer {
             }
 
             next = self.queue.pop_if(|item| {
-                // A removal is checked against the index, which shows only earlier commits. So it must wait for the next commit
-                // if this one writes the same key.
+                // If this commit already writes the key, leave the removal for the next commit. The writer checks removals
+                // against the index, and the index does not show this commit's writes yet.
                 let is_settled = match &item.entry {
                     Entry::DropRow { key, .. } => !rows.contains(&index_key(key)),
                     Entry::DeleteChunk { id } => !chunks.contains(id),
@@ -274,8 +282,10 @@ impl Writer {
                     Entry::EndMarker => false,
                     _ => true,
                 };
-                // A record that compaction copies must not follow a new write in the same commit. The index decides whether the
-                // record is still live, and would not yet show that the write has superseded it.
+                // Within one commit, compaction's copies must come before all new writes.
+                //
+                // The writer asks the index whether a copied record is still live, and the index shows only earlier commits. So
+                // the writer would not notice if a write in this commit had just superseded the record.
                 let is_copy =
                     |item: &QueuedRecord| matches!(item.origin, RecordSource::Copied { .. });
                 let is_in_turn = !is_copy(item) || commit.last().is_none_or(|it| is_copy(&it.item));
@@ -316,9 +326,11 @@ impl Writer {
                     || item.first.len() > AcceptRequest::SMALL_STATE_BYTES;
                 let options = &self.store.options;
                 let is_reclaiming = self.store.counters.is_reclaiming.load(Ordering::Relaxed);
-                // Some free space is set aside for links (chunks that share another chunk's bytes), because each may need its own
-                // copy later. Large writes must not use that space. Small rows such as deletes may, or a disk full of links could
-                // never be emptied.
+                // Large writes may use only the free space that links have not claimed. A link is a chunk that shares another
+                // chunk's bytes, and it claims space for a later copy of them.
+                //
+                // Small rows, such as deletes, may use the claimed space too. Otherwise a disk full of links could never be
+                // emptied.
                 let has_room = match wants_room {
                     true => self.store.unclaimed_bytes() >= options.left_by_bodies(),
                     false => free >= options.left_by_small_rows(is_reclaiming),
@@ -338,12 +350,13 @@ impl Writer {
         }
     }
 
-    /// Whether a full disk should accept a large row because the row may free space. That applies if it may remove an object
-    /// version, end a multipart upload, or end a rewrite (a change in how a version is stored). Such a row is large only because
-    /// it also carries the key's current inline body.
+    /// Whether a nearly full disk should accept the large row in `item`, because the row may be a deletion.
     ///
-    /// The disk must still have as many `free` bytes as an ordinary delete needs. If the body grows, the row must also leave room
-    /// for compaction.
+    /// A deletion here removes an object version, ends a multipart upload, or ends a rewrite of a version's stored data. Each can
+    /// free space. The row is large only because it also carries the key's current inline body.
+    ///
+    /// `free` is the disk's free space in bytes, and must be enough for an ordinary delete. If the new body is larger than the
+    /// old one, `free` must also leave room for compaction.
     fn is_deletion_with_room(&self, item: &QueuedRecord, free: u64) -> Result<bool, EngineError> {
         let Entry::Row { key, .. } = &item.entry else {
             return Ok(false);
@@ -453,7 +466,7 @@ impl Writer {
         let seeks = self.store.does_seek();
         let zeros = self.zeros.zeros_after(start, end, self.room_end, seeks);
 
-        // A write that bypasses the page cache waits for the device as the sync does, so both are timed.
+        // Time the write as well as the sync, because a write that bypasses the page cache also waits for the device.
         let began = Instant::now();
         self.note_stream(&mut commit, began);
         if let Err(error) = write_commit(&segment, &commit, zeros) {
@@ -529,8 +542,8 @@ impl Writer {
             prepared.sequence
         );
 
-        // The index keeps a row's state for a long time. Copy it, so that it does not keep the whole network buffer alive, body
-        // included.
+        // Copy the row's state out of the network buffer. The index keeps the state for a long time, and a slice would keep the
+        // whole buffer alive.
         let state = Bytes::copy_from_slice(match prepared.item.entry {
             Entry::Row { state_len, .. } => {
                 let state_len = usize::try_from(state_len).unwrap_or(usize::MAX);
@@ -554,8 +567,10 @@ impl Writer {
         Ok(())
     }
 
-    /// A failed write may leave parts of the commit in the file. Truncate them, or a refused record could be read back after a
-    /// later, shorter commit.
+    /// Handles a failed write by truncating the segment back to `start`, where the commit began.
+    ///
+    /// The write may have left some of the commit's records in the file. A later, shorter commit would not overwrite them all. A
+    /// scan could then find a record that was reported as refused.
     fn on_failed_write(
         &mut self,
         segment: &SegmentFile,
@@ -597,8 +612,10 @@ impl Writer {
     }
 }
 
-/// Whether to pad a record so that its payload starts on a page boundary, which allows a direct write without copying. Records
-/// that compaction copies are never padded, so that they are no larger than their originals.
+/// Whether to pad a record so that its payload starts on a page boundary. Such a payload can be written with `O_DIRECT` straight
+/// from its buffer.
+///
+/// Compaction's records are never padded, because moving a record must not make it larger.
 fn starts_on_page(item: &QueuedRecord) -> bool {
     matches!(
         (&item.origin, &item.entry),

@@ -1,12 +1,16 @@
-//! Decides when to write zeros ahead of the log. No I/O.
+//! Decides when to fill the space ahead of the log with zeros. No I/O.
 //!
-//! A segment's blocks are preallocated but unwritten. The first write to each changes the file's metadata, so most file systems
-//! commit their journal in the fsync. Writing zeros after one commit saves the following commits that cost.
+//! A segment's blocks are preallocated, but marked as unwritten. The first write to a block clears that mark, so on most file
+//! systems the next fsync must also write the journal. Zeroing many blocks at once pays that cost once, instead of in every
+//! commit.
 
-/// Zeros are written ahead of the log only for commits of up to this size. The zeros spare each sync a write to the file system's
-/// journal, but every byte is then written twice, which does not pay off for larger commits.
+/// The largest commit after which the writer fills the space ahead of the log with zeros.
+///
+/// Later commits then overwrite existing blocks, so their syncs need not update the file system's journal. The price is that
+/// every byte is written twice, which is too much for larger commits.
 const SMALL_BYTES: u64 = 32 << 10;
-/// Replaces [`SMALL_BYTES`] on a spinning disk, where a commit of the file system's journal costs two seeks.
+/// The largest commit after which zeros are written ahead on a spinning disk. It exceeds [`SMALL_BYTES`] because the zeros save
+/// more there: each write to the file system's journal costs two seeks.
 const SMALL_SEEKING_BYTES: u64 = 768 << 10;
 /// After this many small commits in a row, more are likely to follow.
 const SMALL_IN_A_ROW: u32 = 16;

@@ -6,8 +6,10 @@ use crate::types::EngineError;
 use ringfort_ring::invariant;
 
 impl Store {
-    /// Durably updates the anchor file with the log's synced position and with `horizon`, the upper bound on this disk's Paxos
-    /// promises. The horizon is written to both of the file's slots. Does nothing if the file is already up to date.
+    /// Durably stores `horizon` and the log's synced position in the anchor file. Does nothing if the file is up to date.
+    ///
+    /// `horizon` is an upper bound on this disk's Paxos promises. The file has two slots, and this writes until both cover
+    /// `horizon`.
     pub(crate) fn write_anchor(
         &self,
         horizon: ringfort_ring::hlc::Timestamp,
@@ -22,8 +24,10 @@ impl Store {
         Ok(())
     }
 
-    /// Prepares the deletion of `segment`: makes both slots of the anchor file say that the log is synced beyond it. If a slot
-    /// pointed into a deleted segment, a recovery without an index would conclude that acknowledged records are lost.
+    /// Advances the synced position in both slots of the anchor file past `segment`. Call this before deleting the segment.
+    ///
+    /// A recovery without an index expects the synced position to exist in the log. If a slot pointed into a deleted segment,
+    /// recovery would conclude that acknowledged records are lost.
     pub(crate) fn anchor_past(&self, segment: u64) -> Result<(), EngineError> {
         let mut anchor = self.anchor.lock();
         let horizon = anchor.facts.horizon;
@@ -54,8 +58,10 @@ impl Store {
         Ok(true)
     }
 
-    /// Whether the anchor already holds the last synced position. Returns `false` if another thread is using the anchor: the
-    /// writer calls this before each commit, and must not wait for that thread's syncs.
+    /// Whether the anchor file already records the log's latest synced position.
+    ///
+    /// If another thread has locked the anchor, this returns `false` instead of waiting. The writer calls this before each
+    /// commit, so it must not block.
     pub(crate) fn is_anchor_current(&self) -> bool {
         let anchor = self.anchor.try_lock();
         anchor.is_some_and(|anchor| anchor.facts.synced >= *self.synced.lock())

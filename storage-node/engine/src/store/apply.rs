@@ -26,9 +26,10 @@ pub struct DurableRecord<'a> {
 /// How a record was applied.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ApplyOutcome {
-    /// The normal case: if the key already had a row, the one written earlier does not have the higher ballot.
+    /// The normal case. If the key now has two rows, the later row's ballot is at least as high as the earlier row's.
     InOrder,
-    /// Of two rows for one key, the one written earlier has the higher ballot. That row wins unless it has been removed.
+    /// The log has two rows for this key, and the earlier row has the higher ballot. The earlier row wins unless it has been
+    /// removed.
     Inverted,
 }
 
@@ -42,8 +43,8 @@ impl State {
     fn add_live(&mut self, location: &Location) {
         self.segments.change(location.position.segment, |segment| {
             segment.live_bytes += location.record_len();
-            // Advance the segment's end now. Otherwise its live bytes could exceed its size until the whole commit is applied,
-            // and the excess would be mistaken for bytes that several chunks share, and subtracted from the disk's free space.
+            // Advance the segment's end with each record, so that `live_bytes` does not exceed the segment's size in mid-commit.
+            // The space accounting takes any excess to be shared chunk data, and sets free space aside for it.
             let end = location.position.offset + location.record_len();
             segment.end = segment.end.max(end);
         });
@@ -58,8 +59,10 @@ impl State {
 
     fn take_live(&mut self, location: &Location) {
         self.segments.change(location.position.segment, |segment| {
-            // The record must have been counted in its segment's live bytes. The exception is a segment whose file was missing at
-            // an earlier start and has reappeared: the index lists it as empty, so its records lie past `segment.end`.
+            // The record must have been counted in its segment's live bytes.
+            //
+            // The first condition allows one exception. A segment's file may have been missing at an earlier start, and have
+            // reappeared since. The index lists such a segment as empty, so its records lie past `segment.end`.
             invariant!(
                 location.position.offset >= segment.end
                     || segment.live_bytes >= segment.removal_bytes + location.record_len(),
@@ -255,8 +258,10 @@ impl Store {
     }
 
     fn apply_chunk(&self, id: ChunkId, new: ChunkEntry) -> Result<(), EngineError> {
-        // Ignore a link (a chunk that shares another chunk's bytes) if the segment with those bytes is gone. If compaction
-        // deleted that segment, a later record either stores this chunk in full or removes it.
+        // A link points at another chunk's bytes. Ignore the link if the segment with those bytes is gone.
+        //
+        // Nothing is lost if compaction deleted that segment. The log then has a later record that stores this chunk in full, or
+        // removes it.
         if new.link.is_some() && self.segment(new.location.position.segment).is_none() {
             return Ok(());
         }

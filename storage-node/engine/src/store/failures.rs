@@ -58,8 +58,9 @@ impl Store {
         }
     }
 
-    /// Runs a read of the index, reopening the file and retrying after transient errors. A failed call in any thread aborts all
-    /// reads in progress, but the reopened file has the same data.
+    /// Runs `read` against the index. After a transient error, reopens the index file and tries again.
+    ///
+    /// One failed disk call makes the reads of all threads fail. Retrying is safe, because the reopened file has the same data.
     pub fn reading<T>(&self, read: impl Fn() -> Result<T, IndexError>) -> Result<T, EngineError> {
         let mut result = read();
         for _ in 1..TRIES {

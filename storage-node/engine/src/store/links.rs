@@ -9,8 +9,9 @@ use ringfort_types::id::ChunkId;
 use std::ops::Bound;
 
 impl Store {
-    /// Returns the next live link (a chunk that shares another chunk's bytes) after `after`, among those that point into the same
-    /// segment as `after`.
+    /// Returns the first live link whose key is greater than `after`. A link is a chunk that shares another chunk's bytes.
+    ///
+    /// Returns `None` if no more links point into the segment `after.target.segment`.
     pub(crate) fn next_link(
         &self,
         mut after: LinkKey,
@@ -28,11 +29,13 @@ impl Store {
         Ok(None)
     }
 
-    /// Returns the first link after `after` in memory or in the index file. That link may have been removed or replaced since it
-    /// was listed.
+    /// Returns the first link key greater than `after`, looking both in memory and in the index file.
+    ///
+    /// The key may be stale: its chunk may have been removed or replaced since.
     fn next_listed_link(&self, after: LinkKey) -> Result<Option<LinkKey>, EngineError> {
         self.reading(|| {
-            // Read memory before the file. In the other order, a checkpoint in between could move a link to the file unseen.
+            // Look in memory first, and then in the index file. Checkpoints move links from memory to the file, so the opposite
+            // order could miss a link.
             let in_memory = {
                 let state = self.state.read();
                 let tables = [Some(&state.active), state.frozen.as_deref()];

@@ -10,7 +10,7 @@ use ringfort_types::id::ChunkId;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-/// How many rows to preallocate for: listings read in batches of this size.
+/// The number of rows that a range read preallocates room for. Listings read in batches of this size.
 const USUAL_ROWS: usize = 256;
 
 impl Store {
@@ -37,9 +37,11 @@ impl Store {
         let mut from = from;
         while found.len() < limit && !is_empty_range(&from, &to) {
             let want = limit - found.len();
-            // Read the in-memory changes and take the index snapshot under one lock, so that no row is missed if a checkpoint
-            // moves it to the file. Only a limited number of changes is collected. A round must not go beyond the last of them,
-            // because an uncollected change could override a row of the file.
+            // Read the in-memory changes and take the index snapshot under one lock. Otherwise we could miss a row that a
+            // checkpoint moves from memory to the file.
+            //
+            // Each round collects at most `want` changes. If it reaches that limit, it reads the file only up to the last
+            // collected key. Later rows of the file may have changes that this round has not seen.
             let (changes, below, asked) = self.reading(|| {
                 let (changes, snapshot) = {
                     let state = self.state.read();
@@ -51,8 +53,8 @@ impl Store {
                     _ => to.clone(),
                 };
                 let range = (as_slice(&from), as_slice(&until));
-                // Each change that removes a row, or that the filter rejects, may hide one row of the file. Ask for that many
-                // extra rows.
+                // An in-memory change can hide a row of the index file: the change may delete the row, or make it fail the
+                // filter. Read one extra row from the file for each such change.
                 let hiding = changes
                     .iter()
                     .filter(|(_, row)| row.as_ref().is_none_or(|row| !which.holds(row)));
@@ -78,7 +80,8 @@ impl Store {
             let below_end = (below.len() == asked)
                 .then(|| below.last().map(|(key, _)| key.clone()))
                 .flatten();
-            // The last key examined, if it was skipped. The next round resumes after it, or else after the last key found.
+            // The next round resumes after the last key that this round examines. If that key's row is skipped, `passed` holds
+            // the key. Otherwise the key is the last one in `found`.
             let mut passed = None;
             found.reserve(want.min(below.len() + changes.len()));
             let below = below.into_iter().map(|(key, row)| (key, Some(row)));
@@ -164,9 +167,13 @@ pub(crate) enum RowFilter {
     All(RowTable),
     /// Object rows that [may hold garbage](may_hold_garbage).
     Bare,
-    /// Object rows that may mention multipart uploads: those on the index's list of such rows, and all that have changed since
-    /// the last checkpoint. While that list is being built, this selects all object rows. The caller does the exact filtering, so
-    /// that a scan's `limit` bounds the rows examined and not only the matches.
+    /// A superset of the object rows that mention multipart uploads.
+    ///
+    /// It consists of the index's `uploads` list, plus every row that has changed since the last checkpoint. While that list is
+    /// being built, it consists of all object rows.
+    ///
+    /// The exact filtering is left to the caller. A scan's `limit` thus bounds the number of rows examined, however few of them
+    /// match.
     MaybeUploads,
 }
 
@@ -195,7 +202,8 @@ pub(crate) fn chunk_changes_in(
         let range = table.chunks.range((from, Bound::Unbounded));
         changes.extend(range.take(limit).map(|(id, chunk)| (*id, chunk.clone())));
     }
-    // `changes` holds the first `limit` entries of each in-memory table, so it includes the first `limit` entries of their union.
+    // Taking only `limit` entries from each table loses nothing. An entry beyond that cannot be among the first `limit` entries
+    // of the merged result.
     changes.into_iter().take(limit).collect()
 }
 

@@ -17,12 +17,13 @@ struct PageCache {
     seeks: HashMap<ThreadId, usize>,
     /// Whether the cache is too small to keep the pages of large reads.
     is_small: bool,
-    /// Whether the engine is being opened, during which each sync empties the cache. With debug assertions, redb reads all pages
-    /// while it opens, which would leave the index cached.
+    /// Whether the engine is being opened. While this is set, each sync empties the cache.
+    ///
+    /// With debug assertions, redb reads all its pages when it opens. The index would otherwise be cached before the test begins.
     is_opening: bool,
 }
 
-/// A folder or a file whose reads seek, unless they are cached.
+/// Wraps a folder or a file, and simulates a seek for each read that misses the `PageCache`.
 #[derive(Debug)]
 struct Seeking<T>(T, Arc<Mutex<PageCache>>);
 

@@ -197,8 +197,11 @@ fn a_full_disk_refuses_and_goes_on() {
     }
 }
 
-/// After a crash, recovery appends the last commit again, in case it was not synced. Here the disk has room for only part of that
-/// commit, or none. No acknowledged row may be lost, whether or not the disk opens. It opens if it can create a segment at all.
+/// Recovery on a full disk must lose no acknowledged row.
+///
+/// After a crash, recovery appends the last commit again, in case that commit was not synced. This test leaves too little room
+/// for the copy. The engine should still open if it can create a segment at all. If it cannot, the rows must be there once space
+/// is available.
 #[test]
 fn a_start_without_room_loses_nothing() {
     let names = ["large", "tombstone", "small"];
@@ -303,7 +306,8 @@ fn below_the_reserve_bodies_are_refused_and_deletes_go_through() {
     assert!(engine.is_full());
     write(&engine, row(&object("tombstone"), 10, 0)).unwrap();
 
-    // A row that removes an older version also contains the current body, and must be accepted anyway.
+    // A full disk must accept the deletion of an older version. This holds even though the row that does so also carries the
+    // current version's body.
     let (mut removal, mut key) = (row(&object("versioned"), 11, 100), KeyState::default());
     key.set_versions(Versions::default().remove(ballot(1), None).next);
     if let Mutation::Row { state, .. } = &mut removal {
@@ -378,8 +382,10 @@ fn the_upper_half_of_the_reserve_is_for_repair() {
     write(&engine, chunk(chunk_id(2), 5, 10)).unwrap();
 }
 
-/// Deletes and compaction share the remaining space, and neither may use it all. A checkpoint needs some space, and no segment
-/// can be deleted without a checkpoint.
+/// Deleting rows from a full disk must eventually free space.
+///
+/// Both the deletes and compaction write to the log, and both must leave room for a checkpoint. Without a checkpoint, no segment
+/// can be deleted.
 #[test]
 fn a_full_disk_gives_back_the_room_of_what_is_deleted() {
     for deletes_at_once in [1, 50, 4_000] {

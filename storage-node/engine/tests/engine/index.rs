@@ -160,8 +160,7 @@ fn a_checkpoint_that_fails_disturbs_no_walk_and_no_copy() {
         let renewed = with_turns(engine.renew_index(None), &mut disturb);
         // Let one checkpoint succeed, because eight failures in a row would close the disk.
         drop(now(engine.checkpoint()));
-        // Each failed checkpoint may force `walk_index` to start over, and it has a limited number of attempts. Stop injecting
-        // failures before the last one.
+        // Stop injecting failures before `walk_index` runs out of attempts. Each failed checkpoint may cost it one attempt.
         let mut turns = 0;
         let walked = with_turns(engine.walk_index(None), || {
             turns += 1;

@@ -175,7 +175,8 @@ fn the_index_of_a_copy_is_rebuilt() {
 #[test]
 fn a_disk_that_is_behind_its_index_does_not_open() {
     let (engine, disk, ssd) = moved();
-    // This large row starts a new segment, so that the snapshot `earlier` will lack only the end of a segment, not a whole file.
+    // Start a new segment with a large row, so that the row "later" fits into the same segment. The disk image `earlier` then has
+    // every segment file, and lacks only the end of the last one.
     write(&engine, row(&object("first"), 20, 15_000)).unwrap();
     let earlier = disk.copy_of_synced();
     write(&engine, row(&object("later"), 20, 0)).unwrap();

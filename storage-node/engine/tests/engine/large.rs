@@ -80,8 +80,9 @@ fn a_start_opens_no_segment_below_the_checkpoint() {
     check_rows(&engine);
 }
 
-/// Clients' writes can be blocked by two operations: `record_horizon`, and compaction if the disk is full. So neither operation
-/// may queue behind slow reads.
+/// `record_horizon` and compaction must not queue behind slow reads.
+///
+/// Clients' writes would be delayed too: they may wait for `record_horizon`, and on a full disk they wait for compaction.
 #[tokio::test(start_paused = true)]
 async fn what_writes_wait_for_does_not_stand_behind_reads() {
     let disk = SimulatedDisk::new(1);

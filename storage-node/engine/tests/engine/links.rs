@@ -258,8 +258,10 @@ fn a_copy_of_the_index_has_the_links() {
     assert_holds(&engine, &[1, 2, 3]);
 }
 
-/// A link only shares another chunk's bytes, but needs its own copy once it is compacted or transferred to another disk. So a
-/// disk must accept no more links than it could store as full copies.
+/// A disk must accept no more links than it could store as full copies.
+///
+/// A link is a chunk that shares another chunk's bytes. It becomes a full copy when it is compacted or transferred to another
+/// disk.
 #[test]
 fn a_disk_full_of_links_can_be_written_out_and_all_its_space_returns() {
     const BYTES: u64 = 100_000;

@@ -537,8 +537,9 @@ fn delete_all(disk: &SimulatedDisk, model: &mut Model, seed: u64) {
     assert_eq!(held(&rebuilt, model), found, "seed {seed}");
 }
 
-/// Restarts often, with few changes in between, so that compaction deletes even the newest records. Some starts rebuild the
-/// index, and some find one slot of the anchor damaged.
+/// Restarts the engine often, with few changes in between, so that compaction deletes even the newest records.
+///
+/// Some restarts rebuild the index. Before some, one of the anchor file's two slots is damaged.
 fn run_short_lives(seed: u64) {
     let mut random = Random::new(seed.wrapping_mul(0x5851_f42d_4c95_7f2d));
     let disk = SimulatedDisk::new(seed);
@@ -662,8 +663,10 @@ impl Devices {
     }
 }
 
-/// Converts or moves the index while either device fails. Between two starts, the index may be lost, or replaced by an older
-/// index, a clone's or another disk's. The disk must keep all its records and its right to vote.
+/// Checks that a disk keeps all its records and its right to vote, whatever happens to its index.
+///
+/// The run upgrades or moves the index while injecting faults into the data disk and the index's device. Between starts, it may
+/// delete the index or swap in a wrong one. A wrong index is outdated, or comes from a clone or from another disk.
 fn run_with_wrong_indexes(seed: u64) {
     let random = &mut Random::new(seed.wrapping_mul(0x5851_f42d_4c95_7f2d));
     let devices = Devices {
@@ -731,9 +734,13 @@ fn a_lost_stale_or_strange_index_loses_nothing() {
     for_each_seed(25, run_with_wrong_indexes);
 }
 
-/// Calls `check` with consecutive seeds. Their number is `RINGFORT_SEEDS` (default 1,000) divided by `divisor`. If
-/// `RINGFORT_MINUTES` is set, it runs for that long instead, starting at a seed taken from the clock. `RINGFORT_SEED` overrides
-/// the first seed.
+/// Calls `check` with consecutive seeds, starting at 0. Environment variables control the run.
+///
+/// `RINGFORT_SEEDS` (default 1,000), divided by `divisor`, is the number of seeds.
+///
+/// `RINGFORT_MINUTES` sets a duration instead. The first seed is then taken from the clock.
+///
+/// `RINGFORT_SEED` sets the first seed in either case.
 fn for_each_seed(divisor: u64, mut check: impl FnMut(u64)) {
     let number = |name: &str| {
         std::env::var(name)

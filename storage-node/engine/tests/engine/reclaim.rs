@@ -162,11 +162,13 @@ fn a_moved_removal_removes_only_what_was_before_it() {
     );
 }
 
-/// Compaction must not mistake an unreadable live row for removal records, which would let it delete the row's segment.
+/// Compaction must keep a segment that holds an unreadable live row.
 ///
-/// After a crash, recovery copies the last commit's removals to a new segment, so the originals no longer count as live. The test
-/// then damages the header of a row in the old segment, which hides the row from scans. Only the segment's count of live bytes
-/// still shows that the row is there.
+/// The test damages a row's header, so that scans skip the row. Only the segment's count of live bytes then shows that the row
+/// exists.
+///
+/// The same segment holds removal records that are no longer live, because crash recovery has copied them elsewhere. Compaction
+/// must not attribute the row's live bytes to those removals.
 #[test]
 fn a_live_record_beside_removals_that_were_written_again_keeps_its_segment() {
     let disk = SimulatedDisk::new(1);
@@ -265,8 +267,10 @@ fn a_rotten_removal_is_made_anew_before_its_segment_goes() {
     assert!(read_row(&engine, &object("deleted")).is_none());
 }
 
-/// Removes a row of ballot 10, so that the removal is the only live record of a closed segment. The current segment must be half
-/// full.
+/// Removes the row `name`, which must have ballot 10. Filler rows around the removal make it the only live record of a finished
+/// segment.
+///
+/// Call this when the current segment is half full.
 fn remove_in_the_next_segment(engine: &Engine, name: &str) {
     write(engine, row(&object("filler"), 1000, 12_000)).unwrap();
     let (key, ballot) = (object(name), ballot(10));
@@ -285,7 +289,8 @@ fn a_segment_that_fails_to_go_keeps_the_removals_of_its_rows() {
     ] {
         for seed in 0..32 {
             let disk = SimulatedDisk::new(seed);
-            // With less than twice the reserve free, each segment is deleted before the next one is copied.
+            // Odd seeds use a reserve of half the disk, so that space counts as scarce. Compaction then deletes each segment
+            // before it copies the next one.
             disk.set_capacity(Some(64 << 20));
             let settings = EngineOptions {
                 reserve_bytes: (seed % 2) * (32 << 20),
@@ -331,9 +336,10 @@ fn a_segment_that_fails_to_go_goes_later_and_is_copied_once() {
     }
 }
 
-/// Writes and removes rows, kills the process so that recovery copies the last removals, and flips one random bit. Compaction
-/// must not delete a segment with a live record. Once the damage is repaired, a rebuilt index must have exactly the expected
-/// rows.
+/// Compaction must never delete a segment that holds a live record, even if the segment is damaged.
+///
+/// The test writes and removes rows, and kills the process so that recovery duplicates the last removals. It then flips one
+/// random bit and compacts. Finally it repairs the damage, rebuilds the index, and checks every row.
 #[test]
 fn compaction_beside_rot_and_removals_written_again_takes_nothing_that_counts() {
     let mut rotten = 0;
@@ -439,8 +445,10 @@ fn padding_is_not_compacted_for_ever() {
     assert_eq!(engine.stats().records, 20);
 }
 
-/// Compaction must come to an end on an idle disk. With tiny steps, each copied record gets its own commit, and so as much
-/// padding as before. That padding looks like garbage, but must not cause another round of copying.
+/// Compaction must come to an end on an idle disk.
+///
+/// With tiny steps, compaction copies each record in its own commit, and every commit is padded. So the new segments contain as
+/// much padding as the old ones. Padding counts as garbage, but must not cause another round of copying.
 #[test]
 fn copies_are_not_copied_again_until_something_changes() {
     let engine = create(&SimulatedDisk::new(1), options());

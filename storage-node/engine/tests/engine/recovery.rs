@@ -25,7 +25,7 @@ fn written() -> SimulatedDisk {
 fn rot(disk: &SimulatedDisk, bytes: &[u8]) {
     let found = find(disk, bytes);
     assert!(!found.is_empty(), "the bytes are on the disk");
-    // Damage every occurrence, because an intact copy that recovery has made would replace the original.
+    // Damage every occurrence of the bytes. Recovery may have copied the record, and an intact copy would hide the damage.
     for (name, at) in found {
         assert!(disk.flip_bit(&name, at + bytes.len() as u64 / 2, 3));
     }
@@ -72,8 +72,10 @@ fn a_start_waits_for_a_checkpoint_only_if_memory_runs_short() {
     }
 }
 
-/// Recovery must write no checkpoint until it has recorded the damage that it found, even if the log is long enough to need one.
-/// Nor may it wait for a checkpoint: the checkpoint thread is not running yet, so the start would hang.
+/// Recovery must record any damage before it writes a checkpoint. This test's log is long enough to make a checkpoint due
+/// earlier.
+///
+/// Recovery must not wait for that checkpoint either. The checkpoint thread is not running yet, so the start would hang.
 #[test]
 fn damage_is_recorded_before_any_checkpoint_however_long_the_log_is() {
     let (disk, options) = long_log(55);
@@ -187,9 +189,11 @@ fn one_bad_anchor_slot_is_reported_and_two_end_the_disk() {
     );
 }
 
-/// A disk must open even if its index is lost and one of the anchor file's two slots is damaged. Each start begins a segment, and
-/// compaction deletes the empty ones. Only the anchor file then says how far the log was synced, so neither slot may point into a
-/// deleted segment.
+/// A disk must open even if its index is lost and one of the anchor file's two slots is damaged.
+///
+/// Recovery then learns from the remaining slot how far the log was synced. So neither slot may point into a deleted segment.
+///
+/// To provoke that, the test restarts a few times. Each start creates an empty segment, which compaction then deletes.
 #[test]
 fn a_bad_anchor_slot_and_a_lost_index_cost_nothing_after_compaction() {
     for slot in [0, 4096] {
@@ -211,8 +215,10 @@ fn a_bad_anchor_slot_and_a_lost_index_cost_nothing_after_compaction() {
     }
 }
 
-/// Sequence numbers must not go back after an index rebuild, even if compaction has deleted the records with the highest ones.
-/// Otherwise a new removal would look obsolete and be dropped, and the next rebuild would bring its row back.
+/// Sequence numbers must not go backwards after a rebuild of the index.
+///
+/// Suppose that compaction deletes the records with the highest numbers, and a rebuild then continues from a lower number. A new
+/// removal would look obsolete, so compaction would drop it. The next rebuild would bring the removed row back.
 #[test]
 fn a_row_removed_after_a_rebuild_stays_removed() {
     let disk = SimulatedDisk::new(1);
@@ -229,8 +235,8 @@ fn a_row_removed_after_a_rebuild_stays_removed() {
     let rebuild = || Engine::rebuild_index(shared(&disk), options()).unwrap().0;
 
     let engine = create(&disk, options());
-    // Delete the empty first segment now. While it exists, compaction would keep the removal of "junk" below, and this test needs
-    // that record, which has the highest sequence number, to disappear.
+    // Delete the empty first segment now. Below, compaction must drop the removal of "junk", because that record has the highest
+    // sequence number. Compaction would keep the removal if this older segment still existed.
     compact_all(&engine);
     for (name, len) in [("stay", 4000), ("gone", 100), ("junk", 8000)] {
         write(&engine, row(&object(name), 10, len)).unwrap();
@@ -248,8 +254,8 @@ fn a_row_removed_after_a_rebuild_stays_removed() {
     assert!(read_row(&engine, &object("gone")).is_none());
 }
 
-/// Returns a disk that has joined two partitions and written rows over several segments. Its first segment, which held the
-/// records of joining, is missing.
+/// Returns a disk whose first segment file is missing. That segment recorded that the disk had joined two partitions. The disk's
+/// rows are spread over several segments.
 fn without_its_first_segment() -> SimulatedDisk {
     let disk = SimulatedDisk::new(1);
     let engine = create(&disk, options());
@@ -269,8 +275,10 @@ fn without_its_first_segment() -> SimulatedDisk {
     disk
 }
 
-/// A disk that has lost a row must stop voting in the row's partition. The loss is recorded against the epoch at which the disk
-/// joined that partition. This must work even if the record of that epoch was in the missing segment too.
+/// A disk that has lost a row with a missing segment must stop voting in the row's partition.
+///
+/// To record the loss, the disk needs the epoch at which it joined the partition. In this test, the log record of that epoch is
+/// in the missing segment too.
 #[test]
 fn a_partition_that_lost_a_row_with_its_segment_is_lost_as_what_it_was() {
     let disk = without_its_first_segment();
@@ -288,8 +296,9 @@ fn a_partition_that_lost_a_row_with_its_segment_is_lost_as_what_it_was() {
 }
 
 /// If a segment is missing when the index is rebuilt, the disk must stop voting in all partitions. The segment may have held
-/// removal records for any of them, so deleted data could come back anywhere. The remaining segments do not reveal the loss,
-/// because compaction leaves gaps in their numbers too.
+/// removal records for any partition, so deleted data could come back anywhere.
+///
+/// A gap in the segment numbers does not reveal the loss, because compaction leaves such gaps too.
 #[test]
 fn an_index_built_anew_without_a_segment_ends_what_the_disk_was_everywhere() {
     let disk = without_its_first_segment();
@@ -433,8 +442,10 @@ fn a_body_that_rots_later_is_not_served() {
     assert!(is_lost(now(engine.chunk(chunk_id(1), 0..10))));
 }
 
-/// Returns a stopped disk on which compaction has left gaps in the segment numbers. Its oldest segment still holds three obsolete
-/// records: a removed row, a removed chunk, and a row whose key was removed and then written again with a lower ballot.
+/// Returns a stopped disk on which compaction has left gaps in the segment numbers.
+///
+/// The oldest segment still holds two rows and a chunk that were all removed later. One of the two rows was then written again
+/// with a lower ballot.
 fn compacted() -> SimulatedDisk {
     let disk = SimulatedDisk::new(1);
     let engine = create(&disk, options());
@@ -474,8 +485,10 @@ fn compacted() -> SimulatedDisk {
     disk
 }
 
-/// Returns options under which a rebuild writes its first checkpoint before it reaches the first gap in the segments of
-/// [`compacted`].
+/// Returns options that make checkpoints frequent.
+///
+/// The disk from [`compacted`] has gaps in its segment numbers. With these options, a rebuild writes a checkpoint before it
+/// reaches the first gap.
 fn early_checkpoints() -> EngineOptions {
     EngineOptions {
         checkpoint_rows: 6,

@@ -340,7 +340,8 @@ fn a_record_without_a_readable_head_is_named_by_the_index() {
     }
     let found = scrub(&engine);
     assert_eq!(found.rows(), ["k7"]);
-    // The superseded record of k7 is a damaged range without live data, unless the two records are adjacent and form one range.
+    // `places` counts damaged ranges without live data. The superseded record of k7 is one such range. The count is zero if that
+    // record adjoins the live one, because the two then form a single range.
     assert!(found.places <= 1, "{found:?}");
     for rotten in &found.rotten {
         mend(&engine, &written, rotten);
@@ -350,9 +351,11 @@ fn a_record_without_a_readable_head_is_named_by_the_index() {
     check_whole(&engine, &written);
 }
 
-/// A deleted object's old value lies in a segment that is never compacted, and only one removal record keeps a rebuild from
-/// bringing it back. If that record rotted and its segment were simply deleted, the next rebuild would restore the value, and
-/// repair would copy it to all other replicas.
+/// A deleted row must stay deleted even if its removal record is damaged.
+///
+/// In this test, the row's old record lies in a segment that is never compacted. Suppose that the segment with the damaged
+/// removal were simply deleted. The next rebuild of the index would restore the row, and repair would copy it to all other
+/// replicas.
 #[test]
 fn a_removal_that_rots_still_removes() {
     let disk = SimulatedDisk::new(1);
@@ -393,7 +396,7 @@ fn a_removal_that_rots_still_removes() {
     assert!(found.rotten.is_empty() && !found.bad_segments.is_empty());
     now(engine.checkpoint()).unwrap();
     now(engine.leave_segments(&found.bad_segments)).unwrap();
-    // Checkpoint after each step, so that compaction does not go on to other segments while it waits for one.
+    // Write a checkpoint after each step. Otherwise compaction would start on other segments while it waits for a checkpoint.
     assert!((0..1000).any(|_| {
         assert!(now(engine.compact_once(1 << 20)).unwrap().rot.is_empty());
         now(engine.checkpoint()).unwrap();

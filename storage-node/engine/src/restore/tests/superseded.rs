@@ -1,8 +1,9 @@
 //! Tests restoring backups that contain damaged records.
 //!
-//! A scrub repairs a damaged chunk by writing it again, but the damaged record stays in the log, and so in every later backup.
-//! Such a backup must still restore to the moment at which it was pinned. If the damaged record is still needed, the restore must
-//! be refused.
+//! A scrub repairs a damaged chunk by writing a new record. The damaged record stays in the log, so later backups include it.
+//! Restoring such a backup must succeed, and give the contents that the disk had when the backup began.
+//!
+//! The restore must be refused if a damaged record is still needed.
 
 use super::*;
 use crate::Mutation;
@@ -34,7 +35,8 @@ enum Step {
     NextSegment,
     /// Compacts this segment, which must be the one with the most garbage, and deletes its file.
     Compact(u64),
-    /// Compacts this segment but keeps its file, as if the pin had come just before the deletion.
+    /// Copies this segment's live records to the end of the log, but keeps the segment's file. This simulates a backup that
+    /// begins just before compaction would delete the file.
     CopyForward(u64),
     /// Pins the disk's segments, which fixes the moment that the backup captures. Without this step, the disk is pinned after the
     /// last step.

@@ -12,8 +12,9 @@ use ringfort_wire::message::LinkObstacle;
 pub(super) struct LinkAdmission {
     /// The segment that is being compacted.
     compacting: Option<u64>,
-    /// The space that the links in this commit would need if each had its own copy of the shared bytes. It is tracked here
-    /// because the disk's free space accounts for them only after the commit is applied.
+    /// The total size of the bytes that this commit's links point at. Each link is charged as much space as a full copy.
+    ///
+    /// The disk's free space includes these charges only after the commit is applied, so they are counted here until then.
     claimed_bytes: u64,
 }
 
@@ -57,9 +58,10 @@ impl LinkAdmission {
             return Err(EngineError::NotLinked(obstacle));
         }
 
-        // A link is charged the full size of the bytes that it shares, and may not use any of the disk's reserved free space. For
-        // ordinary chunks, the size of the write queue limits how much space is claimed at once. Links take almost no room in the
-        // queue, so they need this stricter check.
+        // Charge the link the full size of the bytes that it shares, and refuse it if only the disk's reserve is left.
+        //
+        // This is stricter than the check for ordinary chunks. Those fill the write queue, which limits how much space they can
+        // claim at once. Links are tiny, so the queue does not limit them.
         let len = source.location.record_len();
         if store.unclaimed_bytes() < self.claimed_bytes + len.max(store.options.reserve_bytes) {
             return Err(EngineError::Full);
@@ -92,8 +94,10 @@ mod tests {
 
     const COPY: ChunkId = ChunkId([9; 16]);
 
-    /// A link is a chunk that shares another chunk's bytes. If compaction began after the writer had accepted a link but before
-    /// the link was in the index, compaction would overlook it and delete the shared bytes.
+    /// Compaction must not begin while the writer is committing a link (a chunk that shares another chunk's bytes).
+    ///
+    /// Suppose that the writer has accepted a link, but has not yet added it to the index. Compaction would not see the link, and
+    /// could delete the shared bytes.
     #[test]
     fn compaction_cannot_begin_between_the_admission_of_a_link_and_its_entry_in_the_index() {
         let engine = create(&SimulatedDisk::new(1));
@@ -113,8 +117,10 @@ mod tests {
         assert!(!could_begin);
     }
 
-    /// One commit can hold two records for a chunk that links to another chunk's bytes: a full copy from compaction, followed by
-    /// the link as a scrub has rewritten it. The index must keep the full copy, even though the link comes later.
+    /// The index must prefer a full copy of a chunk to a link, which only points at another chunk's bytes.
+    ///
+    /// Suppose that compaction replaces a link with a full copy, while a scrub rewrites the same link. One commit can then hold
+    /// the full copy followed by the link. The full copy must win although it comes first.
     #[test]
     fn a_whole_chunk_beats_its_link_in_either_order() {
         let engine = create(&SimulatedDisk::new(1));

@@ -1,5 +1,7 @@
-//! The writer's part of crash recovery: appends the log's possibly unsynced last records again, before the disk accepts any other
-//! write.
+//! The writer's part of crash recovery.
+//!
+//! The last records in the log may not have been synced before the crash. The writer appends them again before the disk accepts
+//! any other write.
 
 use super::Writer;
 use crate::queue::{QueuedRecord, RecordSource};
@@ -29,9 +31,13 @@ impl Writer {
         self.roll(needed)
     }
 
-    /// Appends the log's possibly unsynced tail and recovery's own records, before any other write. If one of them fails, the
-    /// disk does not open. The synced position advances only at the end, so after a crash in between, the next start appends them
-    /// all again.
+    /// Appends the records that crash recovery needs in the log, before any other write. If an append fails, the disk does not
+    /// open.
+    ///
+    /// `items` includes copies of the log's last records, which may never have been synced.
+    ///
+    /// The synced position advances only after all items are written. So if the process crashes midway, the next start appends
+    /// them all again.
     pub fn recover(&mut self, items: Vec<QueuedRecord>) -> Result<(), EngineError> {
         let mut commits = Vec::with_capacity(items.len());
         for mut item in items {

@@ -54,8 +54,8 @@ impl Writer {
         };
         let made = make(wanted).or_else(|error| {
             if error.kind() == io::ErrorKind::AlreadyExists {
-                // The file is left over from a failed attempt, and holds no records: a segment in use would be listed in
-                // `segments`.
+                // An earlier, failed attempt left this file behind, so it is safe to remove. It cannot be a segment in use,
+                // because its number is not in `segments`.
                 store.disk.remove(&segment_name(number))?;
                 return make(least);
             }
@@ -74,8 +74,8 @@ impl Writer {
                 let why = format!("cannot create a segment: {error}");
                 store.gate.close_until_restart(&why)
             }
-            // The first attempt failed and left its file behind. Fail only this write instead of closing the disk for writes,
-            // because the next call removes the file.
+            // The first attempt to create the segment failed, and left its file behind. The next call removes that file. So fail
+            // this one write, and keep the disk open for later writes.
             io::ErrorKind::AlreadyExists => io_failure("create a segment")(error),
             _ => store.refuse("create a segment", &error),
         })?;
