@@ -210,7 +210,9 @@ async fn transfer(
     Ok(())
 }
 
-/// Hashes the next `left` bytes of `body`. `rest` carries bytes that were read but not yet hashed from one call to the next.
+/// Hashes the next `left` bytes of `body`.
+///
+/// The stream may yield more bytes than needed. The surplus is left in `rest`, and the next call hashes it first.
 pub(crate) async fn hash_body(
     body: &mut BodyStream,
     rest: &mut Bytes,

@@ -96,8 +96,8 @@ pub(crate) struct PendingChunks {
 }
 
 impl PendingChunks {
-    /// Whether another cluster sent the body in several earlier replication requests. If the commit fails, the sender's retry can
-    /// reuse the data that those requests stored.
+    /// Whether a retry can reuse the stored body if the commit fails. This is true for a large replicated body that another
+    /// cluster has sent in several requests.
     pub(crate) const fn is_resumable(&self) -> bool {
         self.body.is_none() && self.list.is_some()
     }
@@ -121,8 +121,8 @@ impl ObjectHandle<'_> {
         let result = self.propose(operation, condition, mutation).await;
         let may_be_named = match result.as_ref().map(|result| &result.outcome) {
             Ok(Proposed::Written { .. }) => true,
-            // The write was already applied. If this request applied it, the object uses our chunks. If an earlier try by the SDK
-            // did, the object uses that try's chunks, and ours are unused.
+            // The write was already applied, either by this request or by an earlier try from the client. Our chunks are in use
+            // only in the first case, because an earlier try stored its own chunks.
             Ok(Proposed::AlreadyDone { record, .. }) => record.id == operation.id.id,
             Err(OperationError::Write(WriteError::OutcomeUnknown(_))) => true,
             Ok(Proposed::Refused(_)) | Err(_) => false,
@@ -146,9 +146,11 @@ impl ObjectHandle<'_> {
         Ok(committed.await?.outcome)
     }
 
-    /// Commits a change to existing versions of the key. Older versions are stored separately from the key's state, so the
-    /// coordinator reads those that `edit` needs between consensus rounds. `edit` itself must check `condition` against the
-    /// version that it changes.
+    /// Commits a change to existing versions of the key. `edit` computes the change, and must itself check `condition` against
+    /// the affected version.
+    ///
+    /// Older versions are stored separately from the key's state. If `edit` needs one that is not loaded, it returns `Missing`.
+    /// The coordinator then reads that version, and calls `edit` again.
     pub async fn commit_edit<R: Send>(
         &self,
         mut operation: OperationContext,
@@ -317,10 +319,10 @@ impl ObjectHandle<'_> {
         Ok(self.actor.check_writable(self.bucket)?)
     }
 
-    /// Refuses a write that exceeds a quota before its body is read. A write that passes is checked again by the commit.
+    /// Checks the quotas before a write's body is read, so that the write can be refused early. The commit checks them again.
     ///
-    /// `most` is an upper bound on the usage that the write adds. `exact` also subtracts the object that the write replaces. That
-    /// may cost a read, so `exact` is awaited only if `most` does not fit.
+    /// `most` is an upper bound on the usage that the write adds. `exact` computes the real figure, by subtracting the object
+    /// that the write replaces. That may cost a read, so `exact` is awaited only if `most` does not fit.
     pub(crate) async fn precheck_quota(
         &self,
         most: UsageDelta,

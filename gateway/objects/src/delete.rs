@@ -17,8 +17,8 @@ use ringfort_types::manifest::ObjectHead;
 use ringfort_wire::task::boxed;
 use std::cmp::Reverse;
 
-/// Stored with a deletion to say that the removed version was a delete marker, so that a retry of the request can report that
-/// too.
+/// The result that is stored for a deletion that removed a delete marker. A retry of the request reads this result, and so gives
+/// the same response.
 const WAS_MARKER: &[u8] = &[1];
 
 /// A version to remove if the condition holds.
@@ -66,7 +66,7 @@ impl ResolvedRemoval<'_> {
 
 /// How a removal treats protected versions.
 pub(crate) struct RemovalRights {
-    /// Whether it may remove a version under governance retention.
+    /// Whether the caller may remove a version that is under governance retention.
     pub(crate) bypasses_governance: bool,
     /// What to do if a snapshot still needs the version.
     pub(crate) if_held: IfHeld,
@@ -108,8 +108,8 @@ impl ObjectHandle<'_> {
                 return Err(OperationError::BucketChanged);
             }
         } else {
-            // If versioning has been enabled meanwhile, the request must start over and not add a delete marker. `SystemFor`
-            // ensures that, because that actor fails with `BucketChanged` instead of reloading the bucket.
+            // Versioning may have been enabled meanwhile. The request must then start over instead of adding a delete marker. So
+            // act as `SystemFor`, which fails with `BucketChanged` when the bucket's settings have changed.
             let actor = SystemFor(self.actor.event_source());
             let object = self.objects.object(&actor, self.bucket, self.key);
             object.delete_current(condition, invocation).await?;
@@ -202,8 +202,9 @@ impl ObjectHandle<'_> {
         let edited = self.commit_edit(operation, condition, |edit| {
             let count = removals.len().min(edit.removals_max());
             if rights.if_held == IfHeld::Hide {
-                // A deleted version is kept, hidden, while a snapshot needs it. Take this chance to free those that no snapshot
-                // needs any more. A key then has about one hidden version per snapshot, however rarely the lifecycle job runs.
+                // A deleted version stays stored, but hidden, while a snapshot needs it. Use this write to free hidden versions
+                // that are no longer needed. That limits a key to about one hidden version per snapshot, even if the lifecycle
+                // job rarely runs.
                 self.free_some(edit)?;
             }
             remove_all(edit, self, &resolved[..count], rights.if_held)
@@ -228,11 +229,12 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Whether `version` cannot exist in an unversioned bucket, which has only null versions. Deleting such a version succeeds, like
-/// deleting a missing key, and leaves the object alone.
+/// Handles a request to delete `version` from an unversioned bucket. Returns `true` for any id other than `null`, because such a
+/// bucket has only null versions. The deletion then succeeds without touching the object.
 ///
 /// # Errors
-/// The error of [`VersionId::unknown`], if such a removal has a condition or the id is not in Ringfort's format.
+/// Instead of returning `true`, fails with the error of [`VersionId::unknown`] if the request has a condition, or if the id is
+/// not in Ringfort's format.
 fn never_existed(
     version: &VersionId,
     condition: &WriteCondition,
@@ -252,8 +254,10 @@ fn remove_all(
     if_held: IfHeld,
 ) -> Result<Vec<RemovalResult>, Missing> {
     edit.prefetch(removals.iter().filter_map(|it| it.stored_id(edit)))?;
-    // The key's state records which version precedes the newest. To keep that exact, start with the second newest version and
-    // work towards the oldest. Remove the newest version last, so that only one older version has to take its place.
+    // Remove the noncurrent versions first, from newer to older. The key's state records the predecessor of the current version,
+    // and this order keeps that information exact.
+    //
+    // Remove the current version last, so that an older version has to be promoted to current only once.
     let mut ordered: Vec<_> = removals.iter().enumerate().collect();
     ordered.sort_by_cached_key(|(_, removal)| {
         Reverse(removal.stored_id(edit).filter(|id| !edit.is_newest(*id)))
@@ -302,9 +306,11 @@ fn remove(
         // the catalog's cache, which may be newer.
         let latest = (object.objects.catalog).remembered_bucket(&object.bucket.name);
         let bucket = latest.as_deref().unwrap_or(object.bucket);
-        // `of_site` lists the snapshots that were taken by the site-wide schedule, which applies while the bucket follows another
-        // site. If only those protect the version, hide it instead of refusing the deletion. Otherwise a switch between sites
-        // would change what clients may delete.
+        // A snapshot protects the version, so the deletion is normally refused.
+        //
+        // The snapshots in `of_site` are an exception. They were taken automatically while the bucket was a follower of another
+        // site. A switch between sites must not change what clients may delete. So if no other snapshot protects the version,
+        // allow the deletion, but keep the version hidden.
         let of_site = &bucket.snapshots.notes.of_site;
         let all = bucket.snapshots.generations();
         let result = match stamp.holder(all.filter(|it| !of_site.contains(it))) {

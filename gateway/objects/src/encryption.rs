@@ -65,7 +65,9 @@ impl BodyCipher {
         }
     }
 
-    /// Decrypts the encrypted checksums, which are recognised by their greater length. Without a data key, removes them instead.
+    /// Decrypts any encrypted entries of `checksums`. If this cipher has no data key, removes those entries instead.
+    ///
+    /// An entry is encrypted if it is longer than a digest of its algorithm.
     pub(crate) fn open_checksums(
         &self,
         checksums: &mut Vec<StoredChecksum>,
@@ -100,11 +102,11 @@ impl BodyCipher {
 /// How much of an object a caller needs. The KMS is called only if that part is encrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyUse {
-    /// Metadata without checksums.
+    /// The caller needs the object's metadata, but neither its checksums nor its body.
     Metadata,
-    /// Metadata with checksums.
+    /// The caller needs the object's metadata and checksums, but not its body.
     Checksums,
-    /// Metadata, checksums and the body.
+    /// The caller needs the object's metadata, checksums and body.
     Body,
 }
 
@@ -334,8 +336,8 @@ fn describe(key: &StoredKey, extensions: &Extensions) -> Option<ManagedEncryptio
         return Some(ManagedEncryption::default());
     };
     let (spelled, bucket_key) = extensions.get(KMS_LABEL).ok().flatten().unwrap_or_default();
-    // Report the KMS key id as the client spelled it only if it still names the object's key. A background rewrite may have
-    // re-encrypted the object with another key.
+    // `spelled` is the KMS key id as the client wrote it. Ignore it if a background job has since re-encrypted the object with
+    // another KMS key.
     let spelled = spelled.filter(|id| KeyName::from_key_id(id).is_ok_and(|name| name == key));
     Some(ManagedEncryption {
         algorithm: SseAlgorithm::Kms,

@@ -11,8 +11,10 @@ use ringfort_s3::names::VersionId;
 use ringfort_wire::task::boxed;
 
 impl ObjectHandle<'_> {
-    /// Removes a version. If only a snapshot prevents that, hides the version from the bucket instead, so that the snapshot can
-    /// still show it. This is used when a deletion is replicated or a version is discarded.
+    /// Removes a version, for example to apply a replicated deletion.
+    ///
+    /// If a snapshot still needs the version, the version is hidden instead. It then disappears from the bucket, but remains
+    /// visible in the snapshot.
     #[boxed]
     pub async fn erase(
         &self,
@@ -33,8 +35,8 @@ impl ObjectHandle<'_> {
         self.remove_one(id, condition, rights, None).await
     }
 
-    /// Frees the key's hidden versions, which are deleted but still stored, unless a snapshot or a recovery still needs them.
-    /// Returns the sizes of the freed versions.
+    /// Frees the key's hidden versions, and returns their sizes. A hidden version is deleted but still stored. Versions that a
+    /// snapshot or a recovery still needs are kept.
     #[boxed]
     pub async fn free_hidden(&self) -> Result<Vec<u64>, OperationError> {
         let mut freed = Vec::new();

@@ -11,11 +11,11 @@ use ringfort_types::manifest::{KeyState, ObjectHead, PartState};
 
 /// A stored value that may have an outbox: a list of events that are stored with the value until they are published.
 pub(crate) trait EventHolder: Sized {
-    /// Adds the events of a write to this new value. `rows` are the separately stored versions that the same commit writes before
-    /// this value.
+    /// Adds the events of a write to `self`, the value about to be stored. `rows` are the versions that the same commit first
+    /// writes to separate storage keys.
     ///
     /// # Errors
-    /// If the outbox is full.
+    /// If the value has no room for more unpublished events.
     fn record(
         &mut self,
         _recorder: &Recorder<'_>,

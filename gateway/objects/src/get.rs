@@ -117,8 +117,10 @@ impl ObjectHandle<'_> {
         Ok(Some(found.ok_or_else(absent)?))
     }
 
-    /// Reads version `id`. The newest version is part of the key's `state`, and each older one is stored in a row of its own.
-    /// Returns whether the version still exists, and the object unless the version is a delete marker.
+    /// Reads version `id`. The returned flag says whether the version still exists. The returned object is `None` if the version
+    /// is gone or is a delete marker.
+    ///
+    /// The newest version is already in `state`. Each older version is stored separately, and needs another read.
     async fn read_at(
         &self,
         mut state: KeyState,
@@ -135,8 +137,9 @@ impl ObjectHandle<'_> {
             state = state.resolve_kept_row(id, read.state).unwrap_or_default();
             inline = read.body;
         } else if wants_body && state.inline_len() > 0 {
-            // The earlier read left out the inline body (a small body stored with the metadata). Fetch it only now that we know
-            // that this is the wanted version. That keeps a snapshot readable if the body of a later version is lost.
+            // A small body is stored inline with the key's state, but the earlier read left the body out. Fetch it now that this
+            // is known to be the wanted version. If the body were always fetched, losing it would make older versions in
+            // snapshots unreadable too.
             let read = coordinator.read::<KeyState>(bucket, &row, true).await?;
             state = read.state.unwrap_or_default();
             inline = read.body;
@@ -168,9 +171,8 @@ impl ObjectHandle<'_> {
         let bucket = self.bucket;
         let key = self.key;
         let mut row = self.row();
-        // A small body of the newest version is stored inline with the key's state. If the request names a version, fetch that
-        // body only once the named version turns out to be the newest. An older version must stay readable if the body of the
-        // newest one is lost.
+        // The newest version's body may be stored inline with the key's state. If the request names a version, first read the
+        // state without that body. Otherwise, losing the newest body would make older versions unreadable too.
         let mut read = coordinator
             .read::<KeyState>(bucket.reference, &row, wants_body && named.is_none())
             .await?;

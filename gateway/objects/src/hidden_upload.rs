@@ -11,8 +11,10 @@ use ringfort_types::alias::Alias;
 use ringfort_types::manifest::{BodyOwner, KeyState};
 
 impl ObjectHandle<'_> {
-    /// Opens an internal upload, invisible to clients, which keeps garbage collection away from the new chunks while version
-    /// `source` is being copied. Any earlier such upload for the same source is ended, and its space freed.
+    /// Opens an internal upload for copying the version `source`. Clients cannot see the upload. While it is open, garbage
+    /// collection spares the new chunks.
+    ///
+    /// Any earlier internal upload for the same `source` is ended, and its space is freed.
     pub async fn open_hidden_upload(
         &self,
         source: &VersionId,
@@ -25,8 +27,9 @@ impl ObjectHandle<'_> {
         Ok(opened.await?.ok_or_else(S3Error::kept_changing)?)
     }
 
-    /// Commits a new version. `owner` is the operation or internal upload that stored the version's body, if it has one. The
-    /// mutation must call [`end_hidden_upload`].
+    /// Commits a new version with `mutation`, which must call [`end_hidden_upload`].
+    ///
+    /// `owner` is the operation or internal upload that stored the version's body. Pass `None` for a version without a body.
     pub(crate) async fn commit_owned(
         &self,
         owner: Option<BodyOwner>,
@@ -49,8 +52,10 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Removes the internal upload `owner`, which has protected a new body's chunks, from the key's state. Fails if the upload has
-/// already ended, because garbage collection may then have deleted the chunks.
+/// Removes the internal upload `owner` from the key's state.
+///
+/// While open, the upload protects the chunks of a new body from garbage collection. If the upload has already ended, the chunks
+/// may be gone, so this function fails.
 pub(crate) fn end_hidden_upload(state: &mut KeyState, owner: BodyOwner) -> Result<(), S3Error> {
     if let BodyOwner::Upload(_) = owner {
         let mut rewrites = state.rewrites();

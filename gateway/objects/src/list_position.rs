@@ -13,8 +13,10 @@ pub fn after_marker(marker: &str, prefix: &str, delimiter: Option<&str>) -> Afte
     }
 }
 
-/// Returns the position after the `start-after` key of ListObjectsV2. For example, starting after `a/b` still lists the common
-/// prefix `a/` if later keys lie under it. A marker `a/b` would skip that prefix.
+/// Returns the position at which ListObjectsV2 continues after its `start-after` key.
+///
+/// This differs from `after_marker` for a key under a common prefix. Take the keys `a/b` and `a/c`, with the delimiter `/`.
+/// Starting after the key `a/b` lists the prefix `a/`, whereas the marker `a/b` skips that prefix.
 pub fn after_key(key: &str, prefix: &str, delimiter: Option<&str>) -> After {
     match after_marker(key, prefix, delimiter) {
         After::Prefix(folded) if folded != key => After::Key(key.to_owned()),

@@ -218,8 +218,10 @@ impl CommitRound<'_, KeyState> {
         self.mark_deleted(state, None)
     }
 
-    /// Deletes the current object for a lifecycle rule. If the object was replicated from another site, the delete marker is not
-    /// sent back to that site, because our lifecycle rules must not hide the original object there.
+    /// Deletes the current object on behalf of a lifecycle rule.
+    ///
+    /// If the object was replicated from another site, the delete marker is not sent back there. Our lifecycle rules must not
+    /// hide the other site's original.
     fn expire<R>(&self, state: KeyState) -> Result<Option<Change<KeyState, R>>, S3Error> {
         let origin = state.origin().map(|replica| Origin {
             sites: replica.sites,
@@ -300,8 +302,10 @@ impl CommitRound<'_, KeyState> {
         })
     }
 
-    /// Returns the id and date of a version that a client writes now. It is never dated before the key's newest version, unless
-    /// that one came from another store with a date far in the future.
+    /// Returns the id and date for a version that a client is writing now.
+    ///
+    /// The new version is never dated before the key's previous version. The exception is a previous version from another store
+    /// that is dated far in the future.
     fn new_version(&self) -> Version {
         let now_ms = self.seen.written_ms(self.now_ms, 0);
         let newest = self.seen.state.and_then(|state| state.versions().newest);
@@ -317,7 +321,7 @@ impl CommitRound<'_, KeyState> {
         }
     }
 
-    /// Makes `state` the newest version: an object, or a delete marker if it has no head.
+    /// Makes `state` the key's newest version. The version is a delete marker if `state.head` is `None`, and otherwise an object.
     pub(crate) fn push_version<R>(
         &self,
         mut state: KeyState,

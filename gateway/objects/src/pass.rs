@@ -32,8 +32,9 @@ pub trait BucketPass: Sync {
 }
 
 impl Objects {
-    /// Claims the job for this gateway by saving `record` with a new lease, and then works on the pass for a while, as
-    /// [`run_steps`] does. The caller must not have changed the lease in `record` since reading it from `register`.
+    /// Claims a background job for this gateway, and then runs the job for a while with [`run_steps`].
+    ///
+    /// The claim saves `record` with a new lease. The `record` passed in must still hold the lease that was read from `register`.
     #[boxed]
     pub async fn run_pass<P: BucketPass>(
         &self,

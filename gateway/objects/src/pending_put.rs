@@ -45,8 +45,8 @@ impl PendingPut {
             .await?;
         let is_alike = |before: &StoredKey| self.cipher.protects_like(before);
         if self.is_key_shared && !head.body.key().is_some_and(is_alike) {
-            // This copied object shares its source's data key, but the new settings protect the key differently than the source
-            // does. So the copy request has to start over with a fresh data key.
+            // This copy shares its source's data key, so both objects must protect the data key in the same way. Under the
+            // bucket's new settings they would not. Start the request over with a fresh data key.
             return Err(OperationError::BucketChanged);
         }
 
@@ -69,8 +69,8 @@ impl PendingPut {
                 }
             };
         } else if wrapped.is_some() {
-            // The bucket now requires encryption, but the chunks are plaintext because the cluster was below feature level 3 when
-            // the transfer began. So the request has to start over.
+            // The bucket now requires encryption, but the chunks are plaintext, so the request has to start over. Chunks are
+            // plaintext if the transfer began while the cluster was below feature level 3.
             return Err(OperationError::BucketChanged);
         }
 

@@ -105,7 +105,8 @@ impl ObjectHandle<'_> {
         self.commit_object(options, transferred).await
     }
 
-    /// Stores a copy of `source` and makes it the current version. Without `checksum`, it keeps the source's algorithm.
+    /// Stores a copy of `source`, and makes the copy the current version. If `checksum` is `None`, the copy uses the source's
+    /// checksum algorithm.
     #[boxed]
     pub async fn copy(
         &self,
@@ -116,7 +117,8 @@ impl ObjectHandle<'_> {
         let head = &source.version.head;
         check_copy_size(head.size)?;
         let mut cipher = self.new_cipher(&options.encryption, None).await?;
-        // With SSE-C and SSE-KMS, each try produces a different ETag. So a retry is recognised by the name of its source instead.
+        // A retry is normally recognised by the new object's ETag. With SSE-C and SSE-KMS, each try produces a different ETag, so
+        // use the source's name instead.
         let content = cipher
             .hides_digests
             .then(|| format!("{}/{}", source.bucket.name, source.key.as_str()));
@@ -190,8 +192,9 @@ impl ObjectHandle<'_> {
         }
 
         let state = self.state().await?;
-        // A retry is recognised by a hash that includes the new object's ETag, which is not known before copying. So try the ETag
-        // of the current object, which is the right one if an earlier try created that object.
+        // Check whether an earlier try of this request has succeeded. The digest that identifies the request includes the new
+        // object's ETag, which may be unknown before the copy. In that case, use the current object's ETag. If an earlier try
+        // created the current object, the digests will match.
         if let Some(head) = &state.head
             && let Some(invocation) =
                 self.put_invocation(options, content.unwrap_or(&head.etag), size)
@@ -314,8 +317,8 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Whether an object written at `modified_ms` may have been written by an earlier delivery of the current request. Even a first
-/// try can arrive twice, if a proxy resends it.
+/// Whether the current request may itself have written the object dated `modified_ms`, when it arrived before. Even a client's
+/// first try can arrive twice, because a proxy may resend it.
 fn may_be_own_write(status: RetryStatus, modified_ms: u64, now_ms: u64) -> bool {
     match status {
         RetryStatus::Untracked => false,

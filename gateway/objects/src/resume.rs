@@ -18,20 +18,24 @@ struct ResumableRead {
     bucket: BucketName,
     key: ObjectKey,
     version: Ballot,
-    /// The write that created the chunks which `body` reads. If the version has a different owner later, it has been rewritten.
+    /// The id of the write that stored the chunks being read. A rewrite gives the version a new owner, so comparing owners
+    /// detects the rewrite.
     owner: BodyOwner,
-    /// The body's data key, in both its stored and its unwrapped form. It is reused if the body is moved without being
-    /// re-encrypted. That is essential with SSE-C, where unwrapping the key again would need the client's key.
+    /// The body's data key, in its stored form and in its unwrapped form.
+    ///
+    /// If the body moves without being re-encrypted, the read continues with the unwrapped key. With SSE-C there is no
+    /// alternative, because unwrapping again would need the client's key.
     data_key: Option<(StoredKey, DataKey)>,
-    /// Whether `body` reads a local copy made by RestoreObject. If that fails, the original in the tier (the remote store) can
-    /// still be read.
+    /// Whether `body` reads a local copy made by RestoreObject. If the local copy is unreadable, the read can fall back to the
+    /// original in the remote store.
     is_restored_copy: bool,
     remaining: Range<u64>,
     body: BodyStream,
 }
 
 impl ObjectHandle<'_> {
-    /// Wraps `body`, which streams `range` of `head`, so that it continues from the new chunks if the version is rewritten.
+    /// Makes a download survive a background rewrite of its version. `body` streams the bytes `range` of the version `head`. If
+    /// the version's chunks are replaced, the returned stream continues from the new chunks.
     pub(crate) fn resumable(
         &self,
         head: &ObjectHead,

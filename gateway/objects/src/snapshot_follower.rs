@@ -1,9 +1,11 @@
-//! Lets a write continue if a snapshot of its bucket is taken or deleted meanwhile, so that scheduled snapshots fail no requests.
+//! Lets a write continue when a snapshot of its bucket is taken or deleted, so that scheduled snapshots do not fail requests.
 //!
-//! Such a change raises the bucket's generation counter, so storage nodes reject the write. The next attempt finds out whether
-//! the earlier one was applied, and otherwise writes under the new generation. That is safe only if nothing but snapshots has
-//! changed. After any other change to the bucket, an earlier attempt must not be acknowledged: the bucket may have been deleted
-//! as empty, or handed over to another site.
+//! Taking or deleting a snapshot raises the bucket's generation, a counter of changes to the bucket. Storage nodes then reject
+//! writes that carry the old generation. A rejected write checks whether its first attempt was applied, and if not, tries again
+//! with the new generation.
+//!
+//! Continuing is safe only if nothing but snapshots has changed. After any other change, the first attempt must not be
+//! acknowledged. For example, the bucket may have been deleted as empty, or handed over to another site.
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -30,7 +32,7 @@ impl<'a> SnapshotFollower<'a> {
         }
     }
 
-    /// Returns the reloaded bucket with which the write continued, or `None` if there was no such reload.
+    /// Returns the reloaded bucket, if a change of snapshots made the write reload it.
     pub(crate) fn into_latest(self) -> Option<Arc<Bucket>> {
         self.latest.into_inner()
     }

@@ -34,10 +34,12 @@ pub(crate) fn inline(
     Ok((vec![chunk], Box::pin(stream::iter([Ok(frames)]))))
 }
 
-/// Streams encrypted chunks in the format that another cluster imports. Returns the stream's length, and the stream.
+/// Streams encrypted chunks to be imported by another cluster. Returns the stream's length, and the stream.
 ///
-/// Receiving chunks waits for free memory. If sending them could take all memory, two clusters that replicate to each other would
-/// deadlock. So an export gets only the memory that a download would, and continues one frame at a time when that runs out.
+/// The stream gets no more memory than a download would. When memory is short, it sends one frame at a time.
+///
+/// The limit prevents a deadlock between two clusters that replicate to each other. Otherwise both could fill their memory with
+/// outgoing chunks, and neither could receive any.
 pub(crate) fn export(coordinator: &Coordinator, chunks: Vec<ChunkRef>) -> (u64, BodyStream) {
     let lengths = chunks
         .iter()

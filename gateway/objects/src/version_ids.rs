@@ -13,8 +13,10 @@ use ringfort_types::manifest::KeyState;
 use ringfort_wire::task::boxed;
 
 impl ObjectHandle<'_> {
-    /// Translates an id that was imported from another store to the internal id of its version, even if that version was recently
-    /// removed. Reads nothing unless the bucket has such ids.
+    /// Translates a version id that was imported from another store into the internal version id. This also works for a recently
+    /// removed version.
+    ///
+    /// Returns `None` without any read if the bucket has no imported ids.
     #[boxed]
     pub async fn resolve_alias(
         &self,
@@ -29,11 +31,13 @@ impl ObjectHandle<'_> {
         }
     }
 
-    /// Like [`Self::resolve_alias`], given the key's state.
+    /// Like [`Self::resolve_alias`], for a caller that has already read the key's `state`.
     ///
-    /// An alias is a stored row that maps an imported id to an internal one. A version gets its alias only just before a newer
-    /// version replaces it. So the key's state must be read first and the alias second, or a concurrent write could make both
-    /// reads miss the version.
+    /// An alias is a stored row that maps an imported version id to an internal one. The newest version is found through `state`,
+    /// and gets its alias only just before it is replaced.
+    ///
+    /// So `state` must be read before the alias. In the opposite order, a write between the two reads would hide the version from
+    /// both.
     pub(crate) async fn resolve_alias_in(
         &self,
         state: &KeyState,

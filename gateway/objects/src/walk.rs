@@ -39,8 +39,8 @@ pub struct WalkedVersion {
     pub is_latest: bool,
     /// The object's summary, or `None` if the version is a delete marker.
     pub object: Option<ObjectSummary>,
-    /// When the version was written and replaced, measured by the bucket's generation counter. This determines which snapshots
-    /// contain the version.
+    /// The bucket generations in which the version was written and replaced. A generation is a counter that rises with each
+    /// snapshot, so the stamp tells which snapshots contain the version.
     pub stamp: Stamp,
 }
 

@@ -9,8 +9,10 @@ use ringfort_s3::stored_checksums::to_value;
 use ringfort_types::manifest::{BodyOwner, PartSummary, StoredChecksum};
 use std::ops::Range;
 
-/// Returns the digests of `range` from the source's metadata. Returns `None` unless the range was uploaded in one request, and
-/// both its MD5 and its checksum in `algorithm` were stored.
+/// Looks up the digests of `range` in the source's metadata.
+///
+/// Stored digests exist only for a range that was uploaded in one request: a whole object or a whole part. Returns `None` for any
+/// other range, or if the MD5 or the checksum in `algorithm` is missing.
 pub(super) fn known_digests(
     source: &SourceObject,
     parts: &[PartSummary],
@@ -47,21 +49,22 @@ pub(super) fn known_digests(
     })
 }
 
-/// Whether the ETag of a single-part source can be used as its MD5.
+/// Whether a copy may take the ETag of a single-part source as the MD5 of the body.
 ///
-/// That is unsafe for a version that was imported, replicated or rewritten. Such a version keeps its original ETag, which may
-/// have been computed under another kind of encryption and so may not be an MD5.
+/// An imported, replicated or rewritten version keeps its original ETag. That ETag may stem from another kind of encryption, and
+/// then is no MD5. Such versions are recognised as follows:
 ///
-/// Those jobs store bodies through internal uploads, so the owner `BodyOwner::Upload` identifies them. The exception is short
-/// bodies from other stores. So no short body is trusted in a bucket that has versions from other stores.
+/// - Most were stored by an internal upload, so their owner is `BodyOwner::Upload`.
+/// - Short bodies from other stores look like ordinary PUTs. So if a bucket has versions from other stores, all its short bodies
+///   are distrusted.
 ///
-/// A cloned bucket does not record whether its source had such versions. That is why it matters that cloning uses internal
-/// uploads too.
+/// A cloned bucket does not know whether its objects originally came from other stores. Cloning uses internal uploads, so the
+/// first rule covers those objects.
 fn is_etag_reusable(source: &SourceObject) -> bool {
     let head = &source.version.head;
     let is_native = !source.bucket.has_foreign_versions();
-    // With SSE-C and SSE-KMS, the copy's ETag is a keyed hash. Its input only has to identify the bytes, and need not be their
-    // MD5.
+    // With SSE-C and SSE-KMS, the source's ETag need not be a real MD5. It only serves as input to the keyed hash that becomes
+    // the copy's ETag.
     source.version.cipher.hides_digests
         || match head.owner {
             BodyOwner::Operation(_) => is_native || head.size > BUFFERED_BYTES_MAX as u64,

@@ -1,8 +1,11 @@
-//! Decides whether a copied object may reuse its source's data key, the key that encrypts the body. That is allowed only if both
+//! Decides whether a copied object may reuse its source's data key, the key that encrypts the body. Reuse is allowed only if both
 //! objects protect the data key in the same way.
 //!
-//! A key that was stored unwrapped remains in old log segments and backups, where it could be used to decrypt an encrypted copy.
-//! Likewise, if a KMS key was rotated because it leaked, new copies must not use data keys that the leaked key has wrapped.
+//! Otherwise the copy could be less secure than it seems:
+//!
+//! - Suppose that the source stores its data key in plaintext. The data key then remains in old log segments and backups, and
+//!   could be used to decrypt the copy.
+//! - Suppose that a KMS key has leaked and was rotated. The leaked KMS key can still unwrap the source's data key.
 
 use crate::encryption::{BodyCipher, kms_failure};
 use crate::{ObjectHandle, SourceObject};
@@ -30,8 +33,9 @@ impl ObjectHandle<'_> {
         Ok(cipher.protects_like(key.stored()).then_some(cipher))
     }
 
-    /// Wraps a data key again for this bucket, with the same kind of encryption. An SSE-C key is returned unchanged, because only
-    /// the customer can unwrap it.
+    /// Unwraps a data key and wraps it again for this bucket, with the same kind of encryption.
+    ///
+    /// With SSE-C, `key` is returned unchanged, because only the customer can unwrap it.
     #[boxed]
     pub(crate) async fn wrap_anew(&self, key: &StoredKey) -> Result<StoredKey, OperationError> {
         let envelope = key.envelope().map(Envelope::decode).transpose();
@@ -51,14 +55,16 @@ impl ObjectHandle<'_> {
 impl BodyCipher {
     /// Whether a multipart upload with this cipher may adopt the data key of a copy source.
     ///
-    /// With SSE-C and SSE-KMS it may not, because ETags and encrypted checksums depend on the data key. With SSE-C,
-    /// CompleteMultipartUpload may also come without the customer's key.
+    /// Returns `false` for SSE-C and SSE-KMS, where ETags and encrypted checksums depend on the data key. SSE-C has a second
+    /// obstacle: a client may omit its key from CompleteMultipartUpload.
     pub(crate) fn lets_parts_link(&self) -> bool {
         !self.hides_digests
     }
 
-    /// Whether this cipher's key is protected like `other`: both are stored unwrapped, or both are wrapped by the same kind of
-    /// encryption and the same generation of the same key.
+    /// Whether this cipher's data key is protected in the same way as the data key `other`.
+    ///
+    /// That is true if both are stored unwrapped. If both are wrapped, the kind of encryption, the wrapping key and that key's
+    /// generation must all match.
     pub(crate) fn protects_like(&self, other: &StoredKey) -> bool {
         let Some(own) = &self.key else { return false };
         let decode = |key: &StoredKey| key.envelope().map(Envelope::decode);

@@ -16,12 +16,14 @@ use ringfort_types::data_key::BodyKey;
 use ringfort_types::manifest::{BodyList, ObjectHead};
 use ringfort_wire::message::LinkObstacle;
 
-/// The reason that is reported when a copy cannot share its source's chunks on disk because they are gone. The copy then falls
-/// back to an ordinary read, which finds rewritten chunks, reads from a tier, or reports the damage.
+/// The reason to report when a copy cannot share its source's chunks, because the chunks are gone.
+///
+/// The copy then reads the source as a GET would. Such a read finds a body that was rewritten or moved to a remote store, and
+/// reports a body that is lost.
 const UNREADABLE: MoveReason = MoveReason::Declined(LinkObstacle::Missing);
 
-/// The source's chunks and parts if a copy may link to them (share their bytes on disk), or else the reason why it must copy all
-/// bytes.
+/// Whether a copy can share its source's bytes on disk. `Ok` holds the source's chunks and parts. `Err` says why the bytes must
+/// be copied instead.
 pub(crate) type LinkSource = Result<BodyList, MoveReason>;
 
 impl SourceObject {
@@ -31,8 +33,8 @@ impl SourceObject {
     }
 }
 
-/// Returns why a copy of this object cannot share its chunks on disk, for example because the body is in a remote tier. Returns
-/// `None` if the body has encrypted chunks in the cluster, which could be shared.
+/// Returns the reason why this object has no chunks that a copy could share. For example, the body may be in a remote store.
+/// Returns `None` if the object has encrypted chunks in the cluster.
 fn lack_of_chunks(head: &ObjectHead) -> Option<MoveReason> {
     if head.only_tiered().is_some() {
         Some(MoveReason::Tier)

@@ -24,8 +24,8 @@ use ringfort_types::manifest::{BodyList, BodyOwner, ChunkRef, Extensions};
 use ringfort_wire::task::boxed;
 use std::ops::Range;
 
-/// How many chunks `is_fragmented` leaves out of its count. A source with only a few short chunks can thus still share them with
-/// its copy, instead of being rewritten in full.
+/// How many short chunks a body may have without counting as fragmented in `is_fragmented`. A few short chunks do not justify
+/// rewriting the whole body when it is copied.
 const SHORT_CHUNKS_MAX: u64 = 32;
 
 /// What to copy.
@@ -44,8 +44,11 @@ struct WholeChunks {
 }
 
 impl ObjectHandle<'_> {
-    /// Checks whether a copy could share any of the source's chunks on disk. Returns the source's chunk list if so, and otherwise
-    /// the reason why not. `labels` are those of the new object. Assumes that the copy may reuse the source's data key.
+    /// Checks whether a copy could share bytes on disk with `source`. Returns the source's chunk list if so, and otherwise the
+    /// obstacle.
+    ///
+    /// `labels` is the new object's extra metadata. The caller must check separately that the copy may reuse the source's data
+    /// key.
     #[boxed]
     pub(crate) async fn link_source(
         &self,
@@ -78,8 +81,10 @@ impl ObjectHandle<'_> {
         Ok(Err(reason))
     }
 
-    /// Stores a range of another object as a new body. If `links` is `Ok`, the new body may share the source's encrypted chunks
-    /// on disk, so `body_options` must have the source's data key.
+    /// Stores a range of another object as a new body.
+    ///
+    /// If `links` is `Ok`, the new body may share the source's encrypted bytes on disk. The caller must then pass the source's
+    /// data key in `body_options`.
     pub(crate) async fn copy_body(
         &self,
         body_options: BodyOptions<'_>,
@@ -122,8 +127,9 @@ impl ObjectHandle<'_> {
         Ok(written)
     }
 
-    /// Copies a range by sharing the on-disk bytes of the chunks that lie wholly within it. An inner `Err` says why sharing was
-    /// not possible; the caller must then copy all bytes.
+    /// Copies a range by sharing bytes on disk with the source. Only chunks that lie wholly within the range are shared.
+    ///
+    /// `Ok(Err(reason))` means that sharing is impossible, and the caller must copy all bytes.
     async fn link_range(
         &self,
         body_options: &BodyOptions<'_>,
@@ -224,11 +230,11 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Whether the chunks are on average shorter than a quarter of the longest. A copy should then rewrite the data into full-size
+/// Whether the average chunk is shorter than a quarter of the longest chunk. If so, a copy should rewrite the data into full-size
 /// chunks.
 ///
-/// This happens when a client emulates appending: it starts a multipart upload, copies the object as the first part, and uploads
-/// new data as the second. Each such append leaves one more short chunk.
+/// Objects become fragmented when a client emulates appending with a multipart upload. The client copies the object as the first
+/// part, and uploads new data as the second. Each such append leaves one more short chunk.
 fn is_fragmented(chunks: &[ChunkRef]) -> bool {
     let lengths = || chunks.iter().map(|it| u64::from(it.len));
     let total = lengths().sum::<u64>();

@@ -13,10 +13,10 @@ use ringfort_types::manifest::{BodyList, BodyOwner, ObjectHead};
 use ringfort_wire::task::boxed;
 
 impl ObjectHandle<'_> {
-    /// Copies the body of `source`, a version of the key `from`, for use under this key. `source` must have been found with
-    /// `wants_body` set. An SSE-C object is copied without the customer's key.
+    /// Copies the version `source` to this handle's key. Commit the result with [`Self::commit_owned`].
     ///
-    /// Commit the result with [`Self::commit_owned`].
+    /// `source` must have been found through the handle `from`, with `wants_body` set. Copying an SSE-C object does not need the
+    /// customer's key.
     pub(crate) async fn duplicate_version(
         &self,
         from: ObjectHandle<'_>,
@@ -60,7 +60,8 @@ impl ObjectHandle<'_> {
         Ok((object, chunks))
     }
 
-    /// Copies a body without the rate limit for background work, because a replicating site may be waiting for it with a timeout.
+    /// Copies a body at full speed. The rate limit for background work does not apply, because a replication request from another
+    /// site may be waiting and could time out.
     async fn stage_unpaced(
         &self,
         from: ObjectHandle<'_>,

@@ -15,8 +15,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// How long a suspected version is checked before the suspicion is written to the damage log. A check that finishes sooner saves
-/// two writes: adding that entry and removing it.
+/// How long to wait for the check of a suspected version before writing the suspicion to the damage log.
+///
+/// If the check finishes within this time, the suspicion is never written. That saves adding a log entry and removing it again.
 const STORE_AFTER: Duration = Duration::from_secs(1);
 /// The time limit for checking one suspected version, so that other suspicions get their turn. A longer check is left to the
 /// cluster-wide job.
@@ -91,8 +92,8 @@ impl DamageLog {
                 record.reason = reason;
                 self.put_unless_known(&name, &record).await
             }
-            // The loss is already in the log. But the scan of a tier (a remote store) also reports a lost body when it reappears,
-            // so recheck the logged entry.
+            // The loss is already in the damage log. However, a scan of the remote store also reports lost bodies that have
+            // reappeared. So recheck whether the body is still lost.
             Ok(known @ Verdict::Known(_)) if record.suspicion.found_by == FoundBy::TierScan => {
                 match self.apply(&name, record, known).await? {
                     Some(open) => self.recheck(&open.name(), keys, true).await.map(drop),
@@ -104,8 +105,8 @@ impl DamageLog {
         }
     }
 
-    /// Stores a damage record unless it already exists. If the same damage is reported twice, the record thus keeps its first
-    /// date and the progress of its check.
+    /// Stores a damage record unless it already exists. A second report of the same damage must not reset the record's date, or
+    /// the progress of its check.
     async fn put_unless_known(
         &self,
         name: &str,

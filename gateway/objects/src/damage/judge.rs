@@ -110,8 +110,8 @@ impl DamageLog {
                 FoundBy::Rebuild | FoundBy::Scrub | FoundBy::Sweep
             );
         if record.cause == Cause::Suspected && body_cause != Cause::Body && is_about_disks {
-            // The body is in a tier (a remote store), so damage on our disks loses nothing. They hold at most a temporary copy,
-            // and readers fall back to the tier.
+            // Damage on our disks cannot lose a body that is in a remote store. The disks hold at most a temporary copy, and
+            // readers fall back to the remote store.
             return Verdict::Ended;
         }
         if record.cause == Cause::Suspected && self.is_recorded(record, &body_cause).await {
@@ -211,8 +211,9 @@ impl DamageLog {
         Ok(bucket.filter(|bucket| bucket.reference.id == id))
     }
 
-    /// Looks up a bucket's name. Returns `None` only if a listing that began after this call lacks the bucket. Concurrent callers
-    /// share one listing.
+    /// Looks up a bucket's name by its id. Returns `None` if the bucket does not exist.
+    ///
+    /// A cache miss lists the buckets afresh, so `None` is never based on stale data. Concurrent callers share one listing.
     async fn bucket_name(&self, id: BucketId) -> Result<Option<BucketName>, CatalogError> {
         let asked = Instant::now();
         let mut known = self.local().buckets.lock().await;
@@ -266,8 +267,10 @@ impl DamageLog {
         }
     }
 
-    /// Checks whether the version's body is readable. First reads the chunk that was reported, if any. Depending on the kind of
-    /// damage, the rest of the body must pass too before the version counts as intact.
+    /// Checks whether the version's body is readable.
+    ///
+    /// If `record` names a chunk, that chunk is read first. One good read of the chunk clears a suspicion or a parity error. In
+    /// all other cases, the rest of the body is checked too.
     async fn judge_body(
         &self,
         record: &mut DamageRecord,
@@ -340,8 +343,8 @@ impl DamageLog {
                 known.add_disks(record.suspicion.disks);
                 record = known;
             }
-            // The check did not read the body, because the log already listed the version as lost. But that entry has since been
-            // removed, or cannot be read. So nothing proves the loss, and it is stored as a suspicion.
+            // The check skipped the body, because the damage log already listed the version as lost. That log entry is now gone
+            // or unreadable. With no proof of the loss, store the record as a suspicion.
             _ if is_only_known => {
                 record.cause = Cause::Suspected;
                 return self.put(name, &record).await.map(|()| Some(record));
@@ -365,8 +368,8 @@ async fn judge_key(
 ) -> Option<Verdict> {
     let encoded = head.body.envelope()?;
     let opened = match Envelope::decode(encoded) {
-        // The log says that the KMS key is missing. Only unwrapping the data key proves that it is back. `verify` is not enough:
-        // it also succeeds on a node that has no access to the key store.
+        // The damage record says that the KMS key is missing. To prove that the KMS key is back, really unwrap the data key with
+        // `open`. `verify` would also succeed on a node that has no access to the key store.
         Ok(envelope) if matches!(record.cause, Cause::Key(_)) => keys.open(&envelope).await,
         _ => keys.verify(encoded).await,
     };

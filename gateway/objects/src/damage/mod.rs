@@ -60,8 +60,7 @@ pub struct DamageLog {
 pub(crate) struct LocalState {
     /// The damage records that have not been written to the cluster yet, by name.
     unsaved: Mutex<BTreeMap<String, DamageRecord>>,
-    /// How many new damage records this process has written while disks were full, using the free space that disks hold in
-    /// reserve.
+    /// The number of new damage records that this process has written into reserved disk space, because the disks were full.
     in_reserve: AtomicUsize,
     /// Whether a batch of suspicions has been taken from the queue and is not in the log yet.
     is_taking_in: AtomicBool,

@@ -17,8 +17,8 @@ const NAMES_PER_PAGE: usize = 1_000;
 const RECORDS_PER_PAGE: usize = 64;
 const EXAMPLES: usize = 3;
 const GROUPS_MAX: usize = 32;
-/// How long a summary waits for this process to log the damage that it suspects. The summary then includes damage that a request
-/// has only just found.
+/// How long a damage summary waits for this process to log its pending suspicions. Waiting lets the summary include damage that a
+/// request has only just found.
 const INTAKE_WAIT: Duration = Duration::from_millis(1_500);
 /// The time limit for reading a summary. The cluster's status must not hang if the log's partition has no quorum.
 const SUMMARY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -178,8 +178,8 @@ impl DamageLog {
         Ok(page)
     }
 
-    /// Returns the next damage records that match the query. Also returns a page for the caller to fill, in which the cursor for
-    /// the next call is already set.
+    /// Returns the next damage records that match `query`, and a `DamagePage` for the caller to fill. The page already holds the
+    /// cursor for the next call.
     async fn select(
         &self,
         prefix: &str,
@@ -256,8 +256,10 @@ fn count(folders: &mut BTreeMap<String, Folder>, names: Vec<String>) {
     }
 }
 
-/// Summarises damage records that share a cause. The cause is read from `examples`. If all examples have just been removed from
-/// the log, the cause is unknown, so this summary reports any remaining records as merely suspected.
+/// Summarises the damage records in `folder`, which all have the same cause.
+///
+/// The cause is read from `examples`. There may be no examples, if they have just been removed from the log. The cause is then
+/// unknown, and the remaining records are reported as suspicions.
 fn group<'a>(
     folder: &Folder,
     examples: impl Iterator<Item = &'a DamageRecord>,

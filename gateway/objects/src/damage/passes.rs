@@ -19,8 +19,8 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 const LEASE: Duration = Duration::from_secs(20);
-/// Roughly how many lost bodies one pass tries to read from tiers (remote stores). More are read if one of them turns out to be
-/// readable.
+/// Roughly how many lost bodies one pass tries to read from remote stores. The pass picks them at random. If one turns out to be
+/// readable, the pass also tries the other bodies in the same batch.
 const TIER_READS_PER_PASS: u64 = 8;
 
 /// The set of things that a pass checks.
@@ -54,8 +54,8 @@ impl Task {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct TaskRecord {
     lease: Lease,
-    /// Whether an extra pass is needed. This is set when a queue of damage reports has overflowed since the last pass began,
-    /// because the dropped reports must be found again.
+    /// Whether an extra pass has been requested since the last pass began. A process requests one when its queue of damage
+    /// reports overflows. The extra pass finds the unreported damage again.
     is_requested: bool,
     running: Option<Pass>,
     finished: Option<Pass>,
@@ -85,9 +85,13 @@ enum Position {
 }
 
 impl TaskRecord {
-    /// Whether a pass should run now. Besides its regular period, a pass is due after `unsafe-recover` has run, because that
-    /// command may lose bodies (it shows as a change of `era`). It is also due if the last pass is dated in the future, because
-    /// its real age is then unknown.
+    /// Whether a pass should run now. That is the case if a pass is requested or unfinished, or if none has begun within
+    /// `period_ms`.
+    ///
+    /// A pass is also due in two special cases:
+    ///
+    /// - `era` has changed. This means that `unsafe-recover` has run, which may have lost bodies.
+    /// - The last pass is dated in the future, so its real age is unknown.
     fn is_due(&self, period_ms: u64, now_ms: u64, era: Era) -> bool {
         let is_recent = |last: &Pass| {
             let earliest_ms = (last.began_ms).saturating_sub(period_ms.min(CLOCK_TOLERANCE_MS));
@@ -142,11 +146,11 @@ impl DamageLog {
         })
     }
 
-    /// Rechecks one batch of damage records. `total` estimates how many records the whole pass covers. Returns whether any check
-    /// has more to read.
+    /// Rechecks one batch of damage records. Returns whether any check is unfinished.
     ///
-    /// Of the bodies in tiers (remote stores), only a random sample is read. If any record turns out to be resolved, the other
-    /// bodies are probably readable too, so the batch is then rechecked without sampling.
+    /// Bodies in remote stores are only sampled at random. The sampling rate depends on `total`, the estimated number of records
+    /// in the whole pass. If any record turns out to be resolved, the skipped bodies may be readable too. The batch is then
+    /// rechecked without sampling.
     pub(super) async fn recheck_all(
         &self,
         names: &[String],

@@ -44,8 +44,8 @@ impl Objects {
             ..suspected.clone()
         };
 
-        // A damage record is stored under a new name as it goes from suspected to lost to accepted. Look the names up in that
-        // order, so that a concurrent change cannot make us miss the record.
+        // A damage record is renamed as it goes from suspected to lost, and from lost to accepted. Look up the three names in
+        // that order, so that a concurrent rename cannot hide the record.
         let mut logged = None;
         for name in [suspected.name(), lost.name()] {
             let open = log.get(&name).await?;

@@ -36,8 +36,8 @@ pub(super) struct DamageRecord {
     pub(super) version_id: String,
     /// The replication destinations that have a copy of the version.
     pub(super) remotes: Vec<String>,
-    /// How far an unfinished check has got: which body it was reading (identified by the write that created it), and how many
-    /// chunks it has read.
+    /// The progress of an unfinished check. The `BodyOwner` identifies the body that was being read, and the number counts the
+    /// chunks read so far.
     pub(super) progress: Option<(BodyOwner, u64)>,
 }
 
@@ -87,7 +87,8 @@ impl DamageRecord {
         }
     }
 
-    /// Returns the name under which this damage record is stored, as long as no operator has accepted the loss.
+    /// Returns the name under which this damage record is stored. The record moves to another name if an operator accepts the
+    /// loss.
     pub(super) fn name(&self) -> String {
         let it = &self.suspicion;
         let key = key_part(it.bucket, Some(it.key.as_str()));

@@ -109,7 +109,8 @@ impl DamageLog {
         after: Option<&str>,
         limit: usize,
     ) -> Result<(Vec<String>, bool), CatalogError> {
-        // List the records in memory first. A record leaves memory only after it is stored, so this order misses none.
+        // List the records in memory before the stored ones. A record leaves memory only after it is stored, so this order misses
+        // no record.
         let mut unsaved = self.unsaved_names(prefix, after, limit + 1);
         let (mut names, has_more) = match self.is_durable() {
             true => (self.objects.catalog.ledger_names(prefix, after, limit)).await?,

@@ -29,8 +29,10 @@ pub struct ReplicaAcl {
 }
 
 impl ReplicaAcl {
-    /// Returns an object's ACL, or `None` if none was ever set. There is then no ACL to send, so an object that was replicated
-    /// here without its ACL cannot erase the ACL of the original.
+    /// Returns the ACL to replicate for an object, or `None` if no ACL was ever set.
+    ///
+    /// Suppose that an object was replicated here without its ACL. Sending an empty ACL back would erase the original's ACL.
+    /// `None` ensures that nothing is sent.
     #[must_use]
     pub fn of(extensions: &Extensions) -> Option<Self> {
         let acl = Self {
@@ -46,9 +48,10 @@ impl ReplicaAcl {
         extensions.bytes(ExtensionTag::ACL_UNSENT).is_some()
     }
 
-    /// Applies this ACL, received from the paired site, to an object. Returns whether anything changed. Only the leader of the
-    /// pair sends ACLs, so the received ACL wins, unless the version vectors show that the object's ACL has already superseded
-    /// it.
+    /// Applies this ACL, which the paired site has sent, to an object. Returns whether anything changed.
+    ///
+    /// The received ACL normally wins, because only the leading site of a pair sends ACLs. It is ignored only if the version
+    /// vectors show that the object already has a later ACL.
     pub(super) fn apply(&self, extensions: &mut Extensions, bucket_owner: &str) -> bool {
         let mut held = Self::of(extensions).unwrap_or_default();
         if held == *self || held.stamp.follows(&self.stamp) {

@@ -29,8 +29,10 @@ pub(super) struct Append<'a> {
 }
 
 impl ObjectHandle<'_> {
-    /// Appends a version whose body is already stored by an internal upload that is still open. If `head` is `None`, appends a
-    /// delete marker. Returns `false` if the version is the newest one already.
+    /// Appends a version whose body is already stored. The internal upload that stored the body must still be open. If `head` is
+    /// `None`, appends a delete marker.
+    ///
+    /// Returns `false` if the version was already the key's newest.
     #[boxed]
     pub async fn append_stored(
         &self,
@@ -50,9 +52,10 @@ impl ObjectHandle<'_> {
         Ok(!matches!(outcome.await?, Proposed::Refused(_)))
     }
 
-    /// Whether the key, given its `state`, has a version with this id. The id is looked up both as one imported from another
-    /// store and as one issued by this cluster, because a recovered cluster may still have the version under the id that it
-    /// issued itself.
+    /// Whether the key has a version with this `id`. `state` is the key's current state.
+    ///
+    /// The id may have been imported from another store, or issued by this cluster. Both are tried, because a recovered cluster
+    /// may be offered a version that it created itself and still has.
     #[boxed]
     pub async fn has_version(
         &self,
@@ -134,8 +137,10 @@ impl Append<'_> {
                 == self.object.as_ref().map(|it| &it.head.etag)
     }
 
-    /// Whether to reject the incoming version, because the key already has a version with that id, or a client has permanently
-    /// deleted that version. `Err` names a stored row that the caller must read before asking again.
+    /// Whether to reject the incoming version. It is rejected if the key already has it, or if a client has permanently deleted
+    /// it here.
+    ///
+    /// `Err` means that more data is needed. The caller must read the stored row that the error names, and then call this again.
     pub(super) fn is_unwanted(
         &self,
         state: &KeyState,

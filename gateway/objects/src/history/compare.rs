@@ -16,7 +16,7 @@ use ringfort_wire::task::boxed;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A page ends after `PAGE_BUDGET`, or once it has `PAGE_ENTRIES` entries.
+/// The time limit for building one page. A page also ends once it has `PAGE_ENTRIES` entries.
 const PAGE_BUDGET: Duration = Duration::from_secs(2);
 const PAGE_ENTRIES: usize = 1_000;
 
@@ -120,8 +120,8 @@ impl Objects {
         };
 
         page.next = self.walk(bucket, range, visit).await?;
-        // The walk skips a folder by jumping to the folder's name followed by `char::MAX`. If a key in the folder sorts even
-        // after that, the folder is listed twice, so remove duplicates.
+        // Remove duplicate folders. To skip a folder's keys, the walk jumps to the folder's name plus `char::MAX`. A key in the
+        // folder can still sort after that position, and the folder is then listed twice.
         page.folders.dedup();
         Ok(page)
     }

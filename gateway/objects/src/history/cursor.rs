@@ -1,8 +1,10 @@
-//! Tracks what replication has written under a key in a third-party S3 store. No IO.
+//! Remembers what replication has written to a key in a third-party S3 store. No IO.
 //!
-//! Such a store cannot say whether replication or one of its own clients wrote its current version. So we remember what we wrote,
-//! in the state of the local key. Remembering it in each object version would not be enough: delete markers cannot hold such
-//! data, and a version may be deleted permanently.
+//! Such a store cannot tell us whether its current version came from replication or from one of its own clients. So we keep track
+//! of our own writes.
+//!
+//! The information is kept in the local key's state, not with each version. Delete markers could not hold it, and it would be
+//! lost when a version is deleted.
 
 use super::destination_id;
 use ringfort_catalog::Bucket;
@@ -26,16 +28,17 @@ pub struct CopyCursor {
     pub top: Option<CopyTop>,
     /// Writes whose outcome is unknown, oldest first.
     pub doubtful: Vec<DoubtfulWrite>,
-    /// The internal id of a version on whose remote copy replication may have set a legal hold, before recording the version as
-    /// delivered. A retry thus knows that it may lift that hold.
+    /// The internal id of a version whose legal hold is being replicated.
+    ///
+    /// The id is stored before the hold is sent, and cleared once the version is delivered. If a retry finds a hold at the
+    /// destination, the id shows that replication placed the hold and may lift it.
     pub held: Option<Ballot>,
 }
 
 /// The current version of a key at a replication destination.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyTop {
-    /// The internal id of the local version that the destination's current version corresponds to. Only newer local versions may
-    /// be sent after it.
+    /// The internal id of the local version up to which the destination is in sync. Only newer versions may be sent from now on.
     pub through: Ballot,
     /// The version id at the destination, or `None` if the destination is unversioned.
     pub version_id: Option<String>,
@@ -48,7 +51,9 @@ pub struct CopyTop {
 /// A write to the destination whose outcome is unknown. It may have been applied, or may still be.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DoubtfulWrite {
-    /// The object's size, and its ETag unless encryption at the destination may change it. `None` for a deletion.
+    /// The size and ETag of the object that was sent, or `None` if the write was a deletion.
+    ///
+    /// The ETag is left out if encryption at the destination may change it.
     pub object: Option<(u64, Option<String>)>,
     /// When the write was sent, by the destination's clock.
     pub sent_ms: u64,

@@ -19,7 +19,8 @@ use serde::{Deserialize, Serialize};
 
 const PARTS_MAX: u16 = 10_000;
 const ETAG_BYTES_MAX: usize = 128;
-/// The size limit for headers and metadata. It is twice that of a PUT, because other stores allow more than S3.
+/// The size limit for the headers and metadata of an object from another store. It is twice the limit for a PUT, because some
+/// stores allow more than S3 does.
 const HEADER_BYTES_MAX: usize = 16 * 1024;
 
 /// Identifies an object or delete marker from another store, and says where in the key's history it belongs.
@@ -58,8 +59,9 @@ pub struct Insertion {
     pub below: Option<Ballot>,
     /// The internal id of the next newer version.
     pub above: Ballot,
-    /// The internal id of the version that was most recently inserted into this key's history, when the sender read the key. If
-    /// there has been another insertion since, this one is refused, so a delayed request changes nothing.
+    /// The internal id of the last version that was inserted into this key's history, as seen by the sender.
+    ///
+    /// The receiver refuses this insertion if another version has been inserted since. That makes a delayed request harmless.
     pub after: Option<Ballot>,
 }
 
@@ -73,7 +75,8 @@ pub struct ForeignObject {
     pub size: u64,
     /// The ETag, without quotes.
     pub etag: String,
-    /// Whether the ETag says nothing about the bytes, even if it looks like an MD5.
+    /// Whether to treat the ETag as an arbitrary string. If set, the body is not checked against the ETag, even one that looks
+    /// like an MD5.
     pub is_etag_opaque: bool,
     /// The number of parts, or 0 if the object was uploaded in one piece.
     pub part_count: u16,
@@ -95,7 +98,8 @@ pub struct ForeignPart<E> {
     pub bytes: BoxStream<'static, Result<Bytes, E>>,
 }
 
-/// Why appending a version failed. The version was not stored, unless the error is a write with an unknown outcome.
+/// Why appending a version failed. After a write with an unknown outcome, the version may have been stored. After any other
+/// error, it was not stored.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError<E> {
     /// The body could not be read.

@@ -23,9 +23,10 @@ use ringfort_types::locks::lock;
 use ringfort_types::manifest::{BodyOwner, Extensions, ObjectHead};
 use ringfort_wire::task::boxed;
 
-/// The largest imported body that is read into memory before it is stored. Buffering ensures that garbage collection cannot
-/// delete the body's chunks while a slow source is still sending. If the body is larger or memory is short, an internal upload
-/// protects the chunks instead, which costs a second consensus write.
+/// The largest imported body that is read completely into memory before it is stored.
+///
+/// With a slow source, garbage collection could delete a body's first chunks before the body is committed. Buffering avoids that.
+/// If the body is larger or memory is short, an internal upload protects the chunks instead. That costs a second consensus write.
 pub(crate) const BUFFERED_BYTES_MAX: usize = 1 << 20;
 
 /// The end of the year 9999. HTTP has no later dates.

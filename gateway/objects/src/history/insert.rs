@@ -1,9 +1,12 @@
-//! Inserts a replicated version into the middle of a key's history. This is for a version that arrives after newer ones, and must
-//! never become current (docs/internals/design/replication.md).
+//! Inserts a replicated version into the middle of a key's history (docs/internals/design/replication.md). This is needed when a
+//! version arrives after newer ones. The key's current version does not change at any point.
 //!
-//! The key's newest version stays the same throughout. Inserting takes two consensus writes. The first reserves an internal
-//! version id. The second stores the version under that id, and makes it visible. If the second is never committed, the next
-//! reservation on the key removes whatever it stored.
+//! An insertion takes two consensus writes:
+//!
+//! 1. Reserve an internal version id.
+//! 2. Store the version under that id, and make the version visible.
+//!
+//! An interrupted second write may leave data behind. The next reservation on the key removes that data.
 
 use super::append::{Append, OUTDATED};
 use super::{AppendError, Insertion};
@@ -71,7 +74,8 @@ impl ObjectHandle<'_> {
         let id = id_between(place.below, place.above, random).ok_or_else(no_room)?;
         let operation = self.coordinator().operation(None);
         let reserved = self.commit_edit(operation, &WriteCondition::None, |edit| {
-            // Do not reserve an id that is in use, which would hide that version. `Insert` then finds no reservation, and fails.
+            // Reserving an id that an existing version uses would hide that version. So skip the reservation in that case. The
+            // `Insert` that follows then fails, because its id is not reserved.
             if is_open(edit.state(), place, id) && edit.kept_version(id)?.is_none() {
                 edit.reserve(id);
             }
@@ -82,8 +86,9 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Whether a version can still be inserted at `place`. That requires that no other version was inserted since the sender read the
-/// key, and that a version newer than `id` still exists.
+/// Whether the version `id` can still be inserted at `place`.
+///
+/// A version newer than `id` must still exist. Also, no other version may have been inserted since the sender read the key.
 fn is_open(state: &KeyState, place: Insertion, id: Ballot) -> bool {
     state.merges().inserted == place.after && state.versions().counts_row(id)
 }
@@ -100,9 +105,10 @@ impl Mutation for Insert<'_> {
         round: &CommitRound<'_, KeyState>,
     ) -> Result<Option<Change<KeyState, R>>, S3Error> {
         let state = round.seen.state.cloned().unwrap_or_default();
-        // An alias is a stored row that maps the sender's version id to ours. Refuse the version while an old alias for the same
-        // id is still being deleted. That deletion may be ordered after this write (by a higher ballot), and would then erase the
-        // new alias.
+        // This write also stores an alias, which maps the sender's version id to our internal id.
+        //
+        // An old alias for the same version id may still be awaiting deletion. That deletion could take effect after this write,
+        // and erase the new alias. So refuse the version until the old alias is gone.
         let alias = self.replica.original_id().map(Alias::row_for);
         let is_free = match alias {
             Some(row) => state.removed_aliases().iter().all(|it| it.row != row),

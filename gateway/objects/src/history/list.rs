@@ -28,8 +28,8 @@ pub struct HistoryEntry {
     pub has_original_id: bool,
     /// The object's summary, or `None` if the version is a delete marker.
     pub object: Option<ObjectSummary>,
-    /// When the version was written and replaced, measured by the bucket's generation counter. This determines which snapshots
-    /// contain the version.
+    /// The bucket generations in which the version was written and replaced. A generation is a counter that rises with each
+    /// snapshot, so the stamp tells which snapshots contain the version.
     pub stamp: Stamp,
 }
 
@@ -60,7 +60,7 @@ impl KeyHistory {
 pub struct HistoryPage {
     /// The keys, in byte order. Empty only at the end of the listing.
     pub keys: Vec<KeyHistory>,
-    /// Whether more may follow the last key.
+    /// Whether more keys may follow this page.
     pub is_truncated: bool,
 }
 
@@ -121,7 +121,7 @@ impl Objects {
         Ok(())
     }
 
-    /// Adds one page of versions, newest first, and returns where the next begins.
+    /// Lists one page of versions, newest first, and adds them to `keys`. Returns the position at which the next page begins.
     async fn add_page(
         &self,
         bucket: &Bucket,
@@ -167,8 +167,8 @@ impl HistoryHandle<'_> {
     pub async fn newest_versions(&self, limit: usize) -> Result<Vec<HistoryEntry>, OperationError> {
         let handle = self.0;
         let mut keys = Vec::new();
-        // No object key contains a NUL. Do not look such a key up: older versions are stored under internal names that contain a
-        // NUL, so the lookup could find another key's version.
+        // Skip a key that contains a NUL, because no object has such a key. Older versions are stored under internal names that
+        // do contain a NUL, so a lookup could find another key's version.
         if !handle.key.as_str().contains('\0') {
             let top = Ballot::last_at(Timestamp::MAX);
             handle

@@ -1,7 +1,9 @@
-//! Reads and changes a key's version history, so that it can be made equal to another store's (docs/internals/design/import.md).
+//! Reads and changes a key's version history, in order to mirror another store (docs/internals/design/import.md).
 //!
-//! An import adds versions only at the newest end. An importer fails if its bucket has changed, instead of reloading it. So all
-//! running importers can be stopped by raising the bucket's generation, the counter that marks changes of its settings.
+//! An import only ever appends versions to a history.
+//!
+//! Each change to a bucket's settings raises a counter, the bucket's generation. An importer fails when the generation changes,
+//! and does not reload the bucket. So raising the generation stops all running importers.
 
 mod acl;
 mod append;

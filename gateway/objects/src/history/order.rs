@@ -1,12 +1,13 @@
-//! Decides which of two concurrent changes at different sites is the later one. No IO.
+//! Decides which of two concurrent changes at different sites happened later. No IO.
 //!
-//! Only dates can tell, and a site's clock may be wrong. So the sender measures how far the clocks differ now.
+//! The decision compares the dates of the changes. The sites' clocks may differ, so the sender measures the current difference
+//! and corrects for it.
 
-/// The smallest clock difference between two sites that is corrected for. A smaller one counts as zero, so that both sites
-/// compare the same dates.
+/// The smallest clock skew between two sites that gets corrected. A smaller skew counts as zero, so that both sites compare the
+/// same dates.
 const SKEW_MS_MIN: u64 = 1_000;
-/// How far in the future a change may plausibly be dated. A later date must come from a wrong clock that has since been
-/// corrected.
+/// The furthest that a plausible date can lie in the future. A change with a later date is assumed to come from a clock that was
+/// wrong at the time.
 const AHEAD_MS_MAX: u64 = 5_000;
 
 /// A change and its date.
@@ -16,8 +17,8 @@ pub struct Dated<'a> {
     pub at_ms: u64,
     /// The tie-breaker for equal dates.
     pub name: &'a [u8],
-    /// Whether the site that holds this change also dated it, by its own clock. If the date came from elsewhere, it is not
-    /// corrected for that site's clock skew.
+    /// Whether `at_ms` comes from the clock of the site that holds this change. Only then is `at_ms` corrected for that site's
+    /// clock skew.
     pub is_own: bool,
 }
 
@@ -58,9 +59,10 @@ impl Clocks {
         if held.is_own && !is_two_way {
             return is_after(corrected_ms) || is_after(sent.at_ms) || is_misdated(corrected_ms);
         }
-        // A change that is dated in the future normally loses. Make an exception for the receiver's own write while the clocks
-        // differ. A write is not dated before the version that it follows, so it may have inherited its future date from a
-        // version of the other site.
+        // A change that is dated in the future normally loses.
+        //
+        // Skip that rule if the clocks differ and the receiver itself wrote `held`. A new version is never dated before the
+        // previous version. So `held` may merely have inherited a future date from a version that the other site wrote.
         let trusts_clock = self.skew_ms == 0 || !held.is_own;
         if trusts_clock && is_misdated(held.at_ms) != is_misdated(corrected_ms) {
             return is_misdated(corrected_ms);

@@ -53,8 +53,9 @@ pub const WHOLE_BYTES: u64 = 1 << 20;
 
 const HEADER: u16 = 1;
 const FIRST_PIECE: u16 = 2;
-/// A count of units, the slices into which a replication sender divides a body. A part that holds data stores how many units it
-/// covers. The upload's header part stores the total for the body.
+/// The number of units that a stored piece covers. A unit is one of the slices into which a replication sender divides a body.
+///
+/// In the upload's header, this extension holds the number of units in the whole body instead.
 const UNITS: Extension<u16> = Extension::new(ExtensionTag::optional(1));
 const KEY: Extension<StoredKey> = Extension::new(ExtensionTag::UPLOAD_KEY);
 const RENEW_EVERY_MS: u64 = 5_000;
@@ -156,8 +157,10 @@ impl ObjectHandle<'_> {
         }
     }
 
-    /// Stores one piece of a large replicated body. `units` says which of the body's numbered slices the piece covers, and `size`
-    /// is how many of the object's bytes they hold. Safe to repeat and to cancel.
+    /// Stores one piece of a large replicated body. Safe to repeat and to cancel.
+    ///
+    /// The sender divides the body into numbered slices, called units. This piece covers the range `units`, and holds `size`
+    /// bytes of the object.
     ///
     /// # Errors
     /// `NoSuchUpload` if the upload has ended.
@@ -230,7 +233,7 @@ impl ObjectHandle<'_> {
         if upload.is_sealed_by_customer() {
             self.check_customer_keys_allowed()?;
         } else {
-            // Keep only the first checksum, because verification used only its algorithm.
+            // Keep only the first checksum, because the others have not been verified.
             checksums.truncate(1);
             let cipher = self.cipher_of(&upload).await?;
             let environment = self.coordinator().environment();
@@ -268,8 +271,8 @@ impl ObjectHandle<'_> {
         };
 
         let position = history.commit::<OperationError>(append, chunks).await?;
-        // Free the upload's unused chunks only if the committed version has exactly the body that we assembled. A concurrent
-        // request may have committed the version first, using chunks of this upload that we consider unused.
+        // Free the upload's unused chunks, but only if the committed body is the one that this request assembled. A concurrent
+        // request may have committed first, and its body may contain chunks that are not in `used`.
         let stored = history.head(position).await?;
         if stored.is_some_and(|it| it.body == body) {
             self.free_parts(upload.id, used);
@@ -277,9 +280,10 @@ impl ObjectHandle<'_> {
         Ok(Some(position))
     }
 
-    /// Derives the name of the internal upload that collects this object's body. The name is a hash of everything that
-    /// verification checks, and everything that affects how chunks are stored. So a resumed transfer reuses earlier data only if
-    /// all of that is unchanged.
+    /// Derives the name of the internal upload that collects this object's body.
+    ///
+    /// The name is a hash of the properties that get verified, and of the settings that affect how chunks are stored. If any of
+    /// them changes, a resumed transfer gets a new upload, and does not reuse the earlier data.
     fn upload_name(&self, version: &ForeignVersion, replica: &ReplicaObject) -> Ballot {
         let default = self.default_encryption();
         let content = (
@@ -409,8 +413,10 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Whether a wrapped data key is wrapped by a customer's key (SSE-C). A replication sender may supply only this kind. Any other
-/// kind would name a KMS key of this cluster, which would then be used for a body that it does not belong to.
+/// Whether `envelope` holds a data key that is wrapped with a customer's key (SSE-C).
+///
+/// Replication accepts only such envelopes from a sender. Any other envelope would name one of this cluster's KMS keys, and let
+/// the sender apply that KMS key to an unrelated body.
 pub(super) fn is_customers(envelope: &[u8]) -> bool {
     Envelope::decode(envelope).is_ok_and(|it| it.scheme() == Scheme::Customer)
 }
@@ -469,9 +475,10 @@ mod tests {
     use super::*;
     use ringfort_types::id::ChunkId;
 
-    /// Calls `join` for a body of 8 units, with each piece given as `(first unit, end)`. Returns the first unit of each piece
-    /// that was used, or the missing ranges. To identify the pieces, each gets one chunk whose length is the number of its first
-    /// unit.
+    /// Calls `join` for a body of 8 units. Each piece is given as a range of units, `(first, end)`. Returns the `first` of each
+    /// piece that `join` used, or else the missing ranges.
+    ///
+    /// Each piece gets a single chunk of length `first`, so that the piece can be recognised in the result.
     fn joined(pieces: &[(u16, u16)]) -> Result<Vec<u32>, Vec<(u16, u16)>> {
         let parts = pieces.iter().map(|&(first, end)| {
             let chunk = ChunkRef {

@@ -89,9 +89,12 @@ impl ObjectHandle<'_> {
         }
     }
 
-    /// Applies the sender's tags and lock to a version. Each version counts such updates, and this one is applied only if the
-    /// count still equals `revision`, so a delayed request changes nothing. Returns the revision that was found, or `None` if the
-    /// version is gone.
+    /// Applies replicated tags and a replicated lock to the version `id`.
+    ///
+    /// Each version has a revision number that counts these updates. The update is applied only if that number equals `revision`,
+    /// so a delayed request changes nothing.
+    ///
+    /// Returns the version's revision number before the update, or `None` if the version is gone.
     ///
     /// # Errors
     /// `InvalidRequest` for a lock in a bucket without object lock.
@@ -204,10 +207,13 @@ impl ObjectHandle<'_> {
         Ok(history.commit(append, chunks.unwrap_or_default()).await?)
     }
 
-    /// Refuses a replicated null version if the key already has one, because it would replace that one regardless of its lock.
+    /// Refuses a replicated null version if the key already has a null version. The existing version would be overwritten, even
+    /// if it is locked.
     ///
-    /// No null version can appear after this check: versioning is enabled, and the append fails if the newest version changes. A
-    /// version that is inserted below newer ones is checked by `Insert` instead.
+    /// The check cannot race with another write. Versioning is enabled, and the append that follows fails if the key's newest
+    /// version has changed.
+    ///
+    /// A version that is inserted below newer ones is not checked here, because `Insert` checks it.
     async fn check_null_is_free(&self, version: &ForeignVersion) -> Result<(), OperationError> {
         let is_inserted = version
             .merge
@@ -283,11 +289,13 @@ impl ObjectHandle<'_> {
         Ok(extensions)
     }
 
-    /// Adds the bucket's default retention to a replicated object's lock, unless the lock has an active retention. The period
-    /// starts now, or at the version's date if that is later. Counting from an old date would make the retention end early.
+    /// Adds the bucket's default retention to a replicated object's lock, unless the lock already has an active retention.
+    ///
+    /// The retention period starts now, because counting from an old `modified_ms` would end the period early. If `modified_ms`
+    /// lies in the future, the period starts then.
     fn with_default_retention(&self, mut locked: Lock, modified_ms: u64) -> Lock {
-        // If the bucket's lock settings come from the leader of our failover pair, that site has already applied the default
-        // retention.
+        // Skip the default retention if the sender has already applied it. That is the case if the sender is our failover
+        // partner, and this bucket's lock settings were copied from there.
         let is_applied = self.actor.is_peer_site() && self.bucket.pairing.has_leader_lock;
         if let Some(default) = self.bucket.lock.and_then(|it| it.default)
             && !is_applied
@@ -386,8 +394,8 @@ impl ObjectHandle<'_> {
         Ok((place, chunks))
     }
 
-    /// Stores chunks that another cluster sends already encrypted, and that hold `size` bytes of the object. `extensions` gives
-    /// their storage class.
+    /// Stores already encrypted chunks from another cluster. `size` is the number of object bytes in the chunks, and `extensions`
+    /// names their storage class.
     pub(super) async fn import_chunks(
         &self,
         owner: BodyOwner,

@@ -46,7 +46,7 @@ pub enum ReplicaBody {
     Plain {
         /// The encryption to apply, or `None` for the receiving bucket's default.
         encryption: Option<ManagedEncryption>,
-        /// Whether the ETag may be something other than an MD5, so that the receiver must not check the body against it.
+        /// Whether the ETag may be something other than an MD5. If so, the receiver does not check the body against the ETag.
         is_etag_opaque: bool,
     },
     /// As ciphertext, because the object uses SSE-C and only the customer can decrypt it.
@@ -98,23 +98,27 @@ impl ReplicaLabels {
         (short_digest(&bytes) << 1) | u64::from(self.legal_hold == Some(true))
     }
 
-    /// Returns the digest to record when it is unknown which labels (tags and lock) a destination has: these, or those with the
-    /// digest `known`. The result is a placeholder that matches no real digest. It keeps only the lowest bit, which says whether
-    /// either set has a legal hold.
+    /// Returns a placeholder digest for a destination whose tags and lock are uncertain. The destination has either the labels in
+    /// `self`, or the labels with the digest `known`.
+    ///
+    /// The placeholder matches no real digest. Only its lowest bit has a meaning: that bit is set if either candidate has a legal
+    /// hold.
     #[must_use]
     pub fn digest_in_doubt(&self, known: u64) -> u64 {
         (known | self.digest()) & 1
     }
 
-    /// Whether a digest of replicated labels has its legal-hold bit set. If so, replication may have put a legal hold on the
-    /// object at the destination.
+    /// Whether replication may have put a legal hold on the object at the destination.
+    ///
+    /// `digest` summarises the replicated tags and lock. Its lowest bit marks a legal hold.
     #[must_use]
     pub const fn has_hold(digest: u64) -> bool {
         digest & 1 == 1
     }
 
-    /// Returns these labels, adjusted so that they do not lift a legal hold at the destination. `held` is the destination's
-    /// current lock. Set `may_release` if replication placed that hold itself, and so may lift it.
+    /// Returns a copy of these labels that will not lift a legal hold in `held`, the destination's current lock.
+    ///
+    /// Set `may_release` if replication itself placed the hold. The labels are then returned unchanged.
     #[must_use]
     pub fn keeping_hold(&self, held: Lock, may_release: bool) -> Self {
         let is_kept = held.legal_hold == Some(true) && !may_release;
@@ -124,9 +128,10 @@ impl ReplicaLabels {
         }
     }
 
-    /// Returns the lock that a replicated object gets when these labels are applied to its current lock, `held`. The result has
-    /// the later retain-until date, and the stricter mode among the active retentions. Replication never weakens a retention, not
-    /// even one in governance mode.
+    /// Merges the lock in these replicated labels with the object's current lock, `held`, and returns the result.
+    ///
+    /// Replication never weakens a retention, even in governance mode. So the later retain-until date wins, and an unexpired
+    /// compliance mode wins over governance mode.
     #[must_use]
     pub fn lock_after(&self, held: Lock, now_ms: u64) -> Lock {
         let both = [self.retention, held.retention].into_iter().flatten();
@@ -153,8 +158,10 @@ impl ReplicaLabels {
         let mut state = ReplicationState::of(extensions);
         let delivered = state.deliveries.iter_mut().map(|it| &mut it.labels);
         for digest in delivered.chain([&mut state.received]).flatten() {
-            // Each digest records which labels another store has, and updating it means that there is nothing to send there. So
-            // do not update it if the merged labels contain an unsent local change, such as a lock that the sender lacks.
+            // `digest` describes the tags and lock that another store has. Setting it to `after` marks that store as up to date.
+            //
+            // Do so only if the store was up to date before, or if the merged labels equal the received ones. Otherwise a local
+            // change, such as a longer retention, may still have to be sent.
             if *digest == before || encode(&after) == encode(self) {
                 *digest = after.digest();
             }
@@ -190,16 +197,17 @@ pub struct ReplicaDelivery {
     pub destination: u64,
     /// A digest of the tags and lock that the destination has, or `None` until the destination has the object.
     pub labels: Option<u64>,
-    /// The object's version id at the destination, or `None` if the destination is unversioned. If the destination is a Ringfort
-    /// cluster that merges version histories, this field holds the id of the receiving bucket instead (see
-    /// [`incarnation`](super::incarnation)).
+    /// The object's version id at the destination, or `None` if the destination is unversioned.
+    ///
+    /// The field has another use if the destination is a Ringfort cluster that merges version histories. It then holds the
+    /// receiving bucket's id (see [`incarnation`](super::incarnation)).
     pub version_id: Option<String>,
     /// The object's ETag at the destination. Empty if the destination is a Ringfort cluster.
     pub etag: String,
     /// Whether the last try has failed.
     pub has_failed: bool,
-    /// Whether this version is not sent. That happens if the destination already had a newer version by the time a replication
-    /// rule selected this one.
+    /// Whether replication skips this version. A version is skipped if the destination already has a newer one by the time that a
+    /// rule selects the version.
     pub is_skipped: bool,
 }
 

@@ -68,9 +68,11 @@ impl Candidate<'_> {
             }
             Some(_) => true,
         };
-        // A rule skips versions from before `floor_ms`, which is normally judged by the time in the internal id. But a version
-        // that was replicated here and inserted below newer ones has the time of its older neighbour in its id. So check its date
-        // too.
+        // A rule replicates only versions written since its `floor_ms`. Normally the time in the internal version id decides
+        // that.
+        //
+        // That time can be too old for a replicated version: if inserted below newer versions, it takes its older neighbour's
+        // time. So for a replicated version, check `modified_ms` too.
         let is_recent_replica = |head: &ObjectHead| {
             head.modified_ms >= rule.floor_ms()
                 && ReplicationState::of(&head.extensions).received.is_some()
@@ -102,7 +104,7 @@ pub fn replication_status(bucket: &Bucket, key: &str, head: &ObjectHead) -> Opti
     };
     let labels = Some(ReplicaLabels::of(&head.extensions).digest());
     let of_destination = |destination| match state.delivery(destination_id(destination)) {
-        // Ignore an unfinished delivery that the current rules no longer ask for.
+        // This destination is not up to date, but no current rule replicates the object there. So it does not affect the status.
         Some(delivery)
             if delivery.labels != labels && candidate.rule(rules, destination).is_none() =>
         {

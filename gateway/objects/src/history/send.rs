@@ -12,8 +12,9 @@ use ringfort_wire::task::boxed;
 use std::ops::Range;
 
 impl ObjectHandle<'_> {
-    /// Returns the metadata to send for a version, which must have been found with `wants_body` set. Also unwraps the data key so
-    /// that the body can be read, unless the version uses SSE-C.
+    /// Returns the metadata that replication sends for `version`. The version must have been found with `wants_body` set.
+    ///
+    /// Unless the version uses SSE-C, this also unwraps its data key, so that the caller can read the body.
     #[boxed]
     pub async fn describe_replica(
         &self,

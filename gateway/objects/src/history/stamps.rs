@@ -1,7 +1,7 @@
-//! Orders the changes of a version's tags and legal hold between sites (docs/internals/design/replication.md).
+//! Decides which change wins when several sites change a version's tags or legal hold (docs/internals/design/replication.md).
 //!
-//! A stamp is a version vector, so it shows without a clock whether one change was made with knowledge of another. If two changes
-//! are concurrent, the later tags win, and a legal hold stays on.
+//! Each change carries a stamp, which is a version vector. Comparing two stamps shows whether one change follows the other,
+//! without relying on clocks. If two changes are concurrent, the later tags win, and a legal hold stays on.
 
 use super::{Clocks, Dated, ReplicaLabels, ReplicationState, incarnation, short_digest, site_id};
 use crate::ObjectHandle;
@@ -16,15 +16,20 @@ use serde::{Deserialize, Serialize};
 
 const TAG_STAMP: Extension<Stamp> = Extension::new(ExtensionTag::TAG_STAMP);
 const HOLD_STAMP: Extension<Stamp> = Extension::new(ExtensionTag::HOLD_STAMP);
-/// Digests of the object's earlier tag sets, going back to when all replication destinations were last up to date. If a
-/// destination has one of these sets, its tags are merely outdated and were not changed there.
+/// Digests of the tag sets that the object has had since all replication destinations were last up to date.
+///
+/// If a destination's tags match one of the digests, the destination is merely behind. Its tags do not count as a change by a
+/// client there.
 const EARLIER_TAGS: Extension<Vec<u64>> = Extension::new(ExtensionTag::EARLIER_TAGS);
 
 #[cfg(test)]
 ringfort_pins::pin!("replication-stamps", types: [LabelMerge], extensions: [TAG_STAMP, HOLD_STAMP, EARLIER_TAGS]);
 
-/// The most sites that a replicated version's origin or a version vector (`Stamp`) can list. A full vector drops the site whose
-/// last change is oldest. That site's changes then look concurrent.
+/// The most sites that a version vector (`Stamp`) can list. The same limit applies to the list of sites that a replicated version
+/// has passed through.
+///
+/// A full vector drops the site whose last change is oldest. Changes from the dropped site then look concurrent with other
+/// changes.
 pub const SITES_MAX: usize = 8;
 const EARLIER_MAX: usize = 16;
 
@@ -125,8 +130,8 @@ pub struct LabelMerge {
     pub stamps: LabelStamps,
     /// How far the receiver's clock is ahead of the sender's.
     pub skew_ms: i64,
-    /// Whether the sender may lift a legal hold that has no version vector at the receiver. This is true if the sender may have
-    /// placed that hold itself.
+    /// Whether the sender may itself have placed a legal hold on the receiver's object. If so, the sender may lift a hold whose
+    /// origin the receiver has not recorded in a version vector.
     pub may_release: bool,
     /// Whether the receiver originally got this version from the sender. If so, the receiver need not replicate these labels
     /// back.
@@ -161,8 +166,10 @@ impl LabelMerge {
         note_earlier_tags(&held, extensions);
 
         let mut state = ReplicationState::of(extensions);
-        // Labels that match `state.received` are not replicated back. So update that digest only if the merged labels contain no
-        // local change, because the sender still needs any such change.
+        // `state.received` is a digest of the tags and lock that the sender is known to have. While the object matches that
+        // digest, nothing is replicated back.
+        //
+        // If the merged result contains a local change, leave the digest alone, so that the sender gets that change.
         let had_nothing_to_send = state.received == Some(before.digest());
         let is_as_sent = after.stamps == self.stamps
             && (had_nothing_to_send || encode(&after) == encode(&self.labels));
@@ -188,8 +195,8 @@ impl LabelMerge {
         };
 
         let seen = match (ours.has_seen(theirs), theirs.has_seen(ours)) {
-            // Neither version vector includes the other, but perhaps only because one lists a change that lost an earlier merge.
-            // So compare just the changes that set the current values.
+            // Each site knows of a change that the other has not seen. But such a change is irrelevant if it has lost an earlier
+            // conflict. So ask only whether each site has seen the change that set the other's current tags.
             (false, false) => (ours.has_seen_value(theirs), theirs.has_seen_value(ours)),
             seen => seen,
         };
@@ -197,9 +204,10 @@ impl LabelMerge {
             (false, true) => true,
             (true, false) => false,
             (false, false) => !clocks.keeps(dated(ours, 0), dated(theirs, 1), is_two_way),
-            // The version vectors are equal. If they are empty, the tags were changed by an older Ringfort release that keeps no
-            // vectors, so take the sender's tags. Otherwise the sites may have resolved the same conflict differently, so break
-            // the tie in a way that both agree on.
+            // Each site has seen the other's change, so the version vectors do not pick a winner.
+            //
+            // Empty vectors come from an older Ringfort release that keeps none. In that case, take the sender's tags. Otherwise
+            // the sites may have resolved the same conflict differently, so use a tie-breaker that both compute alike.
             (true, true) => {
                 ours.seen.is_empty() || (theirs.rank(), &names[1]) > (ours.rank(), &names[0])
             }
@@ -231,8 +239,8 @@ pub enum TagsThere {
 }
 
 impl TagsThere {
-    /// Decides who set the tags that the destination has (`there`, which must be sorted), by comparing them with the local
-    /// object's current and earlier tags.
+    /// Decides who set `there`, the tags found at the replication destination. Compares them with the local object's current and
+    /// earlier tags. `there` must be sorted.
     #[must_use]
     pub fn of(extensions: &Extensions, there: &Tags) -> Self {
         let earlier = earlier_tags(extensions);
@@ -258,9 +266,10 @@ fn tags_digest(tags: &Tags) -> u64 {
     short_digest(&encode(tags))
 }
 
-/// Remembers a digest of an object's previous tags. [`TagsThere`] uses it to tell whether a destination's tags came from us or
-/// from one of its own clients. This matters only for third-party destinations, which are recognised by the ETag in their
-/// delivery state.
+/// Adds a digest of the object's previous tags to `after`. [`TagsThere`] later uses the digest to recognise tags at a destination
+/// as ours.
+///
+/// Only third-party destinations need this. They are the entries of `deliveries` that have a non-empty `etag`.
 fn note_earlier_tags(before: &Extensions, after: &mut Extensions) {
     let labels = ReplicaLabels::of(before);
     let mut earlier = earlier_tags(before);
@@ -269,8 +278,8 @@ fn note_earlier_tags(before: &Extensions, after: &mut Extensions) {
         .iter()
         .filter(|it| !it.etag.is_empty())
         .peekable();
-    // Below feature level 4, changes did not record the previous tags. If such a change is still unsent, we do not know which
-    // tags the destination has. So record nothing until the destination has caught up.
+    // Suppose that a destination is behind, but no earlier tags are recorded. That happens after a change made below feature
+    // level 4. The destination's tags are then unknown, so record nothing until the destination has caught up.
     let mut sent = plain.clone().filter_map(|it| it.labels);
     if earlier.is_empty() && sent.any(|it| it != labels.digest()) {
         return;
@@ -287,8 +296,10 @@ fn note_earlier_tags(before: &Extensions, after: &mut Extensions) {
 }
 
 impl ObjectHandle<'_> {
-    /// Records a client's change of tags, legal hold or ACL in the corresponding version vector. Setting the same value again
-    /// counts too, because it must win over an older change at another site.
+    /// Records a client's change to an object's tags, legal hold or ACL, by advancing the matching version vector.
+    ///
+    /// A request that sets the existing value again also counts as a change. Such a request must still win over an older change
+    /// at another site.
     pub(crate) fn stamp_labels(&self, before: &Extensions, after: &mut Extensions) {
         let catalog = &self.objects.catalog;
         let has_copies =
@@ -364,8 +375,10 @@ mod tests {
         assert_eq!(shown(&first), ("100".to_owned(), Some(false)));
     }
 
-    /// The first site's tags win a conflict, and that site then changes them once more. Both sites must end up with the newest
-    /// tags, although the second site's clock is an hour behind, so that the tags it receives seem to be dated in the future.
+    /// Both sites must end up with the newest tags, even though their clocks differ.
+    ///
+    /// The first site's tags win a conflict, and then the first site changes its tags again. The second site's clock is an hour
+    /// behind, so the second site sees both changes as dated in the future.
     #[test]
     fn tags_that_won_a_merge_yield_to_their_successor() {
         let (mut first, mut second) = (Extensions::new(), Extensions::new());
@@ -380,8 +393,10 @@ mod tests {
         assert_eq!(shown(&second).0, "3603000");
     }
 
-    /// Two sites change the labels concurrently, and must converge. The three clock skews cover the possible results of the first
-    /// exchange: each site keeps its own tags, each takes the other's, or they agree at once.
+    /// Two sites change the tags and legal hold concurrently, and must end up with the same values.
+    ///
+    /// Each clock skew gives the first exchange a different result: the sites keep their own tags, swap their tags, or agree at
+    /// once.
     #[test]
     fn concurrent_changes_end_equal_and_keep_the_hold() {
         for skew_ms in [-5_000, 0, 5_000] {

@@ -14,7 +14,8 @@ use ringfort_s3::error::ErrorCode;
 use ringfort_s3::payload::{BodyDigests, PayloadReader};
 use ringfort_types::manifest::{BodyList, BodyOwner, ObjectHead, PartSummary};
 
-/// How many parts are stored at once. The MD5 of a single part can use only one core.
+/// How many parts are stored concurrently. Computing one part's MD5 can use only one core, so several parts are needed to use
+/// more.
 const PARTS_AT_ONCE: usize = 4;
 
 pub(super) type Parts<'a, E> = BoxStream<'a, Result<ForeignPart<E>, E>>;

@@ -1,8 +1,8 @@
-//! Verifies a large replicated body that arrived in several pieces, by reading it back and checking the object's ETag and
+//! Verifies a large replicated body that arrived in several pieces. The body is read back and compared with the object's ETag and
 //! checksums.
 //!
-//! That can take hours, and the connection may break meanwhile. So it runs in a task of its own, and the sender's requests only
-//! wait for it.
+//! Verification can take hours, and must survive a broken connection. So it runs in a background task, and the sender's requests
+//! only wait for the result.
 
 use super::pieces::{PieceStatus, PieceUpload};
 use super::{AppendError, ForeignObject};

@@ -24,8 +24,8 @@ pub(super) struct AssembledObject {
 /// Checks the client's list of parts against the stored parts, and assembles the object.
 ///
 /// # Errors
-/// `InvalidPart`, `EntityTooSmall`, `EntityTooLarge`; `BadDigest` and `InvalidRequest` for checksums that are not those of the
-/// upload, are missing or cannot be combined.
+/// `InvalidPart`, `EntityTooSmall` or `EntityTooLarge`. Also `BadDigest` or `InvalidRequest` if checksums are missing, do not
+/// match the upload, or cannot be combined.
 pub(super) fn assemble(
     upload: &OpenUpload,
     asked: &[CompletePart],
@@ -147,8 +147,10 @@ fn check_sizes(used: &[(u16, PartHead)], part_bytes_min: u64) -> Result<(), S3Er
     }
 }
 
-/// Computes the object's checksum, of the kind chosen when the upload was created. If none was chosen, computes a full-object
-/// checksum, provided that the parts share an algorithm that allows it.
+/// Computes the object's checksum from the checksums of its parts.
+///
+/// Uses the algorithm and type that the upload was created with. If the upload names none, tries a full-object checksum in the
+/// algorithm that all parts share. Returns `None` if the parts have no suitable checksums.
 fn object_checksum(
     upload: &OpenUpload,
     used: &[(u16, PartHead)],

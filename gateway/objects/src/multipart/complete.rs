@@ -61,8 +61,8 @@ impl ObjectHandle<'_> {
     ) -> Result<PutResult, OperationError> {
         let state = self.state().await?;
         let Some(upload) = find_open(Some(&state), id) else {
-            // The upload is not open, perhaps because an earlier try of this request completed it. Handle that before all other
-            // checks, which might fail only because that try succeeded.
+            // The upload is not open, perhaps because an earlier try of this request completed it. Check for that first, because
+            // the earlier try's success could make the other checks fail.
             return self.earlier_completion(Some(&state), id, options).await;
         };
         options.expected.check_upload(upload)?;
@@ -81,8 +81,8 @@ impl ObjectHandle<'_> {
             if !options.expected.checksums.is_empty() {
                 return Err(kms_failure(KmsError::CustomerKeyRequired));
             }
-            // Without the SSE-C key, the parts' checksums cannot be compared. That is safe: each part was verified when it
-            // arrived, and its ETag identifies it.
+            // Without the SSE-C key, the stored checksums of the parts cannot be decrypted, so ignore the checksums in the
+            // client's list. That is safe, because each part was verified on arrival and is identified by its ETag.
             listed
                 .to_mut()
                 .iter_mut()
@@ -92,8 +92,9 @@ impl ObjectHandle<'_> {
         let mut assembled = match assemble(upload, &listed, stored, self.objects.part_bytes_min) {
             Ok(assembled) => assembled,
             Err(error) => {
-                // A concurrent request may have ended the upload, perhaps with this same list, and cleared its parts while we
-                // read them. So report the error only if the upload is still open.
+                // Report the error only if the upload is still open. Otherwise a concurrent request has ended the upload, and may
+                // have cleared the parts while we were reading them. That request may even have completed the upload with the
+                // same list of parts.
                 let state = self.state().await?;
                 if state.has_open(id) {
                     return Err(error.into());
@@ -103,8 +104,8 @@ impl ObjectHandle<'_> {
         };
 
         options.expected.check_object(&assembled)?;
-        // The commit checks the condition again, but status 200 may have been sent by then. SDKs treat an error inside a 200
-        // response as a transient fault, so fail now if possible.
+        // Check the condition early, while the response can still have an error status. The commit checks it again, but status
+        // 200 may have been sent by then. SDKs treat an error inside a 200 response as a transient fault.
         check_condition(&options.condition, Some(&state), self.key)?;
         // The parts' bytes already count towards the quota.
         let exact = usage_delta(self.bucket.versioning, Some(&state), 0);

@@ -1,8 +1,10 @@
-//! Lets the first part of an upload decide its data key.
+//! Chooses the data key of a multipart upload when the first part arrives.
 //!
-//! All parts of a body are encrypted with one data key. UploadPartCopy can share the source object's bytes on disk only if the
-//! upload uses the source's key. So if the first part to arrive is such a copy, the upload adopts its source's key. Otherwise the
-//! upload keeps the key that it was created with. No part is encrypted before this decision is committed.
+//! All parts of an upload are encrypted with one data key. UploadPartCopy can share its source's bytes on disk, but only if the
+//! upload uses the source's data key. So if the first part is such a copy, the upload adopts the source's data key. Otherwise the
+//! upload keeps the data key that it was created with.
+//!
+//! No part is encrypted until the choice is committed.
 
 use crate::multipart::find_open;
 use crate::multipart::state::unchanged_body;

@@ -1,8 +1,12 @@
 //! Stores and finds the parts of an upload.
 //!
-//! A part is stored in three steps. First, a linearizable read shows that the upload is open and its data key is decided. Then
-//! the chunks are stored, and last the part's metadata is written. The chunks of a part, and of any part that it replaces, stay
-//! until the upload has ended.
+//! Storing a part takes three steps:
+//!
+//! 1. Check by a linearizable read that the upload is open, and that its data key has been chosen.
+//! 2. Store the part's chunks.
+//! 3. Write the part's metadata.
+//!
+//! The chunks are kept until the upload ends, even if the client replaces the part.
 
 use crate::body::{BodyOptions, plain_checksums};
 use crate::encryption::BodyCipher;
@@ -69,9 +73,9 @@ impl Mutation for PartMutation<'_> {
         match self.part {
             Some(part) => {
                 if state.would_forget_chunks() {
-                    // The part has been replaced so often that its metadata has no room to list more old chunks. Unlisted chunks
-                    // would escape the usage count. So refuse the write if any byte quota applies, by asking for an impossible
-                    // amount.
+                    // The part has been replaced so often that its metadata cannot list any more old chunks. Unlisted chunks
+                    // would not count towards a quota, so refuse the write if a byte quota applies. Asking for `u64::MAX` bytes
+                    // exceeds every such quota.
                     round.reservation.check(UsageDelta::of_bytes(u64::MAX))?;
                 }
                 round.reservation.reserve(UsageDelta::of_bytes(part.size))?;
@@ -259,8 +263,10 @@ impl ObjectHandle<'_> {
         Ok(cipher)
     }
 
-    /// Decides the upload's data key if no earlier part has done so, and returns the resulting upload and cipher. `offered` is
-    /// the key of a copy source whose stored bytes the part could share.
+    /// Chooses the upload's data key, unless an earlier part has already done so. Returns the updated upload and its cipher.
+    ///
+    /// UploadPartCopy passes its source's data key as `offered`. If the upload adopts that key, the part can share the source's
+    /// bytes on disk.
     #[boxed]
     async fn decided(
         &self,

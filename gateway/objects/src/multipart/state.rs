@@ -33,8 +33,8 @@ pub(crate) fn uploads_fit(with_one_more: &[OpenUpload]) -> bool {
     alone.encode().len() <= OPEN_BYTES_MAX
 }
 
-/// Returns what to do with the inline body (a small body stored with the metadata) in a write that leaves the key's object
-/// unchanged. The body is kept if the key has an object.
+/// Returns the `InlineBody` action for a write that leaves the key's object unchanged: `Keep` if the key has an object, and
+/// otherwise `None`.
 pub(crate) fn unchanged_body(state: &KeyState) -> InlineBody {
     if state.head.is_some() {
         InlineBody::Keep
@@ -43,9 +43,10 @@ pub(crate) fn unchanged_body(state: &KeyState) -> InlineBody {
     }
 }
 
-/// Returns the uploads that a write has ended, by comparing the states before and after it. The caller cannot simply remember
-/// which uploads it last chose to end. A consensus write may take several rounds, and the committed value may come from an
-/// earlier round that chose fewer.
+/// Returns the uploads that a write has ended: those that are open in `before` but not in `after`.
+///
+/// Only this comparison is reliable. A consensus write may run several rounds, and each round chooses anew which uploads to end.
+/// The committed state need not come from the last round.
 pub fn ended_between<'a>(
     before: &'a KeyState,
     after: &'a KeyState,

@@ -55,11 +55,12 @@ impl Neg for UsageDelta {
 pub(super) struct Ledger {
     /// The usage that the storage nodes last reported, or `None` if they have not reported any yet.
     counted: Option<Usage>,
-    /// What this gateway has written since it asked the storage nodes for `counted`. Their figure may already include some of
-    /// these writes, so the sum errs on the high side.
+    /// The usage that this gateway has added since it requested `counted` from the storage nodes.
+    ///
+    /// `counted` may already include some of these writes, so `counted` plus `since` can overestimate the usage.
     since: UsageDelta,
-    /// The part of `since` that was written after the storage nodes began their current recount. It replaces `since` when that
-    /// recount succeeds.
+    /// The usage that this gateway has added since the storage nodes began their current recount. When the recount succeeds, this
+    /// value becomes the new `since`.
     during: UsageDelta,
     /// The usage reserved by writes in progress.
     open: UsageDelta,

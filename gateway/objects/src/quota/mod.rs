@@ -1,8 +1,10 @@
 //! Enforces the quotas of buckets and of the accounts that own them.
 //!
-//! The storage nodes count the usage. While there are writes, a gateway asks them every few seconds and adds its own writes
-//! (`ledger`). Before it refuses a write, it asks once more, in case another gateway has freed space. A write reserves its space
-//! during its commit, when the object that it replaces is known.
+//! The storage nodes count the usage. A gateway that handles writes fetches that count every few seconds, and adds its own recent
+//! writes (see `ledger`). Before refusing a write, the gateway fetches the count again, because another gateway may have freed
+//! space.
+//!
+//! A write reserves its space during the commit, because only then is it known which object the write replaces.
 
 mod ledger;
 
@@ -27,7 +29,7 @@ use tokio::time::{Instant, timeout};
 
 /// How long a usage figure or an account's quota is cached before it is refreshed.
 const CACHE_TTL: Duration = Duration::from_secs(5);
-/// The maximum age of a usage figure on which a write is refused. An older figure is refreshed first.
+/// How recent a usage figure must be to justify refusing a write. An older figure is refreshed before the write is refused.
 const REFUSAL_CACHE_TTL: Duration = Duration::from_secs(1);
 /// How long a write waits for a quota or the current usage to be looked up. A lookup that hangs must not block writes.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -47,7 +49,8 @@ struct ScopeUsage {
     ledger: Mutex<Ledger>,
     /// Held while the storage nodes are asked for the usage, so that only one such query runs at a time.
     counting: tokio::sync::Mutex<()>,
-    /// For an account: the buckets that this gateway has written to, and when. The cached list of buckets may not have them yet.
+    /// The buckets that this gateway has written to, with the time of the last write. Used only for account quotas, because the
+    /// cached list of buckets may lack a new bucket.
     written_to: Mutex<HashMap<BucketId, (BucketRef, Instant)>>,
 }
 
@@ -268,7 +271,8 @@ impl Quotas {
         }
     }
 
-    /// Counts the usage again, unless another count began within the last `good_for` or while this call waited for the lock.
+    /// Asks the storage nodes to count the usage again. Does nothing if another count began less than `good_for` ago, or began
+    /// while this call was waiting for the lock.
     async fn count(&self, limit: &QuotaLimit, good_for: Duration) {
         let asked = Instant::now();
         let _turn = limit.held.counting.lock().await;
@@ -301,8 +305,8 @@ impl Quotas {
 }
 
 impl ScopeUsage {
-    /// Returns the buckets written to since `listed_at`, which a listing from that time may have missed. Forgets the other
-    /// buckets.
+    /// Returns the buckets that have been written to since `listed_at`, and drops all others from `written_to`. A list of buckets
+    /// fetched at `listed_at` may lack the returned buckets.
     fn written_since(&self, listed_at: Instant) -> Vec<BucketRef> {
         let mut written_to = self.written_to.lock();
         written_to.retain(|_, (_, at)| *at >= listed_at);

@@ -8,9 +8,12 @@ const SEPARATOR: char = '\u{1}';
 /// One of the passes that a rewind makes over the keys.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Pass {
-    /// A dry run. It stops the rewind if the versions that have to be copied would exceed a quota or the free space.
+    /// A dry run that adds up the versions to be copied. The rewind stops here if the copies would exceed a quota or the free
+    /// space.
     Check,
-    /// Makes earlier versions current again by copying them. A preview has only this pass, which then covers all keys.
+    /// Makes earlier versions current again by copying them.
+    ///
+    /// A preview of a rewind runs only this pass. In a preview, the pass also reports the keys that would get a delete marker.
     #[default]
     Copies,
     /// Adds delete markers for the objects that did not exist at the target time.
@@ -33,8 +36,10 @@ pub(super) struct RewindCursor {
 ringfort_pins::pin!("rewind-cursor", types: [RewindCursor]);
 
 impl RewindCursor {
-    /// Encodes the cursor as text. A gateway with an older Ringfort release treats the whole text as an object key, and rewinds
-    /// all keys after it. So that it skips no work, the text begins with the last key that has been through all passes.
+    /// Encodes the cursor as text. The text begins with the last key that has been through all passes.
+    ///
+    /// That prefix is for gateways that run an older Ringfort release. Such a gateway takes the whole text for an object key, and
+    /// continues the rewind after that key. The prefix ensures that no unfinished key is skipped.
     pub(super) fn encode(&self) -> String {
         let done = self.after.as_deref().filter(|_| self.pass == Pass::Markers);
         let state = hex::encode(encode(self));

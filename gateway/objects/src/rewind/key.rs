@@ -18,8 +18,10 @@ use ringfort_types::labels::storage_class;
 use ringfort_types::locks::set_lock;
 use ringfort_types::manifest::{KeyState, ObjectHead};
 
-/// A rewind restores an old version by copying it. This extension stores the original's id in the copy, so that a repeated rewind
-/// can see that the version is already restored. Comparing ETags instead would miss differences in metadata or encryption.
+/// The id of the old version that this version was copied from by a rewind.
+///
+/// A rewind restores an old version by copying it. A repeated rewind sees from this id that the version is already restored.
+/// Comparing ETags would not be enough, because they ignore metadata and encryption.
 const REWOUND_FROM: Extension<Ballot> = Extension::new(ExtensionTag::optional(130));
 
 #[cfg(test)]
@@ -121,8 +123,10 @@ impl ObjectHandle<'_> {
         })
     }
 
-    /// Prepares `source` for being copied: removes its storage class if that class is a tier (a remote store). The copy then
-    /// stays in the cluster, where clients can read it at once, instead of being moved straight back to the tier.
+    /// Prepares `source` for being copied. If its storage class belongs to a remote store, the storage class is removed.
+    ///
+    /// Otherwise the copy would be moved straight back to the remote store. Without the class it stays in the cluster, where
+    /// clients can read it at once.
     pub(super) async fn unarchived(
         &self,
         mut source: ObjectVersion,

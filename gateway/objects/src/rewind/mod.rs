@@ -45,9 +45,10 @@ const UNKNOWN_SPACE: &str =
     "the free space is unknown, so the copies may not fit: see `ringfort status`";
 
 impl Objects {
-    /// Rewinds the next page of keys, and starts no further keys once `budget` has passed. A key that fails does not stop the
-    /// others. `free_bytes` is the cluster's free space. Only the first page needs it, because the cursor carries it from then
-    /// on.
+    /// Rewinds the next page of keys. No further keys are started once the time `budget` is used up. A key that fails does not
+    /// stop the others.
+    ///
+    /// `free_bytes` is the cluster's free space. It is needed only for the first page, and is then kept in the cursor.
     #[boxed]
     pub async fn rewind_page(
         &self,
@@ -223,10 +224,11 @@ impl Objects {
         Err(OperationError::BucketChanged)
     }
 
-    /// Whether the bucket's history reaches back to the request's time. Rewinding to a time before the history begins would put a
-    /// delete marker on every object.
+    /// Whether the bucket's history reaches back to the request's time. Rewinding to an earlier time would put a delete marker on
+    /// every object.
     ///
-    /// Imported and replicated versions can be older than their bucket, so this searches for such a version for up to `budget`.
+    /// The history can begin before the bucket was created, because imported and replicated versions keep their dates. For such
+    /// an early time, this function looks for a version that is old enough. It gives up after `budget`.
     #[boxed]
     pub async fn reaches_back(
         &self,

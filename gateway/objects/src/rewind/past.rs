@@ -1,4 +1,4 @@
-//! Finds the version that a key had at an earlier time, or finds that it is gone.
+//! Finds out which version of a key was current at an earlier time, and whether that version still exists.
 
 use crate::ObjectHandle;
 use crate::history::HistoryEntry;
@@ -19,10 +19,10 @@ const UNVERSIONED: &str =
 const MAY_HAVE_EXPIRED: &str = "a lifecycle rule may have removed the version of that time";
 
 impl ObjectHandle<'_> {
-    /// Finds the version that was current at `at_ms`.
+    /// Finds the entry of `versions` that was current at `at_ms`.
     ///
-    /// `versions` is the key's history. The caller must list it before this call. This function then reads the key's log of
-    /// removed versions, which thus covers every removal that affected the listing.
+    /// The caller lists the key's `versions` first, and this function then reads the key's log of removed versions. In that
+    /// order, the log also covers versions that were removed during the listing.
     pub(crate) async fn past<'v>(
         &self,
         versions: &'v [HistoryEntry],
@@ -38,8 +38,8 @@ impl ObjectHandle<'_> {
             return Ok(Past::Gone(REMOVED));
         }
 
-        // Look at the first version after `at_ms`. It records which version it replaced, and so reveals whether a version between
-        // `then` and itself has been removed.
+        // Check whether a version between `then` and `next` has been removed. Each version records its predecessor, so `next`
+        // reveals such a gap.
         let Some(next) = versions.get(index.map_or(0, |index| index + 1)) else {
             return Ok(Past::Known(then));
         };
@@ -63,8 +63,8 @@ impl ObjectHandle<'_> {
         })
     }
 
-    /// Whether a lifecycle rule could have deleted, by now, a version of this key that became noncurrent at `replaced_ms`. The
-    /// rules' filters on size and tags are ignored.
+    /// Whether a lifecycle rule could already have deleted a version of this key. `replaced_ms` is when the version became
+    /// noncurrent. The rules' filters on size and tags are ignored.
     fn may_have_expired(&self, replaced_ms: u64) -> bool {
         let day = self.objects.lifecycle_day();
         let key = self.key.as_str();
@@ -76,11 +76,13 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Whether the key is known to have been created after `at_ms`. `gaps` is the key's log of removed versions, and `oldest_ms` is
-/// the date of its oldest remaining version. The log must have started after `at_ms`, and no later than `oldest_ms`.
+/// Whether the key is known to have been created after `at_ms`.
 ///
-/// If the log had already started by `at_ms`, the key is older than its oldest remaining version. An empty log then proves
-/// nothing, because older Ringfort releases remove versions without logging it.
+/// `gaps` is the key's log of removed versions. `oldest_ms` is the date of the oldest remaining version. Returns `true` if the
+/// log began after `at_ms`, but no later than `oldest_ms`.
+///
+/// A log that had begun by `at_ms` shows that the key already existed. This holds even if the log lists no removal, because older
+/// Ringfort releases do not log their removals.
 fn began_after(gaps: &HistoryGaps, at_ms: u64, oldest_ms: u64) -> bool {
     !gaps.was_recording(at_ms) && gaps.was_recording(oldest_ms)
 }

@@ -28,7 +28,8 @@ const RENEW_EVERY: Duration = Duration::from_secs(15);
 
 /// A version's new body, which is stored but has not replaced the old body yet. Dropping it deletes its chunks.
 pub struct StagedBody {
-    /// The version's current metadata. Replacing the body fails if the version is stored differently by then.
+    /// The version's metadata before the rewrite. If something else changes how the version is stored in the meantime, this
+    /// rewrite fails.
     pub old: Box<ObjectHead>,
     /// The version's metadata once the new body has replaced the old one.
     pub new: ObjectHead,
@@ -42,7 +43,7 @@ pub struct StagedBody {
 }
 
 impl StagedBody {
-    /// Builds the staged body after the ciphertext of `old` has been copied unchanged into new chunks, which belong to `owner`.
+    /// Builds a `StagedBody` from an exact copy of the ciphertext of `old`. `owner` is the write that stored the new chunks.
     pub(crate) fn of_ciphertext(
         old: Box<ObjectHead>,
         owner: BodyOwner,
@@ -158,7 +159,7 @@ impl ObjectHandle<'_> {
         Ok(swapped?)
     }
 
-    /// Replaces a version's body with the one that `upload` has written. Frees the old body if every replica has applied the
+    /// Replaces a version's body with the body that `upload` has written. Frees the old body if every replica has applied the
     /// change.
     ///
     /// `Ok(Err(_))` means that the change was refused. After `Err(_)`, the change may or may not have been applied.
@@ -212,8 +213,8 @@ impl ObjectHandle<'_> {
         Ok(Ok(RewriteOutcome::Rewritten))
     }
 
-    /// Decrypts the body of `version` with `from`, and stores it again encrypted with `to`. `source` is the handle of the object
-    /// key that the version belongs to.
+    /// Decrypts the body of `version` with `from`, and stores it again encrypted with `to`. The body is read through the handle
+    /// `source`.
     pub(super) async fn seal_again(
         &self,
         source: ObjectHandle<'_>,
@@ -338,8 +339,9 @@ impl ObjectHandle<'_> {
         Ok(cipher.data_key().cloned())
     }
 
-    /// Runs `work`, and meanwhile keeps the internal upload `owner` from expiring, so that garbage collection spares the chunks
-    /// that it has stored. Aborts the upload if `work` fails.
+    /// Runs `work` while regularly renewing the internal upload `owner`. Aborts the upload if `work` fails.
+    ///
+    /// Without renewal the upload would expire, and garbage collection could delete its chunks.
     pub async fn while_open<T, E: From<OperationError>>(
         &self,
         owner: BodyOwner,

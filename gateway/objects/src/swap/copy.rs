@@ -50,7 +50,8 @@ impl ObjectHandle<'_> {
         self.while_open(owner, staging.boxed()).await
     }
 
-    /// Copies the body of `version`, which belongs to the key `from`, into new chunks of `owner`.
+    /// Copies the body of `version` into new chunks. The body is read through the handle `from`. `owner` is the write that the
+    /// new chunks belong to.
     pub(crate) async fn stage_copy(
         &self,
         from: ObjectHandle<'_>,

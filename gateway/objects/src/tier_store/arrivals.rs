@@ -27,7 +27,8 @@ pub struct Arrival {
 /// A bounded channel over which writes in this process announce new versions to the job that moves bodies to tiers (remote
 /// stores). The channel survives a restart of that job.
 pub struct Arrivals {
-    /// The storage classes whose versions are announced. The tiering job keeps this equal to the list of tiers.
+    /// The storage classes that belong to a remote store. Only new versions in these classes are queued. The tiering job keeps
+    /// the list up to date.
     pub classes: watch::Sender<Vec<String>>,
     sender: mpsc::Sender<Box<Arrival>>,
     receiver: Mutex<mpsc::Receiver<Box<Arrival>>>,

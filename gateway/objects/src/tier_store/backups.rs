@@ -1,9 +1,14 @@
-//! Tracks which buckets need a new metadata backup, so that `doctor` can report them. A backup refers to each body in a tier (a
-//! remote store) by its name there, and becomes outdated when a body gets a new name.
+//! Tracks which buckets need a new metadata backup, so that `doctor` can report them.
 //!
-//! Each rename writes a reminder for the bucket. A backup marks the reminder before it reads the bucket, and removes the reminder
-//! afterwards if the mark is still there. The mark is cleared by a further rename, or if the backup finds a re-encrypted body
-//! that has yet to move back to its tier. So no clock is involved.
+//! A backup refers to a body in a remote store by the body's name there. So renaming a body makes earlier backups outdated. This
+//! is tracked without clocks:
+//!
+//! 1. Each rename writes an unmarked reminder for the bucket.
+//! 2. A backup marks the reminder before reading the bucket.
+//! 3. When the backup ends, it removes the reminder if the mark is still there.
+//!
+//! A backup also clears the mark if it finds a re-encrypted body that has yet to return to the remote store. Such a body is about
+//! to get a new name.
 //!
 //! Reminders are only informational: no data is deleted or kept because of them.
 
@@ -23,7 +28,8 @@ const PAGE: usize = 1_000;
 /// A reminder that a bucket needs a new metadata backup, stored at `renamed/BUCKET/TIER`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct RenameRecord {
-    /// Whether a backup of the bucket has begun since a body last got a new name in the tier (the remote store).
+    /// Whether a backup of the bucket has begun since this reminder was last written. If so, that backup removes the reminder
+    /// when it finishes.
     is_being_saved: bool,
 }
 
@@ -31,8 +37,10 @@ struct RenameRecord {
 ringfort_pins::pin!("tier-renamed", types: [RenameRecord]);
 
 impl TierStores {
-    /// Records that the bucket needs a new metadata backup, if the change from `old` to `new` gives the body a new name in its
-    /// tier (a remote store). Earlier backups know only the old name.
+    /// Writes a reminder that the bucket needs a new metadata backup, if a body is being renamed in its remote store. Earlier
+    /// backups know only the body's old name.
+    ///
+    /// `old` and `new` are the version's metadata before and after the change.
     pub(crate) async fn note_swap(
         &self,
         bucket: &Bucket,
@@ -53,8 +61,9 @@ impl TierStores {
             .await
     }
 
-    /// Writes a reminder that a bucket needs a new backup. `is_being_saved` is cleared, so that a backup that is already running
-    /// does not remove the reminder when it ends.
+    /// Writes a reminder that a bucket needs a new backup.
+    ///
+    /// A backup that is already running must not remove this reminder when it finishes. Clearing `is_being_saved` prevents that.
     async fn write_reminder(&self, name: String) -> Result<(), CatalogError> {
         let wanted = RenameRecord {
             is_being_saved: false,
@@ -71,8 +80,8 @@ impl TierStores {
         Err(CatalogError::Busy)
     }
 
-    /// Records that a backup has begun, in each reminder that says that this bucket needs one. Call this before the backup reads
-    /// the bucket's first version.
+    /// Marks the bucket's pending backup reminders to show that a backup has begun. Call this before the backup reads its first
+    /// version.
     #[boxed]
     pub async fn begin_backup(&self, bucket: &BucketName) -> Result<(), CatalogError> {
         for name in self.renames(&format!("{PREFIX}{bucket}/")).await? {
@@ -85,9 +94,11 @@ impl TierStores {
         Ok(())
     }
 
-    /// Checks the versions that a backup has just read. The backup cannot recover a version that was re-encrypted and has yet to
-    /// move back to its tier (a remote store). If `saved` has such a version, the reminder that the bucket needs a new backup is
-    /// kept.
+    /// Keeps the reminder that a bucket needs a new backup, if the running backup will not be enough. `saved` holds the versions
+    /// that the backup has just read.
+    ///
+    /// Re-encrypting a body brings it from its remote store into the cluster for a while. The body later returns under a new
+    /// name. A backup taken in between does not know the new name, so it cannot recover that version.
     #[boxed]
     pub async fn note_saved(
         &self,
@@ -142,7 +153,8 @@ impl TierStores {
         Ok(found.map(|(bucket, _)| bucket.to_owned()).collect())
     }
 
-    /// Removes the backup reminders of deleted buckets, which no backup would ever clear. The tier's scan calls this.
+    /// Removes the backup reminders of deleted buckets. A deleted bucket is never backed up again, so its reminders would
+    /// otherwise stay forever. The periodic scan of each tier calls this.
     #[boxed]
     pub async fn forget_removed_buckets(&self) -> Result<(), CatalogError> {
         for name in self.renames(PREFIX).await? {
@@ -157,7 +169,8 @@ impl TierStores {
         Ok(())
     }
 
-    /// Lists the names of the backup reminders with this prefix. Returns only the first page, which is enough for a reminder.
+    /// Lists the names of the backup reminders that start with `prefix`. Returns at most `PAGE` names, because the list need not
+    /// be complete.
     async fn renames(&self, prefix: &str) -> Result<Vec<String>, CatalogError> {
         if !self.records_renames() {
             return Ok(Vec::new());

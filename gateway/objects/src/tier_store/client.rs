@@ -33,16 +33,15 @@ use tokio::time::{Instant, timeout};
 
 /// The timeout for the first bytes of a read.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
-/// The timeout for the later bytes of a read. It leaves time to resume a stalled download.
+/// How long a download may stall once its first bytes have arrived. The timeout is long enough to resume a stalled download.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// How many concurrent reads may wait for the whole `ANSWER_TIMEOUT`. Further reads give up as soon as the store seems to hang.
 const PATIENT_READS: usize = 16;
-/// The shortest time without any response after which a remote store is assumed to hang. If twice the store's recent latency is
-/// longer, that applies instead.
+/// The minimum time that a remote store must be silent before it is assumed to hang. For a slow store, the threshold rises to
+/// twice its recent latency.
 const SILENCE_MIN: Duration = Duration::from_secs(4);
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// How long to stop sending bodies to a remote store after it has reported that one of its own lifecycle rules will delete a
-/// body.
+/// How long uploads to a remote store pause after the store warns that its lifecycle rules will delete a body.
 const EXPIRY_PAUSE: Duration = Duration::from_secs(60);
 
 /// A client for a tier's store, built from one revision of the tier's definition.
@@ -66,8 +65,8 @@ struct StoreHealth {
     error: Option<String>,
     /// How long the slowest of the recent reads has waited for its first bytes.
     latency: Duration,
-    /// When the remote store last reported that its lifecycle rules will delete or archive one of our bodies, and the error
-    /// message to show for that.
+    /// The remote store's last warning that its lifecycle rules will delete or archive one of our bodies. Holds the time of the
+    /// warning, and the error message to show.
     expiry: Option<(Instant, String)>,
 }
 
@@ -181,8 +180,9 @@ impl TierClient {
         self.health.lock().error.clone()
     }
 
-    /// Returns the key prefix for everything that a cluster writes to this tier in `era`, a counter that each run of
-    /// `unsafe-recover` raises. Nothing else is stored under that prefix.
+    /// Returns the key prefix under which `cluster` stores bodies in this tier. Nothing else is stored under that prefix.
+    ///
+    /// `era` is a counter that rises with each run of `unsafe-recover`, so a recovered cluster writes under a new prefix.
     pub fn folder(&self, cluster: ClusterId, era: Era) -> String {
         let prefix = &self.definition.prefix;
         let tier = self.name();
@@ -291,8 +291,8 @@ impl TierClient {
 
     /// Fails if a lifecycle rule of the remote bucket would expire or archive objects in `folder`.
     ///
-    /// If the rules cannot be read, checks the expiry headers of two objects instead, and returns why the rules were unreadable.
-    /// That check is weaker, because the headers reveal only some rules.
+    /// If the rules cannot be read, falls back to checking the expiry headers of two objects. The fallback is weaker, because
+    /// those headers reveal only some rules. `Ok(Some(reason))` means that the fallback was used, and says why.
     pub async fn check_rules(self: &Arc<Self>, folder: &str) -> Result<Option<String>, ReadError> {
         let retention = self.store.retention(&self.definition.bucket, folder);
         let refusal = match self.note(folder, retention.await)? {
@@ -324,8 +324,10 @@ impl TierClient {
         ReadError::TierUnavailable(why)
     }
 
-    /// Checks whether the remote store is usable, so that callers can fail early. Fails if the store recently reported that its
-    /// lifecycle rules will delete a body. Also fails if the last call failed and the store still does not respond.
+    /// Checks that the remote store is usable, so that callers can fail early.
+    ///
+    /// Fails if the store has recently announced that its lifecycle rules will delete one of our bodies. Otherwise, if the
+    /// previous request to the store failed, probes the store with a listing.
     #[boxed]
     pub async fn check_answers(&self) -> Result<(), ReadError> {
         let expiry = self.health.lock().expiry.clone();

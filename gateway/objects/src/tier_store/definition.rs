@@ -31,8 +31,10 @@ pub struct TierDefinition {
     pub requires_restore: bool,
     /// Whether the tier is being emptied: it accepts no new bodies, and existing ones move back to the cluster.
     pub is_draining: bool,
-    /// Whether deleting a body also deletes its old versions in the remote bucket. This is off for tiers defined before feature
-    /// level 5: their access keys may lack the permission, and their operators may rely on those versions.
+    /// Whether deleting a body also deletes its old versions in the remote bucket.
+    ///
+    /// This is `false` for tiers that were defined before feature level 5. The access key of such a tier may not be allowed to
+    /// delete versions, and the operator may rely on the old versions.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub purges_versions: bool,
 }

@@ -1,7 +1,10 @@
-//! Reads a body from its tier. Every byte is verified before it is passed on: by its frame's authentication tag when decrypting,
-//! and otherwise by its chunk's MAC.
+//! Reads a body from a tier, which is a remote S3 store.
 //!
-//! A *segment* is one object of the store. It holds consecutive chunks, as they were stored on the nodes, and nothing else.
+//! The store holds the body as one or more objects, called *segments*. A segment is simply a run of consecutive chunks, in the
+//! form in which the storage nodes held them.
+//!
+//! Every byte is verified before it is passed on. A read that decrypts checks the authentication tag of each frame. A read of
+//! ciphertext checks the MAC of each chunk.
 
 use super::client::{Download, Piece};
 use super::{TierClient, TierStores};
@@ -19,8 +22,8 @@ use std::sync::Arc;
 /// The number of chunks in a segment, which is one object in the remote store. This is part of the stored format. A segment has
 /// at most 256 MiB, so one PUT can upload it. That avoids multipart uploads, which a crash would leave unfinished in the store.
 pub const SEGMENT_CHUNKS: usize = 64;
-/// The size limit for one tier's cache of chunk lists, as a total number of chunks. That amounts to about 10 MB. The newest list
-/// is cached whatever its length.
+/// The most chunks that the cached chunk lists of one tier may name in total. At this limit, the cache takes about 10 MB. The
+/// newest list is cached even if it exceeds the limit.
 const CACHED_CHUNKS_MAX: usize = 200_000;
 
 /// A body in a tier, with its list of chunks.
@@ -36,7 +39,7 @@ pub struct RemoteBody {
 /// Why a body is read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ReadPurpose {
-    /// The body is read for its content.
+    /// The body is read because the caller needs its bytes, for example to serve a GET.
     Use,
     /// The body is read to check that it still exists. This bypasses the cache of chunk lists.
     Check,
@@ -216,8 +219,8 @@ impl RemoteBody {
         Ok(())
     }
 
-    /// Checks that the remote object (segment) with chunk `index` exists and is long enough. Returns the index of the first chunk
-    /// after that segment.
+    /// Checks that the segment holding chunk `index` exists and is long enough. A segment is one object in the remote store.
+    /// Returns the index of the first chunk after the segment.
     pub(crate) async fn probe_from(&self, index: usize) -> Result<usize, ReadError> {
         let number = index / SEGMENT_CHUNKS;
         self.probe_segment(number).await?;
@@ -266,7 +269,7 @@ struct FrameReader {
     body: RemoteBody,
     key: DataKey,
     index: usize,
-    /// The offset of the next byte from the start of the chunk at `index`. It may point into a later chunk.
+    /// The position of the next byte to read, counted from the start of chunk `index`. The offset may exceed that chunk's length.
     offset: u64,
     remaining: u64,
     download: Option<Download>,
@@ -315,8 +318,9 @@ impl FrameReader {
         Err(ReadError::Corrupt("a range is beyond its body".to_owned()))
     }
 
-    /// Returns the offset up to which the current remote object (segment) must be downloaded. Data is decrypted in whole frames,
-    /// so this is the end of the last frame there that holds requested bytes.
+    /// Returns the offset at which the download of the current segment can stop. A segment is one object in the remote store.
+    ///
+    /// Data is decrypted in whole frames, so the offset is rounded up to the end of a frame.
     fn end_in_segment(&self) -> u64 {
         let last = self.body.segment(self.index / SEGMENT_CHUNKS).end;
         let mut end = self.body.offset_of(self.index);

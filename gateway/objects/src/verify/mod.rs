@@ -1,10 +1,10 @@
-//! Checks that every version can be read, going from objects to their chunks. A disk scrub cannot do that: it reads only what the
-//! disks hold, so it never notices a chunk that is gone from all of them.
+//! Checks that every version can be read, by following each version to its chunks. This finds chunks that are missing from all
+//! disks. A disk scrub cannot find those, because it reads only what a disk holds.
 //!
-//! Every version that exists for the whole run is checked, and findings go to the damage log. The caller keeps the cursor, so any
-//! process can handle a page, and a page may end in the middle of a large object.
+//! Every version that exists for the whole run is checked, and findings go to the damage log. The work is divided into pages, and
+//! a page may end in the middle of a large object. The caller keeps the cursor, so any process can handle the next page.
 //!
-//! Open uploads are not checked. Nor does this check that each chunk has enough replicas; the repair sweeps do that.
+//! Open uploads are not checked. The number of replicas of each chunk is left to the repair sweeps.
 
 pub(crate) mod version;
 

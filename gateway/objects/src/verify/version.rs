@@ -64,14 +64,15 @@ impl From<ReadError> for CheckError {
 /// How much of a body is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Depth {
-    /// The whole body.
+    /// The check reads the whole body.
     Full,
-    /// Reads one byte of each chunk, or of each remote object if the body is in a tier. For an erasure-coded chunk, reads one
-    /// byte from each of as many fragments as decoding would need.
+    /// The check reads one byte of each chunk. For an erasure-coded chunk, it reads one byte per fragment, from enough fragments
+    /// to decode the chunk. For a body in a remote store, it reads one byte of each remote object.
     Quick,
-    /// Like `Quick`, but skips bodies in tiers (remote stores), and does not read chunks that the disks' indexes list as present.
+    /// Like `Quick`, but cheaper. A chunk is not read at all if the disks' indexes list it as present. Bodies in remote stores
+    /// are skipped.
     Local,
-    /// One whole chunk, named by its own id or by that of one of its fragments.
+    /// The check reads one whole chunk. For an erasure-coded chunk, the id may also be that of a fragment.
     Chunk(ChunkId),
 }
 
@@ -96,8 +97,8 @@ pub(crate) struct VersionChecker<'a> {
     pub(crate) budget: Duration,
 }
 
-/// The outcome for a version whose storage location changed during its check. For example, the newest version moves to a row of
-/// its own when a newer one is written. The next page checks the version again from the start.
+/// The outcome of a check that must start over, because the version moved while it was being checked. For example, a version's
+/// metadata moves to another storage key when a newer version is written.
 const MOVED: CheckOutcome = CheckOutcome::Read {
     bytes: 0,
     parity_samples: 0,
