@@ -164,8 +164,9 @@ fn set_standing(layout: &mut Layout, node: u128, standing: NodeStanding) {
     layout.nodes[at].standing = standing;
 }
 
-/// Two empty disks whose share rounds to zero must not pass a partition back and forth for ever. With few partitions, any disk
-/// can have a share of zero. With many, only a disk that is far smaller than the others can.
+/// A partition must not bounce for ever between two disks whose fair number of partitions rounds to zero.
+///
+/// If there are few partitions, that number can be zero for any disk. If there are many, it is zero only for a very small disk.
 #[test]
 fn disks_too_small_for_a_share_do_not_pass_a_partition_to_and_fro() {
     let mut layout = first(1, "a:67 a:137 a:100 a:86 a:71 a:110", 2);
@@ -238,7 +239,7 @@ fn a_disk_shares_rows_with_most_others() {
         .flatten()
         .map(|(member, ..)| member)
         .collect();
-    // The disk itself, and all six disks of the other zones.
+    // `partners` holds the disk itself, and all six disks of the other two zones.
     assert_eq!(partners.len(), 7);
 }
 
@@ -582,14 +583,14 @@ fn the_largest_layout_is_computed_and_grows() {
         set_weight(&mut layout, disk, 1);
     }
     let (next, moves) = advance(&layout, &ALL).unwrap();
-    // The 301st node joins one of five zones. That zone holds as much as before, now shared among 61 nodes.
+    // The 301st node joins one of five zones. That zone keeps its total number of replicas, but now spreads them over 61 nodes.
     let loads = loads(&next);
     let least: usize = (30_100..30_104)
         .map(|disk| loads[&DiskId::from_u128(disk)])
         .sum();
     assert!(least <= moves.len() && moves.len() <= least + least / 10);
-    // The new node's exact share is 1/305 of all replicas. Allow a little less, because balancing does not use indirect moves to
-    // close a gap of up to 2 %.
+    // Ideally the new node gets 1/305 of all replicas. Allow a little less, because balancing may leave a disk up to 2 % off its
+    // target.
     assert!(layout.rows.len() * 3 / 308 < least, "{least}");
 }
 
@@ -767,8 +768,8 @@ proptest::proptest! {
         }
     }
 
-    /// Adding a node moves only the replicas that it receives, plus a few for rounding and chains of moves. Every disk ends
-    /// within 5 % of its share, or within one partition.
+    /// When a node is added, almost all moves must go to that node. A few extra moves are allowed, for rounding and for indirect
+    /// balancing. In the end, each disk's number of partitions must be within 5 % of its target, or off by at most one.
     #[test]
     fn growth_is_minimal_and_balanced(
         nodes in proptest::collection::vec((0_u8..4, proptest::collection::vec(1_u64..6, 1..4)), 4..9),

@@ -29,11 +29,12 @@ impl Ballot {
     /// The prefix of `incarnation` that marks a ballot made by [`Ballot::asked_past`].
     const ASKED: [u8; 6] = *b"\xffasked";
 
-    /// Returns a ballot just above `past`, even if `past` is far ahead of all clocks. A proposer uses this when replicas require
-    /// it to exceed `past`.
+    /// Returns a ballot just above `past`, even if `past` is far ahead of all clocks.
     ///
-    /// If a clock once ran fast, replicas keep its ballots even after it is corrected, and refuse all lower ones. A ballot just
-    /// above theirs keeps the register writable. Its time does not come from a clock and may repeat, so `random` makes it unique.
+    /// Suppose that a fast clock issued `past`, and was then corrected. Replicas still refuse every ballot below `past`, so
+    /// ballots from correct clocks fail. This function keeps the register writable.
+    ///
+    /// Two proposers may compute the same time from `past`. `random` keeps their ballots distinct.
     #[must_use]
     pub const fn asked_past(past: Self, random: [u8; 10]) -> Self {
         let mut incarnation = [0; 16];

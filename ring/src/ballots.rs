@@ -77,11 +77,11 @@ impl Ballots {
         asked
     }
 
-    /// Adjusts the clock after a failed attempt, and returns the `past` to pass to [`Ballots::fresh`] for the next one. Returns
-    /// zero if the clock's next ballot will do.
+    /// Adjusts the clock after a failed attempt. Returns the ballot that the next attempt must exceed, to be passed to
+    /// [`Ballots::fresh`]. Returns zero if an ordinary ballot from the clock is enough.
     ///
-    /// If the clock has to be set back, timestamps may repeat. This then calls `incarnation` for a new id, to keep ballots
-    /// unique.
+    /// If the clock has to be set back, timestamps may repeat. To keep ballots unique, the process then takes a new id from
+    /// `incarnation`.
     pub fn learn(
         &mut self,
         now_ms: u64,
@@ -98,8 +98,8 @@ impl Ballots {
             return Ballot::ZERO;
         }
 
-        // Follow only the ballot that a majority requires. If a single replica requires one far in the future, the write goes
-        // ahead without that replica, and a later repair uses a ballot high enough for it.
+        // At least one replica requires a ballot far in the future. Go only as high as is needed to satisfy a majority. The write
+        // may then miss that replica, and a later repair brings it up to date with a higher ballot.
         let asked = failed.asked.unwrap_or(Ballot::ZERO);
         if asked.time <= reach {
             self.clock.observe(asked.time);

@@ -15,7 +15,8 @@ use alloc::vec::Vec;
 pub struct Capacity {
     /// The section that these figures describe.
     pub home: ChunkHome,
-    /// How many bytes of objects fit before the first disk is filled to its weight, if no other section uses the disks.
+    /// How many bytes of objects fit before any disk is full. Assumes that each disk's weight is its capacity, and that no other
+    /// section uses the disks.
     pub usable_bytes: u64,
     /// How many more failures the section's weakest partition survives.
     pub tolerance: Tolerance,
@@ -42,8 +43,10 @@ pub fn of(layout: &Layout) -> Vec<Capacity> {
     with_members(layout, |_, _| MemberState::Complete)
 }
 
-/// Returns the capacity and fault tolerance of each section (the standard partitions, each storage class and each pool), given
-/// the state of each member. Every chunk and key in a section survives at least the reported failures.
+/// Returns the capacity and fault tolerance of each section. A section is the standard partitions, one storage class, or one
+/// pool.
+///
+/// `state_of` gives the state of each member. Every chunk and key in a section survives at least the reported failures.
 #[must_use]
 pub fn with_members(
     layout: &Layout,
@@ -92,8 +95,10 @@ pub fn free_bytes(layout: &Layout, room_of: impl Fn(&DiskEntry) -> Option<u64>) 
     sections.map(|it| fitting_bytes(&it, &room_of)).collect()
 }
 
-/// Returns how many failures a partition's data survives. Reading takes `needed` members, and each acknowledged write was stored
-/// on enough members to survive `failures` failures.
+/// Returns how many more failures a partition's data can survive, given the `state` of each member.
+///
+/// `needed` is the number of members that a read needs. `failures` is how many failures each write could survive when it was
+/// acknowledged.
 fn of_contents(
     layout: &Layout,
     members: &[Member],
@@ -107,8 +112,8 @@ fn of_contents(
         return certain;
     }
 
-    // We do not know which writes the unverified members have. But every acknowledged write was stored so as to survive
-    // `failures` failures. Start from that guarantee, and subtract one for each member that is down or known to lack data.
+    // We do not know which writes the unverified members have. But when a write was acknowledged, it could survive at least
+    // `failures` failures. Each member that is now down, or known to lack data, uses up one of those failures.
     let likely = at_least(members, MemberState::Unverified, &state);
     let vouched = Tolerance::of(layout, members, needed)
         .min(Tolerance::of_each(failures))
@@ -133,8 +138,8 @@ fn fitting_bytes(section: &Section<'_>, limit_of: impl Fn(&DiskEntry) -> Option<
     for member in layout.rows.iter().flat_map(Row::wanted) {
         held[usize::from(member.disk)] += 1;
     }
-    // Each member of a partition stores `1 / parts` of the objects' bytes: a whole partition, or one k-th of an erasure-coded
-    // one.
+    // Each member of a partition stores `1 / parts` of the section's object data. A replica stores the whole partition. With a
+    // k+m erasure code, a member stores one k-th of the partition.
     let parts = (layout.rows.len() * section.coding.map_or(1, |it| it.code.k())) as u128;
     let disks = layout.disks.iter().zip(held);
     let weighted = disks.filter(|(disk, _)| layout.weight_bytes(disk) > 0);

@@ -15,8 +15,10 @@ use alloc::format;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// A change to the layout. [`Change::Apply`] groups several changes, but this type keeps it from containing another `Apply`, so
-/// that input from the network cannot nest deeply.
+/// A change to the layout.
+///
+/// [`Change::Apply`] groups several changes. This type forbids an `Apply` inside another `Apply`, so that input from the network
+/// cannot nest deeply.
 pub type LayoutChange = Change<Change<Never>>;
 
 /// A change to the layout. `Inner` is the type of the changes that [`Change::Apply`] groups. See [`LayoutChange`].
@@ -121,8 +123,8 @@ pub const UNSUPPORTED: &str = "this release does not support this change";
 /// The text that Ringfort's first release sends instead of [`UNSUPPORTED`].
 const UNSUPPORTED_FIRST: &str = "this release does not know such a change";
 
-/// Whether the error text `refusal` says that its sender does not know the change, so that a process with newer software might
-/// accept it.
+/// Whether the error text `refusal` means that the refusing process does not know this kind of change. A process that runs a
+/// newer release might accept the change.
 #[must_use]
 pub fn is_for_newer_releases(refusal: &str) -> bool {
     [UNSUPPORTED, UNSUPPORTED_FIRST].contains(&refusal)
@@ -338,8 +340,8 @@ fn set_weight(layout: &mut Layout, disk: DiskId, bytes: u64) -> Result<(), Layou
     }
     disk.capacity_bytes = bytes;
     let node = disk.node;
-    // A replacement disk normally inherits the weight of a disk that is out. Once an operator sets a weight on this node by hand,
-    // clear those weights so that no later disk inherits them.
+    // Clear the weights of this node's disks that are marked out. A replacement disk would normally inherit such a weight. That
+    // must not happen once an operator has set a weight on this node by hand.
     let is_out_on_node =
         |other: &&mut DiskEntry| other.node == node && other.standing == DiskStanding::Out;
     for out in layout.disks.iter_mut().filter(is_out_on_node) {

@@ -69,7 +69,7 @@ fn several_changes_are_one_version_and_remember_the_weights_before() {
     assert_eq!(next.version, 2);
     assert_eq!(weights(&next), [(0, 100), (100, 100), (100, 100), (200, 0)]);
     assert_eq!(next.nodes[1].zone, "attic");
-    // A change that sets no weight keeps the previous weights for a later abort.
+    // A pause changes no weight. So it must not overwrite the saved weights that a later abort would restore.
     let paused = apply(&next, &LayoutChange::Pause).unwrap();
     assert_eq!(weights(&paused), weights(&next));
     let resumed = apply(&paused, &LayoutChange::Resume).unwrap();

@@ -21,8 +21,8 @@ use serde::{Deserialize, Serialize};
 /// S3's name for the default class.
 pub const STANDARD: &str = "STANDARD";
 
-/// The maximum number of partitions of a storage class. Up to this limit, a class gets as many as the cluster has standard
-/// partitions.
+/// The maximum number of partitions of a storage class. A class gets the cluster's number of standard partitions, capped at this
+/// limit.
 const PARTITIONS_MAX: u32 = 4_096;
 const ZONES_MAX: usize = 64;
 

@@ -8,10 +8,12 @@ use serde::{Deserialize, Serialize};
 
 const PARITY_MAX: u8 = 8;
 
-/// An erasure code: a chunk becomes k data fragments and m parity fragments, and any k of them rebuild it.
+/// An erasure code: a chunk becomes k data fragments and m parity fragments, and any k fragments rebuild it.
 ///
-/// Invariants: k is at least 2, m is 1 to 8, and there are at most [`Code::WIDTH_MAX`] fragments. Also, m is at most k. That
-/// ensures that among any k of a partition's disks, at least one has stored a fragment of each acknowledged chunk.
+/// Invariants: k is at least 2, m is 1 to 8, and there are at most [`Code::WIDTH_MAX`] fragments.
+///
+/// Also, m is at most k. This ensures that asking any k of a partition's disks finds at least one fragment of every acknowledged
+/// chunk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(try_from = "(u8, u8)", into = "(u8, u8)")]
 pub struct Code {

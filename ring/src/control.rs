@@ -1,29 +1,32 @@
 //! The control register: one CASPaxos register whose value is the whole layout (docs/internals/design/layout.md).
 //!
-//! Its acceptors are the *control set* named in a layout and, while that set is changing, the previous set too. Every decision
-//! needs a separate majority of each of these sets. [`Acceptor`] is what one node promises, accepts and refuses; [`Proposer`] is
-//! one attempt at one ballot. Layouts change rarely, so every promise and every accept is made durable before the reply is sent.
+//! Each layout names a *control set*: the nodes that act as acceptors. While that set is changing, the layout also names the
+//! previous set. A *quorum* of a layout is a majority of each set that it names. A layout is *chosen* once a quorum of that
+//! layout has accepted it at one ballot.
 //!
-//! A layout is *chosen* once a majority of each of its own sets has accepted it at one ballot. These are the rules, with the race
-//! that each one prevents:
+//! [`Acceptor`] is what one node promises, accepts and refuses. [`Proposer`] is one attempt at one ballot. Layouts change rarely,
+//! so every promise and every accept is made durable before the reply is sent.
 //!
-//! - A successor is proposed only from a *base* that is known to be chosen, and only if a majority of each of the base's sets has
-//!   promised. The promise with the highest accepted ballot must not report a layout newer than the base. So if two proposers
-//!   start from the same base, the later one sees whatever the earlier one may have got chosen.
-//! - If that promise does report a newer layout, that layout is *settled* first: it is accepted again, unchanged, at the
-//!   proposer's ballot. This happens only if a majority of each of *its* sets has also promised this ballot, and still nothing
-//!   with a higher ballot has turned up. Without that condition, a proposer that was paused while the control set moved on could
-//!   write an old layout over one that the new members have since chosen.
-//! - A proposer's own proposal, too, is accepted only if a majority of each of its sets has promised. Otherwise a layout whose
-//!   new control set is unreachable, once accepted by one member, would block everything else for ever.
-//! - An Accept needs majorities of the base's sets and of the layout's own. Two possible successors of a layout always share a
-//!   set with it and with each other ([`check_successor`]), so the quorums of neighbouring versions intersect.
-//! - A node that knows of a chosen layout newer than the proposer's returns it instead of promising, even if the node is no
-//!   longer in any control set. This lets a long-outdated proposer find the current control set.
-//! - A node that has lost what it promised and accepted must not answer as an acceptor; the caller enforces that.
-//! - Each run of `unsafe-recover` begins a new *era*. A value accepted in an older era is void once a layout of a newer era is
-//!   known to be chosen. That layout was formed without the value, perhaps without this register, so the old value's ballot must
-//!   not outrank what is accepted now.
+//! Rules for proposers:
+//!
+//! - A proposer starts from a *base*, a layout that is known to be chosen. It needs promises from a quorum of the base. So if two
+//!   proposers share a base, the later one sees any layout that the earlier one may have got chosen.
+//! - The promise with the highest accepted ballot may report a layout newer than the base. The proposer must then *settle* that
+//!   layout first, by having it accepted again, unchanged, at the proposer's ballot.
+//! - Settling also needs promises from a quorum of the reported layout. None of them may report a higher ballot. Suppose that a
+//!   proposer was paused while the control set changed. Without this rule, it could overwrite what the new set has chosen since.
+//! - A new proposal likewise needs promises from a quorum of the proposed layout. Suppose that the proposed control set is
+//!   unreachable. If even one node accepted that layout, it could never be settled, and would block all further changes.
+//! - An Accept needs a quorum of the base and a quorum of the new layout. Any two successors of a base share a set with the base
+//!   and with each other ([`check_successor`]). So the quorums of neighbouring versions intersect.
+//!
+//! Rules for acceptors:
+//!
+//! - A node may know of a chosen layout that is newer than the proposer's base. It then returns that layout instead of promising,
+//!   even if it has left the control set. This lets an outdated proposer find the current set.
+//! - A node that has lost what it promised and accepted must not answer as an acceptor. The caller enforces this.
+//! - Each run of `unsafe-recover` begins a new *era*. Once a layout of the new era is known to be chosen, values accepted in
+//!   older eras are void. The recovery ignored those values, so their ballots must not outrank what is accepted now.
 //!
 //! No rule here depends on time: ballots only establish an order.
 

@@ -71,9 +71,10 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// How many milliseconds this clock may run ahead of the wall clock in order to follow its peers. A restarted disk refuses
-    /// ballots up to a time slightly in the future (its promise horizon). This margin is enough to get past that time if clocks
-    /// are correct.
+    /// How many milliseconds this clock may run ahead of the wall clock in order to follow its peers.
+    ///
+    /// After a restart, a disk refuses all ballots up to a time slightly in the future. If clocks are correct, this margin is
+    /// enough to issue a ballot beyond that time.
     pub const REACH_MS: u64 = 1_500;
 
     /// Returns a new timestamp that is greater than all earlier ones from this clock, and not before `now_ms`.
@@ -87,9 +88,10 @@ impl Clock {
         self.last = self.last.max(seen);
     }
 
-    /// Resets this clock to the wall clock if it is more than [`Clock::REACH_MS`] ahead, and returns whether it did. This happens
-    /// after a fast wall clock has been corrected. Timestamps may then repeat, so a caller that needs them to be unique must pair
-    /// them with a new identifier.
+    /// Resets this clock to the wall clock if it is more than [`Clock::REACH_MS`] ahead. Returns whether the clock was reset.
+    /// Such a gap appears when a fast wall clock is corrected.
+    ///
+    /// After a reset, timestamps may repeat. A caller that needs unique timestamps must pair them with a new identifier.
     pub fn fall_back(&mut self, now_ms: u64) -> bool {
         let now = Timestamp::from_ms(now_ms);
         let is_ahead = self.last > now.plus_ms(Self::REACH_MS);

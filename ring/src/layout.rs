@@ -119,12 +119,16 @@ pub struct DiskEntry {
     pub size_bytes: u64,
     /// Whether the disk is in service.
     pub standing: DiskStanding,
-    /// The random id that the disk generated when it last started and was admitted to vote, or `None` if it has not started yet.
-    /// The disk stores the id too. So a disk that does not know it must have been rolled back, for example to a backup.
+    /// A random id that reveals whether the disk was rolled back, for example to a backup. `None` if the disk has not started
+    /// yet.
+    ///
+    /// The disk generates and stores a new id at each start. The layout records the id when the disk is admitted to vote. A disk
+    /// that does not know the recorded id must have been rolled back.
     pub boot: Option<BootId>,
-    /// The layout version at which the cluster last stopped trusting this disk's data, or 0 if it never did. That happens, for
-    /// example, if the disk was rolled back to a backup. The disk may not vote in partitions that it joined at or before this
-    /// version.
+    /// The layout version at which the cluster last stopped trusting this disk's data, or 0 if that never happened. A typical
+    /// cause is that the disk was rolled back to a backup.
+    ///
+    /// The disk may vote only in partitions that it joined after this version.
     pub given_up: Epoch,
 }
 
@@ -342,10 +346,11 @@ impl Layout {
         }
     }
 
-    /// Returns the members that must copy a moving partition before the move may end, or nothing if it is not moving.
+    /// Returns the members that must copy a moving partition before the move may end. The list is empty if the partition is not
+    /// moving.
     ///
-    /// These are normally just the newcomers. If the number of members changes, all of the new set must copy, because an old and
-    /// a new majority need not overlap then (docs/internals/design/moves.md).
+    /// Normally only the joining members must copy. But if the number of members changes, a new majority might not overlap an old
+    /// one. Then the members that stay must copy too (docs/internals/design/moves.md).
     #[must_use]
     pub fn syncing_members(&self, partition: PartitionId) -> Vec<Replica> {
         match self.row(partition).map(|row| &row.members) {
@@ -395,8 +400,9 @@ impl Layout {
         self.rows.iter().any(|row| row.holders().any(is_own))
     }
 
-    /// Whether a member is in service: neither its disk nor its node is marked out, and the disk's data has not been declared
-    /// untrustworthy since it joined (`DiskEntry::given_up`).
+    /// Whether a member is in service. Neither its disk nor its node may be marked out.
+    ///
+    /// The member must also have joined after `DiskEntry::given_up`, because the disk's earlier replicas are no longer trusted.
     #[must_use]
     pub fn takes_part(&self, member: &Member) -> bool {
         let entry = self.disks.get(usize::from(member.disk));

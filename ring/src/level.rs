@@ -27,7 +27,7 @@ impl Level {
 
 // Level 1, since release 0.2.0.
 
-/// A listing can ask a replica to check a page of keys against its own, so that not every replica has to send its keys.
+/// In a listing, a replica can be sent a page of keys to compare with its own. That saves each replica from sending all its keys.
 pub const COMPARED_LISTINGS: Level = Level(1);
 /// Objects can have SHA-512, MD5 and XXHash checksums.
 pub const NEWER_CHECKSUMS: Level = Level(1);
@@ -50,8 +50,10 @@ pub const EMAIL_KEY_IDS: Level = Level(3);
 pub const ERASURE_CODES: Level = Level(3);
 /// Every gateway reads the extended policy syntax, and the policies in the second part of a session token.
 pub const EXTENDED_POLICIES: Level = Level(3);
-/// One listing request can cover several disks of a node. With older software, a node may end a page after one disk's entry for a
-/// key, and omit another disk's entry for that key.
+/// One listing request can cover several disks of a node.
+///
+/// An older node cannot page such a listing correctly. If two disks hold the same key, a page may end between their entries, and
+/// the second entry is then omitted.
 pub const MULTI_DISK_LISTINGS: Level = Level(3);
 /// Gateways seal (encrypt) new bodies before they send them to the nodes.
 pub const SEALED_BODIES: Level = Level(3);
@@ -70,14 +72,17 @@ pub const BACKGROUND_TRANSFERS: Level = Level(4);
 pub const BACKLOG_REPORTS: Level = Level(4);
 /// A copied object can share the stored bytes of its source's chunks, instead of storing them again (`LinkChunkRequest`).
 pub const CHUNK_LINKS: Level = Level(4);
-/// Nodes keep a body's chunks during a download, even if its object is deleted (`HoldBodiesRequest`, `HeldBodiesRequest`).
+/// Nodes keep an object's chunks until a running download ends, even if the object is deleted meanwhile (`HoldBodiesRequest`,
+/// `HeldBodiesRequest`).
 pub const DOWNLOAD_HOLDS: Level = Level(4);
 /// The cluster stores the log of damaged object versions. Below this level, each process keeps its own log in memory.
 pub const DURABLE_DAMAGE_LOG: Level = Level(4);
 /// An event target can name a message format, or skip the test event. Older releases refuse such a definition.
 pub const EVENT_DIALECTS: Level = Level(4);
-/// Two sites can be paired, so that one mirrors the other. An older gateway may not know the other site's key. It may also
-/// replicate an object before an earlier change to keys or bucket settings has been replicated.
+/// Two sites can be paired, so that one mirrors the other.
+///
+/// An older gateway may not know the other site's key. It may also replicate out of order, sending an object ahead of an earlier
+/// change to keys or bucket settings.
 pub const PAIRED_SITES: Level = Level(4);
 /// Nodes report how many bytes each partition takes on their disks (`PartitionSizesRequest`).
 pub const PARTITION_SIZES: Level = Level(4);
@@ -86,8 +91,8 @@ pub const PARTITION_SIZES: Level = Level(4);
 pub const RECORDED_COPY_CHECKS: Level = Level(4);
 /// A bucket can have a name that AWS reserves.
 pub const RESERVED_BUCKET_NAMES: Level = Level(4);
-/// The cluster records when object data in a tier (an external store) gets new names there, so that it can remind the operator to
-/// make a new backup.
+/// The cluster records when it renames object data in a tier (an external store). It can then remind the operator to make a new
+/// backup.
 pub const TIER_RENAME_RECORDS: Level = Level(4);
 
 // Level 5, since release 0.5.0.
@@ -102,8 +107,10 @@ pub const CLUSTER_TRACES: Level = Level(5);
 pub const EXPORTED_OPERATORS: Level = Level(5);
 /// The secret in `root-key.json` can differ from the secret in the environment. An older release starts only if they match.
 pub const INDEPENDENT_ROOT_KEY_FILE: Level = Level(5);
-/// A disk's index file can use the block-aligned format, or live in the folder given by `--index-dir`. An older release would
-/// rebuild such an index, and would not update the disk's inventory (the file that lists the log segments it needs).
+/// A disk's index file can use the block-aligned format, or live in the folder given by `--index-dir`.
+///
+/// An older release would rebuild such an index without updating the disk's inventory. The inventory is a file that lists the log
+/// segments that the disk needs.
 pub const INDEX_UPGRADE: Level = Level(5);
 /// Nodes report where records are in a disk's log (`LocateRequest`).
 pub const RECORD_LOCATIONS: Level = Level(5);
@@ -111,10 +118,11 @@ pub const RECORD_LOCATIONS: Level = Level(5);
 pub const REFUSED_SETTINGS: Level = Level(5);
 /// A site can have one snapshot schedule for the buckets that it mirrors from another site.
 pub const SITE_SCHEDULES: Level = Level(5);
-/// A site records when it handed a bucket over to the other site, so that for a minute it can tell writers to retry.
+/// A site records the time at which it hands a bucket over to the other site. For the next minute, it tells the bucket's writers
+/// to retry.
 pub const SWITCH_GRACE_PERIOD: Level = Level(5);
-/// A tier (an external store for object data) can use a bucket with versioning, because every gateway can delete all versions of
-/// the data there.
+/// Object data can be moved to an external bucket (a tier) that has versioning enabled. From this level on, every gateway can
+/// delete all versions of the data in such a bucket.
 pub const TIER_VERSION_DELETES: Level = Level(5);
 /// A policy can have a name that AWS IAM would refuse, such as one with `:` or spaces.
 pub const WIDE_POLICY_NAMES: Level = Level(5);

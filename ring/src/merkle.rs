@@ -1,10 +1,13 @@
 //! Checksums that let replicas compare their contents without listing them (docs/internals/design/repair.md: anti-entropy).
 //!
-//! A partition has one tree of checksums for its rows (stored keys) and one for its chunks. Each has two levels: [`LEAVES`] sums,
-//! and their total. An entry's hash, its *term*, is added to one sum on insertion and subtracted on removal. So updates need no
-//! reads, and their order does not matter. Different sets have equal sums with a probability of 2^-64.
+//! A partition has one tree of checksums for its rows (stored keys), and one for its chunks. A tree has [`LEAVES`] leaves, and
+//! its root is their sum.
 //!
-//! The hash is SipHash with fixed keys, as in [`crate::placement`]. It can never change, because different releases compare sums.
+//! A leaf's checksum is the sum of its entries' hashes. Inserting an entry adds its hash, and removing the entry subtracts it. So
+//! updates need no reads, and their order does not matter. Different contents have equal checksums with a probability of 2^-64.
+//!
+//! The hash is SipHash with fixed keys, as in [`crate::placement`]. It can never change, because different releases compare
+//! checksums.
 
 use crate::ballot::Ballot;
 use crate::piece::{Piece, PieceId};
@@ -18,8 +21,9 @@ pub const LEAVES: usize = 32;
 pub const FRAGMENT_LEAVES: Range<usize> = 0..16;
 /// The leaves of the checksum tree that cover small chunks, which an erasure-coded partition stores whole.
 pub const SMALL_LEAVES: Range<usize> = FRAGMENT_LEAVES.end..WHOLE_LEAF;
-/// The leaf of the checksum tree that covers chunks that were stored whole because some of their fragments could not be stored in
-/// time. It is normally empty. Only erasure-coded partitions use it this way.
+/// The leaf for unsplit chunks in an erasure-coded partition's checksum tree.
+///
+/// A chunk is stored unsplit if some of its fragments could not be stored in time. So this leaf is normally empty.
 pub const WHOLE_LEAF: usize = LEAVES - 1;
 
 const ROW_DOMAIN: (u64, u64) = (0x5249_4e47_464f_5254, 4);
@@ -75,11 +79,12 @@ pub fn chunk_term(id: [u8; 16]) -> Term {
     Term { leaf, value }
 }
 
-/// Returns the factor by which a chunk's hash is multiplied to get the hash of its fragment number `index`. The factor is odd, so
-/// the wrapping multiplication loses no information.
+/// Returns the multiplier for fragment number `index` of a chunk. A fragment adds `chunk_hash * factor` to its disk's checksum.
 ///
-/// This lets two disks compare checksums although they hold different fragments. If disks A and B have fragments of the same
-/// chunks, then `sum_a * factor_b == sum_b * factor_a`.
+/// The factors let two disks compare checksums although they hold different fragments. Suppose that disks A and B hold fragments
+/// of the same chunks. Then `checksum_a * factor_b == checksum_b * factor_a`.
+///
+/// Every factor is odd, so that the wrapping multiplication loses no information.
 #[must_use]
 pub fn fragment_factor(index: u8) -> u64 {
     2 * u64::from(index) + 1

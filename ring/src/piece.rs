@@ -129,8 +129,11 @@ impl PieceId {
     }
 }
 
-/// Returns the positions of the `parity + 1` members, out of `width`, that store a small chunk whole. They depend on the chunk's
-/// `leaf` in the checksum tree. So all chunks of a leaf are on the same members, which can then compare that leaf's checksum.
+/// Returns the positions of the members that store a small chunk. A small chunk is stored whole on `parity + 1` of the
+/// partition's `width` members.
+///
+/// The positions depend on the chunk's `leaf` in the checksum tree. So all chunks of one leaf are on the same members, and those
+/// members can compare the leaf's checksum.
 pub fn slots_of_leaf(
     leaf: usize,
     partition: PartitionId,

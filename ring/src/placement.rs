@@ -59,8 +59,10 @@ pub fn partition_of_chunk(chunk: [u8; 16], partition_count: u32) -> PartitionId 
     reduce(hash(CHUNK_DOMAIN, &[&chunk]), partition_count)
 }
 
-/// Returns the rank of `disk` as a source for reading `chunk`. Readers ask the replica with the lowest rank first, so they all
-/// ask the same one, and only one node's page cache holds the chunk. No stored data depends on this function.
+/// Returns the rank of `disk` as a source for reading `chunk`. Readers try the lowest rank first.
+///
+/// All readers of a chunk therefore pick the same disk, and the chunk occupies only one node's page cache. No stored data depends
+/// on this function.
 #[must_use]
 pub fn read_rank(chunk: [u8; 16], disk: DiskId) -> u64 {
     hash(CHUNK_DOMAIN, &[&chunk, &disk.0])

@@ -20,11 +20,11 @@ pub struct Preview {
     pub partitions: u64,
     /// Replicas to create.
     pub replicas: u64,
-    /// The minimum number of new replicas that balancing needs, for comparison with `replicas`. It adds up how many partitions
-    /// each disk is short of its share.
+    /// The minimum number of new replicas that balancing needs, for comparison with `replicas`. A disk below its share needs one
+    /// for each partition that it lacks.
     pub replicas_least: u64,
-    /// The number of replicas that no disk has room for, although a repair, a drain or a higher replica count needs them. They
-    /// are not included in `replicas`.
+    /// The number of replicas that are needed, but for which no disk has room. The need can come from a repair, a drain or a
+    /// higher replica count. These replicas are not included in `replicas`.
     pub replicas_without_room: u64,
     /// Bytes to be copied.
     pub bytes: u64,
@@ -60,8 +60,8 @@ pub struct DiskPreview {
 /// How evenly a layout fills the disks, and how widely it spreads replicas over nodes and zones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Standing {
-    /// The largest gap between the number of partitions that a disk holds and the number that its weight calls for, in hundredths
-    /// of a percent.
+    /// How far the worst-balanced disk is from its target number of partitions, in hundredths of a percent. The target is
+    /// proportional to the disk's weight.
     pub off_weight: u64,
     /// Like `off_weight`, but each disk's target also allows for the need to spread replicas over nodes and zones.
     pub off_share: u64,
@@ -348,8 +348,10 @@ fn disk_previews(
         .collect()
 }
 
-/// Measures how evenly the standard partitions are spread, and over how many nodes and zones. `incomplete` also counts the
-/// partitions of classes and pools. Moves are treated as finished.
+/// Measures how evenly the partitions fill the disks, and how many nodes and zones they span. Moves are treated as finished.
+///
+/// Only the standard partitions are measured. The exception is the count `incomplete`, which covers storage classes and pools
+/// too.
 #[must_use]
 pub fn standing(layout: &Layout) -> Standing {
     let mut sections = layout.sections().map(|it| standing_of_section(&it.layout));

@@ -72,8 +72,9 @@ pub enum PoolState {
     Current,
     /// New chunks go elsewhere. Writes that have already begun may finish.
     Retired,
-    /// The pool is about to be removed, because its disks reported it empty. No more writes are acknowledged in it, but a late
-    /// write may have arrived, so the disks must confirm that it is empty.
+    /// The pool is about to be removed, because its disks reported it empty. Writes to the pool are no longer acknowledged.
+    ///
+    /// A write may have arrived just after those reports. So the disks must confirm once more that the pool is empty.
     Closed,
     /// The pool has been removed: it holds no data, and its partitions are assigned to no disks. Its entry remains so that its
     /// number is never reused.

@@ -95,10 +95,11 @@ impl QuorumRule {
         })
     }
 
-    /// Whether a majority may have accepted some value. `may` says whether a given member may have accepted it. During a move,
-    /// only the old members count, because they alone may have chosen the value before the move began.
+    /// Whether a majority may have accepted some value. The callback `may` answers that question for a single member.
     ///
-    /// `full` is the number of replicas that the partition should have. If it has fewer, this returns true, because
+    /// During a move, only the old members are counted. A majority of them was enough to choose the value before the move began.
+    ///
+    /// `full` is the number of replicas that the partition should have. With fewer members than that, the result is always true:
     /// `unsafe-recover` has removed members that may have accepted the value.
     #[must_use]
     pub fn may_have_chosen(&self, full: usize, mut may: impl FnMut(Replica) -> bool) -> bool {

@@ -28,8 +28,9 @@ use core::cmp::Reverse;
 /// The number of layout versions reserved for each era. Every run of `unsafe-recover` begins a new era, at a multiple of this
 /// number.
 const VERSIONS_OF_AN_ERA: u64 = 1_000_000_000;
-/// The maximum number of surviving members that `unsafe-recover` keeps in a partition that lost its majority. A majority of two
-/// is both, so reads see the data of either one.
+/// The maximum number of surviving members that `unsafe-recover` keeps in a partition that lost its majority.
+///
+/// With two members, a majority needs both. So a read finds data even if only one survivor has it.
 const SURVIVORS_MAX: usize = 2;
 
 /// Returns the first layout version of `era`. A cluster starts in era 0, and each `unsafe-recover` begins a higher one.
@@ -41,19 +42,20 @@ pub fn first_version(era: Era) -> u64 {
     }
 }
 
-/// Whether a partition's members were last changed by the run of `unsafe-recover` that began `era`. Returns false if a restore
-/// from backups set them, because such members merge the data of all backups instead.
+/// Whether a partition's members were last changed by the run of `unsafe-recover` that began `era`.
+///
+/// A restore from backups also begins an era, but does not count here. Restored members merge the data of all backups instead.
 #[must_use]
 pub fn is_recovered(era: Era, row: &Row) -> bool {
     let is_merged = row.deciders().iter().any(|it| merges(it.joined));
     era > Era(0) && row.epoch == Epoch(first_version(era)) && !is_merged
 }
 
-/// Whether a replica that has never voted may start without first copying state from the other members.
+/// Whether a replica that has never voted may start without first copying the partition from the other members. Only a replica
+/// that `unsafe-recover` appointed as a voter may do so.
 ///
-/// Normally a replica must copy the partition before it votes. The exception is a replica that `unsafe-recover` made a voter
-/// directly. The exception holds even if a move or another recovery begins before that replica has started, because neither can
-/// proceed without its vote.
+/// A move or a second recovery may begin before such a replica has started. The replica may then still skip the copying, because
+/// the partition cannot make progress without its vote.
 #[must_use]
 pub fn may_begin_alone(layout: &Layout, row: &Row, replica: Replica) -> bool {
     // Round the partition's epoch down to the version that the preceding `unsafe-recover` created. This is 0 if there was none.
@@ -75,9 +77,10 @@ const fn joins_empty(version: u64) -> Epoch {
     Epoch(version)
 }
 
-/// Returns the value of `Member::joined` that tells a disk to rejoin with the data that it has, although it had been barred from
-/// voting. `version` is the layout version that the recovery creates. No layout has the version just before it, so the value
-/// cannot be mistaken for an ordinary join.
+/// Returns a special value for `Member::joined`. It tells a disk that was barred from voting to rejoin with the data that it has.
+///
+/// `version` is the layout version that the recovery creates. A recovery skips many version numbers, so `version - 1` cannot be
+/// mistaken for an ordinary join.
 const fn joins_with_own_data(version: u64) -> Epoch {
     Epoch(version - 1)
 }
@@ -112,8 +115,9 @@ pub struct Loss {
 pub struct Deciders {
     /// Nodes that cannot vote, because they have lost their Paxos state or have already agreed to a run of `unsafe-recover`.
     pub aside: BTreeSet<NodeId>,
-    /// The voters (control sets) of each unfinished layout proposal: one that some node has accepted, but that is not known to be
-    /// chosen. No layout change can succeed without a majority of each of these sets.
+    /// The sets of voters named by unfinished layout proposals. No layout change can succeed without a majority of each set.
+    ///
+    /// A proposal is unfinished if some node has accepted it, but it is not known to be chosen.
     pub awaited: Vec<Vec<NodeId>>,
 }
 
@@ -122,18 +126,20 @@ pub struct Deciders {
 pub enum Fate {
     /// Enough members survive: a majority, or k with a k+m erasure code. Ordinary repair replaces the lost ones.
     Untouched,
-    /// The partition was moving, and a majority of the old members is left but not of the new ones: the move is reverted.
+    /// The partition's move is reverted. The new members have lost their majority, but the old members still have theirs.
     TurnedBack,
-    /// The partition lost its majority, and continues with the surviving replicas. The field is their number. Writes that they
-    /// all missed are lost.
+    /// The partition lost its majority, and continues with this number of surviving replicas. A write is lost if none of the
+    /// survivors has it.
     Survivors(usize),
-    /// The partition was moving and lost all its old members, so it continues with new members that had not finished copying. The
-    /// field is their number. Data that they had not received is lost, perhaps all of it.
+    /// The partition was moving, and lost all its old members. It continues with new members that had not finished copying, and
+    /// the field counts those members.
+    ///
+    /// Any data that was not copied yet is lost. That may be the whole partition.
     Newcomers(usize),
     /// No replica is left: the partition starts empty.
     Empty,
-    /// The partition is erasure-coded, and too few members survive to decode a chunk. The field is their number. A chunk is lost
-    /// unless one of them stores it whole.
+    /// The partition is erasure-coded, and only this number of members survives: too few to decode a chunk. A chunk is lost
+    /// unless a survivor stores it whole.
     Fragments(usize),
 }
 
@@ -163,8 +169,10 @@ impl Loss {
             || node.is_none_or(|node| self.nodes.contains(&node.id))
     }
 
-    /// Whether the layout can be changed by a normal vote despite this loss. That needs a majority that survives and may vote, in
-    /// each of the layout's control sets and in each set of `deciders.awaited`.
+    /// Whether the layout can still be changed by a normal vote after this loss.
+    ///
+    /// A vote involves several sets of nodes: the layout's control sets, and those in `deciders.awaited`. In each set, a majority
+    /// must survive and be able to vote.
     #[must_use]
     pub fn leaves_control(&self, layout: &Layout, deciders: &Deciders) -> bool {
         let mut sets = ControlSets::of(layout);
@@ -176,8 +184,10 @@ impl Loss {
     }
 }
 
-/// Suggests a control set (the nodes that vote on layout changes) from the nodes that remain after `loss`. It is as large as the
-/// previous set if possible. Previous members are preferred, and then nodes in zones that the set does not cover yet.
+/// Suggests a new control set from the nodes that remain after `loss`. The control set is the nodes that vote on layout changes.
+///
+/// The new set has the size of the previous set, if possible. Previous members are picked first, and then nodes in zones that are
+/// not covered yet.
 ///
 /// # Errors
 /// No node is left.
@@ -213,8 +223,10 @@ pub fn suggest_control(layout: &Layout, loss: &Loss) -> Result<Vec<NodeId>, Layo
     Ok(chosen)
 }
 
-/// Computes the layout with which the cluster continues without the nodes and disks in `loss`. It is the first layout of `era`.
-/// If the nodes that vote on layout changes have lost their majority, `control` names their replacements. Otherwise it is `None`.
+/// Computes the layout with which the cluster continues without the nodes and disks in `loss`. The result is the first layout of
+/// `era`.
+///
+/// `control` replaces the control set: the nodes that vote on layout changes. Pass `None` if that set still has its majority.
 ///
 /// # Errors
 /// A message for the operator if the era is not newer, `loss` names an unknown node or disk, the control set is invalid, or no
@@ -243,8 +255,8 @@ pub fn recover(
     let mut next = layout.clone();
     next.era = era;
     next.version = version;
-    // Resume balancing. A partition that is cut down to its survivors regains its replicas by ordinary moves, not by repairs, so
-    // a pause would leave it short.
+    // Resume balancing. The recovery may leave partitions with too few members. Adding members does not count as a repair, so it
+    // would not happen while balancing is paused.
     next.is_balancing_paused = false;
     for node in &mut next.nodes {
         if loss.takes_node(node.id) {
@@ -272,8 +284,8 @@ pub fn recover(
         }
         match fate {
             Fate::Empty => empty.push(at),
-            // Clear the survivors' boot ids, which serve to detect a disk that was rolled back to a backup. Each survivor must be
-            // accepted at its next start even in that case.
+            // Let the surviving disks vote even if they were rolled back to a backup. A rollback is detected at startup by
+            // checking `disk.boot`, so clear that field.
             Fate::Survivors(_) | Fate::Newcomers(_) | Fate::Fragments(_) => {
                 for member in row.holders().filter(|it| !loss.takes_disk(layout, it.disk)) {
                     if let Some(disk) = next.disks.get_mut(usize::from(member.disk)) {
@@ -348,8 +360,8 @@ fn judge(
             disk: entry.id,
             joined: member.joined,
         };
-        // A replica is unusable if its node reports that, or if the layout already records it, for example because the disk was
-        // rolled back to a backup.
+        // A replica is unusable if its node reports so, or if the layout has given the replica up. The layout does that, for
+        // example, after a disk is rolled back to a backup.
         let has_given_up = member.joined <= entry.given_up;
         has_given_up || loss.unwell.contains(&(PartitionId(number), replica))
     };
@@ -381,9 +393,10 @@ fn judge(
         };
     }
 
-    // The old members have lost their majority, so stop any move and continue with survivors from both sets. Do so even if the
-    // new members have a majority. A write made during the move may survive only on new members, and finishing or aborting the
-    // move normally would consult only the old ones.
+    // The old members have lost their majority. Stop any move, and continue with survivors from both the old and the new members.
+    //
+    // This is necessary even if the new members still have a majority. A write made during the move may survive only on new
+    // members. Finishing or aborting the move in the normal way would miss that write, because both rely on the old members.
     let is_new = old_left.is_empty() && !new_left.is_empty();
     let mut survivors = old_left;
     for member in new_left {

@@ -238,8 +238,8 @@ fn a_new_control_set_is_of_those_left_and_of_a_size_that_decides() {
     assert!(!decides(&changing, &[3, 4], &all));
 }
 
-/// Tries every combination of lost disks during a move that replaces one member. If any surviving disk holds a value that was
-/// chosen during the move, then a member of the recovered partition holds it.
+/// A recovery must keep every value that was chosen during a move, as long as some surviving disk holds that value. The test
+/// tries every combination of lost disks, for a move that replaces one member.
 #[test]
 fn what_was_chosen_during_a_move_stays_with_whoever_is_left() {
     let layout = layout(vec![joint(&[0, 1, 2], &[0, 1, 3])]);
@@ -266,8 +266,8 @@ fn what_was_chosen_during_a_move_stays_with_whoever_is_left() {
     }
 }
 
-/// Tries every combination of lost disks on stable and moving partitions. Each partition must end up with surviving members. If
-/// it lost its majority, no lost disk may remain a voter.
+/// Tries every combination of lost disks, on both stable and moving partitions. After the recovery, the surviving disks must form
+/// a majority in every partition.
 #[test]
 fn whatever_is_lost_each_row_can_decide_or_is_untouched() {
     let kinds = [
@@ -322,8 +322,10 @@ fn only_a_full_later_copy_casts_doubt_and_only_until_a_member_has_merged() {
         joined: first,
         holders: disks.to_vec(),
     };
-    // The first disk has a key that was written at time 10, and the second lacks it. `is_doubted` says whether the key may have
-    // been deleted. The sign of that is a higher floor on the second disk, because dropping a tombstone raises the floor.
+    // The first disk has a key that was written at time 10. The second disk lacks the key. `is_doubted` is the expected answer to
+    // whether the key may have been deleted.
+    //
+    // Dropping a deleted key's tombstone raises a disk's floor. So a higher floor on the second disk points to a delete.
     for (floors, is_full, joined, is_doubted) in [
         ([5, 20], true, first, true),
         ([5, 9], true, first, false),

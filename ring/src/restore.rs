@@ -9,8 +9,10 @@ use crate::recover::{Loss, Recovery, begins_empty, recover};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// A wildcard that a read can send as the partition's epoch and as the replica's `joined` epoch, to skip the membership checks.
-/// The disk then returns whatever it holds, even if it is not a voting member.
+/// A wildcard epoch that lets a read skip the membership checks. The disk then returns whatever it holds, even if it is not a
+/// voting member.
+///
+/// The read sends this value both as the partition's epoch and as the replica's `joined`.
 pub const ANY_EPOCH: Epoch = Epoch(u64::MAX);
 
 const START_OF_2026_MS: u64 = 1_767_225_600_000;
@@ -25,7 +27,9 @@ pub fn earliest_era(now_ms: u64) -> Era {
 }
 
 /// Whether `joined` marks a member that was restored from a backup. Such a member must merge the partition's data from all
-/// restored disks before it votes. The mark is a `joined` value two below the layout version that the restore created.
+/// restored disks before it votes.
+///
+/// A restore that creates layout version `v` marks its members by setting `joined` to `v - 2`.
 pub fn merges(joined: Epoch) -> bool {
     begins_empty(Epoch(joined.0.saturating_add(2)))
 }
@@ -36,8 +40,9 @@ pub fn is_restored(layout: &Layout) -> bool {
     members.any(|member| merges(member.joined))
 }
 
-/// Computes the layout for a cluster that is restored from backups. Works like [`recover`], with the same errors. It also reverts
-/// all moves, and marks every remaining member as having to merge its partition's data from all restored disks.
+/// Computes the layout for a cluster that is restored from backups. Works like [`recover`], with the same errors.
+///
+/// In addition, all moves are reverted. Every remaining member is told to merge its partition's data from all restored disks.
 pub fn restore(
     layout: &Layout,
     era: Era,
@@ -86,14 +91,16 @@ pub struct PartitionCopy {
     pub past: Option<PastRow>,
 }
 
-/// Chooses the restored disks from which a replicated partition is merged, and removes the others from `copies`. A disk that had
-/// left the partition is not needed if a majority of the members were backed up after it left.
+/// Chooses the restored disks whose data is merged to rebuild a replicated partition. Removes all other disks from `copies`.
+///
+/// A former member of the partition can be left out if a majority of the members were backed up after its departure.
 pub fn choose_copies(members: &[Replica], copies: &mut Vec<PartitionCopy>) {
     let member = |copy: &PartitionCopy| members.iter().find(|it| it.disk == copy.disk);
     let has_merged = |copy: &PartitionCopy| member(copy).is_some_and(|it| it.joined == copy.joined);
     if copies.iter().any(has_merged) {
-        // One member has already finished merging, so it holds every key and has checked which ones were deleted. Skip that
-        // check, and ignore non-members, which may be discarding the partition by now.
+        // One member has already merged the restored data. That member holds every key, and has already checked for deleted keys,
+        // so clear `past` to skip that check. Also ignore disks that are not members, because they may be discarding the
+        // partition by now.
         copies.retain(|copy| member(copy).is_some());
         copies.iter_mut().for_each(|copy| copy.past = None);
     }
@@ -108,12 +115,14 @@ pub fn choose_copies(members: &[Replica], copies: &mut Vec<PartitionCopy>) {
     });
 }
 
-/// Whether a key that is in some disks' backups may have been deleted before another disk was backed up. `held` lists the disks
-/// that have the key, with its ballot on each.
+/// Whether a key that was found in some disks' backups may have been deleted before another disk was backed up. `held` lists the
+/// disks that have the key, with the key's ballot on each.
 ///
-/// Once a deleted key's tombstone is dropped, the only trace is a raised floor (the ballot up to which the disk refuses writes).
-/// So the key is suspect if some voting member's floor is higher than all of the key's ballots, and higher than the floor of
-/// every disk that has the key.
+/// A delete leaves a tombstone, but tombstones are dropped in time. Dropping one raises the disk's `floor` to at least the
+/// tombstone's ballot, and leaves no other trace. So the key is suspect if some voting member's floor exceeds both of these:
+///
+/// - every ballot in `held`;
+/// - the floor of every disk in `held`.
 pub fn is_perhaps_deleted(copies: &[PartitionCopy], held: &[(Ballot, DiskId)]) -> bool {
     let holds = |copy: &&PartitionCopy| held.iter().any(|(_, disk)| *disk == copy.disk);
     let floors = copies.iter().filter(holds).map(|copy| copy.floor);

@@ -37,8 +37,10 @@ pub struct Coding {
 }
 
 impl Coding {
-    /// Whether a partition may move from `old` to `new`. The new members must have the required fault tolerance or, where the old
-    /// ones lack it, at least be no worse.
+    /// Whether a partition may move from the members `old` to the members `new`.
+    ///
+    /// `new` must tolerate as many failures as `self.required`. If `old` already falls short of that, `new` only has to be as
+    /// good as `old`.
     pub(crate) fn allows_move(self, layout: &Layout, old: &[Member], new: &[Member]) -> bool {
         let tolerance = |members| Tolerance::of(layout, members, self.code.k());
         tolerance(new).covers(self.required.min(tolerance(old)))

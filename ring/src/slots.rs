@@ -49,9 +49,10 @@ pub enum Held {
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct SlotSet {
     slots: Vec<Slot>,
-    /// The failures that a chunk must be able to survive before its write is acknowledged. With 3 replicas in the cluster, that
-    /// is one disk, node or zone, and with 5 it is two. Each number is capped at what the chunk would survive with all its
-    /// fragments stored.
+    /// The failures that a chunk must be able to survive before its write is acknowledged.
+    ///
+    /// In a cluster with 3 replicas, that is the loss of one disk, node or zone. With 5 replicas, it is two. The requirement is
+    /// lowered if the chunk could not meet it even with all fragments stored.
     promised: Tolerance,
 }
 
@@ -141,9 +142,10 @@ impl Slots {
 
     /// Whether enough of a chunk is stored to acknowledge its write. `held` lists what each member has stored.
     ///
-    /// After any failures that the partition must survive, the chunk must remain readable: either whole on one disk, or from k
-    /// fragments. During a move, this must be true of both the old and the new members. Fragment n counts only if member number n
-    /// holds it.
+    /// The chunk must stay readable after any failures that the partition is required to survive. Reading needs either the whole
+    /// chunk or k fragments. Fragment n counts only if member number n holds it.
+    ///
+    /// During a move, the old and the new members must each pass this test.
     #[must_use]
     pub fn is_stored(&self, held: &[(Replica, Held)]) -> bool {
         let stores = |set: &SlotSet| set.stores(self.code, held);

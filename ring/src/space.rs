@@ -74,8 +74,10 @@ pub struct Space {
     disks: BTreeMap<DiskId, DiskSpace>,
     /// The size of one member's data, indexed by partition.
     partition_bytes: Vec<u64>,
-    /// The minimum size to assume for a partition that is about to move. It is 0 if exact sizes are known. Otherwise it is the
-    /// average partition's size, as a guard against estimates that are too low.
+    /// The minimum size to assume for a partition that is about to move.
+    ///
+    /// When sizes are only estimated, this is the size of the average partition, in case an estimate is too low. When exact sizes
+    /// are known, this is 0.
     pub(crate) needed_min_bytes: u64,
     /// Whether partitions are assumed not to grow during a move, as in a preview.
     is_frozen: bool,
@@ -91,8 +93,10 @@ impl Space {
         let sizes = (0..layout.partition_count()).map(PartitionId).map(|id| {
             let Some(row) = layout.row(id) else { return 0 };
             counted_bytes(layout, &by_index, id, row.deciders()).unwrap_or_else(|| {
-                // This size is only an estimate, so turn on the safety margin for moves. Skip that if none of the partition's
-                // disks reports, because the partition then cannot move anyway.
+                // No disk reported this partition's exact size, so estimate it. In case estimates are too low, make every move
+                // reserve at least the average size.
+                //
+                // That margin is not needed if all of the partition's disks are silent, because the partition then cannot move.
                 if row.deciders().iter().any(|it| is_live(&by_index, it)) {
                     needed_min_bytes = estimate.mean_bytes;
                 }
@@ -125,15 +129,21 @@ impl Space {
         with_overhead(self.bytes_of(partition).max(self.needed_min_bytes))
     }
 
-    /// Like `needed_bytes`, but without the margin for a wrong estimate. If there is no better destination, a move may start with
-    /// only this much space, and is reverted if the disk fills up.
+    /// Returns the space that a move of `partition` probably needs. Unlike `needed_bytes`, this has no margin for a wrong
+    /// estimate.
+    ///
+    /// If there is no better destination, a move may start with only this much free space. The move is reverted if the disk fills
+    /// up.
     pub(crate) fn likely_bytes(&self, partition: PartitionId) -> u64 {
         with_overhead(self.bytes_of(partition))
     }
 
-    /// Returns the space to set aside on the destination disk while a partition moves. Except in previews, this is twice
-    /// `needed_bytes`, because partitions grow. A disk receives many partitions at once, so running out of space would leave all
-    /// of them incomplete.
+    /// Returns the space to set aside on the destination disk while a partition moves.
+    ///
+    /// Partitions grow while they move, so this is twice `needed_bytes`. The margin matters because a disk receives many
+    /// partitions at once. If the disk filled up, none of those moves could finish.
+    ///
+    /// Previews assume no growth, and use `needed_bytes` as it is.
     pub(crate) fn committed_bytes(&self, partition: PartitionId) -> u64 {
         let factor = if self.is_frozen { 1 } else { 2 };
         self.needed_bytes(partition).saturating_mul(factor)
@@ -172,9 +182,10 @@ fn is_live(reports: &[Option<&DiskReport>], member: &Member) -> bool {
     report_of(reports, member).is_some_and(|it| it.live_bytes.is_some())
 }
 
-/// Returns the bytes that a partition takes on one disk, or `None` if no member has reported that. For a replicated partition
-/// this is the largest reported size, because some replicas may lag. For an erasure-coded one it is the mean, because some
-/// members hold whole chunks besides their fragments.
+/// Returns the bytes that a partition takes on one disk, or `None` if no member has reported a size.
+///
+/// For a replicated partition, the largest reported size is used, because some replicas may lag. For an erasure-coded partition,
+/// the mean is used, because some members hold whole chunks besides their fragments.
 fn counted_bytes(
     layout: &Layout,
     reports: &[Option<&DiskReport>],
@@ -200,8 +211,8 @@ struct SizeEstimate {
     other_bytes: u64,
 }
 
-/// One disk's bytes in use and its numbers of partitions. `pooled` counts the erasure-coded partitions of `STANDARD`, and
-/// `others` the rest.
+/// What one disk holds. `bytes` is the space in use. `pooled` counts the erasure-coded partitions of the `STANDARD` class, and
+/// `others` counts all other partitions.
 #[derive(Clone, Copy, Default)]
 struct Holding {
     bytes: u64,
@@ -229,8 +240,10 @@ impl SizeEstimate {
         let known: Vec<Holding> = known.collect();
         let sum = |of: &dyn Fn(&Holding) -> u64| known.iter().map(of).fold(0, u64::saturating_add);
 
-        // Estimate the size of an erasure-coded partition: divide each disk's bytes by its number of such partitions, and take
-        // the median. The remaining bytes are split evenly among the other partitions.
+        // Estimate the size of an erasure-coded partition. For each disk, divide the used bytes by the number of erasure-coded
+        // partitions, and take the median over all disks.
+        //
+        // The bytes that this estimate leaves unexplained are split evenly among the other partitions.
         let ratios = known
             .iter()
             .filter_map(|it| it.bytes.checked_div(it.pooled));

@@ -101,8 +101,10 @@ impl Layout {
     }
 }
 
-/// Returns how many zones can fail before the `size` nodes that vote on layout changes lose their majority. `zones` yields the
-/// zone of each such node that is up.
+/// Returns how many zones can fail before the control set loses its majority. The control set is the nodes that vote on layout
+/// changes.
+///
+/// `size` is the number of nodes in the set. `zones` yields the zone of each of them that is up.
 pub fn control_zones<'a>(size: usize, zones: impl Iterator<Item = &'a str> + Clone) -> usize {
     domains_within(zones.clone().count().saturating_sub(majority(size)), zones)
 }

@@ -1,17 +1,18 @@
 //! Starts the next moves of partitions, towards the placement that the layout's weights and zones call for.
 //!
-//! A moving partition has an old and a new set of members, and its row in the layout is `Joint`. Only a limited number of
-//! partitions move at a time.
+//! A moving partition has an old and a new set of members, and its row in the layout is `Joint`. A disk that is in both sets
+//! keeps its `Member::joined`, so it remains the same replica.
 //!
-//! Each step is safe for two reasons. First, a disk that stays keeps its join epoch, so it remains the same replica. Second,
-//! every write that succeeds during a move is on a majority of the old members. So the new members may be replaced at any time,
-//! as long as the old ones stay the same. That has the same effect as reverting the move and starting another, but takes only one
-//! layout version.
+//! Every write that succeeds during a move is on a majority of the old members. So the new members can safely be replaced at any
+//! time. Replacing them is like reverting the move and starting another, but takes only one layout version.
 //!
-//! Repairs start first: they replace a member whose disk or node is out, or that lost its state. Among them, the partitions that
-//! can least afford another loss come first. Next come an operator's changes (the number of replicas, drained disks, failure
-//! domains), and last balancing. A move starts only if its partition fits on the new disk. A move that cannot advance is
-//! reverted.
+//! Only a limited number of partitions move at a time. Moves start in this order:
+//!
+//! 1. Repairs, which replace a member that is marked out or has lost its state. The most endangered partitions go first.
+//! 2. An operator's changes: the number of replicas, drained disks and failure domains.
+//! 3. Balancing.
+//!
+//! A move starts only if its partition fits on the new disk. A move that cannot advance is reverted.
 
 use super::desired::{Restrictions, desired_rows_under, is_out};
 use super::room::{Fit, Obstacles, Room, added_disks};
@@ -128,11 +129,11 @@ pub fn advance_around(
     (next.rows != layout.rows).then_some((next, moves))
 }
 
-/// Returns the next layout, in which stuck moves are reverted, so that [`advance_around`] can restart them towards other disks.
-/// Returns `None` if there is no move to revert.
+/// Returns the next layout, with stuck moves reverted, or `None` if there is no move to revert. [`advance_around`] can then
+/// restart those moves towards other disks.
 ///
-/// A move is not reverted if too few of the partition's old members are reachable. Restarting it would not help, because no other
-/// disk could copy from them either. And if the old members are lost for good, `unsafe-recover` needs the data on the new ones.
+/// A stuck move is kept if too few of the partition's old members are reachable. Another destination could not copy from those
+/// members either. And if the old members are lost for good, `unsafe-recover` needs the data on the new members.
 #[must_use]
 pub fn give_way(layout: &Layout, limits: &Limits<'_>, obstacles: &Obstacles) -> Option<Layout> {
     let stepper = Stepper::new(layout, limits, obstacles);
@@ -266,15 +267,18 @@ impl<'a> Stepper<'a> {
         disk.is_some_and(|disk| stalled.contains(&(partition(row), disk.id)))
     }
 
-    /// Whether the move from `old` to `new` includes a destination disk on which this partition stalled before. No further
-    /// destination is added to such a move: a second stall would revert the whole move, and waste the transfer to the added disk.
+    /// Whether the move from `old` to `new` retries a destination disk on which this partition stalled before.
+    ///
+    /// Such a move gets no additional destination. If the disk stalled again, the whole move would be reverted, wasting the
+    /// transfer to the additional destination.
     fn is_retrying(&self, row: usize, old: &[Member], new: &[Member]) -> bool {
         let mut coming = new.iter().filter(|member| !old.contains(member));
         coming.any(|member| self.has_stalled(row, member) && !self.is_gone(row, member))
     }
 
-    /// Whether a partition's move counts against [`Limits::joint_max`]. A move that stalled recently does not, because it may
-    /// stall again and block others.
+    /// Whether a partition's move counts against [`Limits::joint_max`], the limit on concurrent moves.
+    ///
+    /// A move that stalled recently is exempt. Otherwise it could stall again and keep other moves from starting.
     fn counts_against_limit(&self, row: usize) -> bool {
         !self.obstacles.failed_moves.has_stalled(partition(row))
     }
@@ -310,11 +314,11 @@ impl<'a> Stepper<'a> {
             .any(|member| self.is_silent(member) || !self.receives(member))
     }
 
-    /// Whether partition number `row` belongs to a storage class or erasure-coded pool, and has too few reachable members to copy
-    /// from.
+    /// Whether partition number `row` cannot move because too few of its members are reachable. Applies only to the partitions of
+    /// storage classes and erasure-coded pools.
     ///
-    /// Such a partition cannot move, so it must not count against the limit on concurrent moves. Otherwise, in a class with one
-    /// replica, a single unreachable node could use up the limit and block repairs.
+    /// Such a partition must not count against the limit on concurrent moves. Suppose that a class has one replica, and a node is
+    /// unreachable. That node's partitions could otherwise use up the limit, and block all repairs.
     fn is_class_silent(&self, row: usize, members: &[Member]) -> bool {
         let standard = usize::try_from(self.layout.standard_partitions()).unwrap_or(usize::MAX);
         let answering = members.iter().filter(|member| !self.is_silent(member));
@@ -376,8 +380,8 @@ impl<'a> Stepper<'a> {
         entry.map_or(0, |entry| self.layout.weight_bytes(entry))
     }
 
-    /// Returns the member to add for `disk`. Reuses the disk's member in `old` if that is still usable, and otherwise creates
-    /// one.
+    /// Returns the `Member` with which `disk` joins the partition. If `old` has a usable entry for that disk, the entry is
+    /// reused. Otherwise the disk joins as a new replica.
     fn member_on(&self, row: usize, disk: u16, old: &[Member]) -> Member {
         let same = old.iter().find(|member| member.disk == disk);
         let usable = same.filter(|member| !self.is_gone(row, member));
@@ -447,8 +451,8 @@ impl<'a> Stepper<'a> {
             }
             let may_rejoin = self.may_rejoin(member);
             if may_rejoin && wanted.contains(&member.disk) {
-                // The disk rejoins as a new, empty replica. Do not reuse its member in `old`: that replica is lost, or the disk
-                // would not have to rejoin.
+                // The disk has lost its replica, so it rejoins as a new, empty one. Do not reuse the disk's entry in `old`,
+                // because that entry stands for the lost replica.
                 new.push(self.newcomer(member.disk));
             } else if surplus > 0 {
                 surplus -= 1;
@@ -463,8 +467,8 @@ impl<'a> Stepper<'a> {
         new
     }
 
-    /// Returns the members of an erasure-coded partition, with each unusable one replaced at the same position (its slot). A
-    /// replacement is skipped if it would put too many fragments on one node or in one zone.
+    /// Returns the members of an erasure-coded partition, after replacing the unusable members. A replacement takes the same
+    /// position (slot) in the list. It is skipped if it would put too many fragments on one node or in one zone.
     fn refilled_slots(
         &self,
         row: usize,

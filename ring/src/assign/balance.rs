@@ -87,8 +87,10 @@ impl Plan<'_> {
             }
         }
 
-        // Remember the disks that a failed search has visited, so that later searches skip them. There is one list for each kind
-        // of search: index 0 for a destination far below its share, index 1 for any destination below its share.
+        // `is_dead` marks the disks that a failed search has visited, so that later searches skip them.
+        //
+        // There are two kinds of search, each with its own list. List 1 is for very overfull sources, which may give to any
+        // underfull disk. List 0 is for the other sources, which may give only to a very underfull disk.
         let nothing = vec![false; self.candidates.len()];
         let mut is_dead = [nothing.clone(), nothing];
         for source in all.clone() {

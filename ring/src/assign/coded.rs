@@ -78,8 +78,9 @@ impl Caps {
         }
     }
 
-    /// Returns these limits, raised just enough for the current placement of `section` to satisfy them. This keeps repairs
-    /// possible if there are too few nodes or zones for the original limits.
+    /// Raises these limits on fragments per node and per zone, just enough to allow the current placement of `section`.
+    ///
+    /// This keeps repairs possible when there are too few nodes or zones for the original limits.
     fn loosened_to_rows(self, section: &Layout) -> Self {
         section.rows.iter().fold(self, |caps, row| {
             let domains = || row.wanted().iter().map(|member| section.domains_of(member));
@@ -92,8 +93,10 @@ impl Caps {
         })
     }
 
-    /// Returns the largest `slot_size` for which `holds` is true, which measures the capacity under these limits. Each chunk has
-    /// `width` fragments, and slot n consists of fragment n of every chunk. Sizes are in units of disk weight.
+    /// Measures how much data `candidates` can store under these limits. Returns the largest `slot_size` for which `holds` is
+    /// true, in units of disk weight.
+    ///
+    /// Each chunk has `width` fragments. Slot n consists of fragment n of every chunk.
     fn slot_size_max(self, candidates: &[Candidate], width: usize) -> u64 {
         let total: u64 = candidates.iter().map(|disk| disk.weight).sum();
         let mut low = 1;
@@ -109,8 +112,10 @@ impl Caps {
         low
     }
 
-    /// Whether `candidates` have room for `width` slots of `slot_size` each, under these limits. Slot n consists of fragment n of
-    /// every chunk. A disk holds at most one fragment per chunk, so it contributes at most `slot_size`.
+    /// Whether `candidates` have room for `width` slots of `slot_size` each, under these limits.
+    ///
+    /// Slot n consists of fragment n of every chunk. A disk may hold only one fragment of each chunk. So even a large disk can
+    /// store no more than `slot_size`.
     fn holds(self, candidates: &[Candidate], width: usize, slot_size: u64) -> bool {
         let slots = |count: usize| slot_size * count as u64;
         let on_node = |node: &[Candidate]| {

@@ -106,8 +106,10 @@ pub(super) struct Draft {
 }
 
 impl Draft {
-    /// Whether the member at position `slot` may be reassigned to another disk. That is always allowed for a member that this
-    /// plan added, because it holds no data yet. At most one of a partition's existing members may move.
+    /// Whether the member at position `slot` may be reassigned to another disk.
+    ///
+    /// A member that this plan added holds no data yet, so it may always be reassigned. Of the members that hold data, at most
+    /// one per partition may move.
     pub(super) fn may_move(&self, slot: usize) -> bool {
         self.is_fresh[slot] || !(self.skips_balancing || self.is_fresh.contains(&true))
     }
@@ -134,8 +136,11 @@ pub(super) struct Takers {
     is_taker: Vec<bool>,
 }
 
-/// Returns how full a disk would be with one more partition, where [`FULL`] means exactly its share. A disk whose share is zero
-/// counts as overfull with one partition. Otherwise a member would bounce between two such disks for ever.
+/// Returns how full a disk would be with one more partition. The disk holds `load` partitions, and should hold `share`. A result
+/// of [`FULL`] means exactly `share`.
+///
+/// If `share` is zero, even one partition must make the disk overfull. Otherwise a replica would bounce between two such disks
+/// for ever.
 fn fullness(load: usize, share: usize) -> u128 {
     let over = usize::from(share == 0);
     (widen(load + 1 + over) << FULL_BITS) / widen(share.max(1))
@@ -224,8 +229,8 @@ impl<'a> Plan<'a> {
             let mut draft = Draft {
                 is_fresh: vec![false; known_count],
                 members,
-                // A moving partition keeps its destination, except for members that are gone. A partition that needs repair is
-                // not balanced in the same step.
+                // Balancing skips a partition that is moving or needs repair. A moving partition keeps its destination disks, and
+                // only the unusable ones are replaced.
                 skips_balancing: row.is_joint() || gone > 0,
                 is_moving: row.is_joint(),
                 wanted: if row.is_joint() {
@@ -299,8 +304,9 @@ impl<'a> Plan<'a> {
         self.list(disk);
     }
 
-    /// Whether `disk` may join partition number `row`, and is rated exactly `fit` as its destination. The disk would replace the
-    /// member at position `slot`, or be added if `slot` is `None`.
+    /// Whether `disk` may join partition number `row`, and its rating as a destination equals `fit`.
+    ///
+    /// `slot` is the position of the member that the disk would replace. With `None`, the disk would be an additional member.
     pub(super) fn suits(&self, row: usize, slot: Option<usize>, disk: usize, fit: Fit) -> bool {
         let members = &self.rows[row].members;
         let index = self.candidates[disk].disk;
@@ -320,20 +326,24 @@ impl<'a> Plan<'a> {
         self.add_load(to);
     }
 
-    /// Adds disks to every partition that has too few members. Prefers disks that already have other partitions in common with
-    /// its members, and then the disks furthest below their share.
+    /// Adds disks to every partition that has too few members.
+    ///
+    /// The first choice is a disk that already has other partitions in common with the existing members. The fallback is the disk
+    /// that is furthest below its target number of partitions.
     fn fill(&mut self, order: &[usize]) {
         for &row in order {
             while self.rows[row].members.len() < self.rows[row].wanted {
                 let members = &self.rows[row].members;
                 let emptiest = |fit| self.takers.all().find(|it| self.suits(row, None, *it, fit));
-                // Picking disks one at a time needs no backtracking, as long as all disks have space. Nodes nest in zones, so any
-                // set of disks within the limits can be extended to the maximum size (the sets form a laminar matroid).
-                // `Caps::of` chose limits under which that size fits all replicas. If space is short, the partition waits with
-                // the members that it has.
+                // Picking disks one at a time never leads to a dead end, as long as all disks have space. `Caps::of` chose limits
+                // per node and zone that allow a full set of replicas. Each node is in exactly one zone, so any partial set
+                // within those limits can be completed. (The sets form a laminar matroid.)
+                //
+                // If space is short, the partition waits with the members that it has.
                 let draft = &self.rows[row];
-                // A disk on which this partition's transfer stalled before is allowed only if it is the sole destination. A move
-                // ends only when all destinations have the data, so another stall would hold up the others.
+                // A disk is `Doubtful` if an earlier transfer of this partition to it stalled. Allow such a disk only as the
+                // move's sole destination. A move ends only when all destinations have the data, so another stall would hold up
+                // the others.
                 let is_alone = !draft.is_moving && !draft.is_fresh.contains(&true);
                 let doubtful = is_alone.then_some(Fit::Doubtful);
                 let mut fits = [Fit::Good, Fit::Tight].into_iter().chain(doubtful);
@@ -364,9 +374,11 @@ impl<'a> Plan<'a> {
                 usize::from(layout.replicas)
             };
 
-            // If too few replacements were found, keep some of the members that should leave. Prefer disks that are not marked
-            // out, and then those that share no node or zone with the disks chosen so far. That way, each replacement takes over
-            // from the member in its own node or zone.
+            // If too few replacements were found, some of the members that should leave have to stay. Prefer to keep disks that
+            // are not marked out.
+            //
+            // Among those, keep the ones that share no node or zone with `disks`. As a result, a member leaves first if a
+            // replacement was found in its own node or zone.
             while disks.len() < wanted {
                 let left = row.wanted().iter().filter(|it| !disks.contains(&it.disk));
                 let rank = |it: &&Member| {

@@ -115,9 +115,10 @@ pub(crate) fn control_of(ids: &[NodeId], nodes: &[NodeEntry]) -> Vec<u16> {
         .collect()
 }
 
-/// Swaps disks between the partitions in `table`, so that each disk has partitions in common with several others. The swaps
-/// respect `caps`, and keep each disk's number of partitions. Partitions that are meant to use the same set of disks are swapped
-/// as a group.
+/// Swaps disks between the partitions in `table`, so that each disk shares partitions with several other disks. The swaps respect
+/// `caps`, and do not change how many partitions a disk holds.
+///
+/// In a large cluster, groups of partitions deliberately use the same set of disks. A swap then applies to a whole group.
 fn mix(table: &mut [Vec<usize>], candidates: &[Candidate], caps: Caps) {
     let mut random = SplitMix(0x5249_4e47_464f_5254);
     let width = table.first().map_or(0, Vec::len);

@@ -15,14 +15,16 @@ use core::cmp::Reverse;
 /// How many distinct replica sets (combinations of disks that hold a partition) each disk should belong to.
 const SETS_PER_DISK: usize = 4;
 
-/// Whether to limit the number of distinct disk combinations that partitions use, given `width` members per partition. A limit
-/// helps only in a cluster so large that most pairs of disks need no partition in common.
+/// Whether the planner should reuse the same few combinations of disks for many partitions. `width` is the number of disks per
+/// partition.
+///
+/// Reuse helps only in a large cluster, where most pairs of disks need not share any partition.
 const fn is_limited(disks: usize, width: usize) -> bool {
     width > 1 && disks > SETS_PER_DISK * width
 }
 
-/// Returns how many partitions should use the same set of disks, when `rows` new partitions with `width` members each are placed
-/// on `disks` disks.
+/// Returns how many partitions should share one set of disks. There are `rows` new partitions to place on `disks` disks, and each
+/// partition has `width` members.
 pub(super) const fn rows_per_set(rows: usize, width: usize, disks: usize) -> usize {
     if is_limited(disks, width) {
         (rows * width).div_ceil(disks * SETS_PER_DISK)
@@ -31,8 +33,10 @@ pub(super) const fn rows_per_set(rows: usize, width: usize, disks: usize) -> usi
     }
 }
 
-/// The number of partitions that each pair of disks has in common, indexed by both disks. Empty if the plan does not limit the
-/// number of distinct replica sets.
+/// Counts the partitions that each pair of disks has in common: `self.0[a][&b]` for disks `a` and `b`.
+///
+/// The planner uses the counts to reuse the same combinations of disks. The list is empty when the planner does not try to do
+/// that.
 #[derive(Default)]
 pub(super) struct Partners(Vec<BTreeMap<usize, usize>>);
 
@@ -69,8 +73,10 @@ impl Partners {
 }
 
 impl Plan<'_> {
-    /// Fills in `self.partners`, and returns the order in which to plan the partitions. Partitions on the same set of disks are
-    /// adjacent in that order. The least used sets come first, because they take the fewest moves to eliminate.
+    /// Fills in `self.partners`, and returns the order in which to plan the partitions.
+    ///
+    /// Partitions are grouped by the set of disks that holds them, and the smallest groups come first. The aim is to use fewer
+    /// distinct sets, and a small group takes the fewest moves to dissolve.
     pub(super) fn group_rows(&mut self) -> Vec<usize> {
         let width = self.rows.first().map_or(0, |row| row.wanted);
         let is_balanced = self.takers.below_share().next().is_none();
@@ -98,13 +104,16 @@ impl Plan<'_> {
         groups.concat()
     }
 
-    /// Picks a disk for partition number `row`, to replace the member at `slot` or to be added. Only disks that hold fewer
-    /// partitions than they should are considered. The winner is the disk that already has partitions in common with the most
-    /// members.
+    /// Picks a disk to join partition number `row`. The disk replaces the member at `slot`, or is added if `slot` is `None`.
+    ///
+    /// Two disks are partners if they already have a partition in common. This picks the disk with the most partners among the
+    /// members. Only disks that hold fewer partitions than they should are considered.
     pub(super) fn partner_for(&self, row: usize, slot: Option<usize>) -> Option<usize> {
         let members = &self.rows[row].members;
-        // For each disk, count the staying members with which it has a partition in common. `None` excludes a disk that already
-        // has too many in common with one member: `1 / SETS_PER_DISK` of a disk's partitions, or more.
+        // Score each candidate disk by how many of the staying members it already shares a partition with.
+        //
+        // A score of `None` rules the candidate out, because it shares too many partitions with a single member. Two disks should
+        // share less than `1 / SETS_PER_DISK` of a disk's partitions.
         let mut counts: BTreeMap<usize, Option<usize>> = BTreeMap::new();
         let staying = members
             .iter()

@@ -13,13 +13,15 @@ use alloc::collections::{BTreeMap, BTreeSet};
 /// How long a destination disk may lack space before the partition's move counts as stuck. This delay is long enough for an empty
 /// partition to finish moving.
 const EXHAUSTED_FOR_MS: u64 = 5_000;
-/// How long a transfer may make no progress before the partition's move counts as stuck. This duration, `BARRED_FOR_MS` and
-/// `STALLED_FOR_MS` double with each failure on the same disk, so a transfer that is merely slow finishes in the end.
+/// How long a transfer may make no progress before the partition's move counts as stuck.
+///
+/// This timeout doubles with each failure on the same disk, so that a merely slow transfer finishes in the end. `BARRED_FOR_MS`
+/// and `STALLED_FOR_MS` double in the same way.
 const IDLE_FOR_MS: u64 = 60_000;
 /// How long to wait after a failed transfer before the same partition may be sent to the same disk.
 const BARRED_FOR_MS: u64 = 15_000;
-/// How long a disk is used only as a last resort for a partition, after that partition's transfer to it stalled for no known
-/// reason.
+/// How long to avoid a disk as a partition's destination, after a transfer of that partition to the disk stalled for no known
+/// reason. Meanwhile the disk is chosen only as a last resort.
 const STALLED_FOR_MS: u64 = 300_000;
 const DOUBLINGS_MAX: u32 = 6;
 const FORGOTTEN_AFTER_MS: u64 = 24 * 3_600_000;
@@ -128,8 +130,8 @@ impl MoveProgress {
                 let failure = Failure {
                     at_ms: now_ms,
                     earlier: transfer.failures,
-                    // A full disk or a silent node explains the failure. Planning already avoids those for as long as the problem
-                    // lasts.
+                    // The failure has a known cause if the disk is full or its node is silent. The planner avoids such a disk
+                    // anyway, for as long as the problem lasts.
                     is_unexplained: !is_exhausted && counter.is_some(),
                 };
                 self.failures.insert(placement, failure);
@@ -189,7 +191,8 @@ fn disk_id(layout: &Layout, disk: u16) -> Option<DiskId> {
     Some(layout.disks.get(usize::from(disk))?.id)
 }
 
-/// Returns the unfinished transfers: each moving partition with its layout entry, once for every disk that has yet to copy it.
+/// Returns one item for each disk that has yet to finish copying a moving partition. The item includes the partition's layout
+/// entry.
 fn unfinished<'a>(
     layout: &'a Layout,
     reports: CopyReports<'a>,

@@ -28,11 +28,11 @@ impl Obstacles {
         disk.is_some_and(|disk| self.overdue.contains(&disk.id)) && layout.code_of(id).is_none()
     }
 
-    /// Whether a partition's move may use half of the destination's reserved space. It may if the partition has lost a disk or
-    /// must leave a drained one.
+    /// Whether a partition's move may use half of the destination's reserved space. This is allowed if the partition has lost a
+    /// disk, or must leave a drained disk.
     ///
-    /// The decisions to start a move and to revert it both use this rule. If they differed, a move could be started and reverted
-    /// in an endless loop.
+    /// The same rule must apply when starting a move and when deciding to revert it. Otherwise a move could be started and
+    /// reverted in an endless loop.
     pub(super) fn may_use_reserve(&self, layout: &Layout, id: PartitionId) -> bool {
         let mut members = layout.row(id).into_iter().flat_map(|row| row.deciders());
         let has_weight = |member: &Member| {
@@ -61,8 +61,9 @@ pub(super) struct Room<'a> {
     obstacles: &'a Obstacles,
     /// For each disk, the free bytes beyond its reserve.
     spare_bytes: Vec<u64>,
-    /// For each disk, the bytes available to moves that repair a partition or drain another disk. Space set aside for other moves
-    /// counts as available, because those moves are reverted first when a disk fills up.
+    /// For each disk, the bytes that repairs and drains may move onto it.
+    ///
+    /// This includes space that is set aside for less urgent moves. Those moves are reverted first when the disk fills up.
     repair_bytes: Vec<u64>,
 }
 

@@ -10,7 +10,9 @@ use crate::id::{DiskId, Epoch, PartitionId};
 use crate::layout::{Layout, Member, Members, Row};
 use alloc::vec::Vec;
 
-/// Returns the next layout, in which finished moves are handed over to their new members, or `None` if no move has finished.
+/// Returns the next layout, in which each partition that has finished moving belongs to its new members alone. Returns `None` if
+/// no move has finished.
+///
 /// `synced` says whether a partition's new members have copied it in its current epoch.
 #[must_use]
 pub fn settle(layout: &Layout, synced: impl Fn(PartitionId) -> bool) -> Option<Layout> {
@@ -32,11 +34,10 @@ pub fn settle(layout: &Layout, synced: impl Fn(PartitionId) -> bool) -> Option<L
     is_changed.then_some(next)
 }
 
-/// Returns the next version of `layout`, in which all moves except repairs are cancelled. Their partitions revert to their old
-/// members, weights revert to their values before the last change, and balancing is paused.
+/// Returns the next version of `layout`, in which all moves except repairs are cancelled. The affected partitions return to their
+/// old members. The last change of weights is undone, and balancing is paused.
 ///
-/// A change in the number of replicas is not reverted. Partitions that do not have the new number yet wait until balancing is
-/// resumed.
+/// A change of the replica count is not undone. Partitions that still have the old count keep it until balancing resumes.
 #[must_use]
 pub fn abort(layout: &Layout) -> Layout {
     let mut next = layout.clone();

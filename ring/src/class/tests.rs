@@ -154,8 +154,8 @@ fn a_successor_cannot_drop_reorder_or_resize_classes() {
     }
 }
 
-/// A lost disk's standard partitions must be rebuilt even if the disk also held the only replica of some partitions of a storage
-/// class. Otherwise one such class would block the repair of every lost disk.
+/// A lost disk held standard partitions, and also partitions of a storage class that has only one replica. The class's partitions
+/// cannot be rebuilt, but that must not block the repair of the standard partitions.
 #[test]
 fn a_single_copy_does_not_hold_up_the_repair_of_others() {
     let layout = after(&layout(), &set(REDUCED, Some(1), &[]));

@@ -48,8 +48,10 @@ impl Acceptor {
         self.value.as_ref()
     }
 
-    /// Whether this node has accepted a layout newer than `chosen`, the last one that it knows a majority accepted. If so, the
-    /// newer layout may have reached a majority too, without this node being told.
+    /// Whether this node has accepted a layout that is newer than `chosen`. If so, a majority may have accepted that newer layout
+    /// without this node being told.
+    ///
+    /// `chosen` is the latest layout that this node knows to be decided.
     #[must_use]
     pub fn is_ahead_of(&self, chosen: Option<&Layout>) -> bool {
         let accepted = self.value.as_ref().map(place);
@@ -75,8 +77,8 @@ impl Acceptor {
         }
         self.promise(ballot);
 
-        // Forget a layout that was accepted before the latest `unsafe-recover`, that is, in an older era. It is void, and its
-        // ballot must not outrank the layouts accepted since.
+        // Forget the accepted layout if it dates from before the latest `unsafe-recover`, as its older era shows. That layout is
+        // void, and must not win over later layouts by having a higher ballot.
         let era = chosen.map_or(known.0, |chosen| chosen.era.max(known.0));
         if self.value.as_ref().is_some_and(|value| value.era < era) {
             self.accepted = Ballot::ZERO;

@@ -20,15 +20,18 @@ use alloc::vec::Vec;
 pub enum Step {
     /// Wait for more replies.
     Wait,
-    /// Send a Prepare of the attempt's ballot to these nodes, which have not been asked yet. They are in the control sets of the
-    /// starting layout, [`Proposer::unsettled`] or [`Proposer::proposal`].
+    /// Send a Prepare with the attempt's ballot to these nodes. They have not been asked yet.
+    ///
+    /// Each node is a voter in one of three layouts: the starting layout, [`Proposer::unsettled`] or [`Proposer::proposal`].
     Prepare(Vec<NodeId>),
     /// The layout that the attempt started from is the newest chosen one. Stop here, or call [`Proposer::propose`] to change it.
     Decide,
     /// Send an Accept of this layout, at the attempt's ballot, to these nodes.
     Accept(Arc<Layout>, Vec<NodeId>),
-    /// A majority has accepted this layout, so store it. It is either our proposal, or an unfinished earlier one that this
-    /// attempt completed. If it is not the intended layout, start a new attempt from it.
+    /// A majority has accepted this layout, so the caller should store it.
+    ///
+    /// The layout is not always the caller's proposal: the attempt may have completed an earlier proposal instead. In that case,
+    /// start a new attempt from this layout.
     Chosen(Arc<Layout>),
     /// A node reported this chosen layout, which is newer than the one that the attempt started from. Store it, and start a new
     /// attempt from it.
@@ -50,7 +53,8 @@ pub struct Proposer {
     /// The nodes that have answered in the current round, and whether they said yes.
     heard: BTreeMap<NodeId, bool>,
     asked: ControlSets,
-    /// The highest accepted ballot among the promises. `unsettled` is its layout, if that is newer than the base.
+    /// The highest accepted ballot among the promises. If the layout accepted at that ballot is newer than `base`, it is kept in
+    /// `unsettled`.
     highest: Ballot,
     unsettled: Option<Arc<Layout>>,
     /// The layout that the caller wants to follow `base`. It is sent only if `unsettled` is `None`.
@@ -111,15 +115,18 @@ impl Proposer {
         place(&self.base)
     }
 
-    /// Returns the layout, if any, that a promise reported as accepted and that is newer than the base. It may already be chosen,
-    /// so the nodes of its control sets may need a Prepare too.
+    /// Returns the unfinished proposal that the promises revealed, if any. That is a layout newer than `base` that some node has
+    /// accepted.
+    ///
+    /// Such a layout may already be chosen. So the nodes that it names as voters may need a Prepare too.
     #[must_use]
     pub fn unsettled(&self) -> Option<&Arc<Layout>> {
         self.unsettled.as_ref()
     }
 
-    /// Returns the layout passed to [`Proposer::propose`]. The nodes of its control sets may need a Prepare too. It is sent in an
-    /// Accept only if no promise reports a layout newer than the base.
+    /// Returns the layout passed to [`Proposer::propose`]. The nodes that this layout names as voters may need a Prepare too.
+    ///
+    /// The proposal is sent in an Accept only if no promise reports a layout newer than `base`.
     #[must_use]
     pub fn proposal(&self) -> Option<&Arc<Layout>> {
         self.proposal.as_ref()
@@ -179,8 +186,8 @@ impl Proposer {
 
     /// Proposes `next` as the next layout. Call this after [`Step::Decide`].
     ///
-    /// If `next` has a different control set (the nodes that vote on layouts), a majority of that set must promise first. This
-    /// shows that the set is reachable: once any node has accepted `next`, nothing can be decided without that set.
+    /// If `next` names a new set of voters, a majority of that set must promise first, to prove that it is reachable. Once any
+    /// node has accepted `next`, nothing can be decided without the new voters.
     ///
     /// # Errors
     /// If `next` is not a valid successor, or the attempt is not waiting for a decision.
@@ -195,8 +202,10 @@ impl Proposer {
     }
 
     fn go_on_preparing(&mut self) -> Step {
-        // An unfinished earlier proposal (`unsettled`) takes priority over ours. Contact its voters only after a majority of the
-        // voters of `base` has promised, because until then another promise may change `unsettled`.
+        // `next` is the layout to send in the Accept. An unfinished earlier proposal (`unsettled`) takes priority over ours.
+        //
+        // First wait for a majority of the voters of `base` to promise, because their promises may still change `unsettled`. Only
+        // then ask the voters of `next`.
         let next = self.unsettled.clone().or_else(|| self.proposal.clone());
         let mut wanted = (self.sets_of)(&self.base);
         if self.verdict(&wanted) == Verdict::Reached

@@ -218,8 +218,10 @@ fn a_change_of_the_control_set_takes_a_majority_of_each() {
     );
 }
 
-/// A layout that hands control to unreachable nodes must never be sent in an Accept. If even one node accepted it, every later
-/// change would have to complete it first, which needs those unreachable nodes.
+/// A layout whose new voters are unreachable must never be sent in an Accept.
+///
+/// Suppose that one node accepted such a layout. Every later change would have to complete that proposal first, and would block
+/// on the unreachable voters.
 #[test]
 fn a_control_set_that_does_not_answer_is_never_accepted() {
     let proposing = || {
@@ -303,8 +305,8 @@ fn only_a_next_version_with_an_overlapping_control_set_may_follow() {
     }
 }
 
-/// `unsafe-recover` begins a new era with a layout that bypasses the normal vote. A layout accepted in the old era must not win
-/// over one accepted in the new era, even if the old ballot is higher.
+/// A layout accepted before `unsafe-recover` must never win over a layout accepted afterwards, even with a higher ballot. The
+/// layouts are told apart by their era, a number that each recovery raises.
 #[test]
 fn what_was_accepted_in_an_older_era_is_over_once_a_newer_one_is_known() {
     let old = layout(6, &[0, 1, 2], &[], "old era");
@@ -330,8 +332,8 @@ fn what_was_accepted_in_an_older_era_is_over_once_a_newer_one_is_known() {
         (at(50), Some(old.clone()))
     );
 
-    // Node 1 has accepted `next` in the new era, and node 2 a layout of the old era at a higher ballot. `next` may already be
-    // chosen, so the proposer must complete it and not overwrite it.
+    // Node 1 has accepted `next`, a layout from after the recovery. Node 2 has accepted a layout from before the recovery, at a
+    // higher ballot. The proposer must complete `next`, because `next` may already be chosen.
     let recovered = Arc::new(recovered);
     let mut next = (*recovered).clone();
     next.version += 1;

@@ -1,9 +1,11 @@
-//! The encoding of a layout: its fields in order, as postcard writes them, except that the number of replicas (N) and the feature
-//! level share a byte. Storage classes are encoded only from the level that introduced them, and revoked ids and pools only if
-//! there are any.
+//! The encoding of a layout. The fields are written in order, in postcard's format, with these exceptions:
 //!
-//! Sharing the byte locks out Ringfort's first release, which knows no feature levels. That release reads the whole byte as N,
-//! which must be 1, 3 or 5. So it accepts layouts of level 0 and refuses all others, wherever they come from.
+//! - The number of replicas and the feature level share one byte.
+//! - Storage classes are written only if the feature level supports them.
+//! - Revoked ids and pools are written only if there are any.
+//!
+//! The shared byte locks out Ringfort's first release, which knows no feature levels. That release reads the whole byte as the
+//! number of replicas, and requires 1, 3 or 5. So it refuses every layout above level 0.
 
 use super::{DiskEntry, Layout, NodeEntry, Row};
 use crate::id::{ClusterId, Epoch, Era};
@@ -37,8 +39,10 @@ struct Fields {
     rows: Vec<Row>,
 }
 
-/// Packs the number of replicas and the feature level into one byte. A replica count above 7 is clamped to 7, so that it neither
-/// spills into the level nor turns into a valid count.
+/// Packs the number of replicas and the feature level into one byte.
+///
+/// The replica count has three bits, so a larger count is stored as 7. That protects the level's bits, and the count stays
+/// invalid.
 fn replicas_and_level(layout: &Layout) -> u8 {
     layout.replicas.min(REPLICAS_MASK) | (layout.level.0 << LEVEL_SHIFT)
 }

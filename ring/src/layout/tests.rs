@@ -161,9 +161,10 @@ fn a_layout_reads_back_from_its_bytes() {
     }
 }
 
-/// Ringfort's first release must refuse a layout above feature level 0, because it cannot read that cluster's data. Its only
-/// check is that the byte after cluster, era and version, which it reads as the number of replicas, is 1, 3 or 5. So a higher
-/// level must make that byte invalid.
+/// Ringfort's first release must refuse a layout above feature level 0, because that release cannot read the cluster's data.
+///
+/// The first release knows nothing of levels, but does check that the number of replicas is 1, 3 or 5. So the level is stored in
+/// the same byte as that number. Any level above 0 must make the byte invalid.
 #[test]
 fn the_first_release_reads_a_layout_at_level_0_and_no_other() {
     type Head = (ClusterId, Era, u64, u8);

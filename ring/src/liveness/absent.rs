@@ -1,8 +1,10 @@
-//! Disks that hang or are missing while their node answers.
+//! Handles disks that hang or are missing while their node still responds.
 //!
-//! Such a disk is marked out (given up) after the same time as a node that is down. That cannot be undone, so it happens only if
-//! the other disks can take everything that the disk holds. Otherwise the disk is *overdue*: it is not marked out, its replicas
-//! are rebuilt elsewhere, and data that fits nowhere else waits for its return.
+//! An absent disk is marked out after the same delay as a node that is down. Marking a disk out cannot be undone. So it happens
+//! only if the other disks can take all of the absent disk's data.
+//!
+//! Otherwise the absent disk becomes *overdue*. Its replicas are rebuilt elsewhere, and data that fits nowhere else waits for the
+//! disk to return.
 
 use super::brakes::FILL_PERCENT;
 use super::{Facts, LivenessSettings};
@@ -22,8 +24,10 @@ impl AbsentDisks {
         self.0 = absent.iter().map(since).collect();
     }
 
-    /// Returns the next disk to mark out, and the overdue disks, whose replicas should be rebuilt elsewhere. Only one disk is
-    /// marked out at a time, so that each decision sees the result of the previous one.
+    /// Decides what to do about absent disks. Returns the next disk to mark out, and the set of overdue disks. An overdue disk
+    /// has been absent for so long that its replicas should be rebuilt elsewhere.
+    ///
+    /// Only one disk is marked out at a time, so that each decision sees the result of the previous one.
     pub(super) fn judge(
         &self,
         now_ms: u64,
@@ -130,8 +134,9 @@ impl Survivors<'_> {
         caps.is_some_and(|(before, after)| !after.is_looser_than(before))
     }
 
-    /// Whether every erasure-coded pool that uses disk number `at` could keep its required fault tolerance, using only working
-    /// disks. Only nodes for which `counts` returns true are considered.
+    /// Whether the working disks are enough for the erasure-coded pools to keep their required fault tolerance.
+    ///
+    /// Only the pools that use disk number `at` are checked. A working disk is used only if `counts` returns true for its node.
     fn keep_fragments_apart(&self, at: usize, counts: impl Fn(&NodeEntry) -> bool) -> bool {
         let layout = self.layout;
         let mut pools = layout.live_pools().filter(|pool| {
@@ -162,8 +167,10 @@ impl Survivors<'_> {
         left * 100 >= all.saturating_mul(percent)
     }
 
-    /// Whether the working disks have space for the data of disk number `at`, whose node is `own`. To keep replicas apart, that
-    /// data may have to stay on the same node or in the same zone. In that case, only the free space there counts.
+    /// Whether the working disks have space to rebuild the data of disk number `at`. `own` is that disk's node.
+    ///
+    /// To keep replicas apart, the data may have to stay on the same node or in the same zone. Then only the free space of that
+    /// node or zone counts.
     fn have_room(
         &self,
         own: &NodeEntry,

@@ -1,8 +1,7 @@
-//! The safety checks, or *brakes*, that can keep an unreachable node from being marked out, which would move its partitions to
-//! other nodes.
+//! The safety checks, or *brakes*, that can keep an unreachable node from being marked out.
 //!
-//! Rebuilding a node's partitions elsewhere costs traffic and space, and is useless if the network is what broke. When much of
-//! a cluster is gone at once, a person must decide.
+//! Marking a node out rebuilds its partitions on other nodes. That costs traffic and space, and is useless if the network is what
+//! broke. When much of a cluster is gone at once, a person must decide.
 
 use super::{Facts, LivenessSettings};
 use crate::assign::Caps;
@@ -55,8 +54,10 @@ pub(super) struct Brakes<'a> {
     replicas: Vec<u64>,
     is_out: Vec<bool>,
     is_silent: Vec<bool>,
-    /// For each node, whether it holds data that would have to be rebuilt elsewhere: a standard partition, or an erasure-coded
-    /// partition that is moving. Other partitions are ignored, because there may be no other disk that can take them.
+    /// For each node, whether it holds data that would have to be rebuilt elsewhere.
+    ///
+    /// Standard partitions count, and so do erasure-coded partitions that are moving. Other partitions are ignored, because there
+    /// may be no other disk that can take them.
     holds: Vec<bool>,
 }
 

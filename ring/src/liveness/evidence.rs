@@ -38,11 +38,12 @@ impl Reports {
         self.0.insert(reporter, Report { at_ms, silent_ms });
     }
 
-    /// Sums up the reports about the node `about`, capping each reported silence at `silent_most_ms`.
+    /// Sums up the reports about the node `about`. Each reported silence is capped at `silent_most_ms`.
     ///
-    /// A reporter that is itself considered down is ignored, because its own network may be at fault. There is one exception: if
-    /// all reporters are down, a report that the node was heard does count. Otherwise, after an outage of the whole network, no
-    /// node could ever be considered up again.
+    /// Reports from nodes that are themselves down are ignored, because the reporter's own network may be at fault.
+    ///
+    /// After an outage of the whole network, though, all reporters are down, and no node could ever count as up again. So if all
+    /// reporters are down, a report of having heard from `about` does count.
     pub(super) fn judge(
         &self,
         now_ms: u64,

@@ -120,7 +120,7 @@ struct Watched {
     reports: Reports,
     health: Health,
     since_ms: u64,
-    /// When the node was last heard before it most recently went down.
+    /// When the node was last heard from before its latest outage.
     silent_since_ms: u64,
     /// When the node went down. A brief return does not reset this, so that a flapping node is eventually marked out.
     down_since_ms: u64,
@@ -284,9 +284,11 @@ impl Liveness {
         verdicts
     }
 
-    /// Adds to `self.overdue` the disks of each down node that cannot be marked out for lack of space, so that their replicated
-    /// partitions are rebuilt anyway. This applies only if `STANDARD` is erasure-coded: the fragments then take up the space, and
-    /// the replicated partitions hold little more than metadata.
+    /// Finds the down nodes that cannot be marked out for lack of space, and adds their disks to `self.overdue`. The replicated
+    /// partitions of overdue disks are rebuilt elsewhere.
+    ///
+    /// Does nothing unless the `STANDARD` class is erasure-coded. With an erasure code, replicated partitions hold little more
+    /// than metadata, so rebuilding them needs little space.
     fn add_overdue_nodes(&mut self, layout: &Layout) {
         let is_held = |disk: &&DiskEntry| {
             let node = layout.nodes.get(usize::from(disk.node));
@@ -306,8 +308,8 @@ impl Liveness {
         };
         let nodes = layout.nodes.iter().filter_map(|node| {
             let watched = self.watched.get(&node.id)?;
-            // Cap a node's reported silence at the time since it joined. Ignore a join time in the future, which means that the
-            // clock was set back.
+            // A node cannot have been silent for longer than it has been in the cluster, so cap the reports at `most_ms`. If the
+            // join time is in the future, the clock was set back, and no cap applies.
             let joined_ms = watched.joined_ms.filter(|joined_ms| *joined_ms <= now_ms);
             let most_ms = joined_ms.map_or(u64::MAX, |joined_ms| now_ms.saturating_sub(joined_ms));
             let reports = &watched.reports;

@@ -249,8 +249,8 @@ fn histories_go_as_the_table_says() {
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
 }
 
-/// An `Out` verdict counts against the limits until the layout's version changes. So even if it is slow to be applied, two nodes
-/// are never marked out where the limits allow only one.
+/// Only a limited number of nodes may be marked out. An `Out` verdict that has not been applied yet must count against that
+/// limit, until the layout's version changes. Otherwise a delay could let a second node be marked out.
 #[test]
 fn an_out_on_its_way_counts() {
     let mut world = World::new("a:x b:x c:x d:x e:x f:x");
@@ -269,8 +269,8 @@ fn an_out_on_its_way_counts() {
         }
     }
     assert_eq!(seen, [Verdict::Out(e)]);
-    // Leave the `Out` verdict for node e unapplied. Node d is soon down for long enough too, and sorts first, but must get no
-    // verdict while e's is pending.
+    // Leave the `Out` verdict for node e unapplied. Soon node d has been down for long enough too. Although d sorts before e, d
+    // must get no verdict while e's verdict is pending.
     for _ in 0..100 {
         assert_eq!(outs(world.second(true)), [Verdict::Out(e)]);
     }

@@ -8,9 +8,12 @@ use crate::piece::POOLS_MAX;
 use alloc::format;
 use alloc::vec::Vec;
 
-/// Checks the layout's erasure-coded pools. They must be numbered in order, and their partitions must follow those of earlier
-/// pools and classes without gaps or overlaps. A storage class may have at most one current pool, and no move may change a disk's
-/// position within a partition.
+/// Checks the invariants of the layout's erasure-coded pools:
+///
+/// - Pools are numbered in order.
+/// - A pool's partitions directly follow those of the previous pool or storage class.
+/// - A storage class has at most one pool in the state `Current`.
+/// - No move changes a disk's position within a partition.
 pub(crate) fn check(layout: &Layout) -> Result<(), LayoutError> {
     let mut end = layout.standard_partitions();
     if !layout.pools.is_empty() && (layout.level < level::ERASURE_CODES || end == 0) {

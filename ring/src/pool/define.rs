@@ -12,12 +12,13 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// A new erasure-coded pool gets at least this number of partitions, so that it can spread over disks that are added later. If
-/// the cluster has fewer standard partitions, their number is the minimum instead.
+/// The minimum number of partitions in a new erasure-coded pool, so that the pool can spread over disks added later.
+///
+/// This minimum is capped at the cluster's number of standard partitions.
 const PARTITIONS_FOR_GROWTH: u32 = 1_024;
-/// The number of a new pool's partitions that each disk should hold at least, on average.
+/// A new pool should get enough partitions that the average disk holds at least this number of them.
 const PARTITIONS_PER_DISK: usize = 64;
-/// A pool has too few partitions for the cluster once a newly created pool would get `OUTGROWN_FACTOR` times as many.
+/// A pool counts as too small for the cluster once a new pool would get `OUTGROWN_FACTOR` times as many partitions.
 const OUTGROWN_FACTOR: u32 = 6;
 /// The maximum number of members, summed over the partitions of all pools. This bounds the size of the layout.
 const MEMBERS_MAX: usize = 1 << 19;
@@ -41,8 +42,10 @@ impl Layout {
     }
 }
 
-/// Sets or removes a class's erasure code, as part of building the next version of `layout`. If the class has used this code
-/// before, its pool of partitions is reused, unless that pool is being removed or has too few partitions for today's disks.
+/// Sets or removes a storage class's erasure code, as part of building the next version of `layout`.
+///
+/// Each code needs a pool of partitions. If the class has used this code before, the earlier pool is reused. A new pool is
+/// created if the earlier one is being removed, or has too few partitions for the current disks.
 pub(crate) fn set_code(
     layout: &mut Layout,
     class: Option<ClassName>,

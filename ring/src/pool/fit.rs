@@ -9,8 +9,9 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-/// The most parity fragments in the erasure codes that an error message suggests. If the refused code has more, its number is the
-/// limit instead.
+/// The maximum number of parity fragments in a suggested erasure code. Codes are suggested when the operator's code is refused.
+///
+/// If the operator asked for more parity fragments than this, the suggestions may have that many too.
 const SUGGESTED_PARITY_MAX: usize = 4;
 
 impl Layout {
@@ -29,11 +30,13 @@ fn room(layout: &Layout, pool: &Pool, required: Tolerance) -> usize {
     fragment_room(&layout.restricted(0, 0, &pool.zones), pool.code, required)
 }
 
-/// Refuses a change that leaves too few disks, nodes or zones for a pool's fragments, unless the shortage is no worse than
-/// before.
+/// Refuses a change that leaves too few disks, nodes or zones for an erasure-coded pool. An existing shortage is allowed if it
+/// gets no worse.
 ///
-/// An erasure-coded pool must normally survive as many failures as replicas would, so adding a node or zone can raise the
-/// requirement. A pool that gets no new chunks is exempt: it only has to keep its present fault tolerance.
+/// A pool that receives new chunks must survive as many failures as replicated data would. So even adding a node or zone can be
+/// refused, by raising that requirement.
+///
+/// Any other pool only has to keep its present fault tolerance.
 pub(crate) fn check_room(before: &Layout, after: &Layout) -> Result<(), LayoutError> {
     for pool in after.live_pools() {
         let is_current = pool.state == PoolState::Current;

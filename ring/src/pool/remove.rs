@@ -1,8 +1,9 @@
-//! Removes an erasure-coded pool that gets no new chunks and has become empty, so that it no longer needs disks.
+//! Removes an erasure-coded pool that gets no new chunks and has become empty.
 //!
-//! This takes two layout versions, because a slow writer can store a chunk just after a disk has reported that it has none. The
-//! first version marks the pool `Closed` and raises its partitions' epochs (membership versions), so that disks refuse such
-//! writers as outdated. If the disks then confirm that they have no chunks, the second version marks the pool `Dropped`.
+//! A slow writer could store a chunk just after a disk has reported that the pool is empty. So removal takes two layout versions:
+//!
+//! 1. The pool becomes `Closed`, and its partitions get a new epoch. Disks now refuse slow writers, whose epoch is outdated.
+//! 2. If the disks confirm that they still have no chunks, the pool becomes `Dropped`.
 
 use super::{Pool, PoolState};
 use crate::id::{Epoch, PartitionId};
@@ -11,10 +12,12 @@ use crate::quorum::Replica;
 use crate::slots::Slot;
 use alloc::vec::Vec;
 
-/// Returns the next layout, in which one empty pool takes a step towards removal: from `Retired` (gets no new chunks) to `Closed`
-/// (refuses writes), or from `Closed` to `Dropped` (has no disks). Returns `None` if there is no such pool.
+/// Returns the next layout, in which one empty pool takes a step towards removal. Returns `None` if no pool is ready for that.
 ///
-/// `is_empty` says whether a member reported a partition empty in the current epoch, and is `None` if it has not answered.
+/// A `Retired` pool becomes `Closed`, and then refuses writes. A `Closed` pool becomes `Dropped`, and gives up its disks.
+///
+/// `is_empty` says whether a member reported a partition empty in the current epoch. It returns `None` if the member has not
+/// answered.
 #[must_use]
 pub fn remove_empty(
     layout: &Layout,
@@ -46,9 +49,12 @@ pub fn remove_empty(
     Some(next)
 }
 
-/// Whether an erasure-coded partition is certainly empty. Every member in service must have reported it empty.
+/// Whether an erasure-coded partition is certainly empty. `is_empty` returns a member's report, or `None` if the member is
+/// silent.
 ///
-/// A node that is marked out may return with its data, so its report is needed too. The exception is when the silent members are
+/// Every report must say "empty", and every member in service must have reported.
+///
+/// A silent member whose node is marked out may still return with its data. If there is such a member, the silent members must be
 /// too few to have stored an acknowledged chunk on their own.
 fn holds_nothing(
     layout: &Layout,

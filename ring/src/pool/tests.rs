@@ -28,8 +28,9 @@ const LIMITS: Limits<'static> = Limits {
     silent: &[],
 };
 
-/// Builds a cluster with one node for each entry of `disks`, which gives its number of disks. Nodes are numbered from 1, and
-/// assigned to `zones` zones in turn. Disk 102 is the second disk of node 1.
+/// Builds a cluster with `disks.len()` nodes. Each entry of `disks` is one node's number of disks.
+///
+/// Nodes are numbered from 1, and are assigned to the zones in turn. Disk 102 is the second disk of node 1.
 fn cluster(disks: &[u128], zones: u128, replicas: u8) -> Layout {
     let nodes = (1..).zip(disks).map(|(number, disks)| NodeSpec {
         id: NodeId::from_u128(number),
@@ -274,8 +275,8 @@ fn a_change_that_the_code_would_not_fit_is_refused() {
         &Change::SetReplicas(1),
         "--replicas 3",
     );
-    // Adding a third node lets replicated data survive the loss of a node. From then on, new erasure-coded objects must survive
-    // that too, but existing ones may stay as they are.
+    // With a third node, replicated data survives the loss of a node. The erasure code for new objects must then survive that
+    // loss too. Existing objects may keep their weaker code.
     let mut layout = coded(&[6, 1], "4+2");
     add_disk(&mut layout, 301);
     let mut changes = vec![Change::SetWeight {

@@ -42,8 +42,9 @@ pub struct Guard {
     pub floor: Ballot,
     /// The birth bound: a new value is refused if its operation began before this time. Never decreases.
     pub bound: Timestamp,
-    /// The latest ballot time that the replica may have promised before its last restart. A restart forgets promises, so all
-    /// ballots up to this time are refused.
+    /// The replica refuses all ballots up to this time.
+    ///
+    /// A restart forgets promises. This is the latest ballot time that the replica could have promised before its last restart.
     pub horizon: Timestamp,
     /// The replica's own wall clock, in milliseconds since 1970.
     pub now_ms: u64,
@@ -88,7 +89,7 @@ pub struct Refusal {
 pub enum Reason {
     /// Another ballot was promised or accepted.
     Promised,
-    /// The replica has restarted and forgotten its promises, and one of them may have been higher than this ballot.
+    /// The ballot may be lower than a promise that the replica forgot when it restarted.
     Horizon,
     /// The ballot is at or below the partition's floor, up to which the replica refuses all ballots.
     Floor,
@@ -155,8 +156,10 @@ pub fn admit(
 fn admit_ballot(slot: &Slot, guard: &Guard, claim: &Claim) -> Result<(), Refusal> {
     admit(slot, guard, claim.epoch, claim.generation)?;
     let latest = Timestamp::from_ms(guard.now_ms).plus_ms(guard.max_skew_ms);
-    // Refuse a ballot that is too far in the future, unless it comes from `Ballot::asked_past`. Such a ballot is ahead on
-    // purpose, to exceed one that was issued by a fast clock.
+    // Refuse a ballot that is too far in the future.
+    //
+    // Ballots from `Ballot::asked_past` are exempt. They are ahead on purpose, to exceed a ballot that a fast clock issued
+    // earlier.
     if claim.ballot.time > latest && !claim.ballot.is_asked() {
         return Err(refusal(slot, guard, Reason::ClockAhead));
     }
@@ -185,11 +188,11 @@ pub fn prepare(slot: &Slot, guard: &Guard, claim: &Claim) -> Result<(), Refusal>
     Ok(())
 }
 
-/// Refuses an Accept until this replica's own clock reaches `not_before_ms`. This is for writes that are allowed only once an
-/// object lock has expired at that time.
+/// Refuses an Accept until this replica's own clock reaches `not_before_ms`. That is the expiry time of an object lock that would
+/// forbid the write.
 ///
-/// This applies to every Accept, even one that rewrites an existing value. Otherwise a value that a minority accepted too early
-/// would become chosen when the next proposer rewrites it.
+/// Rewrites of an existing value are checked too. Suppose that a minority accepted the value too early. Without the check, the
+/// next proposer's rewrite would make that value chosen.
 ///
 /// # Errors
 /// The refusal to send back.
@@ -200,8 +203,10 @@ pub fn await_time(slot: &Slot, guard: &Guard, not_before_ms: u64) -> Result<(), 
     }
 }
 
-/// Whether an Accept (or the replay of one) may be accepted. If [`Accepting::Append`], raise `slot.promised` and `slot.accepted`
-/// to the claim's ballot at once, and `slot.durable` after the fsync.
+/// Decides whether to accept an Accept request, which may be a replay.
+///
+/// If the result is [`Accepting::Append`], the caller must raise `slot.promised` and `slot.accepted` to the claim's ballot at
+/// once. It raises `slot.durable` after the fsync.
 ///
 /// # Errors
 /// The refusal to send back.

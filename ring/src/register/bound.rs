@@ -27,8 +27,9 @@ pub const fn may_adopt(bound: Timestamp, now_ms: u64, age_ms: u64) -> bool {
     bound.0 <= Timestamp::from_ms(now_ms.saturating_sub(age_ms)).0
 }
 
-/// Returns the cut-off time to send to replicas, so that they refuse operations that began before it. It lies `age_ms + skew_ms`
-/// in the past, so that even a replica whose clock lags by `skew_ms` finds it old enough.
+/// Returns a cut-off time to send to replicas. They will refuse operations that began before the cut-off.
+///
+/// The cut-off must be at least `age_ms` old, even on a replica whose clock lags by `skew_ms`. So both are subtracted.
 #[must_use]
 pub const fn to_ask_for(now_ms: u64, age_ms: u64, skew_ms: u64) -> Timestamp {
     Timestamp::from_ms(now_ms.saturating_sub(age_ms).saturating_sub(skew_ms))
@@ -36,8 +37,8 @@ pub const fn to_ask_for(now_ms: u64, age_ms: u64, skew_ms: u64) -> Timestamp {
 
 /// Whether an operation that began at `born` has not taken effect and never can.
 ///
-/// The caller must first have rewritten the key's value successfully with `bound` in the Prepare, which makes a majority refuse
-/// operations older than `bound`. `is_named` says whether the rewritten value refers to the operation.
+/// The caller must first rewrite the key's value successfully, with `bound` in the Prepare. After that, a majority of replicas
+/// refuses operations that began before `bound`. `is_named` says whether the rewritten value refers to the operation.
 #[must_use]
 pub const fn is_dead(born: Timestamp, bound: Timestamp, is_named: bool) -> bool {
     born.0 < bound.0 && !is_named

@@ -1,17 +1,20 @@
 //! Decides when a tombstone, the marker of a deleted key, may be dropped (docs/internals/design/garbage.md).
 //!
-//! There are three steps. First, every member of the partition confirms that it durably holds the tombstone at the same ballot,
-//! with no write queued. Then all members durably raise their *floor*, the ballot up to which they refuse all writes, to at least
-//! that ballot. Finally they drop the tombstone, if the key still has exactly that ballot. The members must answer in the same
-//! epoch (membership version), and the partition must not be moving. Each condition rules out a race:
+//! Dropping a tombstone takes three steps:
 //!
-//! - *every member*: a member that missed the delete holds an older value, and a majority that has dropped the tombstone would
-//!   mistake that value for a new write;
-//! - *nothing queued*: a write on its way to disk is newer, and supersedes the tombstone;
-//! - *one epoch, not moving*: a member that joined meanwhile may have copied something older;
-//! - *the floor*: a delayed Accept or replay of an older value would find an empty register after the drop, and be accepted;
-//!   below the floor it is always refused;
-//! - *exactly that ballot*: a value written between the check and the drop survives.
+//! 1. Every member of the partition confirms that it durably holds the tombstone, at the same ballot, with no write queued.
+//! 2. Every member durably raises its *floor* to at least that ballot. A member refuses all ballots up to its floor.
+//! 3. Every member drops the tombstone, if the key still has exactly that ballot.
+//!
+//! Each condition rules out a race:
+//!
+//! - A member that missed the delete still holds an older value. Without the tombstone, that value would look like a new write.
+//! - A queued write is newer than the tombstone, and supersedes it.
+//! - Without the floor, a delayed or replayed Accept of an older value would find an empty register, and succeed.
+//! - The key may be written again after step 1. The check in step 3 keeps that new value.
+//!
+//! A member that joined meanwhile could also have copied an older value. So the partition must not be moving, and all members
+//! must answer in the same epoch (membership version).
 
 use crate::ballot::Ballot;
 use crate::invariant;
@@ -36,9 +39,10 @@ pub enum Verdict<K> {
     /// Nothing can be dropped: a member has not answered, the partition is moving, or every key has been written since its
     /// deletion.
     No,
-    /// A member missed some of the deletes, so send it those tombstones first. Dropping tombstones makes members refuse all
-    /// ballots up to theirs. After that, the missed ones could not simply be resent, and each would need a full Prepare and
-    /// Accept.
+    /// A member is missing some of the tombstones. Send them to that member before dropping any tombstone.
+    ///
+    /// Dropping a tombstone makes all members refuse ballots up to that tombstone's ballot. A missing tombstone with a lower
+    /// ballot could then no longer be resent. It would need a full Prepare and Accept.
     Behind,
     /// The tombstones in `rows` may be dropped. First make all members refuse ballots up to `floor`, so that a delayed write
     /// cannot bring a deleted key back.
@@ -141,7 +145,8 @@ mod tests {
         let all = judged(&[(1, &[Same, Same]), (2, &[Same, Same]), (3, &[Same, Same])]);
         let rows = vec![('a', at(5)), ('b', at(7))];
         assert_eq!(all, Verdict::Collect { floor: at(7), rows });
-        // A key that has been written since its deletion is not dropped, so its ballot does not count towards `floor`.
+        // Key 'b' was written again after its deletion, so only the tombstone of 'a' is dropped. `floor` is the ballot of that
+        // tombstone.
         let some = judged(&[(1, &[Same, Newer]), (2, &[Same, Same]), (3, &[Same, Same])]);
         let rows = vec![('a', at(5))];
         assert_eq!(some, Verdict::Collect { floor: at(5), rows });

@@ -6,19 +6,22 @@
 
 use crate::hlc::Timestamp;
 
-/// One disk's promise horizon: a time, recorded on the disk in advance, beyond which it has promised no ballot.
+/// One disk's promise horizon: the latest ballot time that the disk may promise. The horizon is stored on disk ahead of time, so
+/// that single promises need not be stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Horizon {
-    /// The value of `recorded` at startup. Ballots up to this time are refused, because the restart may have forgotten promises
-    /// up to it.
+    /// The value of `recorded` at startup. Ballots up to this time are refused, because promises made before the restart are
+    /// forgotten.
     restart: Timestamp,
     /// The time limit for promises that is stored on disk now. No ballot with a later time may be promised.
     recorded: Timestamp,
 }
 
 impl Horizon {
-    /// How far beyond a requested ballot the limit for promises is set, in milliseconds, so that the next ballots need no disk
-    /// write.
+    /// How far ahead of a requested ballot's time the horizon is set, in milliseconds.
+    ///
+    /// The horizon is the latest ballot time that may be promised, and is stored on disk. Setting it ahead saves a disk write for
+    /// the next ballots.
     pub const AHEAD_MS: u64 = 1_000;
 
     /// Creates the state at startup. `recorded` is the time limit for promises that was found on disk, or [`Timestamp::ZERO`] on
@@ -49,15 +52,20 @@ impl Horizon {
         time <= self.recorded
     }
 
-    /// Returns the time limit to store on disk so that a ballot at `wanted`, and those shortly after it, can be promised. It is
-    /// never lower than the one on disk. It does not depend on the local clock, so a wrong clock cannot push it into the future.
+    /// Returns the horizon that must be stored on disk before a ballot at time `wanted` can be promised. The horizon is the
+    /// latest ballot time that may be promised.
+    ///
+    /// The result leaves a margin for the next ballots, and is never below the stored horizon. The local clock is not used, so a
+    /// wrong clock cannot push the horizon into the future.
     #[must_use]
     pub fn next(&self, wanted: Timestamp) -> Timestamp {
         self.recorded.max(wanted.plus_ms(Self::AHEAD_MS))
     }
 
-    /// Whether a ballot at `time` is close to the stored limit for promises, so that a later limit should be written before
-    /// requests have to wait for it. Close means within half of [`Horizon::AHEAD_MS`].
+    /// Whether it is time to store a later horizon, before requests have to wait for that write. The horizon is the latest ballot
+    /// time that may be promised.
+    ///
+    /// Returns true once a ballot's `time` comes within half of [`Horizon::AHEAD_MS`] of the stored horizon.
     #[must_use]
     pub fn wants_renewal(&self, time: Timestamp) -> bool {
         self.recorded < time.plus_ms(Self::AHEAD_MS / 2)
@@ -68,8 +76,10 @@ impl Horizon {
         self.recorded = self.recorded.max(recorded);
     }
 
-    /// Returns how many milliseconds a restarted disk must wait until it can promise ballots, or 0 if it already can. A ballot
-    /// must be later than `self.restart`, but at most `max_skew_ms` ahead of the clock, and at first no ballot may satisfy both.
+    /// Returns how many milliseconds a restarted disk must wait until it can promise ballots, or 0 if it already can.
+    ///
+    /// The disk refuses ballots up to the time `self.restart`. It also refuses ballots more than `max_skew_ms` ahead of its
+    /// clock. If `self.restart` is far enough in the future, every ballot is refused until the clock catches up.
     #[must_use]
     pub fn wait_ms(&self, now_ms: u64, max_skew_ms: u64) -> u64 {
         self.restart
@@ -103,7 +113,8 @@ mod tests {
     fn what_was_recorded_before_a_restart_is_refused_and_not_granted_again() {
         let horizon = Horizon::after_start(at(11_000));
         assert_eq!(horizon.refused_up_to(), at(11_000));
-        // Even the lowest ballot that is not refused cannot be promised until a later limit is stored on disk.
+        // The stored limit for promises is still 11,000. So a later ballot cannot be promised either, until a new limit is
+        // stored.
         assert!(!horizon.covers(at(11_000).next()));
     }
 

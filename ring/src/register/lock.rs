@@ -1,8 +1,10 @@
 //! Object lock: which versions may be removed, and how a retention may change (docs/internals/design/versions.md).
 //!
-//! A write checks the lock against the key's current value, like any other precondition. But expiry also depends on the time, and
-//! the writer's clock may be wrong. So a write that relies on an expired retention carries the expiry time, and each replica
-//! refuses it until its own clock has reached that time ([`super::acceptor::await_time`]).
+//! A write checks the lock against the key's current value, like any other precondition.
+//!
+//! Whether a retention has expired also depends on the time, and the writer's clock may be wrong. So a write that relies on an
+//! expiry carries the expiry time. Each replica refuses the write until its own clock reaches that time
+//! ([`super::acceptor::await_time`]).
 
 use crate::id::Generation;
 use serde::{Deserialize, Serialize};
@@ -67,9 +69,11 @@ impl Lock {
         self.retention.map_or(Ok(0), |held| held.end(now_ms))
     }
 
-    /// Checks that `next` may replace the version's retention. `may_bypass` is set if the requester may end governance early. If
-    /// the change is allowed only because the retention has expired, returns the expiry time for replicas to confirm, as
-    /// [`Lock::removal`] does. Otherwise returns 0.
+    /// Checks that `next` may replace the object version's retention. `may_bypass` is set if the requester may end governance
+    /// early.
+    ///
+    /// Usually returns 0. If the change is allowed only because the retention has expired, returns the expiry time instead.
+    /// Replicas must confirm that this time has passed, as for [`Lock::removal`].
     ///
     /// # Errors
     /// The current retention, if it forbids the change.
@@ -123,7 +127,7 @@ mod tests {
         for mode in [Mode::Governance, Mode::Compliance] {
             let mut lock = locked(mode);
             assert_eq!(lock.removal(END - 1), Err(Held::Retention(mode)));
-            // The removal is allowed, and returns the expiry time for each replica to check against its own clock.
+            // `removal` now succeeds. It returns the retention's expiry time, for each replica to check against its own clock.
             assert_eq!(lock.removal(END), Ok(END));
             lock.legal_hold = Some(true);
             assert_eq!(lock.removal(u64::MAX), Err(Held::Hold));
@@ -149,8 +153,8 @@ mod tests {
             let lock = locked(held);
             assert_eq!(lock.change(next, END - 1, true).is_ok(), with_right);
             assert_eq!(lock.change(next, END - 1, false).is_ok(), without);
-            // After the expiry, every change is allowed. A change that relies on the expiry returns that time, for replicas to
-            // check against their own clocks.
+            // Once the retention has expired, every change is allowed. If the change was forbidden until then, `change` returns
+            // the expiry time, for replicas to check against their own clocks.
             let waits = if without { 0 } else { END };
             assert_eq!(lock.change(next, END, false), Ok(waits));
         }

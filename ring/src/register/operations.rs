@@ -18,8 +18,9 @@ pub struct OperationRecord {
     pub answer: Vec<u8>,
 }
 
-/// The last few operations that were applied to a key, oldest first. `since` is the ballot of the newest operation that has been
-/// dropped from the list.
+/// The last few operations that were applied to a key, oldest first.
+///
+/// Older operations are dropped from the list. `since` is the ballot of the operation that was dropped last.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct RecentOperations {
     recent: Vec<OperationRecord>,
@@ -30,8 +31,10 @@ impl RecentOperations {
     /// How many operations a value remembers.
     pub const KEPT: usize = 8;
 
-    /// Returns an empty history, for a key that has no stored value. The key may have been written, deleted and purged at ballots
-    /// up to `floor` ([`super::proposer::View::floor`]), so operations up to that ballot count as forgotten.
+    /// Returns an empty list of operations, for a key that has no stored value.
+    ///
+    /// The key may still have a past: it could have been written, deleted and purged at ballots up to `floor`
+    /// ([`super::proposer::View::floor`]). So the list treats all operations up to `floor` as forgotten.
     #[must_use]
     pub fn after_empty(floor: Ballot) -> Self {
         Self {

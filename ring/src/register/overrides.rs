@@ -1,8 +1,10 @@
 //! Pending changes to an object's older versions (docs/internals/design/versions.md).
 //!
-//! Each older version is stored in a row of its own, apart from the key's value. If writers changed that row directly, two of
-//! them could miss each other's change. So a change is first recorded in the key's value, as an *override* that takes precedence
-//! over the row. Once a later write has seen the override chosen, it applies the override to the row, and only then drops it.
+//! Each older version is stored in a row of its own, apart from the key's value. If writers changed that row directly, two
+//! writers could miss each other's change.
+//!
+//! So a change is first recorded in the key's value, as an *override*. An override takes precedence over the row. Later, a writer
+//! that has seen the override chosen applies it to the row. Only then is the override dropped.
 
 use super::versions::Versions;
 use crate::ballot::Ballot;
@@ -16,8 +18,10 @@ enum Override<T> {
     Amended(T),
 }
 
-/// The changes to a key's older versions that are decided, but may not have been written to those versions' own rows yet. There
-/// is at most one per version. They supplement [`Versions::removed`], which can hold only a single removal.
+/// Pending changes to a key's older versions, at most one per version. Each change is decided, but the stored version may not
+/// reflect it yet.
+///
+/// This list supplements [`Versions::removed`], which can hold only a single removal.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Overrides<T>(Vec<(Ballot, Override<T>)>);
 
@@ -40,14 +44,17 @@ impl<T> Overrides<T> {
         self.0.push((id, Override::Amended(object)));
     }
 
-    /// Drops the pending change to version `id`. The caller must write that change to the version's own row before it stores this
-    /// list, or the change is lost.
+    /// Drops the pending change to object version `id` from this list.
+    ///
+    /// The caller must apply the change to the stored version before storing the shortened list. Otherwise the change is lost.
     pub fn forget(&mut self, id: Ballot) {
         self.0.retain(|(other, _)| *other != id);
     }
 
-    /// Drops the pending amendment of each version for which `keeps_row` is false, because that version was removed or has become
-    /// the newest. Pending removals stay.
+    /// Drops the pending amendments of the versions for which `keeps_row` returns false. Pending removals are kept.
+    ///
+    /// `keeps_row` says whether a version is still stored as an older version. That ends when the version is removed or becomes
+    /// the newest.
     pub fn prune(&mut self, keeps_row: impl Fn(Ballot) -> bool) {
         self.0
             .retain(|(id, entry)| matches!(entry, Override::Removed) || keeps_row(*id));

@@ -50,8 +50,9 @@ pub enum Step {
 pub enum Value {
     /// The operation's own new value.
     New,
-    /// The register's current value (the one with the highest ballot among the promises), rewritten unchanged with its body. This
-    /// is called an identity write. If the register is empty, a tombstone is written.
+    /// The register's current value, rewritten unchanged with its body. This is called an identity write.
+    ///
+    /// The current value is the one with the highest ballot among the promises. If the register is empty, a tombstone is written.
     Same,
 }
 
@@ -64,10 +65,13 @@ pub enum Decision {
     AlreadyDone,
     /// A precondition fails (HTTP 412 or 404), or there is nothing to do.
     Refuse,
-    /// Make sure that a majority holds the current value. Rewrite it unchanged, unless the promises already show that.
+    /// Make sure that a majority holds the current value. If the promises do not show such a majority, rewrite the value
+    /// unchanged.
     Settle,
-    /// Rewrite the current value unchanged at this attempt's ballot, even if a majority already holds it. This repairs replicas
-    /// that missed the value and now refuse its original ballot as too low (docs/internals/design/repair.md).
+    /// Rewrite the current value unchanged at this attempt's ballot, even if a majority already holds the value.
+    ///
+    /// Repair needs this for a replica that missed the value. That replica may by now refuse the value's original ballot as too
+    /// low (docs/internals/design/repair.md).
     Rewrite,
 }
 
@@ -97,11 +101,11 @@ pub struct View<'a, S> {
     pub holder: Option<Replica>,
     /// Whether a majority durably holds exactly the ballot `accepted`, so that it is known to be chosen.
     pub is_settled: bool,
-    /// The highest ballot at which a tombstone of this key may have been dropped.
+    /// The highest ballot at which a tombstone of this key may have been dropped. This is the lowest floor among the promises.
     ///
-    /// Before a tombstone is dropped, all members raise their floor (the ballot up to which they refuse writes) to cover it. So
-    /// the lowest floor among the promises is a safe limit. A higher floor on one member may just be the result of a partition
-    /// move (docs/internals/design/moves.md).
+    /// A member's floor is the ballot up to which it refuses writes. Before a tombstone is dropped, every member raises its floor
+    /// to at least the tombstone's ballot. So even the lowest floor covers all dropped tombstones. A single member's floor can be
+    /// higher merely because the partition moved (docs/internals/design/moves.md).
     pub floor: Ballot,
 }
 
@@ -152,8 +156,8 @@ impl<S> Proposer<S> {
 
     /// Begins an attempt at a fresh ballot: send a Prepare to every member. Replies to earlier attempts must no longer be fed in.
     pub fn start(&mut self, ballot: Ballot) {
-        // A retry may use a lower ballot if a fast clock was corrected, but not after the operation has sent its own value in an
-        // Accept.
+        // Once the operation has sent its own value in an Accept, its ballot must never fall. Before that, a retry may use a
+        // lower ballot, because a fast clock may have been corrected.
         invariant!(
             self.first_accept.is_none() || ballot >= self.ballot,
             "after an Accept, the ballot fell from {:?} to {ballot:?}",
@@ -202,8 +206,8 @@ impl<S> Proposer<S> {
 
         match reply {
             Ok(promise) if promise.accepted >= self.ballot => {
-                // The replica accepted a higher ballot between promising and replying, for example while it waited for an fsync.
-                // Our lower ballot cannot build on that value, so count the reply as a refusal.
+                // The replica promised our ballot, but then accepted a higher one before it replied. That can happen while it
+                // waits for an fsync. We cannot build on a value whose ballot is above ours, so count the reply as a refusal.
                 self.note_past(from, promise.accepted.max(promise.floor));
                 let verdict = self.tally.record(from, false);
                 self.after(verdict)
@@ -251,8 +255,10 @@ impl<S> Proposer<S> {
                 .iter()
                 .any(|(from, promise)| *from == replica && promise.accepted == highest.accepted)
         };
-        // Take the lowest floor (the ballot up to which tombstones may have been dropped), but ignore replicas whose value
-        // `pass_over` skipped. Such a replica may have replied before a drop, so its floor may be too low.
+        // Take the lowest floor. Tombstones may have been dropped up to that ballot.
+        //
+        // `counted` leaves out the replicas whose value `pass_over` skipped. Such a replica may have replied before a tombstone
+        // was dropped, so its floor may be too low.
         let floor = self.counted().map(|(_, promise)| promise.floor).min()?;
         Some(View {
             accepted: highest.accepted,
@@ -288,15 +294,17 @@ impl<S> Proposer<S> {
         }
     }
 
-    /// Tries to skip the newest value that the promises reported, and returns whether it did. Call this if the value cannot be
-    /// rewritten because its body is unavailable. `full` is the number of replicas that the partition should have.
+    /// Tries to skip the newest value that the promises reported. Call this if that value cannot be rewritten because its body is
+    /// unavailable. `full` is the number of replicas that the partition should have.
     ///
-    /// The value is skipped only if the promises prove that no majority has accepted it. No majority ever will, because those
-    /// replicas have now promised a higher ballot. `view` then shows the value with the next lower ballot: call
+    /// Returns whether the value was skipped. If so, `view` shows the value with the next lower ballot, and the caller must call
     /// [`Proposer::decide`] again.
     ///
+    /// The value is skipped only if the promises prove that no majority has accepted it. Nor can it gain a majority later,
+    /// because the promising replicas now refuse its ballot.
+    ///
     /// No chosen value can lie between the skipped value and the next lower one. A replica that had accepted such a value would
-    /// have reported its ballot, or a higher one.
+    /// have reported that value's ballot, or a higher one.
     pub fn pass_over(&mut self, full: usize) -> bool {
         let highest = self.counted().map(|(_, promise)| promise.accepted).max();
         let Some(highest) = highest.filter(|highest| !highest.is_zero()) else {
@@ -306,8 +314,8 @@ impl<S> Proposer<S> {
         let is_without = |replica: Replica| {
             let mut promises = self.promises.iter();
             promises.any(|(from, promise)| {
-                // Check the floor too. Replicas may drop tombstones up to their floor, so one whose floor has reached `highest`
-                // may have held the value and no longer show it.
+                // A lower `accepted` alone does not prove that the replica never had the value. The value could be a tombstone,
+                // and a replica may drop tombstones with ballots up to its `floor`. So `floor` must be lower too.
                 *from == replica && promise.accepted.max(promise.floor) < highest
             })
         };
@@ -322,9 +330,10 @@ impl<S> Proposer<S> {
         true
     }
 
-    /// Takes the caller's decision about the current value, and returns the next step. `since` is the ballot up to which that
-    /// value has forgotten which operations were applied ([`super::operations::RecentOperations::since`]). For an empty register,
-    /// pass `View::floor`.
+    /// Takes the caller's decision about the current value, and returns the next step.
+    ///
+    /// A value lists the operations that were recently applied to it. Operations with ballots up to `since` may be missing from
+    /// that list. Pass [`super::operations::RecentOperations::since`], or `View::floor` if the register is empty.
     pub fn decide(&mut self, decision: Decision, since: Ballot) -> Step {
         let Some(view) = self.view() else {
             return Step::Wait;
@@ -345,7 +354,8 @@ impl<S> Proposer<S> {
             }
         }
 
-        // After `pass_over`, always write. The skipped value is still stored, and a later round would find it again.
+        // If `pass_over` skipped a value, always write. Otherwise the skipped value would keep the highest ballot, and a later
+        // attempt would find it again.
         let is_settled = is_settled && self.passed_over.is_none();
         let needs_no_write = is_settled && self.first_accept.is_none();
         match decision {
@@ -391,8 +401,10 @@ impl<S> Proposer<S> {
         }
     }
 
-    /// Ends the operation after its deadline has passed. Returns `Outcome::Unknown` if its value was sent and may take effect.
-    /// Otherwise returns `Err` with the refusal, if any: nothing was or will be applied.
+    /// Ends the operation after its deadline has passed.
+    ///
+    /// Returns `Outcome::Unknown` if the operation's value was sent in an Accept, and so may still take effect. Otherwise nothing
+    /// was or will be applied, and the result is `Err` with the refusal, if there was one.
     pub fn give_up(&mut self) -> Result<Outcome, Option<Refusal>> {
         self.phase = Phase::Done;
         match self.first_accept {
@@ -437,11 +449,11 @@ impl<S> Proposer<S> {
         }
     }
 
-    /// Returns the lowest ballot that the next attempt must exceed to satisfy a majority (of both the old and the new members
-    /// during a move). Returns `None` if too few have answered.
+    /// Returns the lowest ballot that the next attempt must exceed to satisfy a majority. During a move, both the old and the new
+    /// members need such a majority. Returns `None` if too few have answered.
     ///
-    /// Only a majority counts, so that one replica that has just restarted, or whose clock is far ahead, does not hold up the
-    /// others.
+    /// The remaining replicas are ignored on purpose. A replica may ask for a very high ballot after a restart, or if its clock
+    /// is fast. That must not hold up the others.
     #[must_use]
     pub fn asked(&self) -> Option<Ballot> {
         let mut wanted: Vec<Ballot> = self.pasts.iter().map(|(_, past)| *past).collect();
@@ -457,15 +469,19 @@ impl<S> Proposer<S> {
         wanted.iter().copied().find(passes)
     }
 
-    /// Returns the ballot that the next attempt must exceed: enough for a majority or, if too few answered, for all that did.
+    /// Returns the ballot that the next attempt must exceed in order to satisfy a majority.
+    ///
+    /// If fewer than a majority answered, returns the highest ballot that any member asked for.
     fn past(&self) -> Ballot {
         let wanted = self.pasts.iter().map(|(_, past)| *past);
         let asked = self.asked().or_else(|| wanted.max());
         asked.unwrap_or(self.ballot).max(self.ballot)
     }
 
-    /// Abandons the attempt because replicas refused a write that must precede the Accept, such as saving the previous object
-    /// version in its own row. Both writes use the same ballot, so the next one must also satisfy `refusals`.
+    /// Abandons the attempt, because replicas refused a write that had to precede the Accept. An example is the write that saves
+    /// the previous object version.
+    ///
+    /// Such a write uses the attempt's ballot. So the next attempt's ballot must be high enough to overcome `refusals`.
     pub fn refuse_row(&mut self, refusals: Vec<(Replica, Refusal)>) -> Step {
         for (from, refusal) in refusals {
             self.note(from, refusal);
@@ -501,11 +517,14 @@ impl<S> Proposer<S> {
         self.abandon()
     }
 
-    /// Whether an attempt whose ballot was too low should wait for more answers, to learn which ballot a majority requires.
+    /// Whether a failed attempt should wait for more replies before it retries. If the ballot was too low, the replies tell how
+    /// high the next ballot must be.
     ///
-    /// For example, if one of three members is unreachable, the first refusal already fails the attempt. But a retry uses a
-    /// ballot far ahead of the clock only if a majority is known to require it (docs/internals/design/clocks.md). Without the
-    /// third member's reply, every retry would be too low again.
+    /// A retry may use a ballot far ahead of the clock only if a majority is known to require that
+    /// (docs/internals/design/clocks.md).
+    ///
+    /// Suppose that one of three members is unreachable, and a second refuses the ballot. The attempt has failed, but only one
+    /// member's requirement is known. Without waiting for the third member, every retry would be too low again.
     fn may_learn_more(&self) -> bool {
         let is_too_low = self.refusal.is_some_and(|why| {
             matches!(

@@ -72,8 +72,8 @@ fn refuse_all(proposer: &mut Proposer<u64>) {
     ));
 }
 
-/// Returns a proposer that has sent an Accept of its own value at ballot 1,000, without success. The replicas had reported
-/// `held`.
+/// Returns a proposer whose Accept of its own value, at ballot 1,000, was refused. `held` lists the ballots that two replicas
+/// reported in their promises.
 fn with_own_accept(held: [u64; 2]) -> Proposer<u64> {
     let mut proposer = started(3);
     promised(&mut proposer, 1_000, held);
@@ -172,8 +172,8 @@ fn absence_is_no_proof_where_the_memory_does_not_reach_back() {
         promised(&mut proposer, 2_000, [1_900, 1_900]);
         let step = proposer.decide(decision, ballot(1_000));
         assert_eq!(step, Step::Done(Outcome::Unknown));
-        // If the value's list of recent operations reaches back to before our first Accept and lacks our operation, then ours was
-        // not applied.
+        // Here the value's list of recent operations covers everything since our first Accept. Our operation is not in the list,
+        // so it was not applied.
         let mut proposer = with_own_accept([0, 0]);
         promised(&mut proposer, 2_000, [1_900, 1_900]);
         assert!(matches!(
@@ -181,7 +181,8 @@ fn absence_is_no_proof_where_the_memory_does_not_reach_back() {
             Step::SendAccept(_)
         ));
     }
-    // If the value lists our operation as applied, it does not matter how far back that list reaches.
+    // The value's list of recent operations includes ours. That proves that ours was applied, even though the list has dropped
+    // some entries.
     let mut proposer = with_own_accept([0, 0]);
     promised(&mut proposer, 2_000, [1_900, 1_900]);
     let step = proposer.decide(Decision::AlreadyDone, ballot(1_500));
@@ -357,8 +358,8 @@ fn one_replica_far_ahead_does_not_hold_the_others_up() {
         panic!("no majority promised");
     };
     assert_eq!(past, ballot(1_500));
-    // If another replica is unreachable, a majority must include replica 1. So the retry must exceed its ballot, although that is
-    // far in the future.
+    // Replica 1 asks for a ballot far in the future. With the other replicas unreachable, the proposer cannot do without
+    // replica 1. So the retry must exceed that ballot.
     let mut proposer = started(3);
     assert_eq!(proposer.on_promise(replica(1), ahead()), Step::Wait);
     assert_eq!(proposer.on_unreachable(replica(2)), Step::Wait);
@@ -368,8 +369,10 @@ fn one_replica_far_ahead_does_not_hold_the_others_up() {
     assert_eq!(past, ballot(90_000));
 }
 
-/// Tries every way in which three replicas can accept three ballots, and every majority that promises. `pass_over` must never
-/// skip a value that a majority accepted, nor fall back to a value that is older than such a one.
+/// `pass_over` skips the newest reported value and falls back to an older one. It must never fall back past a value that a
+/// majority accepted.
+///
+/// The test tries every way in which three replicas can accept three ballots, with every majority that could promise.
 #[test]
 fn only_what_was_never_chosen_is_passed_over() {
     let mut passed = 0;
@@ -405,8 +408,8 @@ fn only_what_was_never_chosen_is_passed_over() {
                 let highest_chosen = (0..3).rev().find(|number| is_chosen(*number));
                 let chosen = highest_chosen.map_or(0, |number| 100 * (u64::from(number) + 1));
                 assert!(view.accepted >= ballot(chosen), "{history:o} {promising:b}");
-                // The value is rewritten even if it is already chosen. Otherwise a later round would find the skipped value
-                // again.
+                // The older value that the proposer falls back to must be rewritten, even if it is already chosen. Otherwise the
+                // skipped value would keep the highest ballot, and a later attempt would find it again.
                 let step = proposer.decide(Decision::Settle, Ballot::ZERO);
                 assert_eq!(step, Step::SendAccept(Value::Same));
             }
@@ -418,7 +421,8 @@ fn only_what_was_never_chosen_is_passed_over() {
 #[test]
 fn what_a_recovery_or_a_move_may_have_taken_witnesses_of_is_not_passed_over() {
     let rules = [
-        // `unsafe-recover` has removed one of three members. That member may have accepted the value, so it must not be skipped.
+        // `unsafe-recover` has removed one of three members. The value must not be skipped, because the removed member may have
+        // accepted it.
         (QuorumRule::stable(vec![replica(1), replica(2)]), false),
         (
             QuorumRule::joint(
@@ -427,8 +431,8 @@ fn what_a_recovery_or_a_move_may_have_taken_witnesses_of_is_not_passed_over() {
             ),
             true,
         ),
-        // Replicas 1 and 5, a majority of the old members, may have accepted the value before the move. So it must not be
-        // skipped, whatever the new members hold.
+        // The value must not be skipped, whatever the new members hold. Replicas 1 and 5 are a majority of the old members, and
+        // may have accepted the value before the move.
         (
             QuorumRule::joint(
                 vec![replica(1), replica(5), replica(2)],
@@ -497,8 +501,11 @@ fn one_floor_below_an_accept_proves_that_no_tombstone_has_hidden_it() {
     }
 }
 
-/// Replica 1 replies before a tombstone at ballot 500 is dropped. The others reply afterwards, with their floors raised to 500.
-/// Once replica 1's value is skipped, the view must report their floor, which is the only trace of the tombstone.
+/// When a replica's value is skipped, the floor in its promise must be ignored too. A floor is the ballot up to which a replica
+/// may have dropped tombstones.
+///
+/// Replica 1 replies first. Then a tombstone at ballot 500 is dropped, so the other replicas reply with a floor of 500. After
+/// replica 1's value is skipped, the view must show 500, because no other trace of the tombstone is left.
 #[test]
 fn the_floor_of_a_promise_that_is_passed_over_does_not_count() {
     let mut proposer = started(3);

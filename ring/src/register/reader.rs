@@ -1,7 +1,9 @@
-//! The reader: when a read may be answered (docs/internals/design/register.md).
+//! Decides when a read of a register may be answered (docs/internals/design/register.md).
 //!
-//! A read is done when any majority agrees on one accepted *ballot*, even if a straggler reports a higher one: the agreed value
-//! is chosen, and nothing higher was chosen before the read began. The empty register is ballot zero, and is not a special case.
+//! A read is done when any majority of replicas reports the same accepted ballot. An empty register simply counts as ballot zero.
+//!
+//! It does not matter if another replica reports a higher ballot. Had that ballot been chosen before the read began, a member of
+//! the majority would have known of it.
 
 use crate::ballot::Ballot;
 use crate::quorum::{QuorumRule, Replica, Tally, Verdict};

@@ -10,17 +10,21 @@ use serde::{Deserialize, Serialize};
 
 /// Records when an object version was written and when it was replaced, to decide which snapshots include it.
 ///
-/// Both moments are given as the bucket's generation, a counter that each snapshot raises. If the bucket had no snapshots at that
-/// moment, 0 is stored instead. That is precise enough, because every later snapshot has a higher generation anyway.
+/// Each moment is recorded as the bucket's generation, a counter that rises with each snapshot. While a bucket has no snapshots,
+/// 0 is recorded instead. Zero correctly places the moment before all future snapshots.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Stamp {
     /// The bucket's generation (a counter that each snapshot raises) when the version was written.
     pub generation: Generation,
-    /// The bucket's generation (a counter that each snapshot raises) when a newer version replaced this one. A failed write can
-    /// leave it too high, but never too low.
+    /// The bucket's generation at the time when a newer version replaced this one. The generation is a counter that rises with
+    /// each snapshot.
+    ///
+    /// After a failed write, this value can be too high. It is never too low.
     pub until: Generation,
-    /// A shortcut for reading snapshots: the id of the oldest in a run of consecutive versions that ends with this one. None of
-    /// them was written before `generation`, so a reader of an older snapshot can skip them all.
+    /// Lets the reader of a snapshot skip many object versions at once.
+    ///
+    /// All versions from the id `run_start` up to this version were written in `generation` or later. So an older snapshot
+    /// contains none of them.
     pub run_start: Option<Ballot>,
     /// Whether the version was deleted, and is kept only for snapshots. This flag is not serialised: it comes from the key's
     /// [`Hidden`] list.
@@ -33,8 +37,9 @@ pub struct Stamp {
 pub struct Hidden(Vec<(Ballot, Generation, Generation)>);
 
 impl Hidden {
-    /// Records that version `id` is deleted, but kept for existing snapshots. `now` is the bucket's current generation, a counter
-    /// that each snapshot raises.
+    /// Records that object version `id` is deleted, but kept for existing snapshots.
+    ///
+    /// `now` is the bucket's current generation. The generation is a counter that rises with each snapshot.
     pub fn add(&mut self, id: Ballot, stamp: Stamp, now: Generation) {
         self.0.push((id, stamp.generation, stamp.until.min(now)));
     }

@@ -37,8 +37,10 @@ pub struct Version {
 pub struct Versions {
     /// The newest version, which the key's register itself holds.
     pub newest: Option<Version>,
-    /// The id of S3's "null" version (written while versioning was off or suspended), unless that is the newest version. It may
-    /// have been removed since.
+    /// The id of the key's "null" version, or `None` if that is the newest version or does not exist. S3 gives this name to a
+    /// version written while versioning was off or suspended.
+    ///
+    /// The id can be stale: the version may have been removed since.
     pub null: Option<Ballot>,
     /// The id of the most recently removed version. Its stored row may not have been deleted yet, and readers must ignore it.
     pub removed: Option<Ballot>,
@@ -49,11 +51,14 @@ pub struct Versions {
 pub struct Change {
     /// What the register records afterwards.
     pub next: Versions,
-    /// The id of the version that this change supersedes as the newest. Older versions are stored in rows of their own, so the
-    /// caller must first write it to its row.
+    /// The id of the version that was the newest until this change, if that version is to be kept.
+    ///
+    /// Each older version is stored in a row of its own. The caller must write this version's row before proposing the change.
     pub keeps: Option<Ballot>,
-    /// The id of a version that an earlier change removed. The caller must first overwrite its stored row with a tombstone,
-    /// because `next` no longer records the removal.
+    /// The id of a version that an earlier change removed, but that may still be stored.
+    ///
+    /// `next` no longer records that removal. So the caller must overwrite the stored version with a tombstone before proposing
+    /// this change.
     pub drops: Option<Ballot>,
 }
 
@@ -105,8 +110,9 @@ impl Versions {
         }
     }
 
-    /// Returns the change that completes the last removal and clears `removed`. If the key has no versions left, its register is
-    /// then empty and can be dropped.
+    /// Returns the change that finishes removing the version in `self.removed`, and clears that field.
+    ///
+    /// If that was the key's last version, the key's register is then empty and can be dropped.
     #[must_use]
     pub fn tidy(&self) -> Change {
         Change {
@@ -183,14 +189,14 @@ mod tests {
         let behind = old.put(version(2));
         assert_eq!(behind.keeps, Some(at(1)));
         assert_eq!(behind.next.null_version(), Some(at(1)));
-        // A second null version removes the first, whose id is recorded because its row still exists.
+        // A second null version removes the first one. The first one is still stored, so its id is recorded in `removed`.
         let again = behind.next.put(null(3));
         assert_eq!((again.keeps, again.drops), (Some(at(2)), None));
         assert_eq!(again.next.null_version(), Some(at(3)));
         assert!(!again.next.counts_row(at(1)));
         assert!(again.next.counts_row(at(2)));
-        // If the newest version is null, a new null version replaces it without saving it. The old id is recorded as removed, in
-        // case a row was stored for it.
+        // A new null version replaces the newest version, which is also null. The replaced version is not saved as an older
+        // version. Its id is still recorded as removed, in case an earlier attempt saved it.
         let over = again.next.put(null(4));
         assert_eq!((over.keeps, over.drops), (None, Some(at(1))));
         assert_eq!(over.next.removed, Some(at(3)));

@@ -6,8 +6,10 @@ use proptest::prelude::*;
 
 #[test]
 fn one_more_disk_of_any_size_adds_capacity() {
-    // Each case lists the disks per node, the new disk's id and size, and the most usable bytes that it can add. That maximum
-    // assumes up to two fragments of a chunk per node, and one per disk.
+    // Each case adds one disk, with the id `new` and the size `bytes`. `disks` lists how many disks each node has beforehand.
+    //
+    // `gain` is the largest possible increase in usable bytes. It assumes that a node may hold two fragments of a chunk, and a
+    // disk one.
     for (disks, new, bytes, gain) in [
         (&[1; 6][..], 701, 1_000, 666),
         (&[1; 6], 701, 300, 200),
@@ -179,8 +181,8 @@ fn disturb(layout: &mut Layout, kind: u8, pick: usize, bytes: u64) {
 }
 
 proptest! {
-    /// Each intermediate layout must be a valid successor of the one before. That includes that disks keep their positions in a
-    /// partition, and that fragments stay spread over nodes and zones.
+    /// Applies random events, and checks every intermediate layout against the previous one. Disks must keep their positions in a
+    /// partition, and fragments must stay spread over nodes and zones.
     #[test]
     fn after_any_events_the_moves_end_with_fragments_apart(
         disks in prop::collection::vec(1..4_u128, 1..8),
