@@ -241,7 +241,8 @@ impl PlacedBody {
         &self.place
     }
 
-    /// Keeps any extra chunks that hold the chunk list when this value is dropped. See [`Body::keep`] for when to call it.
+    /// Prevents `Drop` from deleting the extra chunks that hold the chunk list, if there are any. See [`Body::keep`] for when to
+    /// call this.
     pub fn keep(&mut self) {
         if let Some(list) = &mut self.list {
             list.keep();

@@ -18,7 +18,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 
-/// The most chunks that a download fetches ahead. More would only push each other out of the processor's cache.
+/// The limit on chunks that a download fetches ahead. Further chunks would only evict the earlier ones from the processor's
+/// cache.
 const READ_AHEAD_MAX: usize = 4;
 
 /// A stream of a body's bytes. An error ends the stream. The caller must then abort the client's connection, so that the client
@@ -119,8 +120,8 @@ impl Download {
             return Ok(None);
         };
 
-        // Do not read ahead while fetches are queueing. If every download queued several, all clients would wait that much longer
-        // for their next bytes.
+        // Do not read ahead while fetches are queueing. Extra fetches would lengthen the queue, and so delay the bytes that other
+        // clients need now.
         while self.may_read_ahead() && !self.is_crowded() {
             self.start_fetch();
         }

@@ -23,12 +23,15 @@ use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep_until};
 
-/// How many times a chunk may be sent to another partition, because too few disks of the previous partition were available.
+/// How many times a chunk may be redirected to another partition. A chunk is redirected when its partition has too few available
+/// disks.
 const MOVES_MAX: u32 = 2;
 /// How many chunks of a body may be arbitrarily short. A chunk ends early if the client is slow or memory is scarce.
 ///
-/// After that many chunks, each further chunk must hold at least `1 / SHORT_CHUNKS_MAX` of the body's expected length, or be
-/// full. The limit exists because the metadata of a multipart upload's part must list all the part's chunks.
+/// Every later chunk must either be full, or hold at least `1 / SHORT_CHUNKS_MAX` of the body's expected length.
+///
+/// This bounds the number of chunks. A bound is needed because each part of a multipart upload lists all its chunks in its
+/// metadata.
 const SHORT_CHUNKS_MAX: usize = 2048;
 /// How many bytes an upload collects in a small buffer before it reserves the memory for a chunk.
 const GATHERED_BYTES_MAX: usize = 16 * 1024;
@@ -86,7 +89,9 @@ impl Coordinator {
         DataKey::new(bytes)
     }
 
-    /// Returns a new data key that will be stored in the clear, for a write or upload that asks for no server-side encryption.
+    /// Returns a new data key for a body whose client has asked for no server-side encryption. The body is encrypted anyway, but
+    /// this key is stored unencrypted.
+    ///
     /// Returns `None` if the cluster [does not encrypt bodies yet](Self::may_seal).
     #[must_use]
     pub fn new_bare_key(&self) -> Option<BodyKey> {
@@ -138,8 +143,9 @@ impl BodyWriter {
         self.expected = usize::try_from(bytes).unwrap_or(usize::MAX);
     }
 
-    /// Moves the computation of the body's MD5 to other threads. `lend` supplies the hash state so far. Returns `None` without
-    /// calling `lend` if there is no memory to buffer the bytes that wait to be hashed.
+    /// Hands the body's MD5 computation over to a thread pool. `lend` supplies the hash state so far.
+    ///
+    /// The pool needs memory to buffer unhashed bytes. If none is available, returns `None` without calling `lend`.
     #[must_use]
     pub fn pool_md5(&self, lend: impl FnOnce() -> Option<Md5>) -> Option<PooledMd5> {
         let inner = &self.coordinator.inner;
@@ -267,8 +273,8 @@ impl BodyWriter {
             .inline_max
             .max(options.inline_max_bytes)
             .min(options.chunk_bytes - 1);
-        // Allow a margin: in a POST form upload, the expected length includes the form's fields, so the file may still fit
-        // inline.
+        // Keep buffering for inline storage even if the expected length is up to 50% too large. In a POST upload, that length
+        // includes the form's other fields, so the file may still fit.
         if self.chunked == 0 && self.expected <= small_max + small_max / 2 {
             small_max
         } else {
@@ -348,8 +354,10 @@ impl BodyWriter {
         })
     }
 
-    /// Returns an id in the previous chunk's partition, to use instead of the random id `drawn`. Returns `None` unless this chunk
-    /// continues a run of full erasure-coded chunks (see [`RUN_CHUNKS`]).
+    /// Tries to keep the next chunk in the previous chunk's partition. Returns an id in that partition, or `None` if the random
+    /// id `drawn` should be used.
+    ///
+    /// Only runs of full erasure-coded chunks are kept together (see [`RUN_CHUNKS`]).
     fn continue_run(&self, drawn: ChunkId) -> Option<ChunkId> {
         let last = self.chunks.last()?;
         code_of(&*self.coordinator.layout()?, drawn)?;

@@ -11,10 +11,10 @@ use tokio::time::{Instant, timeout_at};
 /// How long to wait for a digest. The wait is short, because callers can do without one.
 const DEADLINE: Duration = Duration::from_millis(100);
 
-/// A fingerprint of the layout version and of all rows in the system bucket's partition.
+/// A digest of the layout version and of all rows in the system bucket's partition.
 ///
-/// If two digests are equal, no write succeeded between them. That holds because a majority agreed on each digest, and every
-/// successful write is on at least one member of any majority.
+/// If two digests are equal, no write succeeded in the time between them. A majority must agree on each digest, and any majority
+/// includes a replica that would have that write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CatalogDigest {
     layout_version: u64,

@@ -52,7 +52,7 @@ impl ChunkBuilder {
         }
     }
 
-    /// Appends as much of `data` as fits, and returns how much that is.
+    /// Appends as much of `data` as fits in the chunk, and returns the number of bytes appended.
     pub(super) fn push(&mut self, data: &[u8]) -> usize {
         let data = &data[..data.len().min(self.memory.bytes - self.plain_len)];
         match &mut self.content {

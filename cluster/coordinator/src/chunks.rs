@@ -32,9 +32,10 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
-/// Limits the data that may still be in flight to slow replicas after a majority has stored it, in units of full chunks. The
-/// limit keeps a paused node from filling the gateway's memory. Transfers beyond the limit are cancelled, and the slow replicas
-/// are told later to fetch those chunks from their peers.
+/// How many full chunks may still be in flight to slow replicas after a majority has stored them. This keeps a paused node from
+/// filling the gateway's memory.
+///
+/// Transfers beyond the limit are cancelled. The slow replicas are told later to fetch those chunks from their peers.
 pub(super) const STRAGGLING_CHUNKS: usize = 8;
 
 const WINDOW_INITIAL_CHUNKS: usize = 8;
@@ -121,7 +122,7 @@ pub(super) struct StoreFailure {
     /// Whether so many disks are full that retrying is pointless.
     pub(super) is_full: bool,
     is_stale: bool,
-    /// Whether any replica failed for another reason than being unreachable.
+    /// Whether at least one of the failed replicas was reachable. For example, it refused the chunk or timed out.
     has_reached_any: bool,
     has_timed_out: bool,
 }
@@ -153,13 +154,12 @@ impl StoreFailure {
 }
 
 impl Coordinator {
-    /// Stores a chunk on enough members (disks) of its partition, with retries. While the partition is moving to other disks,
-    /// enough of the old members and enough of the new ones must store the chunk. Starts no further attempt once `abandoned`
-    /// completes.
+    /// Stores a chunk on enough disks of its partition, with retries. Stops retrying once the future `abandoned` completes.
+    ///
+    /// While the partition is moving, the chunk must reach enough of the old disks and also enough of the new ones.
     ///
     /// # Errors
-    /// If too few members stored the chunk in time, or before it was abandoned. Some may hold it, so the caller should
-    /// delete it.
+    /// If too few disks have stored the chunk when retrying stops. Some disks may hold the chunk, so the caller should delete it.
     pub(super) async fn store_chunk(
         &self,
         mut outgoing: OutgoingChunk,
@@ -306,8 +306,10 @@ impl Coordinator {
         }
     }
 
-    /// The replicas to send a chunk to: normally all. If too many bytes are already in flight to slow replicas, those that
-    /// recently failed to answer are skipped, provided that the others are enough.
+    /// Returns the replicas to which a chunk of `len` bytes should be sent. Normally that is all of `recipients`.
+    ///
+    /// If too many bytes are already in flight to slow replicas, we skip the slow and unresponsive ones. We do so only if the
+    /// remaining replicas form a majority.
     fn worth_asking(
         &self,
         place: &Place,
@@ -364,16 +366,18 @@ impl Coordinator {
         }
     }
 
-    /// Deletes chunks from all their replicas after `grace`. An offline replica is told when it returns. A deletion can still be
-    /// lost, if this process exits or a node crashes during the grace period. Garbage collection then finds the chunk, because
-    /// each chunk names its owner.
+    /// Deletes chunks from all their replicas after `grace`. An offline replica is told when it returns.
+    ///
+    /// The deletion can get lost if this process exits, or if a node crashes during `grace`. Garbage collection then deletes the
+    /// chunk, after checking the owner that is recorded with it.
     pub fn delete_chunks(&self, chunks: Vec<ChunkRef>, grace: Duration) {
         if chunks.is_empty() {
             return;
         }
         let Some(view) = self.view() else { return };
         self.inner.hints.forget_chunks(&chunks);
-        // A chunk may still be on its way to its slowest replica: a deletion that overtakes it would leave it behind.
+        // Delay the deletion, because a chunk may still be on its way to its slowest replica. If the deletion ran first, that
+        // replica would keep the chunk.
         let grace = grace.max(self.inner.options.call_timeout);
 
         let mut by_node: HashMap<_, Vec<_>> = HashMap::new();

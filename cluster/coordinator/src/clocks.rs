@@ -1,11 +1,11 @@
-//! Estimates the current time from the clocks of a key's replicas (docs/internals/design/clocks.md).
+//! Estimates the current time from the clocks of a key's replicas (docs/internals/design/clocks.md). Retention and expiry count
+//! from the date of a write, so a single wrong clock must not decide that date.
 //!
-//! Retention and expiry count from the date of a write, so a single wrong clock must not decide that date. The timestamp in the
-//! write's Paxos ballot is not reliable enough. Replicas normally refuse a ballot that is ahead of their clocks. But they accept
-//! a ballot that is behind, and also one that is ahead only because they demanded a ballot that high.
+//! The timestamp in the write's Paxos ballot would not do. It can be too early, because replicas do not check that. It can also
+//! be too late, if the replicas demanded a high ballot.
 //!
-//! Replies to the regular pings carry each node's clock. So a write has to ask for the time only if the last pings are old, or if
-//! this process's clock has been set since then.
+//! Nodes report their clocks in reply to the regular pings. A write sends extra pings only if those replies are old, or if our
+//! own clock has been set since.
 
 use crate::propose::STRAGGLER;
 use crate::view::Place;
@@ -40,7 +40,8 @@ impl ClockBounds {
         latest_ms: u64::MAX,
     };
 
-    /// Combines the bounds of individual replicas' clocks. Returns `None` if those replicas are not a majority.
+    /// Combines each replica's clock bounds into bounds that hold for a majority. Returns `None` if `clocks` does not cover a
+    /// majority.
     fn of_majority(rule: &QuorumRule, clocks: &[(Replica, Self)]) -> Option<Self> {
         let most = |is_so: &dyn Fn(&Self) -> bool| {
             rule.holds(|replica| clocks.iter().any(|(of, it)| *of == replica && is_so(it)))
@@ -96,8 +97,9 @@ impl Sample {
         }
     }
 
-    /// Whether the sample is still valid. It expires with age, and when this process's clock jumps, because whatever set our
-    /// clock may have set the node's too.
+    /// Whether this sample of a node's clock is still valid. A sample expires with age.
+    ///
+    /// It also expires when our own clock jumps, because the node's clock may have been adjusted at the same time.
     fn is_current(&self, now: Instant, own_ms: u64) -> bool {
         let age_ms = elapsed_ms(self.sent, now);
         let step_ms = own_ms.abs_diff(self.own_ms.saturating_add(age_ms));
@@ -160,8 +162,10 @@ impl Coordinator {
         }
     }
 
-    /// Returns how far this process's clock is ahead of the clocks of the system bucket's replicas, or 0 if they agree. Returns
-    /// `None` if no majority of them has answered a recent ping.
+    /// Returns how far this process's clock is ahead of the cluster's time, or 0 if the two agree.
+    ///
+    /// The cluster's time comes from the replicas of the system bucket. Returns `None` if no majority of them has answered a
+    /// recent ping.
     #[must_use]
     pub fn clock_ahead_ms(&self) -> Option<i64> {
         let place = self.view()?.place_shard(BucketRef::SYSTEM, Shard(0))?;
@@ -171,8 +175,11 @@ impl Coordinator {
         i64::try_from(i128::from(own_ms) - i128::from(theirs_ms)).ok()
     }
 
-    /// Returns the clocks of the recipients whose sample is still valid, or was taken since `asked`. Also returns whether the
-    /// list is complete: whether all other recipients are known to be silent.
+    /// Returns the clock of each recipient that has a usable sample. A sample is usable if it is still valid, or was taken at or
+    /// after the time `asked`.
+    ///
+    /// The boolean says whether the list is complete. Recipients that are known to be unresponsive may be missing from a complete
+    /// list.
     fn sampled_clocks(
         &self,
         recipients: &[(Replica, NodeId)],

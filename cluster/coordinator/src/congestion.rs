@@ -45,15 +45,18 @@ impl Links {
     }
 }
 
-/// Returns the deadline for the responses to calls that start now. It is only an upper limit: the transport times each call out
-/// sooner, unless the network link is slow.
+/// Returns the deadline for the responses to calls that start now.
+///
+/// The deadline matters only on a slow network link. Otherwise the transport's own timeout ends each call sooner.
 pub(super) fn round_deadline() -> Instant {
     Instant::now() + TRANSFER_MAX
 }
 
 impl Coordinator {
-    /// Waits until this process's earlier writes to the row have finished. Returns a guard that keeps later writes waiting, and
-    /// the operation's deadline, which is extended if a slow link causes the wait. Returns `None` if the deadline passes.
+    /// Waits until this process's earlier writes to the row have finished. Returns `None` if `deadline` passes first.
+    ///
+    /// Otherwise returns a guard that keeps later writes waiting, and the new deadline. The deadline is extended if a slow
+    /// network link caused the wait.
     pub(super) async fn row_turn<'a>(
         &'a self,
         bucket: BucketRef,

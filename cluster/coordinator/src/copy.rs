@@ -23,7 +23,7 @@ const CHUNKS_AT_ONCE: usize = 64;
 /// bytes on disk a second chunk id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MoveReason {
-    /// The cluster is below feature level 4, which lets chunks share their bytes.
+    /// The cluster's feature level is too low. Chunks can share their bytes only from level 4 on.
     Level,
     /// The body or the chunk is below the minimum size for sharing bytes with its copy.
     Small,

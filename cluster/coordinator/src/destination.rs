@@ -16,7 +16,7 @@ use std::sync::Arc;
 pub const CODED_MIN_BYTES: usize = 64 * 1024;
 /// How many random ids to try for a chunk, to find one that maps to a partition with enough available disks.
 const DRAWS_MAX: usize = 64;
-/// How many ids to try, to find one in a given partition. At worst, one id in a few thousand fits.
+/// How many random chunk ids to try when looking for one that maps to a given partition. At worst, one id in a few thousand does.
 const LINK_DRAWS_MAX: u32 = 1 << 20;
 
 /// The properties of a chunk that decide where it is stored.
@@ -47,8 +47,9 @@ impl Coordinator {
         drawn.find(|id| self.can_store(*id)).unwrap_or_else(draw)
     }
 
-    /// Returns a new chunk id that maps to the same partition as `source`. If `source` is in an erasure-coded pool, it must be
-    /// large enough to be stored as fragments.
+    /// Returns a new chunk id that maps to the same partition as `source`.
+    ///
+    /// In an erasure-coded pool, call this only for chunks that are large enough to be stored as fragments.
     pub(super) fn draw_link_id(&self, source: ChunkId) -> Option<ChunkId> {
         let layout = self.layout()?;
         let placement = layout.chunk_placement();
@@ -79,8 +80,9 @@ impl Coordinator {
         };
         let coded_min = self.coded_min_bytes();
         if !spec.is_sealed {
-            // Keep unencrypted chunks out of erasure-coded pools, because data is sent to those without TLS. A chunk is
-            // unencrypted if it holds a list of chunks, or if its multipart upload began before the cluster started to encrypt
+            // Keep unencrypted chunks out of erasure-coded pools, because transfers to those pools bypass TLS.
+            //
+            // Two kinds of chunk are unencrypted: chunk lists, and parts of uploads that began before the cluster encrypted
             // bodies.
             standard
         } else if (spec.len as usize) < coded_min || Geometry::new(spec.len, code.k()).is_none() {

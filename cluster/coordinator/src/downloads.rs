@@ -18,13 +18,14 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// A download protects its body from deletion for at most this long, plus the time that the body takes to read at
-/// [`BYTES_PER_SECOND_MIN`].
+/// The base of the time limit for which a download protects its body from deletion. The full limit adds the time needed to read
+/// the body at [`BYTES_PER_SECOND_MIN`].
 const HOLD_MIN: Duration = Duration::from_hours(1);
 const BYTES_PER_SECOND_MIN: u64 = 64 << 10;
 const HOLD_MAX: Duration = Duration::from_hours(7 * 24);
-/// How many times per grace period a download asks the nodes not to delete its body. Each request lasts for one grace period, so
-/// several in a row may get lost without harm.
+/// How often a download renews its hold within one grace period. A *hold* tells the nodes not to delete the download's body.
+///
+/// A hold lasts for a whole grace period, so several renewals in a row can be lost without harm.
 const RENEWALS_PER_GRACE: u32 = 12;
 const RENEW_EVERY_MIN: Duration = Duration::from_millis(100);
 const BODIES_PER_REQUEST: usize = 10_000;
@@ -144,8 +145,8 @@ async fn renew_holds(inner: Weak<Inner>, every: Duration) {
                 downloads.is_renewing = false;
                 return;
             }
-            // Skip downloads that have only just begun. Most end within a moment, and need no protection because nodes always
-            // wait for a grace period before they delete a body.
+            // Skip downloads that have only just begun. Most of them end within a moment. They need no protection yet, because
+            // nodes always wait for a grace period before deleting a body.
             let needs_hold = |it: &&Download| (every / 4..it.hold).contains(&it.began.elapsed());
             let running = downloads.running.values();
             running.filter(needs_hold).map(|it| it.body).collect()

@@ -75,8 +75,10 @@ impl<R> Answers<R> {
         }
     }
 
-    /// Waits until the replicas that were asked first have all answered, or are late. A caller that needs all their answers then
-    /// wakes once, instead of once per answer. Returns at once if there are no spare replicas. Call this only once.
+    /// Waits until the replicas that were asked first have all answered, or are late. This lets the caller wake once, instead of
+    /// once per answer.
+    ///
+    /// Returns immediately if all replicas were asked from the start. Must not be called twice.
     pub(super) async fn wait_for_first_calls(&mut self) {
         if let Some(spares) = &mut self.spares {
             // The result does not matter here: `next` finds out whether the replicas answered or were late.
@@ -143,8 +145,9 @@ impl<R> Answers<R> {
     }
 }
 
-/// A busy coordinator sends each request to only a majority of the replicas. This is how many consecutive requests go to the same
-/// majority, so that they can be sent in batches.
+/// How many consecutive requests a busy coordinator sends to the same majority of replicas.
+///
+/// A busy coordinator asks only a majority at first. Keeping the same one for a while lets the requests travel in batches.
 const ROUNDS_PER_TURN: usize = 256;
 
 /// How busy a coordinator is.

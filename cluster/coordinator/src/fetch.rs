@@ -33,8 +33,8 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::warn;
 
-/// A read gives up after this many attempts that find the chunk damaged on some replica and intact on none. Trying longer rarely
-/// helps.
+/// The limit on read attempts for a damaged chunk. An attempt counts if it finds a damaged copy and no intact one. Trying longer
+/// rarely helps.
 const DAMAGED_ATTEMPTS_MAX: usize = 3;
 
 /// A request to read a range of one chunk.
@@ -43,8 +43,10 @@ pub(super) struct ChunkRead {
     /// The wanted bytes: offsets in the plaintext if there is a `key`, and in the stored bytes otherwise.
     pub(super) range: Range<u32>,
     pub(super) key: Option<DataKey>,
-    /// The object or upload that the chunk belongs to. If this is set, the read schedules a repair for each replica that lacks
-    /// the chunk, and reports the chunk as lost if no replica has it intact.
+    /// The object or upload that the chunk belongs to.
+    ///
+    /// Setting this enables repairs. The read then schedules one for each replica that lacks the chunk. If no replica has the
+    /// chunk intact, the read reports it as lost.
     pub(super) owner: Option<Arc<ChunkOwner>>,
     /// Whether the caller only wants to know that the chunk is there.
     pub(super) is_probe: bool,
@@ -146,8 +148,9 @@ impl Coordinator {
         self.start_fetch(read).await.map(drop)
     }
 
-    /// Starts to read a range of a chunk in a task, so that a slow client does not make the replica look slow. Dropping the
-    /// result cancels the read.
+    /// Starts to read a range of a chunk. Dropping the returned future cancels the read.
+    ///
+    /// The read runs in its own task. Otherwise a slow client would delay polling, and make the replica look slow.
     pub(super) fn start_fetch(
         &self,
         read: ChunkRead,
@@ -229,9 +232,8 @@ impl Coordinator {
                 // Another gateway wrote the chunk using a newer layout, so these replicas were the wrong ones to ask.
                 self.await_newer_layout(&place.view).await;
             } else if failures.iter().all(|it| it.cause == Cause::Missing) {
-                // Look twice before reporting an erasure-coded chunk as lost, because we may have raced with a repair. The repair
-                // may have added data on disks that we had already asked, and then removed it from disks that we had not asked
-                // yet.
+                // Look twice before reporting an erasure-coded chunk as lost, because a concurrent repair can hide it. Suppose
+                // that we ask disk A, the repair then moves data from B to A, and we ask B. Both report the data as missing.
                 if slots.is_none() || was_missing {
                     return Err(ReadError::Corrupt(why));
                 }
@@ -239,8 +241,8 @@ impl Coordinator {
                 continue;
             }
 
-            // The retry budget gives up early if no replica seems reachable, and a single timeout would use up that allowance. A
-            // slow replica is not unreachable, so count a timeout as a response.
+            // Count a timeout as an answer, because the replica may only be slow. The retry budget gives up early if no replica
+            // answers, so one timeout would otherwise end the read.
             if any(Cause::TimedOut) {
                 budget.note_answers();
             }
@@ -248,8 +250,8 @@ impl Coordinator {
                 damaged_attempts += 1;
             }
             let is_hopeless = damaged_attempts >= DAMAGED_ATTEMPTS_MAX + damage.count();
-            // Report `Corrupt` only if no replica can have an intact copy. Background jobs skip a corrupt chunk, but should wait
-            // if the chunk may be on a disk that is only offline.
+            // Report `Corrupt` only if no replica can have an intact copy, because background jobs skip corrupt chunks. If a disk
+            // is merely offline, those jobs should wait for it instead.
             if is_hopeless && failures.iter().all(FetchFailure::is_final) {
                 return Err(ReadError::Corrupt(why));
             }

@@ -1,9 +1,12 @@
-//! Makes a snapshot's content final, by deciding the outcome of every write that was in flight when the snapshot was taken.
+//! Makes a snapshot's content final.
 //!
-//! Such a write may have reached only one replica, and a repair could complete it at any later time. Every write carries the
-//! bucket's *generation*, a counter that taking a snapshot increments. So first *all* replicas store the new generation, after
-//! which none accepts an older write. Then their rows are compared. A key is decided once a majority holds a value whose ballot
-//! is at least as high as every ballot that any replica has for the key.
+//! A write that was in flight during the snapshot may have reached only one replica. A repair could complete that write much
+//! later, and so change the snapshot. Two steps prevent this:
+//!
+//! 1. Taking a snapshot increments the bucket's *generation*, a counter that every write carries. We store the new generation on
+//!    every replica, so that none accepts a write with an older one.
+//! 2. We compare the replicas' rows, and find each key's highest ballot. The key is final once a majority holds a value at that
+//!    ballot or above.
 
 use super::list::places_of;
 use super::raise::Reach;
@@ -26,26 +29,31 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 const PARTITIONS_AT_ONCE: usize = 16;
-/// How many times the members' checksums are compared before any rows are read. Writes in flight make checksums differ for a
-/// moment, and it is enough for each checksum to match once.
+/// How many times the replicas' checksums are compared before we resort to reading their rows.
+///
+/// Writes in flight make checksums differ for a moment. A checksum that matches in any one comparison needs no further check.
 const LOOKS: usize = 12;
 const BETWEEN_LOOKS: Duration = Duration::from_millis(15);
 const ROWS_PER_PAGE: u16 = 1_000;
 
 impl Coordinator {
-    /// Makes sure that every write that began under older settings of the bucket has either taken effect or never will. These are
-    /// the writes that carry a lower generation than `bucket.generation`. Reads no rows if the replicas' checksums agree.
+    /// Decides the outcome of every write that began under older settings of the bucket. Afterwards, each such write has either
+    /// taken effect or never will.
+    ///
+    /// `bucket.generation` is the version number of the current settings. No rows are read if the replicas' checksums agree.
     ///
     /// # Errors
-    /// If any member of one of the bucket's partitions does not answer, or the bucket has changed. Try again.
+    /// If any of the bucket's replicas does not answer, or the bucket has changed. Try again.
     #[boxed]
     pub async fn settle_earlier_writes(&self, bucket: BucketRef) -> Result<(), ReadError> {
         let view = self.view().ok_or_else(|| {
             ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
         })?;
-        // Look up the replicas before telling them the bucket's new generation (the version of its settings). If a partition gets
-        // other replicas in between, the requests below carry an outdated layout epoch, and fail instead of overlooking the
-        // change.
+        // The order matters: first look up the replicas, then send them the bucket's new generation (the version of its
+        // settings).
+        //
+        // Suppose that a partition gets a new replica in between. Then `places` is outdated, so the requests below fail, and the
+        // new replica cannot be overlooked.
         let places = places_of(bucket, &view);
         self.raise_on(bucket, bucket.generation, Reach::All).await?;
         let settled: Vec<_> = places
@@ -128,8 +136,8 @@ impl Coordinator {
         row: &RowKey,
         highest: Ballot,
     ) -> Result<(), ReadError> {
-        // Each new snapshot increments the bucket's generation, and replicas refuse requests with an older one. Look up the
-        // newest generation, so that another snapshot does not make this work start over.
+        // Look up the bucket's current generation (the version of its settings), because replicas refuse requests with an older
+        // one. Each snapshot increments the generation, so a new snapshot would otherwise make this work start over.
         let current = self.bucket_of_row(bucket.id, place.partition, bucket.generation, row);
         let current = current.await?;
         if self.read::<KeyState>(current, row, false).await?.ballot < highest {
@@ -152,10 +160,12 @@ fn not_voting(place: &Place, node: NodeId) -> ReadError {
     ReadError::NotEnoughReplicas(format!("{node}: does not vote in partition {partition}"))
 }
 
-/// Compares one page of rows from each member. All pages begin after `from`. Returns the keys in `from`'s bucket whose highest
-/// ballot is not on a majority, and the position where the next pages begin.
+/// Finds the undecided keys in `from`'s bucket, by comparing one page of rows from each replica. A key is *undecided* if no
+/// majority holds its highest ballot.
 ///
-/// Ignores the extra rows that hold an object's older versions, because the key's main row decides which of those versions exist.
+/// All pages begin after `from`. The second result is the position after which the next pages begin.
+///
+/// Rows of older versions are ignored, because the key's main row decides which versions exist.
 fn compare(
     rule: &QuorumRule,
     from: &RowKey,

@@ -35,8 +35,7 @@ impl Coordinator {
         Ok(!matches!(done, Proposed::Refused(())))
     }
 
-    /// Clears the stored state of a key whose bucket has been deleted for good, so that no client can reach the key's data any
-    /// more. Returns whether there was anything to empty.
+    /// Clears the stored state of a key in a permanently deleted bucket. Returns whether the key had any state to clear.
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
@@ -61,11 +60,15 @@ impl Coordinator {
         Ok(!matches!(done, Proposed::Refused(())))
     }
 
-    /// Returns the ids of all buckets, including those being deleted, and deleted ones whose change feed remains.
+    /// Returns the ids of all buckets. This includes buckets that are being deleted, and deleted buckets that still have a change
+    /// feed.
     ///
-    /// If a row or chunk named a bucket id before this call, and the id is missing from the result, that bucket is gone for good.
-    /// This holds because the reads are linearizable, a bucket's record is written before anything names its id, and ids are
-    /// never reused.
+    /// Suppose that the caller saw a bucket id in a row or chunk before this call. If the result lacks that id, the bucket is
+    /// gone for good. Three facts guarantee this:
+    ///
+    /// - A bucket's record is written before any row or chunk uses its id.
+    /// - The reads here are linearizable.
+    /// - Ids are never reused.
     ///
     /// # Errors
     /// If listing or reading fails, or a record cannot be decoded. The caller must then not assume that any bucket is gone.

@@ -22,7 +22,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// How long after failing to answer a node stays suspect, which means that other nodes are asked first.
+/// How long a node stays suspect after it has failed to answer. While a node is suspect, other nodes are asked first.
 const SUSPECT: Duration = Duration::from_secs(2);
 /// How long repairs treat a disk as full after it has refused a row for lack of room.
 const FULL: Duration = Duration::from_secs(30);
@@ -166,8 +166,11 @@ impl Health {
             .holds(|replica| self.is_serving(&place.view, replica))
     }
 
-    /// Whether a replica is likely to answer: the layout does not mark it as lost for good, it was serving at the last round of
-    /// pings, and its node has not failed just now.
+    /// Whether a replica is likely to answer. All of these must hold:
+    ///
+    /// - The layout does not mark the replica as lost for good.
+    /// - Its disk was serving at the last round of pings.
+    /// - Its node has not just failed a call.
     pub(super) fn is_serving(&self, view: &ClusterView, replica: Replica) -> bool {
         let serves = |known: &CachedCounts| known.serving.contains(&replica.disk);
         !view.is_given_up(replica)
@@ -275,8 +278,9 @@ impl Coordinator {
         None
     }
 
-    /// Pings a node, and returns `None` if it is down. For readiness checks, a node counts as down if it takes more than a
-    /// second. If its link is congested, its previous reply is used instead.
+    /// Pings a node for a readiness check. Returns `None` if the node is down, or takes more than a second to reply.
+    ///
+    /// A congested network link excuses a late reply. In that case, returns the node's previous reply.
     async fn probe(&self, node: NodeId) -> Option<PingReply> {
         let health = &self.inner.health;
         let call = self.ping(node);
@@ -331,8 +335,9 @@ impl Coordinator {
         }
     }
 
-    /// Pings all nodes once, starts to repair the writes that the available disks have missed, updates the metrics, and returns
-    /// this gateway's readiness.
+    /// Runs one round of pings to all nodes, and returns this gateway's readiness.
+    ///
+    /// Also updates the metrics, and starts to repair the writes that reachable disks have missed.
     async fn ask_nodes(&self) -> Readiness {
         let Some(view) = self.view() else {
             return Readiness::unready(
@@ -428,8 +433,8 @@ pub fn is_standard(layout: &Layout, partition: PartitionId) -> bool {
     partition.0 < layout.standard_partitions() || pool == Some(layout.home_for(None))
 }
 
-/// Returns a predicate for whether a replica is on a disk that `is_chosen` selects, and is not marked in the layout as lost for
-/// good.
+/// Returns a filter for replicas. A replica passes if `is_chosen` accepts its disk. Replicas that the layout marks as lost for
+/// good never pass.
 pub fn replicas_on(
     layout: &Layout,
     is_chosen: impl Fn(&DiskId) -> bool,

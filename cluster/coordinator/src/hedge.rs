@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::MutexGuard;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-/// The least and the most time that a replica gets before the next is asked too.
+/// `DELAY_MIN` and `DELAY_MAX` bound how long a read waits for one replica before it also asks the next.
 const DELAY_MIN: Duration = Duration::from_millis(250);
 const DELAY_MAX: Duration = Duration::from_secs(2);
 
@@ -19,7 +19,9 @@ pub(super) const PATIENCE_MIN: Duration = Duration::from_millis(20);
 pub(super) struct TailLatency(Mutex<Duration>);
 
 impl TailLatency {
-    /// Records how long a call took. Record only calls whose answers were used, or one slow replica would make all reads wait
+    /// Records how long a call took.
+    ///
+    /// Record only calls whose answers were used. Otherwise one slow replica would raise the estimate, and make all reads wait
     /// longer.
     pub(super) fn note(&self, took: Duration) {
         let mut tail = self.0.lock();
@@ -39,10 +41,10 @@ impl TailLatency {
 pub(super) struct Hedge {
     /// The moving average of the time that successful requests took.
     usual: Mutex<Duration>,
-    /// A read must hold this lock to ask a second replica while the network link to its first replica is congested.
+    /// Lets only one read at a time ask a second replica because of a congested network link.
     ///
-    /// If only that one link is slow, the second replica responds quickly, and the lock is soon free for the next read. If all
-    /// links are slow, the lock prevents extra requests that would only add to the traffic.
+    /// If only one link is slow, the second replica responds quickly, and the lock is soon free for the next read. If all links
+    /// are slow, the lock prevents extra requests that would only add to the traffic.
     duplicate: tokio::sync::Mutex<()>,
 }
 
@@ -56,8 +58,8 @@ impl Hedge {
         *usual = (*usual * 7 + took) / 8;
     }
 
-    /// Asks the replicas in order, the next one when one fails or is slow. The first success wins, and the other requests are
-    /// cancelled.
+    /// Asks the replicas one after another, and moves on whenever a replica fails or is slow. The first success wins, and the
+    /// other requests are cancelled.
     pub(super) async fn first_of<R: Copy, T, E, F>(
         &self,
         replicas: Vec<R>,
@@ -92,14 +94,16 @@ impl Hedge {
         }
     }
 
-    /// Waits until it is time to ask another replica. On a congested link, returns a guard that keeps other reads from doing the
-    /// same. The caller holds the guard until its read ends.
+    /// Waits until the request sent at `asked_at` is late, and another replica should be asked.
+    ///
+    /// On a congested network link, only one read at a time may ask another replica. The result is then a lock guard, which the
+    /// caller must hold until its read ends.
     pub(super) async fn until_late(
         &self,
         asked_at: Instant,
         is_congested: impl Fn() -> bool,
     ) -> Option<MutexGuard<'_, ()>> {
-        // The delay may grow meanwhile, as it does when a burst of requests begins.
+        // Check again after sleeping, because `delay()` may have grown. That happens when a burst of requests begins.
         while asked_at.elapsed() < self.delay() {
             sleep_until(asked_at + self.delay()).await;
         }

@@ -90,8 +90,10 @@ impl Hints {
         })
     }
 
-    /// Returns the disks whose hints (notes of missed writes) can be delivered now, and marks them as in progress. Drops the
-    /// hints for disks that are out of the cluster: if such a disk returns, its data is copied again anyway.
+    /// Returns the disks whose hints can be delivered now, and marks those deliveries as started. A hint records a write that a
+    /// disk has missed.
+    ///
+    /// Also drops the hints for disks that are out of the cluster. If such a disk returns, its data is copied again anyway.
     fn begin(&self, serving: &HashSet<DiskId>, layout: &Layout) -> Vec<DiskId> {
         let mut missed = self.missed.lock();
         missed.retain(|disk, missed| {
@@ -153,7 +155,7 @@ fn is_out(layout: &Layout, disk: DiskId) -> bool {
 }
 
 impl Coordinator {
-    /// Returns how many writes that replicas have missed are waiting for this process to repair them, as `(rows, chunks)`.
+    /// Returns the number of repairs that this process has queued for replicas that missed a write, as `(rows, chunks)`.
     #[must_use]
     pub fn hints_waiting(&self) -> (usize, usize) {
         self.inner.hints.waiting()
@@ -217,8 +219,9 @@ impl Coordinator {
         }
     }
 
-    /// Tells a disk's node to delete the chunks whose deletion it missed, and returns whether the call succeeded. The readers of
-    /// these chunks have long since finished or been cut off.
+    /// Sends a disk the chunk deletions that it has missed. Returns whether the call succeeded.
+    ///
+    /// All reads of these chunks ended long ago.
     async fn delete_on(&self, disk: DiskId, chunks: &[(Replica, PartitionId, ChunkId)]) -> bool {
         let node = self
             .view()

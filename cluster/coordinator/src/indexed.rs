@@ -15,8 +15,9 @@ use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Coordinator {
-    /// Returns the chunks for which the disks' indexes list a whole copy, or enough fragments. Asks only the minimum number of
-    /// disks, so a chunk that is missing from the result may still exist.
+    /// Returns those `chunks` that exist according to the disks' indexes, as a whole copy or as enough fragments.
+    ///
+    /// Only the minimum number of disks is asked. So a chunk may exist even if it is missing from the result.
     #[boxed]
     pub async fn indexed_chunks(&self, chunks: &[ChunkRef]) -> BTreeSet<ChunkId> {
         let mut found = BTreeSet::new();

@@ -12,11 +12,11 @@ use ringfort_wire::task::boxed;
 use ringfort_wire::transport::Lane;
 
 impl Coordinator {
-    /// Checks that some replica has an intact copy of the inline body of version `id` of the key in `row`. Also succeeds if that
-    /// version no longer exists.
+    /// Checks that version `id`'s inline body is intact on at least one replica. `row` identifies the object's key. Also succeeds
+    /// if the version no longer exists.
     ///
     /// # Errors
-    /// `Corrupt` if every replica has answered or is gone for good, and none has the body intact.
+    /// `Corrupt` if every replica either reports that it has no intact body, or is gone for good.
     #[boxed]
     pub async fn check_inline(
         &self,

@@ -27,9 +27,10 @@ impl Coordinator {
         &self.inner.clients
     }
 
-    /// Returns the rate to which a rate-limited job slows down while clients are active. That is normally
-    /// `background_floor_bytes_per_s`. If an operator has raised the job's limit above the usual one, the result rises in
-    /// proportion.
+    /// Returns the rate, in bytes per second, at which a background job may run while clients are active.
+    ///
+    /// That is normally `background_floor_bytes_per_s`. If an operator has raised the job's limit, say to twice the usual limit,
+    /// the result doubles too.
     #[must_use]
     pub fn floor_under(&self, limit_bytes_per_s: u64, usual_bytes_per_s: u64) -> u64 {
         let floor = self.background_floor_bytes_per_s();
@@ -59,7 +60,7 @@ impl Coordinator {
     }
 
     /// Keeps reporting this process's jobs and health to the control nodes. Only a gateway without a storage node needs this,
-    /// because it cannot be asked.
+    /// because other processes cannot call it.
     #[boxed]
     pub async fn report_jobs(self, id: NodeId, name: String) {
         self.inner.gateway.get_or_init(|| (id, name));

@@ -23,8 +23,8 @@ const KIND_NAMES: [&str; 5] = ["read", "write", "chunk_read", "chunk_write", "ot
 /// The most incoming calls per second whose duration a node measures itself.
 const SAMPLES_MAX: u64 = 100;
 
-/// Identifies one series of measurements: a disk's id, the kind of call, and whether the disk's node timed it instead of the
-/// caller.
+/// Identifies one series of latency measurements, as `(disk id, kind of call, is_at_node)`. `is_at_node` is `true` if the disk's
+/// node timed the calls, and `false` if the caller did.
 type Series = (u128, Kind, bool);
 
 #[derive(Default)]
@@ -119,8 +119,8 @@ impl Coordinator {
         })
     }
 
-    /// Moves the last second's counters into the metrics and the recent totals. Call this once per second, with `round` counting
-    /// up.
+    /// Moves the last second's counters into the metrics and the recent totals. Call this once per second, and increment `round`
+    /// each time.
     pub(crate) fn publish_latencies(&self, round: u32) {
         let latencies = &self.inner.latencies;
         let layout = self.layout();
@@ -151,8 +151,10 @@ impl Coordinator {
         }
     }
 
-    /// Returns the latencies that this process has measured in the last 30 to 60 seconds. If it has called many disks, returns
-    /// only the slowest and a sample of the rest. Its node's own measurements are always included.
+    /// Returns the disk latencies that this process has measured in the last 30 to 60 seconds.
+    ///
+    /// If there are many disks, returns only the slowest ones and a sample of the rest. A node's measurements of its own disks
+    /// are always included.
     pub(crate) fn disk_latencies(&self) -> Vec<DiskLatency> {
         let mut all = current_sums(&self.inner.latencies.recent.lock());
         all.sort_by_key(|it| it.total_us / it.calls.max(1));
@@ -164,12 +166,11 @@ impl Coordinator {
     }
 }
 
-/// Picks the latency totals to report for each disk and kind of call. These are normally the totals over the `longer` period. But
-/// if the calls that this process made were slow over that period and are fast in the `shorter`, more recent one, the recent
-/// totals are used.
+/// Picks the latency totals to report for each disk and kind of call. Normally these come from the `longer` period. If our calls
+/// to a disk were slow but have become fast again, they come from the `shorter`, more recent period.
 ///
-/// The reason is that both the caller and the called node time calls, and they reset their totals at different times. If the
-/// caller still reported slow calls after the node had forgotten them, the health report would blame the network.
+/// This avoids a false alarm. The called node times the same calls, but resets its totals at other moments. If only we still
+/// reported slow calls, the health report would blame the network.
 fn current_sums([longer, shorter]: &[BTreeMap<Series, DiskLatency>; 2]) -> Vec<DiskLatency> {
     let sums = longer
         .iter()

@@ -131,20 +131,21 @@ pub struct CoordinatorOptions {
     pub chunks_in_flight: usize,
     /// The most memory for all bodies that are being read or written.
     pub body_memory_bytes: usize,
-    /// How long an operation may take. For a write, the time counts from the start of the metadata update. Time lost on a slow
-    /// network link does not count.
+    /// The time limit for an operation. For a write, it starts with the metadata update. Time lost on a slow network link does
+    /// not count.
     pub operation_timeout: Duration,
-    /// How long a replica may work on one request, and how long its connection may go without progress.
+    /// The timeout for a replica to handle one request. It also limits how long a connection may go without progress.
     pub call_timeout: Duration,
-    /// How long the chunks of a replaced object are kept for reads in progress. A download that takes longer keeps asking the
-    /// nodes to postpone the deletion, each time by this duration.
+    /// How long the chunks of a replaced object are kept for reads in progress.
+    ///
+    /// A longer download repeatedly asks the nodes to postpone the deletion. Each request postpones it by this duration.
     pub delete_grace: Duration,
     /// How many read repairs run at once; any more are left to the next reader.
     pub repairs_max: usize,
     /// The number of concurrent operations at which the coordinator counts as busy. It then sends Read and Prepare requests to
     /// only a majority of the replicas at first, instead of to all.
     pub busy_from: usize,
-    /// How many versions or buckets garbage collection and `verify` list at once, 1 to 1,000.
+    /// The page size, from 1 to 1,000, with which garbage collection and `verify` list versions or buckets.
     pub scan_page: usize,
     /// The rate, in bytes per second, to which each kind of background work slows down while clients are active.
     pub background_floor_bytes_per_s: u64,
@@ -184,8 +185,10 @@ struct Inner {
     layout_wanted: Arc<Notify>,
     view: Mutex<Option<Arc<ClusterView>>>,
     environment: Environment,
-    /// The earliest start time that a new operation may be given. Each replica has a cutoff time, and refuses operations that
-    /// started before it. This field holds the latest cutoff that any refusal has reported.
+    /// The earliest start time that a new operation may be given.
+    ///
+    /// Each replica has a cutoff time, and refuses operations that started earlier. Its refusal reports the cutoff. This field
+    /// holds the latest cutoff reported so far.
     born_from: Mutex<Timestamp>,
     options: CoordinatorOptions,
     queue: KeyQueue,
@@ -419,7 +422,7 @@ impl Coordinator {
     /// A sentence that says why the change was refused, or that no control node answers.
     #[boxed]
     pub async fn change_layout(&self, change: Bytes) -> Result<u64, String> {
-        /// Longer than any change can take.
+        /// The timeout for a layout change. No change should ever take this long.
         const CHANGE_WITHIN: Duration = Duration::from_secs(15);
         let layout = self.layout().ok_or("the cluster has not formed yet")?;
         let (control, _) = layout.control_ids();
@@ -439,8 +442,8 @@ impl Coordinator {
                 Ok((ChangeLayoutReply::Refused(why), _)) if is_for_newer_releases(&why) => {
                     silent.push(why);
                 }
-                // A node that we asked earlier failed with a disk error, possibly after the change took effect. So this refusal
-                // may only mean that the change has been made already.
+                // This refusal may only mean that the change has been made already. We asked another node earlier, which reported
+                // a disk error but may have applied the change first.
                 Ok((ChangeLayoutReply::Refused(why), _)) if may_be_made => {
                     return match why == UNCHANGED {
                         true => Ok(self.layout().map_or(0, |known| known.version)),

@@ -1,6 +1,6 @@
-//! Asks the members of a partition to *link* a chunk: to give its stored bytes a second id. This copies the chunk without moving
-//! its bytes. As many members must store the link as would have to store a new chunk: a majority, or the number that the erasure
-//! code requires.
+//! Copies a chunk without moving its bytes. Each disk creates a *link*: a second id for the bytes that it already stores.
+//!
+//! A link must be as durable as a new chunk. So it needs a majority of the disks, or as many as the erasure code requires.
 
 use super::congestion::round_deadline;
 use super::fanout::Answers;
@@ -18,10 +18,11 @@ use ringfort_wire::task::spawn_boxed;
 use ringfort_wire::transport::Lane;
 use tokio::time::timeout_at;
 
-/// How many chunks a process links (copies without moving their bytes) at once. With more, overloaded nodes would refuse links,
-/// and the fallback of sending the bytes would add to their load.
+/// How many chunks a process may link at once. Linking copies a chunk by giving its stored bytes a second id.
+///
+/// Without this limit, overloaded nodes would refuse links. We would then send the bytes instead, which adds even more load.
 pub(super) const LINKS_IN_FLIGHT_MAX: usize = 256;
-/// How many times to try to link a chunk (give its stored bytes a second id), if disks keep refusing because their layout version
+/// The limit on attempts to link a chunk, that is, to give its stored bytes a second id. We retry when a disk's layout version
 /// differs from ours.
 const ATTEMPTS_MAX: usize = 3;
 
@@ -57,8 +58,8 @@ impl Coordinator {
         Err(MoveReason::Unavailable)
     }
 
-    /// Makes one attempt to give the stored bytes of `source` the second id `copy`, under one layout. Does not wait for members
-    /// that are known to be down.
+    /// Makes one attempt to create `copy` as a link: a second id for the stored bytes of `source`. The attempt uses one version
+    /// of the layout, and does not wait for replicas that are known to be down.
     async fn link_on_members(
         &self,
         place: &Place,
@@ -70,7 +71,7 @@ impl Coordinator {
         let recipients = place.recipients();
         let are_enough = |members: &[Replica]| is_stored(place, slots.as_ref(), members);
         let mut unlinked: Vec<Replica> = recipients.iter().map(|(it, _)| *it).collect();
-        // The members that have linked the chunk, or may still do so.
+        // The replicas that have not failed: each has either created the link to the chunk, or may still do so.
         let mut hopeful = unlinked.clone();
         hopeful.retain(|it| self.inner.health.is_serving(&place.view, *it));
         let mut failure = LinkFailure {
@@ -117,8 +118,8 @@ impl Coordinator {
         Err(failure)
     }
 
-    /// Waits in the background for the remaining responses to a request to link (copy) a chunk. Each disk that ends up without
-    /// the new chunk is told later to fetch it from its peers.
+    /// Waits in the background for the remaining answers to a `LinkChunkRequest`. Each disk that fails to create `copy` is told
+    /// later to fetch it from its peers.
     fn hint_unlinked(
         &self,
         mut unlinked: Vec<Replica>,

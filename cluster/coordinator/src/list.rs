@@ -1,15 +1,17 @@
-//! LIST (docs/internals/design/listings.md): one request covers many shards, and every row is as consistent as a GET.
+//! Lists a bucket across all its shards. Every listed row is as consistent as a GET (docs/internals/design/listings.md).
 //!
-//! A page needs a majority of each shard's replicas. Either one replica sends its rows and the others [compare](compared) them
-//! with theirs, or [all](ask) send their rows. The page is valid only up to the lowest position that the replicas have examined.
-//! A row is shown with the value that a majority agrees on. If there is no such value, the row is read separately, which settles
-//! it.
+//! A page needs answers from a majority of each shard's replicas. Usually one replica sends its rows, and the others only
+//! [compare](compared) them with their own. As a fallback, [all](ask) replicas send their rows. The page ends at the position
+//! that all of those replicas have reached.
 //!
-//! A common prefix is shown if it has a *witness*: a live key under the prefix, which is checked like any row. If the witness
-//! turns out to be deleted, the search continues after it.
+//! A row is shown with the value that a majority agrees on. Without such a majority, we read the row separately, which makes the
+//! replicas agree.
 //!
-//! When multipart uploads are listed, replicas omit the rows that mention no upload, whether open or ended. If one replica omits
-//! a row that another sends, the two count as disagreeing.
+//! A common prefix is shown if it has a *witness*: a live key under the prefix. The witness is checked like any row. If it turns
+//! out to be deleted, we search for another.
+//!
+//! When listing multipart uploads, replicas omit rows that record no upload, open or ended. If one replica omits a row that
+//! another sends, the two count as disagreeing.
 
 mod ask;
 mod compared;
@@ -43,7 +45,7 @@ use tokio::time::Instant;
 
 /// How many rows a node may examine for one list request, whether or not they match.
 const EXAMINE_LIMIT: u32 = 20_000;
-/// How many keys of a page are read individually at the same time. A key needs such a read if its replicas' listings disagree.
+/// How many single-key reads a listing runs concurrently. A key needs such a read if its replicas' listings disagree.
 const READS_AT_ONCE: usize = 16;
 
 /// The bucket that a listing reads, and the time by which it should return a page.
@@ -57,8 +59,10 @@ impl Coordinator {
     /// Lists a bucket: at most `query.limit` entries after `query.after`.
     ///
     /// # Errors
-    /// [`ReadError::NotEnoughReplicas`] if a shard has no majority, or if the listing times out after finding only deleted keys.
-    /// An empty page would not do then, because the caller needs a last entry to continue from.
+    /// [`ReadError::NotEnoughReplicas`] if a shard has no majority.
+    ///
+    /// The same error is returned if the listing times out after finding only deleted keys. We cannot return an empty page
+    /// instead, because the caller needs a last entry to continue from.
     pub async fn list(&self, bucket: BucketRef, query: &ListQuery) -> Result<ListPage, ReadError> {
         let page = self.list_in_pieces(bucket, query).await?;
         found_or_done(page)
@@ -231,7 +235,8 @@ impl Coordinator {
             }
         }
 
-        // No majority agrees on any of the keys that were offered as proof, so read each key to see whether it exists.
+        // Each replica has named a key as proof that the prefix is not empty. No majority agrees on any of these keys, so read
+        // each one to see whether it exists.
         let mut first_dead = None;
         for (witness, _) in distinct {
             let found = self.read_found(bucket, query.what, witness.clone()).await?;
@@ -247,7 +252,8 @@ impl Coordinator {
             return Ok(false);
         };
 
-        // All the offered keys are deleted, so any live key under the prefix comes after the first of them.
+        // Each replica reported its first key under the prefix, but all these keys turned out to be deleted. Search for a live
+        // key after the first deleted one.
         let behind = ListQuery {
             prefix: prefix.to_owned(),
             after: After::Key(first_dead),
@@ -311,8 +317,8 @@ fn listed(query: &ListQuery, name: String, found: Option<LiveRow>) -> Option<Lis
     Some(folded.map_or(listed, Listed::Prefix))
 }
 
-/// Returns the value of a row that a majority agrees on. The outer `None` means no agreement, and the inner one means that the
-/// row has nothing to list.
+/// Looks for a majority that agrees on a row. Returns `None` if there is no such majority, and `Some(None)` if the majority has
+/// nothing to list for the row.
 #[allow(
     clippy::option_option,
     reason = "the inner one is a row that is not there"

@@ -1,12 +1,14 @@
-//! The total limit on memory for bodies on their way to or from clients (docs/internals/design/overload.md).
+//! Limits the total memory for bodies on their way to or from clients (docs/internals/design/overload.md). One part of the budget
+//! is for each request's small buffers, and the rest is for chunks.
 //!
-//! One part of the budget is for the small buffers that every request has, and the rest is for chunks. A download that finds no
-//! free memory continues in very small steps. An upload queues for memory instead, because small steps would leave its object
-//! stored in tiny chunks for ever.
+//! When memory runs out, a download continues in very small steps. An upload waits in a queue instead, because small steps would
+//! store its object in tiny chunks for ever.
 //!
-//! The queue always moves, whatever clients do. An upload holds no chunk while it waits in the queue. An upload whose client is
-//! slow stores its partly filled chunk, and so frees its memory. Memory that cannot be reclaimed like that is *pinned*, and only
-//! part of the pool may be pinned.
+//! Three rules keep clients from stalling that queue:
+//!
+//! - An upload holds no chunk while it waits.
+//! - An upload with a slow client stores its partly filled chunk, which frees the chunk's memory.
+//! - Memory that cannot be freed this way is *pinned*, and only part of the budget may be pinned.
 
 use crate::Coordinator;
 use bytes::Bytes;
@@ -17,14 +19,16 @@ use ringfort_wire::timeline::Wait;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
-/// The buffer size that a download gets even when no memory is left, and the least that an upload asks for.
+/// The minimum buffer size. A download gets a buffer of this size even when no memory is left, and an upload never asks for a
+/// smaller one.
 pub(super) const SMALLEST_BUFFER_BYTES: usize = FRAME_BYTES as usize;
 const SMALL_BUFFER_BYTES: usize = 256 << 10;
 const MEDIUM_BUFFER_BYTES: usize = 1 << 20;
 /// The cap on the small buffers of all requests: 128 KiB for each of the 1,024 requests that a gateway admits.
 const REQUESTS_BYTES_MAX: usize = 128 << 20;
-/// The memory that each upload reserves for bytes that wait for their MD5. With few uploads, each may use more, because they
-/// split all the memory that is set aside for this purpose.
+/// The memory that each upload reserves for received bytes whose MD5 has not been computed yet.
+///
+/// While few uploads are running, each may exceed its reservation, because they share all the memory set aside for this purpose.
 const READ_AHEAD_BYTES: usize = 1 << 20;
 
 pub(super) struct MemoryBudget {
@@ -34,8 +38,9 @@ pub(super) struct MemoryBudget {
     chunks: Pool,
     /// Limits how much of `chunks` is pinned, that is, held for as long as a slow client or peer takes.
     pinned: Pool,
-    /// A fallback for erasure decoding when `chunks` is exhausted. Waiting for this memory is safe: its holders release it soon,
-    /// because decoding waits only for nodes, never for clients.
+    /// Spare memory for erasure decoding, used when the `chunks` pool is exhausted.
+    ///
+    /// Waiting for this memory is safe. Its holders release it soon, because decoding waits only for nodes, never for clients.
     decoding: Pool,
     /// How many uploads are waiting for memory from `chunks`.
     waiting: watch::Sender<usize>,
@@ -54,7 +59,8 @@ pub(super) struct ChunkDemand {
     pub(super) wanted: usize,
     /// How many bytes the client is likely to send soon. `None` before the first chunk.
     pub(super) pace: Option<usize>,
-    /// The chunk's minimum size, if it must not be cut short. Its memory is then pinned: other uploads cannot reclaim it.
+    /// The chunk's minimum size, or `None` if the chunk may be cut short anywhere. With a minimum size, other uploads cannot
+    /// reclaim the chunk's memory.
     pub(super) least: Option<usize>,
     /// The chunk's erasure code, whose parity fragments take memory too.
     pub(super) code: Option<Code>,
@@ -86,13 +92,15 @@ impl MemoryBudget {
         self.read_ahead.bytes
     }
 
-    /// Returns the most memory that transfers to slow replicas may hold after their chunks count as stored.
+    /// Returns the memory limit for straggling transfers. These still send a chunk to a slow replica after enough other replicas
+    /// have stored it.
     pub(super) fn straggling_bytes_max(&self) -> usize {
         self.chunks.bytes / 2
     }
 
-    /// Returns how many chunks a request may have in flight, in addition to the chunk that its client is sending or receiving.
-    /// The number falls from `wanted` to 0 as memory fills up.
+    /// Returns how many chunks a request may have in flight. The limit falls from `wanted` to 0 as memory fills up.
+    ///
+    /// The chunk that the client is currently sending or receiving does not count.
     pub(super) fn in_flight_max(&self, wanted: usize) -> usize {
         match self.chunks.free_eighths() {
             6.. => wanted,
@@ -102,9 +110,11 @@ impl MemoryBudget {
         }
     }
 
-    /// Reserves memory for an upload to receive bytes faster than its MD5 is computed. Returns `None` if too many uploads do so
-    /// already. Also returns `None` if memory for chunks is scarce, because the upload would only buffer more bytes while it
-    /// waits for a chunk's memory.
+    /// Reserves memory that lets an upload receive bytes faster than its MD5 is computed. Returns `None` if too many uploads hold
+    /// such a reservation.
+    ///
+    /// Also returns `None` if memory for chunks is scarce. Receiving faster is useless then, because the bytes would only wait
+    /// for that memory.
     pub(super) fn reserve_read_ahead(&self) -> Option<Reservation> {
         if self.chunks.free_eighths() < 2 {
             return None;
@@ -113,16 +123,18 @@ impl MemoryBudget {
         Some(Reservation::new(READ_AHEAD_BYTES, [Some(permit), None]))
     }
 
-    /// Reserves up to `wanted` bytes for a download, without waiting. A smaller reservation is always a whole number of frames
-    /// (the blocks in which chunks are encrypted).
+    /// Reserves up to `wanted` bytes for a download, without waiting.
+    ///
+    /// If less than `wanted` is granted, the amount is a whole number of frames. A frame is the unit in which chunks are
+    /// encrypted.
     pub(super) fn reserve_piece(&self, wanted: usize) -> Reservation {
         let bytes = wanted.min(match self.chunks.free_eighths() {
             4.. => wanted,
             3 => MEDIUM_BUFFER_BYTES,
             _ => SMALL_BUFFER_BYTES,
         });
-        // A download's memory counts as pinned, because it cannot be reclaimed from a slow client. Leave the last quarter of the
-        // allowance for pinned memory to the uploads that need it too.
+        // A download's memory is pinned: it cannot be taken back from a slow client. Some uploads need pinned memory too, so
+        // leave them the last quarter of the `pinned` pool.
         if self.pinned.free_eighths() >= 2
             && let permits @ [Some(_), Some(_)] =
                 [&self.pinned, &self.chunks].map(|pool| pool.try_take(footprint(bytes)))

@@ -122,7 +122,7 @@ pub(crate) fn degraded_read() {
     counter!(DEGRADED_READS).increment(1);
 }
 
-/// Publishes how many rows and chunks replicas have missed and not yet received.
+/// Publishes the number of row and chunk writes that still have to be delivered to replicas that missed them.
 #[allow(
     clippy::cast_precision_loss,
     reason = "a gauge is a float, and hints are bounded far below 2^53"

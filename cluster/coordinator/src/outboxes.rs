@@ -42,9 +42,10 @@ impl FeedSurvey {
             .unwrap_or(self.began_ms)
     }
 
-    /// Returns a time up to which the bucket's change feed is complete. Every change that was acknowledged before that time had
-    /// been published when the disks' reports were collected. Returns `None` if, for some shard, no majority of the replicas has
-    /// reported.
+    /// Returns a time up to which the bucket's change feed is complete: every change acknowledged before that time has been
+    /// published.
+    ///
+    /// Returns `None` unless a majority of each shard's replicas has responded to this survey.
     #[must_use]
     pub fn published_before_ms(&self, bucket: BucketRef) -> Option<u64> {
         let places = places_of(bucket, &self.view);
@@ -62,8 +63,8 @@ impl FeedSurvey {
         let mut found: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (disk, said) in &self.disks {
             for pending in said.pending.iter().filter(|it| it.oldest_ms < before_ms) {
-                // Ignore an event that only a minority holds. It was published already, or its write has not succeeded, and
-                // repair resolves both cases.
+                // Ignore an event that only a minority holds. Either the event was published already, or its write has not
+                // succeeded. A repair resolves both cases.
                 let is_minority = pending.partition.is_some_and(|partition| {
                     let place = self.view.place(partition);
                     place.and_then(|it| self.clear_before_ms(pending.bucket, &it))
@@ -78,10 +79,10 @@ impl FeedSurvey {
         found
     }
 
-    /// Returns the latest time T such that a majority of the partition's replicas has no unpublished change event older than T.
+    /// Returns a time before which all of the bucket's change events in this partition have been published.
     ///
-    /// Any majority will do. A successful write stores its event on a majority until the event is published, and any two
-    /// majorities share a replica.
+    /// Each replica reports such a time for itself. The result is the latest time that a majority confirms. Any majority will do:
+    /// a successful write keeps its event on a majority until publication, and two majorities always share a replica.
     fn clear_before_ms(&self, bucket: BucketId, place: &Place) -> Option<u64> {
         let of_disk = |disk| {
             let said = self
@@ -108,8 +109,9 @@ impl FeedSurvey {
 }
 
 impl Coordinator {
-    /// Asks every node about the unpublished change events of all buckets. `marks` holds, for each disk, the count of changes to
-    /// feed logs that the disk reported in its previous response. Returns `None` until the cluster has formed.
+    /// Asks every node about the unpublished change events of all buckets. Returns `None` until the cluster has formed.
+    ///
+    /// `marks` holds the mark from each disk's previous response. A mark counts the changes to the feed logs on that disk.
     #[boxed]
     pub async fn survey_feeds(&self, marks: &BTreeMap<DiskId, ChangeMark>) -> Option<FeedSurvey> {
         let view = self.view()?;

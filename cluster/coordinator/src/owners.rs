@@ -1,8 +1,8 @@
-//! Tells repair and garbage collection whether a chunk is still in use by its owner: the write or upload that stored it.
+//! Tells repair and garbage collection whether a chunk is still in use by its owner. The *owner* is the write or upload that
+//! stored the chunk.
 //!
-//! Every read must carry the bucket's generation (the version of its settings). A background job on a node knows only the chunk's
-//! owner and the key's partition, not the bucket's settings. So it uses whichever generation the replicas report. That is safe
-//! because the job serves no client, so the settings do not apply to it.
+//! Every read must carry the bucket's *generation*, the version number of its settings. Background jobs do not know the settings,
+//! so they use whichever generation the replicas report. That is safe because the settings apply only to clients' requests.
 
 mod search;
 
@@ -15,8 +15,8 @@ use ringfort_types::manifest::{BodyOwner, ChunkOwner, ChunkRef, KeyState};
 use ringfort_wire::task::boxed;
 use std::collections::{HashMap, HashSet};
 
-/// How many times a job asks the replicas for a bucket's generation (the version of its settings), if they keep reporting a newer
-/// one.
+/// The limit on attempts to learn a bucket's current generation (the version of its settings). Another attempt is needed whenever
+/// the replicas report a newer generation.
 const GENERATIONS_MAX: usize = 4;
 
 /// Which chunks of an owner (the write or upload that stored them) are still in use.
@@ -24,16 +24,17 @@ const GENERATIONS_MAX: usize = 4;
 pub enum Owned {
     /// The object exists, and these are its chunks; any other chunk of this owner is garbage.
     Chunks(HashSet<ChunkId>),
-    /// Any of the owner's chunks may be in use. The owner is a multipart upload in progress, or its body is involved in an
-    /// unfinished rewrite, which changes how an object is stored.
+    /// Any of the owner's chunks may be in use. Either the owner is an open multipart upload, or its body is part of an
+    /// unfinished rewrite. A rewrite changes how an object is stored.
     OpenUpload,
     /// Nothing refers to the owner: its object was replaced or removed, or has not been written (yet).
     Nothing,
 }
 
 impl Coordinator {
-    /// Returns a reference to a row's bucket, with the newest generation (version of the bucket's settings) that the row's
-    /// replicas report. `held` is the generation to try first.
+    /// Returns a `BucketRef` with the bucket's current generation, which is the version number of its settings.
+    ///
+    /// Starts from the generation `held`, and asks the replicas of `row` whether they know a newer one.
     ///
     /// # Errors
     /// If no replica answers, or the generation keeps changing.
@@ -55,8 +56,10 @@ impl Coordinator {
         Err(ReadError::BucketChanged)
     }
 
-    /// Returns which of the chunks that `owner` (a write or upload) has stored are still in use. Finds out with a linearizable
-    /// read of the object's key. `held` is the caller's best guess at the bucket's generation (the version of its settings).
+    /// Returns which of `owner`'s chunks are still in use, according to a linearizable read of the object's key. An owner is the
+    /// write or upload that stored the chunks.
+    ///
+    /// `held` is the caller's best guess at the bucket's generation (the version of its settings).
     ///
     /// # Errors
     /// If the read fails.
@@ -150,8 +153,8 @@ impl Coordinator {
             named.insert(owner, owned);
         }
 
-        // A background rewrite may have replaced a version's body during the search. The old body must then be kept for a while,
-        // and the key's value says so. Read the key again before reporting any owner as unused.
+        // Read the key again before reporting any owner's chunks as unused. A background rewrite may have replaced a version's
+        // body during our search. The key's value then lists the old body, which must be kept for a while.
         sought.retain(|owner| named.get(owner) == Some(&Owned::Nothing));
         if !sought.is_empty() {
             let row = RowKey::object(bucket.id, key.clone());

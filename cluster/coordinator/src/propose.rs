@@ -87,8 +87,10 @@ impl Coordinator {
             .await
     }
 
-    /// Like [`Coordinator::propose`], but continues if the bucket's settings change (its generation rises), provided that
-    /// `follower` allows it. Without a follower, such a change leaves the outcome of a write in flight unknown.
+    /// Like [`Coordinator::propose`], but can survive a change to the bucket's settings. `follower` decides whether the write may
+    /// continue.
+    ///
+    /// Without a follower, such a change stops the write. If the write was already in flight, its outcome is unknown.
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
@@ -214,11 +216,12 @@ struct Proposal<'a, S> {
     operation: &'a OperationContext,
     place: Place,
     proposer: Proposer<Bytes>,
-    /// Set if this proposal only writes the existing value again unchanged (an *identity round*). This decision is then used
-    /// instead of calling the operation's callback. `None` for a normal operation.
+    /// A fixed decision to use instead of calling the operation's callback.
+    ///
+    /// Set only in an *identity round*: a proposal that writes the existing value again unchanged.
     identity: Option<Decision>,
-    /// A cutoff time to send with the Prepare. Replicas then refuse all operations that began before that time. It is set only
-    /// when garbage collection writes the existing value again.
+    /// A cutoff time to send with the Prepare. Replicas then refuse all operations that began before the cutoff. Only garbage
+    /// collection sets this field.
     bound: Option<Timestamp>,
     pending: PendingOutcome<S>,
     /// The new values that earlier attempts have sent. A later attempt may find that one of them was applied after all.
@@ -242,8 +245,8 @@ struct Proposal<'a, S> {
     /// Whether any attempt has read rows of the key's older versions.
     has_read_rows: bool,
     unresolved: UnresolvedAccepts,
-    /// How far back the history in the last value seen reaches. Each value lists the latest operations that changed it, and that
-    /// list is complete for all ballots above this one.
+    /// The ballot above which the register's list of recent operations is complete, as of the last value that we saw. Operations
+    /// at or below this ballot may have been dropped from the list.
     since: Ballot,
     /// How many attempts have failed.
     retries: u32,
@@ -311,8 +314,10 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
         }
     }
 
-    /// Returns the deadline for the responses to a Prepare or Accept. If the operation's own deadline is near, returns that,
-    /// unless the replicas are behind a slow network link.
+    /// Returns the deadline for the responses to a Prepare or Accept.
+    ///
+    /// If the operation is almost out of time, its own deadline applies. On a slow network link, the responses always get the
+    /// full time.
     fn attempt_deadline(&self) -> Instant {
         let deadline = self.budget.deadline();
         let is_near = deadline < Instant::now() + self.coordinator.inner.options.call_timeout;
@@ -338,8 +343,7 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
         self.remember_sent_value();
         self.refresh_place();
         let ballot = self.coordinator.environment().ballot_past(self.past);
-        // The last condition is an exception: a damaged replica may demand a ballot above `Timestamp::MAX`, and no such ballot
-        // exists.
+        // The ballot cannot rise if `self.past` is already at `Timestamp::MAX`. A damaged replica can cause that.
         invariant!(
             self.proposer.first_accept().is_none()
                 || ballot > self.proposer.ballot()

@@ -15,7 +15,8 @@ use ringfort_wire::transport::Lane;
 use std::collections::HashSet;
 use tokio::time::{Instant, timeout_at};
 
-/// How many members of each partition must store a bucket's new generation (the version number of its settings).
+/// How many replicas of each partition must learn a bucket's new generation. The generation is the version number of the bucket's
+/// settings.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reach {
     Majority,
@@ -23,11 +24,12 @@ pub(super) enum Reach {
 }
 
 impl Coordinator {
-    /// Stores `generation`, the new version number of the bucket's settings, durably on a majority of each of the bucket's
-    /// partitions, with one request per disk.
+    /// Tells the bucket's replicas about `generation`, the new version number of the bucket's settings. Returns once a majority
+    /// in each partition has stored it durably. Sends one request per disk.
     ///
     /// # Errors
-    /// [`WriteError::OutcomeUnknown`] if not all partitions could be raised. Some may have been, so try again.
+    /// [`WriteError::OutcomeUnknown`] if some partition did not confirm. Others may have stored the generation, so try again.
+    ///
     /// [`WriteError::BucketChanged`] if a replica already holds a higher generation.
     pub async fn raise(&self, bucket: BucketRef, generation: Generation) -> Result<(), WriteError> {
         self.raise_on(bucket, generation, Reach::Majority).await
@@ -101,7 +103,8 @@ impl Coordinator {
                 self.await_newer_layout(&view).await;
                 budget.note_answers();
             }
-            // Do not retry if all members are needed: waiting for one that is down would hold up the caller's other buckets.
+            // With `Reach::All`, give up after one attempt. Waiting for a replica that is down would delay the caller's work on
+            // other buckets.
             if reach == Reach::All || !self.may_try_again(&mut budget).await {
                 return Err(WriteError::OutcomeUnknown(errors.join("; ")));
             }

@@ -35,8 +35,9 @@ const STRAGGLER: Duration = Duration::from_millis(250);
 enum BodyFrom {
     Nobody,
     Nearest,
-    /// Every replica. This avoids a second request for the body. Over a slow network link, a frequently written row would change
-    /// again before that request arrived.
+    /// Ask every replica, so that no second request for the body is needed.
+    ///
+    /// This is for slow network links. There, a frequently written row would change again before a second request arrived.
     All,
 }
 
@@ -135,8 +136,8 @@ impl ReadReplies {
         };
     }
 
-    /// Whether to keep waiting for the inline body although a majority agrees. That is so if the row exists, only the nearest
-    /// replica was asked for the body, and that replica has not sent its row yet.
+    /// Whether the read must keep waiting for the inline body, although a majority agrees that the row exists. That happens if we
+    /// asked only the nearest replica for the body, and it has not responded with its row yet.
     fn awaits_body(&self, agreed: Ballot, senders: BodySenders) -> bool {
         let has_no_row = |replica| self.rows.iter().all(|row| row.from != replica);
         senders.choice == BodyFrom::Nearest
@@ -355,7 +356,8 @@ impl Coordinator {
     ) -> ReadReplies {
         let mut replies = ReadReplies::new(place);
         let mut deadline = round_deadline();
-        // Set once a majority agrees and only the body is missing. After this time, the caller asks another replica for it.
+        // The time at which we stop waiting for the inline body, so that the caller can ask another replica. Set once a majority
+        // agrees and only the body is missing.
         let mut body_deadline: Option<Instant> = None;
 
         let began = Instant::now();

@@ -1,8 +1,9 @@
-//! Read repair: when a read finds a replica that is behind, sends it the majority's value (docs/internals/design/repair.md).
+//! Read repair: sends the majority's value to a replica that a read has found to be behind (docs/internals/design/repair.md).
 //!
-//! Repairs run in the background and are bounded: excess work is left to the next reader. A repair first *replays* the original
-//! Accept, at its original ballot. If the replica no longer takes such a low ballot, the repair writes the same value again at a
-//! new ballot.
+//! A repair first *replays* the value's Accept at its original ballot. If the replica refuses that ballot as too low, the repair
+//! writes the same value at a new ballot.
+//!
+//! Repairs run in the background, and their number is limited. Excess work is left to the next reader.
 
 use super::fanout::Answers;
 use super::view::Place;
@@ -24,7 +25,8 @@ use std::collections::HashSet;
 use std::time::Duration;
 use tracing::debug;
 
-/// How long a write that only a minority holds gets to finish by itself, before a repair forces the replicas to agree on the row.
+/// How long to wait before repairing a row whose newest write is on only a minority. The write may still be in flight, and finish
+/// by itself.
 const IN_FLIGHT: Duration = Duration::from_secs(2);
 /// How long a repair waits after a replica has refused it. The usual cause is a newer write, which updates the replica anyway.
 const NEWER_WRITE: Duration = Duration::from_millis(500);
@@ -73,11 +75,11 @@ impl RepairRound {
         }
     }
 
-    /// Processes the responses that have arrived, and returns whether no repair is needed: all replicas have responded, and none
-    /// is behind or ahead.
+    /// Processes the responses that have arrived. Returns `true` if all replicas have responded and agree, so that no repair is
+    /// needed.
     ///
-    /// `newcomers` are the disks to which the partition is being moved. They may be behind, because they are about to copy all
-    /// rows anyway. Otherwise every read during the move would trigger a repair.
+    /// `newcomers` are the disks to which the partition is moving. They are allowed to be behind, because they will copy all rows
+    /// anyway. Otherwise every read during the move would trigger a repair.
     fn is_done(&mut self, newcomers: &[Replica]) -> bool {
         while let Some((from, reply)) = self.answers.ready() {
             self.take_in(from, reply);
@@ -93,8 +95,8 @@ impl RepairRound {
 struct Survey {
     reader: Reader,
     highest: Ballot,
-    /// Set if a replica knows a newer generation (version of the bucket's settings) than the request, because the bucket has been
-    /// changed or deleted. The request must then leave the bucket's rows alone.
+    /// The bucket's generation (the version of its settings), if a replica reported a newer one than we sent. The bucket has then
+    /// been changed or deleted, and we must leave its rows alone.
     newer_generation: Option<Generation>,
 }
 
@@ -113,8 +115,9 @@ impl Survey {
 enum ReplayOutcome {
     /// Every replica that answers has the value now, or a newer write has replaced it.
     Taken,
-    /// The value must be written again at a ballot above this one, because a replica refused the original ballot. Also used, with
-    /// a zero ballot, if the value could not be fetched.
+    /// The value must be written again, at a ballot above the contained one, because a replica refused the original ballot.
+    ///
+    /// This variant is also used if the value could not be fetched. The contained ballot is then zero.
     Refused(Ballot),
     /// A replica's disk is too full for the value, so a higher ballot would not help.
     NoRoom,
@@ -161,8 +164,8 @@ impl Coordinator {
         });
     }
 
-    /// Checks the row again in the background, once a write in flight has had time to finish. If that write has still reached
-    /// only a minority, makes the replicas agree on one value.
+    /// Schedules a background check of the row, late enough for a write in flight to finish. If only a minority has that write by
+    /// then, the check makes the replicas agree on one value.
     pub(super) fn recheck_later(&self, bucket: BucketRef, row: &RowKey) {
         if !self.inner.rechecks.begin(row) {
             return;
@@ -172,8 +175,8 @@ impl Coordinator {
         spawn_boxed(async move {
             let before = coordinator.survey(bucket, &row).await.map(|(_, now)| now);
             tokio::time::sleep(IN_FLIGHT).await;
-            // The semaphore closes only when the process exits. The row counts as waiting until it gets a permit; otherwise
-            // nothing would bound the number of waiting tasks.
+            // Keep the row in `rechecks` until this task has a permit. Otherwise nothing would bound the number of waiting tasks.
+            // Acquiring fails only when the process exits.
             let permit = coordinator.inner.repairs.clone().acquire_owned().await;
             coordinator.inner.rechecks.end(&row);
             let Ok(_permit) = permit else { return };
@@ -264,9 +267,10 @@ impl Coordinator {
             if bucket.partition.is_none() {
                 return Ok(RepairOutcome::Whole);
             }
-            // The bucket's settings have a newer generation (version). `bucket.partition` is set, so the caller is a node's
-            // background job. Such a job can simply adopt the newer generation: it does not track buckets, and serves no request
-            // that was checked against the old settings.
+            // The bucket's settings have changed, so retry with their newer generation (version number).
+            //
+            // That is safe because only a node's background jobs set `bucket.partition`. Unlike a client's request, such a job
+            // was never checked against the old settings.
             bucket.generation = newer;
             (place, survey) = self.survey(bucket, row).await.ok_or_else(lacking)?;
             if survey.newer_generation.is_some() {
@@ -275,8 +279,10 @@ impl Coordinator {
         }
 
         match survey.reader.reading() {
-            // A write has reached only a minority. Decide its outcome now, so that it cannot surface weeks later. Pass `true` to
-            // force a write at a new ballot. Without it, the round might hear only from the replicas that agree, and do nothing.
+            // A write has reached only a minority. Decide its outcome now, so that it cannot surface weeks later.
+            //
+            // The argument `true` forces a write at a new ballot. Otherwise `rewrite` might hear only from the replicas that
+            // agree, and do nothing.
             Reading::Agreed(agreed) if survey.highest > agreed => {
                 self.rewrite(bucket, row, true).await?;
                 Ok(RepairOutcome::Whole)
@@ -292,12 +298,13 @@ impl Coordinator {
         }
     }
 
-    /// Writes a row again unchanged on all its replicas, to repair one that can no longer read the inline body. Resending the
-    /// original Accept would not help, because that replica already has the ballot. `held` is the caller's best guess at the
-    /// bucket's generation (the version of its settings).
+    /// Repairs a replica that cannot read a row's inline body, by writing the row to all replicas at a new ballot. Resending the
+    /// original Accept would not help, because the damaged replica already has that ballot.
+    ///
+    /// `held` is the caller's best guess at the bucket's generation (the version of its settings).
     ///
     /// # Errors
-    /// If no majority answers, or no replica that answers can read the body: try again later.
+    /// If no majority answers, or no reachable replica can read the body. Try again later.
     #[boxed]
     pub async fn rewrite_row(
         &self,
@@ -310,8 +317,8 @@ impl Coordinator {
         Ok(self.rewrite(bucket, row, true).await?)
     }
 
-    /// Returns the bucket's generation (the version of its settings), if any replica of the row reports a newer one than `bucket`
-    /// has.
+    /// Asks the row's replicas for the bucket's generation (the version of its settings). Returns it only if it is newer than
+    /// `bucket.generation`.
     pub(super) async fn newer_generation(
         &self,
         bucket: BucketRef,
@@ -379,10 +386,10 @@ impl Coordinator {
         }
     }
 
-    /// Writes a row's value again at a ballot above `past`, for a replica that refuses lower ballots.
+    /// Writes a row's value again at a ballot above `past`, to repair a replica that refuses lower ballots.
     ///
-    /// That happens if the replica's clock ran ahead before a restart. Without this write, the replica would refuse the row until
-    /// real time caught up, and the row would be one replica short.
+    /// A replica gets into that state if its clock ran ahead before a restart. Without this write, the replica would lack the row
+    /// until real time caught up.
     async fn rewrite_past(
         &self,
         bucket: BucketRef,
@@ -396,8 +403,9 @@ impl Coordinator {
         }
     }
 
-    /// Fetches the value at `ballot` from `holder`, and sends it to the replicas `behind` as an Accept at that same ballot. A
-    /// value that needs space is neither fetched for full disks nor sent to them.
+    /// Fetches the value at `ballot` from `holder`, and sends it to the replicas in `behind` as an Accept with the same ballot.
+    ///
+    /// Full disks are skipped if the value needs space. If all the disks are full, the inline body is not even fetched.
     async fn replay(
         &self,
         bucket: BucketRef,

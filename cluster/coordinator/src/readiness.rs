@@ -43,8 +43,10 @@ pub(super) enum Outage {
     Catalog,
 }
 
-/// Decides from successive rounds of pings whether this gateway takes traffic. It ignores brief changes, so that a node that
-/// starts or stops does not take every gateway out of the load balancer for a moment.
+/// Decides from successive rounds of pings whether this gateway takes traffic.
+///
+/// Brief outages are ignored. Otherwise, starting or stopping one node could take every gateway out of the load balancer for a
+/// moment.
 #[derive(Default)]
 pub(super) struct TrafficGate {
     was_open: bool,

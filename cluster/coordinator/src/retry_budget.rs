@@ -1,8 +1,9 @@
-//! How long an operation retries when its replicas are silent or refuse.
+//! Limits how long an operation retries.
 //!
-//! While replicas answer, the operation retries until its deadline. If no majority can be reached, it retries only for
-//! [`NO_QUORUM_TIMEOUT`]. That covers the case where one node goes down just as another has restarted but is not connected yet.
-//! After that, an error helps the client more than waiting.
+//! While replicas answer, the operation retries until its deadline.
+//!
+//! If no majority can be reached, the operation retries only for [`NO_QUORUM_TIMEOUT`]. That is enough for a node that has just
+//! restarted to reconnect. After that, an error helps the client more than waiting.
 
 use super::Coordinator;
 use ringfort_wire::timeline::Wait;
@@ -13,7 +14,8 @@ use tokio::time::Instant;
 /// How long an operation retries while no majority answers. This is longer than it takes to reconnect to a node.
 const NO_QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// An attempt over a slow link uses up at most this much of the operation's time, however long it really takes.
+/// The most that one attempt over a slow network link is charged against the operation's timeout. Any further time extends the
+/// deadline.
 const SLOW_ATTEMPT_COST: Duration = Duration::from_secs(2);
 
 /// What is left of an operation's time.
@@ -41,7 +43,7 @@ impl RetryBudget {
         self.deadline
     }
 
-    /// Waits without using up the operation's time.
+    /// Awaits `wait`, without counting that time against the operation's timeout.
     pub(super) async fn excluding<T>(&mut self, wait: impl Future<Output = T>) -> T {
         let began = Instant::now();
         let result = wait.await;
@@ -52,7 +54,7 @@ impl RetryBudget {
         result
     }
 
-    /// Records that replicas answered, though not with what the operation needs.
+    /// Records that the replicas are reachable: they answered, even though the attempt failed.
     pub(super) fn note_answers(&mut self) {
         self.answered = Instant::now();
     }
@@ -69,8 +71,8 @@ impl Coordinator {
         let now = Instant::now();
         let took = now - std::mem::replace(&mut budget.attempt_began, now);
         let lost = took.saturating_sub(SLOW_ATTEMPT_COST);
-        // An attempt that took more than three call timeouts must have been a slow transfer. Extend the deadline for it even if
-        // no link looks congested now, because its connection may have broken since.
+        // An attempt that took more than three call timeouts must have been a slow transfer. Extend the deadline then, even if no
+        // link looks congested now. The congested connection may have broken meanwhile.
         let was_transfer = took > 3 * self.inner.options.call_timeout;
         if !lost.is_zero() && (was_transfer || self.inner.links.is_any_congested(&Lane::ALL)) {
             budget.deadline += lost;

@@ -1,8 +1,15 @@
-//! Changes how a version is stored, without changing what clients see (docs/internals/design/rewrites.md).
+//! Rewrites, which change how a version is stored without changing what clients see (docs/internals/design/rewrites.md).
 //!
-//! To replace a body: [open](Coordinator::open_rewrite) a rewrite, store the chunks under its id, read them back,
-//! [swap](Coordinator::swap_body), and [release](Coordinator::release_retired) the old body. Re-encrypting only the body's data
-//! key needs just the swap. Garbage collection finishes or undoes whatever a crash leaves between these steps.
+//! Replacing a body takes these steps:
+//!
+//! 1. [Open](Coordinator::open_rewrite) a rewrite.
+//! 2. Store the new chunks under the rewrite's id, and read them back.
+//! 3. [Swap](Coordinator::swap_body) the new body in.
+//! 4. [Release](Coordinator::release_retired) the old body.
+//!
+//! After a crash between these steps, garbage collection finishes or undoes the rewrite.
+//!
+//! Re-encrypting only the body's data key needs just the swap.
 
 mod release;
 mod relocate;
@@ -22,11 +29,12 @@ use ringfort_wire::task::boxed;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 impl Coordinator {
-    /// Starts a rewrite, which stores an object version's body anew, by opening an upload that clients cannot see. Returns the
-    /// owner under which to store the new chunks. Returns `None` if earlier rewrites of this key have left too many old bodies
-    /// that cannot be deleted yet.
+    /// Starts a rewrite, which stores an object version's body anew. Opens an upload that clients cannot see, and returns it as
+    /// the owner for the new chunks.
     ///
-    /// With `needs_room`, fails at once if the disks are full, because they would refuse the final swap.
+    /// Returns `None` if too many old bodies from this key's earlier rewrites still await deletion.
+    ///
+    /// With `needs_room`, fails at once if the disks are full. Full disks would refuse the rewrite's last step anyway.
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
@@ -137,8 +145,8 @@ impl Coordinator {
         Ok(is_alive.load(Ordering::Relaxed))
     }
 
-    /// Replaces a version's body, or how that is stored, provided that the version still has the old body. This is allowed even
-    /// under an object lock.
+    /// Switches a version from the stored body in `swap.old` to the one in `swap.new`, if the version still has the old body. An
+    /// object lock does not forbid this.
     ///
     /// # Errors
     /// As [`Coordinator::propose`]. The caller must then keep both bodies.
@@ -182,8 +190,9 @@ impl Coordinator {
         }
     }
 
-    /// Calls `update` with the key's list of unfinished body rewrites and the replicas' time in milliseconds, and writes the
-    /// result if `update` returns `true`. Returns whether it was written.
+    /// Lets `update` edit the key's list of unfinished body rewrites. Returns whether the list was written.
+    ///
+    /// `update` also gets the current time in milliseconds, by the replicas' clocks. It returns `true` to have the list written.
     async fn update_rewrites(
         &self,
         bucket: BucketRef,

@@ -43,7 +43,7 @@ pub fn chunk_prefix(chunk: &ChunkRef) -> Bytes {
 /// A partly received chunk of a sealed body from another cluster.
 #[derive(Default)]
 pub struct IncomingChunk {
-    /// The bytes received so far: of the chunk's header until that is complete, and then of the chunk itself.
+    /// The bytes received so far. This buffer first collects the chunk's header, and is then reused for the chunk's data.
     received: Vec<u8>,
     announced: Option<AnnouncedChunk>,
 }
@@ -64,9 +64,10 @@ impl IncomingChunk {
 }
 
 impl BodyWriter {
-    /// Takes the next bytes of a stream from [`export_chunks`], and stores the chunks that they complete. Returns the plaintext
-    /// size of those chunks, or `None` if a chunk is not sealed or does not match its digest. Do not mix this with
-    /// [`Self::push`].
+    /// Consumes the next bytes of a stream from [`export_chunks`], and stores each chunk that is now complete. Do not mix this
+    /// with [`Self::push`].
+    ///
+    /// Returns the plaintext size of the stored chunks. Returns `None` if a chunk is not encrypted, or does not match its digest.
     ///
     /// # Errors
     /// If a chunk could not be stored.

@@ -12,8 +12,10 @@ use ringfort_ring::placement::partition_of_shard;
 use ringfort_ring::pool::ChunkHome;
 use ringfort_types::id::BucketId;
 
-/// The size limit for inline bodies in a bucket whose shards cover the disks unevenly. Larger bodies go into chunks, which spread
-/// over all disks. For smaller bodies, that is not worth the overhead of a chunk.
+/// The size limit for inline bodies in a bucket whose shards cover the disks unevenly.
+///
+/// Larger bodies go into chunks, because chunks spread over all disks. Below this size, a chunk's overhead outweighs the better
+/// spread.
 const UNEVEN_INLINE_MAX_BYTES: usize = 4 * 1024;
 /// A bucket's shards count as covering the disks evenly if no disk has more than this percentage of its fair share.
 const EVEN_PERCENT: usize = 125;

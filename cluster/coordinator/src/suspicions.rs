@@ -11,7 +11,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
 use tokio::sync::Notify;
 
-/// How many reports of suspected damage from one source, such as reads or rebuilds, may be queued. They take at most a megabyte.
+/// The capacity of each queue of damage reports. There is one queue per source, such as reads or rebuilds. A full queue takes at
+/// most a megabyte.
 const WAITING_MAX: usize = 1_000;
 
 #[derive(Default)]
@@ -75,8 +76,8 @@ impl Coordinator {
         suspicions.added.notify_one();
     }
 
-    /// Waits until the queue for `found_by` has room for another report of suspected damage. This is for scans that can afford to
-    /// wait. Cancel-safe.
+    /// Waits until the queue for `found_by` has room for another report of suspected damage. Background scans use this, so that
+    /// their reports are not dropped. Cancel-safe.
     pub async fn room_for_suspicion(&self, found_by: FoundBy) {
         let suspicions = &self.inner.suspicions;
         loop {

@@ -9,13 +9,15 @@ use ringfort_types::manifest::ChunkRef;
 use std::time::Duration;
 use tokio::sync::{Mutex, mpsc};
 
-/// How many possibly unused bodies in tiers (external stores) may be queued for a check. Any more are dropped, and found later by
-/// a scan of the tier.
+/// The capacity of the queue of tiered bodies that may be unused and need a check. A tiered body is kept in an external store.
+///
+/// If the queue is full, new entries are dropped. A later scan of the external store finds those bodies.
 const SUSPECTS_MAX: usize = 100_000;
 /// The memory for one download from a tier (an external store): one block of ciphertext, and the connection's buffer.
 const DOWNLOAD_BYTES: usize = 192 << 10;
 
-/// A body in a tier (an external store) that its object version may no longer need. It must be checked before it is deleted.
+/// A body in a tier (an external store) that may have become unused. Before deleting the body, check that no object version needs
+/// it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SuspectBody {
     /// The name of the tier that holds the body.
@@ -24,8 +26,8 @@ pub struct SuspectBody {
     pub id: UploadId,
     /// The body's size in bytes.
     pub size: u64,
-    /// The cluster's era at a time when the body's version or upload still existed. The era is a counter that each run of
-    /// `unsafe-recover` increments.
+    /// The cluster's era: a counter that each run of `unsafe-recover` increments. It was read while the body's version or upload
+    /// still existed.
     pub era: Era,
 }
 
@@ -65,15 +67,17 @@ impl Coordinator {
         self.inner.options.delete_grace
     }
 
-    /// Reserves memory for the buffers of a download from a tier. Never waits: like any download, it proceeds even if no memory
-    /// is left.
+    /// Reserves memory for the buffers of a download from a tier (an external store). Never waits, because downloads proceed even
+    /// if no memory is left.
     #[must_use]
     pub fn reserve_download(&self) -> Reservation {
         self.inner.memory.reserve_piece(DOWNLOAD_BYTES)
     }
 
-    /// Waits for the memory of a whole chunk, which a slow remote store may tie up for a long time. The caller must hold no other
-    /// chunk.
+    /// Waits for enough memory to hold all of `chunk`. The caller may keep the memory for a long time, for example while it waits
+    /// for a slow remote store.
+    ///
+    /// The caller must not hold memory for another chunk.
     pub async fn reserve_whole(&self, chunk: &ChunkRef) -> Reservation {
         let demand = ChunkDemand {
             wanted: chunk.len as usize,

@@ -71,8 +71,8 @@ impl Coordinator {
     pub async fn report_traces(self) {
         let tracer = self.tracer();
         let pulse = Pulse::new(self.environment().now_ms());
-        // For each query that a reader follows live, the control node to which we send the matching requests. Each query has only
-        // one, so that no reader sees a request twice. `None` means that the requests stay in this process.
+        // Pairs each live query with the control node that receives its matching requests. `None` means that the requests stay in
+        // this process. A query has only one route, so that no reader sees a request twice.
         let mut routes: Vec<(TraceQuery, Option<NodeId>)> = Vec::new();
         let blank = |it: &(TraceQuery, TracePage)| (it.0.clone(), TracePage::default());
 
@@ -115,8 +115,8 @@ impl Coordinator {
                 }
             }
 
-            // Keep a page for each query that is still watched. If a control node did not respond, count the requests that we
-            // sent to it as dropped.
+            // Keep a page of unsent traces for each query that is still watched. Traces that went to an unresponsive control node
+            // count as dropped.
             routes = wanted;
             {
                 let pages = &mut tracer.unsent.lock().pages;

@@ -79,8 +79,9 @@ impl Coordinator {
     }
 }
 
-/// A bucket's usage in one partition: the median of what the replicas report. A replica that lags or missed deletions cannot skew
-/// it, and whatever is on a majority is counted.
+/// Returns a bucket's usage in one partition, as the median of the replicas' reports.
+///
+/// One replica that has missed writes or deletions cannot skew the median. Data that is on a majority is always counted.
 fn of_partition(bucket: BucketId, place: &Place, said: &UsageReports) -> Option<Usage> {
     let layout = &place.view.layout;
     // While the partition is moving to other disks, use only the old disks' counts. The new disks have not copied everything yet.

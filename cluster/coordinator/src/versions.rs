@@ -19,9 +19,11 @@ use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::task::boxed;
 
-/// Extends the `write` of a key's new version with the rows that must be written first. For example, the version being replaced
-/// is copied to a row of its own. Also stores the bucket's generation (a counter that each snapshot increments) in the new
-/// version, so that earlier snapshots do not show it.
+/// Completes `write`, which adds a new version to a key, with the rows that must be written first. For example, the previous
+/// version must first be copied to a row of its own.
+///
+/// Also stores the bucket's generation in the new version. Each snapshot increments the generation, so earlier snapshots can tell
+/// that the version is too new for them.
 #[must_use]
 pub fn behind_rows<R>(
     key: &RowKey,
@@ -71,9 +73,11 @@ pub fn behind_rows<R>(
     }
 }
 
-/// Returns the rows to write when inserting a version that is older than its key's newest. The first is the version's own row. An
-/// alias row may follow, which maps the id that the version had in another store to this version. `version` is a state that holds
-/// only the inserted version.
+/// Returns the rows that insert `version` into a key's history, below the key's newest version. `version` must hold only that one
+/// version.
+///
+/// The first row is the version's own. If the version had a different id in another store, an alias row follows. The alias maps
+/// that other id to `id`.
 #[must_use]
 pub fn inserted_rows(
     key: &RowKey,
@@ -95,11 +99,13 @@ pub fn inserted_rows(
     [row].into_iter().chain(alias).collect()
 }
 
-/// Builds the write that copies a key's newest version to a row of its own. `until` is the bucket's current generation (a counter
-/// that each snapshot increments). The row stores it as the point at which the version was replaced.
+/// Builds the write that copies a key's newest version to a row of its own.
 ///
-/// The row gets `until` even if this proposal does not replace the version. A competing writer may be replacing it, and our write
-/// may overwrite the row that the other writer has made.
+/// `until` is the bucket's current generation, a counter that each snapshot increments. The row records that the version was
+/// replaced in that generation.
+///
+/// We record this even if our proposal does not replace the version. Suppose that a competing writer replaces it, and writes the
+/// same row. Our write may overwrite that row, and must not erase its `until`.
 fn row_of_newest(
     key: &RowKey,
     state: &KeyState,
@@ -151,8 +157,8 @@ fn bare_row(key: &RowKey, id: Ballot, state: &KeyState) -> RowWrite {
 }
 
 impl Coordinator {
-    /// Reads version `id` of a key, linearizably. Returns a state that has it as the newest version, or `None` if it does not
-    /// exist.
+    /// Reads version `id` of a key, linearizably. The result is a `KeyState` whose newest version is `id`, or `None` if there is
+    /// no such version.
     ///
     /// # Errors
     /// If a read fails.
@@ -177,9 +183,10 @@ impl Coordinator {
         Ok(state.resolve_kept_row(id, row.state))
     }
 
-    /// Returns the time since which the versions before `version` have been noncurrent. That is when `version` was created, with
-    /// one exception. A null version (one written while versioning is off) may have overwritten earlier null versions. The result
-    /// is then the creation time of the first of those.
+    /// Returns the time at which the predecessor of `version` became noncurrent. Normally that is when `version` was created.
+    ///
+    /// Null versions are the exception. They are written while versioning is off, and each overwrites the previous one. If
+    /// `version` is the last in such a series, the result is the creation time of the first.
     ///
     /// # Errors
     /// If the read fails.
@@ -205,9 +212,10 @@ impl Coordinator {
         Ok(version.made_ms)
     }
 
-    /// Lists up to `limit` (at most 1,000) versions of one key that are older than `id`, newest first. They include the current
-    /// version if it is older than `id`. Asks only the key's replicas, and keeps going however many removed versions it has to
-    /// skip.
+    /// Lists the versions of one key that are older than `id`, newest first. This can include the current version. Returns up to
+    /// `limit` versions, and never more than 1,000.
+    ///
+    /// Asks only the key's replicas. Does not stop early, even if it has to skip many removed versions.
     ///
     /// # Errors
     /// If the listing fails.
@@ -251,7 +259,8 @@ impl Coordinator {
     }
 }
 
-/// Whether a key's value records a removal or change of a version that the version's row may not reflect yet.
+/// Whether the key's value has pending removals or changes of older versions. These may still have to be written to the versions'
+/// own rows.
 #[must_use]
 pub fn is_untidy(state: &KeyState) -> bool {
     state.versions().removed.is_some() || !state.overrides().is_empty()

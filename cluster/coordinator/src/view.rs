@@ -107,8 +107,8 @@ impl ClusterView {
         !self.neighbours.is_empty() && !self.neighbours.contains(&node)
     }
 
-    /// Whether a replica is gone for good. A replica does not count as gone if only its node is marked out, because the node may
-    /// return.
+    /// Whether a replica is gone for good, according to its disk's entry in the layout. The node's state is ignored, because a
+    /// node that is marked out may return.
     pub(super) fn is_given_up(&self, replica: Replica) -> bool {
         self.layout.disk(replica.disk).is_none_or(|(_, disk)| {
             disk.standing == DiskStanding::Out || replica.joined <= disk.given_up
@@ -198,10 +198,10 @@ impl Coordinator {
         Some(view)
     }
 
-    /// Asks for a newer layout than `known`, and waits briefly for it. Call this when a replica's layout differs from ours.
+    /// Asks for a layout newer than `known`, and waits briefly for it. Call this when a replica's layout differs from ours.
     ///
-    /// Just after a layout change, it is probably the replica that is behind, by an fsync or two, and no newer layout will come.
-    /// So the wait lasts only as long as we have been using `known`. As a result, it starts short and doubles with each attempt.
+    /// If `known` is very recent, the replica is probably still saving it, and no newer layout will come. So we wait only for as
+    /// long as we have been using `known`. Repeated waits therefore start short, and double each time.
     pub(super) async fn await_newer_layout(&self, known: &ClusterView) {
         let most = known
             .first_used

@@ -9,23 +9,29 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout_at};
 
-/// A congestion window adjusts its size so that a piece of work takes this long on average: a tenth of a call's timeout.
+/// The target for the average duration of a piece of work. A congestion window adjusts its size to meet this target. The value is
+/// a tenth of a call's timeout.
 const LATENCY_GOAL: Duration = Duration::from_millis(500);
-/// A congestion window shrinks below its initial size only if work takes longer than this. Slow disks need several requests in
-/// parallel, but not so many that they time out.
+/// The latency above which a congestion window shrinks even below its initial size.
+///
+/// Slow disks need several requests in parallel. So a small window shrinks further only to keep requests from timing out.
 const LATENCY_GOAL_WHEN_SMALL: Duration = Duration::from_secs(2);
 /// A window's minimum size, as a fraction of its initial size. For chunk transfers, that is one chunk.
 const SHARE_MIN: f64 = 0.125;
-/// If a congestion window is full and no work has succeeded for this long, the window doubles in size, unless a congested network
-/// link explains the delay. Otherwise calls to stalled disks would block all other calls, and during an outage, queued clients
-/// would wait instead of getting their error.
+/// The time without any success after which a full congestion window counts as stalled, and doubles in size.
+///
+/// Without this, calls to hung disks would block all other calls. And during an outage, queued clients would wait instead of
+/// getting an error.
+///
+/// The window does not grow if a congested network link explains the delay.
 const STALL: Duration = Duration::from_secs(2);
-/// A window that has been less than half full for this long goes back towards its initial size.
+/// The idle time after which a congestion window moves back towards its initial size. A window counts as idle while it is less
+/// than half full.
 const FORGET: Duration = Duration::from_secs(10);
 
 /// Limits how much of one kind of work is in flight. The caller chooses the unit, such as bytes or pages.
 pub(super) struct Window {
-    /// The queue of waiting callers. The first holds this lock, which is fair, and the others wait for it.
+    /// Queues the waiting callers in order of arrival. The caller at the front holds this lock, and the others wait for the lock.
     line: tokio::sync::Mutex<()>,
     state: Mutex<State>,
     freed: Notify,
@@ -51,7 +57,8 @@ struct State {
 }
 
 impl State {
-    /// Admits work of this weight. If the window is full, returns the time at which to try again even if no work has ended.
+    /// Admits work of this weight if the window has room. Otherwise returns a deadline: the caller should try again when other
+    /// work ends, or at that deadline.
     fn admit(
         &mut self,
         weight: f64,
@@ -128,7 +135,7 @@ impl Window {
         state.in_flight >= state.size
     }
 
-    /// Waits for room. Cancel-safe.
+    /// Waits until the window has room for work of this `weight`. Cancel-safe.
     pub(super) async fn enter(self: &Arc<Self>, weight: u32) -> WindowPermit {
         if let Ok(_first) = self.line.try_lock()
             && let Ok(turn) = self.admit(weight)

@@ -10,8 +10,10 @@ use std::ops::Range;
 
 const SEALED_FRAME: usize = sealed_len(FRAME_BYTES) as usize;
 
-/// Decrypts `parts`, and returns bytes `range` of the chunk's plaintext. Returns `None` unless the concatenated parts are exactly
-/// the frames (blocks of ciphertext) that cover the range, and are undamaged.
+/// Decrypts `parts`, and returns bytes `range` of the chunk's plaintext.
+///
+/// Together, the parts must be exactly the frames (blocks of ciphertext) that cover `range`. Returns `None` if they are not, or
+/// if a frame is damaged.
 pub(crate) fn open_parts(
     key: &DataKey,
     chunk: &ChunkRef,

@@ -1,5 +1,7 @@
-//! Checks a chunk's parity by decoding a sample from it. Nothing else would notice parity that was computed wrongly: healthy
-//! reads do not need it, and a scrub only shows that it has not changed since it was written.
+//! Checks a chunk's parity fragments by decoding a sample from them.
+//!
+//! Nothing else would notice wrongly computed parity. Healthy reads do not use parity, and a scrub only proves that the stored
+//! bytes have not changed.
 
 use super::read::piece_id;
 use crate::Coordinator;

@@ -62,8 +62,8 @@ impl Coordinator {
             plan.probe();
         }
         let bypasses_tls = read.key.is_some() && !damage.has_seen_wrong_bytes;
-        // Decoding from parity fragments in our own zone saves traffic between zones. But parity can be wrong, so prefer it only
-        // if decryption will verify the result. That is the case whenever the read bypasses TLS.
+        // Decoding from parity fragments in our own zone saves traffic between zones. But parity can be wrong, so the result must
+        // be verified. `bypasses_tls` implies that we decrypt the chunk, and decryption verifies it.
         if bypasses_tls {
             let view = &place.view;
             plan.prefer_near(|replica| view.node(replica).is_some_and(|it| view.is_far(it)));
@@ -134,7 +134,8 @@ impl Coordinator {
         let mut calls = FuturesUnordered::new();
         let mut failures = Vec::new();
         let mut lacking = Vec::new();
-        // The caller has reserved memory for the range, but decoding takes up to k times as much.
+        // The caller has reserved memory only for the wanted range. Rebuilding that range from `k` other fragments takes up to
+        // `k` times as much.
         let mut requested = 0;
         let mut memory = None;
         let wanted = read.stored_range().len();
@@ -186,8 +187,8 @@ impl Coordinator {
         Ok(memory)
     }
 
-    /// Asks the disk of `source` to verify its fragment or whole copy of `chunk`. If the data is damaged, the disk rebuilds it,
-    /// and this function returns the replica and what it holds.
+    /// Asks the disk of `source` to verify its fragment or whole copy of `chunk`. Returns `Some` if that data is damaged. The
+    /// disk then rebuilds the data.
     async fn find_damage(
         &self,
         place: &Place,

@@ -1,8 +1,14 @@
-//! Decides which fragments or whole copies to fetch for a range of an erasure-coded chunk, and puts the answers together. No IO.
+//! Plans the read of a range of an erasure-coded chunk, and assembles the result. No IO.
 //!
-//! The plan first asks for the data fragments that hold the range. If a fragment fails or is late, the plan decodes it from the
-//! same range of k other fragments. If too few are available, it looks for a whole copy of the chunk. Members that seem down or
-//! slow are the last resort. Parity in the reader's zone can stand in for data fragments in other zones.
+//! The plan tries these sources in order:
+//!
+//! 1. The data fragments that hold the range.
+//! 2. Any k other fragments, to decode a data fragment that has failed or is late.
+//! 3. A whole copy of the chunk.
+//!
+//! Disks that seem down or slow are the last resort.
+//!
+//! To save traffic between zones, the plan may also decode from nearby parity instead of fetching distant data fragments.
 
 use bytes::Bytes;
 use ringfort_erasure::{CodingError, reconstruct};
@@ -77,8 +83,8 @@ impl ReadPlan {
         self.segments = (0..self.geometry.k()).map(|index| (index, 0..1)).collect();
     }
 
-    /// Changes the plan to decode from the k nearest fragments, if that sends fewer bytes between zones and makes the disks read
-    /// at most a quarter more.
+    /// Switches the plan to decoding from the k nearest fragments, if that is cheaper. It must send fewer bytes between zones,
+    /// and may add at most 25% to the bytes read from disk.
     pub(super) fn prefer_near(&mut self, is_far: impl Fn(Replica) -> bool) {
         if !self.sources.iter().any(|it| is_far(it.replica)) {
             return;

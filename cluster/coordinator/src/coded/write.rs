@@ -20,9 +20,10 @@ use tokio::time::Instant;
 type Answer = (Holding, Result<StoreChunkReply, CallError>);
 
 impl Place {
-    /// Returns what the disk at position `index` of an erasure-coded partition stores permanently for `chunk`. That is normally
-    /// fragment `index`. A small chunk is not split into fragments: a few disks keep a whole copy, and the result is `None` for
-    /// the others.
+    /// Returns the piece of `chunk` that belongs on the disk at position `index` of an erasure-coded partition. That is normally
+    /// fragment `index`.
+    ///
+    /// A small chunk has no fragments. Instead, a few disks keep a whole copy. For the other disks, the result is `None`.
     pub(crate) fn own_piece(&self, slots: &Slots, chunk: ChunkId, index: u8) -> Option<Held> {
         let id = PieceId::parse(chunk.0)?;
         if id.piece() != Piece::Small {

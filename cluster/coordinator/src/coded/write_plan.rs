@@ -1,7 +1,9 @@
-//! Decides what each member (disk) of an erasure-coded partition gets of a new chunk, and when the chunk counts as stored. No IO.
+//! Plans the write of a new chunk to an erasure-coded partition: what each member (disk) gets, and when the chunk counts as
+//! stored. No IO.
 //!
-//! Each member normally gets one fragment. If too few members respond promptly, their fragments alone do not make the chunk
-//! durable. Then as few of them as possible also get a whole copy. Members that are known to be down are the last resort.
+//! Each member normally gets one fragment. If too few members respond promptly, their fragments do not make the chunk durable.
+//! The plan then adds whole copies of the chunk, on as few members as possible. Members that are known to be down are the last
+//! resort.
 
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::slots::Held;
@@ -11,8 +13,9 @@ pub(super) type Holding = (Replica, Held);
 
 pub(super) struct Member {
     pub(super) replica: Replica,
-    /// What this disk stores permanently, normally a fragment. A chunk that is too small for erasure coding is stored whole on a
-    /// few disks, and this field is `None` for the others.
+    /// The piece of the chunk that belongs on this disk, normally a fragment.
+    ///
+    /// A chunk that is too small for erasure coding is stored whole on a few disks. For the other disks, this field is `None`.
     pub(super) own: Option<Held>,
     pub(super) is_down: bool,
 }
@@ -110,8 +113,9 @@ impl<Rule: Fn(&[Holding]) -> bool> WritePlan<Rule> {
             .map(|(replica, _)| replica)
     }
 
-    /// Returns a set of fragments and whole copies that makes the chunk durable without waiting for any member that ranks worse
-    /// than `rank`. Returns `None` if there is no such set.
+    /// Plans which members should store a fragment or a whole copy, so that the chunk becomes durable.
+    ///
+    /// The plan never waits for a member that ranks worse than `rank`. Returns `None` if no such plan exists.
     fn holdings_up_to(&self, rank: Rank) -> Option<Vec<Holding>> {
         let mut holdings: Vec<Holding> = self.in_state(State::Stored).collect();
         let mut copies = Vec::new();

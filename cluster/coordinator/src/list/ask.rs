@@ -1,6 +1,8 @@
-//! Builds a page of a listing by asking every disk that holds a shard of the bucket for its rows, until a majority of each shard
-//! has responded. This is the fallback for the cheaper method in which replicas [compare](super::compared) their rows. It is used
-//! if the cluster does not support that method, or if a replica is slow, down or out of date.
+//! Builds a page of a listing by requesting rows from every disk that holds a shard of the bucket. Waits for a majority of each
+//! shard's replicas.
+//!
+//! This is the fallback. Normally the replicas [compare](super::compared) their rows, which is cheaper. The fallback is used if
+//! the cluster does not support comparing, or if a replica is slow, down or out of date.
 
 use super::super::retry_budget::RetryBudget;
 use super::super::view::{ClusterView, Place};
@@ -22,9 +24,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::{Instant, timeout_at};
 
-/// How many *lone* rows a page of multipart uploads may have. Replicas may omit the rows that have no uploads, and a row is lone
-/// if some replicas omit it while others send it. Each lone row can need a separate read. Above this limit, it is cheaper to list
-/// again and have the replicas send all rows.
+/// The limit on lone rows in one page of multipart uploads.
+///
+/// A replica may omit the rows that have no uploads. A row is *lone* if one replica omits it and another sends it.
+///
+/// Each lone row can cost a separate read. Above this limit, it is cheaper to list again and ask for all rows.
 const LONE_ROWS_MAX: usize = 256;
 
 impl Coordinator {
@@ -111,8 +115,8 @@ impl Coordinator {
         let hedge = &self.inner.list_hedge;
         let began = Instant::now();
         let is_congested = || self.inner.links.is_any_congested(&[Lane::Metadata]);
-        // If the cheap way is slow, only a client's listing also asks all replicas for their rows. A background job keeps
-        // waiting: its request may just be queued at the node, which does not mean that the disk is slow.
+        // Only a client's listing falls back to asking all replicas when the comparison is slow. A background job keeps waiting,
+        // because its requests can be queued at the node even if the disk is fast.
         let hedges = Lane::current() == Lane::Metadata;
         let page = tokio::select! {
             biased;
@@ -283,10 +287,11 @@ fn is_enough<'a>(
     })
 }
 
-/// If a disk has refused a listing because it does not hold one of the shards (yet, or any more), returns that shard. The disk
-/// can still list its other shards. Also returns the refusal if the disk's layout is older than ours.
+/// Recognizes a reply in which a disk refuses to list a shard that it does not hold. The disk can still list its other shards.
 ///
-/// Returns `None` if the disk's layout is newer, because the whole request must then be repeated with that layout.
+/// Returns the shard. If the disk's layout is older than ours, also returns the refusal.
+///
+/// Returns `None` if the disk's layout is newer than ours, because the whole request must then be repeated with that layout.
 fn shard_lacking(
     reply: &Result<(ListReply, Bytes), CallError>,
     claims: &[ShardClaim],
@@ -348,8 +353,11 @@ mod tests {
         assert_eq!(lacking(Reason::Generation, 5), None);
     }
 
-    /// In a new cluster, a disk has the same `Replica` id in every shard. A disk with an outdated layout for one shard omits that
-    /// shard from its page. If the page still counted for that shard, the shard's keys could be missing from the listing.
+    /// A disk's page must count towards a majority only for the shards that it covers. Otherwise keys could be missing from the
+    /// listing.
+    ///
+    /// A disk omits a shard if its layout is outdated for that shard. The `Replica` id does not reveal this, because in a new
+    /// cluster a disk has the same id in every shard.
     #[test]
     fn a_page_counts_only_for_the_shards_that_it_has() {
         let replica = |disk| Replica {

@@ -1,7 +1,8 @@
-//! The usual way to build a page: one replica of each shard sends its rows, and the rest of a majority confirm that they match.
+//! The usual way to build a page of a listing. One replica of each shard sends its rows. Other replicas, enough for a majority,
+//! only confirm that they hold the same rows.
 //!
-//! In a shard whose replicas match, a majority agrees on every row. A replica that differs sends its own rows, and those shards
-//! are merged row by row.
+//! If they all confirm, a majority agrees on every row of the shard. A replica that differs sends its own rows instead, and that
+//! shard is then merged row by row.
 
 use super::super::view::Place;
 use super::super::{BucketRef, Coordinator, ListQuery};
@@ -27,8 +28,8 @@ use std::collections::BTreeSet;
 /// An entry that a replica has sent, with its shard.
 type Row = (Shard, ListEntry);
 
-/// A node's response after comparing its own rows with a digest of another replica's rows: which shards differ, and the node's
-/// own entries if any do.
+/// A node's response after comparing its rows with a digest of another replica's rows. It names the shards that differ. If any
+/// shard differs, it also contains the node's own entries.
 struct ComparedShards {
     claims: Vec<ShardClaim>,
     differing: Vec<Shard>,
@@ -66,8 +67,8 @@ impl Coordinator {
         let pages: Option<Vec<_>> = asked.await.into_iter().collect();
         let (rows, up_to) = shown_by_all(pages?);
 
-        // Send a digest of those rows to enough other replicas to form a majority. They send their own rows only if theirs
-        // differ.
+        // Send a digest of the fetched rows to enough other replicas to form a majority. A replica replies with its own rows only
+        // if they do not match the digest.
         let mut shown = vec![Shown::default(); usize::from(bucket.shard_count.max(1))];
         for entry in &rows {
             if let Some(of_shard) = shown.get_mut(usize::from(shard_of(entry, bucket).0)) {
@@ -119,8 +120,9 @@ impl Coordinator {
         reply.await.ok().map(|(reply, _)| reply)
     }
 
-    /// If the refusal shows that a disk has lost a replica, makes later listings prefer other disks. A disk that merely has a
-    /// different layout is not avoided, because it will soon answer.
+    /// Makes later listings avoid a disk, if its refusal shows that it has lost its replica of `shard`.
+    ///
+    /// A refusal because of a different layout version does not count, because that resolves itself quickly.
     fn note_refusal(&self, asked: &NodeRequest, shard: Shard, refusal: &Refusal) {
         if let Some((_, None)) = lacking(shard, refusal, &asked.claims)
             && let Some(claim) = asked.claims.iter().find(|claim| claim.shard == shard)
@@ -153,8 +155,7 @@ fn shard_of(entry: &ListEntry, bucket: BucketRef) -> Shard {
     placement::shard_of(key_of(entry).as_bytes(), bucket.shard_count)
 }
 
-/// Concatenates the entries of all pages, and drops those beyond the end of the page that ends first. Also returns that end
-/// position.
+/// Concatenates the entries of all pages, up to the position that every page has reached. Also returns that position.
 fn shown_by_all(pages: Vec<(Vec<ListEntry>, UpTo)>) -> (Vec<ListEntry>, UpTo) {
     let bounds = pages.iter().map(|(_, up_to)| up_to);
     let up_to = bounds.min_by(|a, b| compare_bounds(a, b)).cloned();
@@ -175,14 +176,14 @@ fn shown_by_all(pages: Vec<(Vec<ListEntry>, UpTo)>) -> (Vec<ListEntry>, UpTo) {
     (rows, up_to)
 }
 
-/// Combines the rows that one replica of each shard has sent with the other replicas' results of comparing them.
+/// Builds a merged page from the results of a comparison. One replica of each shard has sent `rows`, and other replicas have
+/// compared them with their own.
 ///
-/// The disks that were asked form a majority. So if they all hold the same rows of a shard, those rows are agreed. The other
-/// shards are merged row by row.
+/// These replicas form a majority. So if none of them differs for a shard, that shard's rows are agreed. The other shards are
+/// merged row by row.
 ///
-/// A disk that differs is never ignored, even if the other disks form a majority without it. The reason is that a disk reports a
-/// common prefix only once, through one key. That key may be in the differing shard, while the prefix also stands for keys in
-/// other shards.
+/// A disk that differs is never ignored, even if a majority agrees without it. A disk reports each common prefix only once, under
+/// one key's shard. If we ignored the disk for that shard, we could lose a prefix that has live keys in other shards.
 fn judged_by_shard(
     bucket: BucketRef,
     query: &ListQuery,
@@ -313,9 +314,11 @@ mod tests {
         }
     }
 
-    /// Disk 2 has missed the deletion of `p/a`, so it reports the common prefix `p/` with that key as proof. Disks 1 and 3
-    /// outvote it on `p/a`. But the prefix must still be checked, because it may also stand for a key in the other shard that
-    /// disk 1 has missed.
+    /// A common prefix must be checked even if the key that was offered as its proof turns out to be deleted.
+    ///
+    /// Disk 2 has missed the deletion of `p/a`, so it reports the prefix `p/`, with `p/a` as proof. Disks 1 and 3 agree that
+    /// `p/a` is deleted. But disk 2 reports each prefix only once. It may hold another key under `p/` in the other shard, and
+    /// disk 1 may have missed that key.
     #[test]
     fn a_prefix_counts_though_others_are_a_majority_in_its_shard() {
         let (own, other) = (shard("p/a"), Shard(1 - shard("p/a").0));

@@ -29,7 +29,7 @@ pub(super) struct MergedPage {
 }
 
 impl MergedPage {
-    /// Counts the keys that some replicas have sent and others have omitted, and for which no replica has anything to list.
+    /// Counts the lone rows. A row is *lone* if it has nothing to list, and one replica has sent it while another has omitted it.
     pub(super) fn lone_rows(&self, pages: &[NodePage], bucket: BucketRef) -> usize {
         let lone = self.names.iter().filter(|((name, _), candidate)| {
             let Candidate::Row(rows) = candidate else {
@@ -63,8 +63,10 @@ pub(super) enum Candidate {
     Live,
     /// A row that still has to be resolved, with each replica's ballot and value.
     Row(Vec<(Replica, Ballot, Option<LiveRow>)>),
-    /// A common prefix that still has to be checked. Each element is a witness (a key under the prefix that a node holds as
-    /// live), its ballot, and the index of that node's page.
+    /// A common prefix that may or may not contain a live key.
+    ///
+    /// Each element is `(witness, ballot, page index)`. The *witness* is a key under the prefix that the page's node reports as
+    /// live.
     Prefix(Vec<(ObjectKey, Ballot, usize)>),
 }
 
@@ -143,8 +145,8 @@ pub(super) fn merge(pages: &mut [NodePage], query: &ListQuery, bucket: BucketRef
             let (key, accepted, found) = match found_in(entry) {
                 Ok(row) => row,
                 Err((prefix, witness, accepted)) => {
-                    // `witness` is the key that proves that the prefix is not empty. Ignore it if it lies past the end of the
-                    // merged page, because the other replicas have not examined that far, and so cannot confirm it.
+                    // `witness` is the key that proves that the prefix is not empty. Ignore a witness beyond the end of the
+                    // merged page. The other replicas have not listed that far, so they cannot confirm it.
                     if !is_within(witness.as_bytes()) || !prefix.starts_with(&query.prefix) {
                         continue;
                     }

@@ -17,8 +17,10 @@ impl PageSize {
         Self { total, each_min: 0 }
     }
 
-    /// Returns the size for a further round, after `found` entries. Each request now asks for all the missing entries, because
-    /// they may not be spread evenly: a key's versions all lie in one shard, and a large folder appears in every shard.
+    /// Returns the page size for another round of requests, when `found` entries have been listed so far.
+    ///
+    /// Each request now asks for the full number of missing entries, because entries may be spread unevenly. For example, a key's
+    /// versions all lie in one shard, and a large folder appears in every shard.
     pub(super) const fn after(self, found: usize) -> Self {
         Self {
             each_min: self.total.saturating_sub(found),
@@ -36,7 +38,8 @@ impl PageSize {
         }
     }
 
-    /// Returns how many entries to ask of `shards` of the bucket's shards: their expected share, plus three standard deviations.
+    /// Returns the entry limit for a request that covers `shards` out of `shard_count` shards. The limit is their expected share
+    /// of the page, plus three standard deviations.
     fn limit(self, shards: usize, shard_count: u16) -> usize {
         let all = usize::from(shard_count.max(1));
         let mean = self.total.saturating_mul(shards).div_ceil(all);

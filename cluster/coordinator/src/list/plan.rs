@@ -64,8 +64,9 @@ impl Coordinator {
     }
 }
 
-/// Merges the requests to the healthy disks of each node. The disks with the most shards come first, so that the plan uses few
-/// disks.
+/// Merges per-disk requests into one request per node. Requests marked `is_last_resort` stay separate.
+///
+/// The disks with the most shards come first, so that the plan uses few disks.
 fn by_node(mut disks: Vec<NodeRequest>) -> Vec<NodeRequest> {
     disks.sort_by_key(|disk| Reverse(disk.claims.len()));
     let mut nodes: Vec<NodeRequest> = Vec::new();
@@ -84,8 +85,8 @@ fn by_node(mut disks: Vec<NodeRequest>) -> Vec<NodeRequest> {
     nodes
 }
 
-/// Whether to leave a replica out because it has just joined, and so may lack most rows. It is left out only if the older
-/// replicas form a majority.
+/// Whether a listing should skip this replica. A replica that has just joined may lack most rows, so we skip it if the older
+/// replicas can form a majority.
 fn is_spared(rules: &Rules<'_>, claim: &ShardClaim) -> bool {
     let Some(rule) = rules.get(&claim.shard).filter(|rule| rule.is_joint()) else {
         return false;
@@ -114,8 +115,9 @@ fn of_shard(asked: &BTreeMap<Shard, Vec<Replica>>, shard: Shard) -> &[Replica] {
     asked.get(&shard).map(Vec::as_slice).unwrap_or_default()
 }
 
-/// Picks from `offers` until `is_wanted` wants no more replicas, and adds the picked replicas to `asked`. Prefers healthy disks,
-/// and then the offer with the most shards. Each offer's claims must be sorted by shard.
+/// Picks requests from `offers` until `is_wanted` rejects every remaining replica. Adds the picked replicas to `asked`.
+///
+/// Healthy disks are picked first. Among those, the offer with the most shards wins. Each offer's claims must be sorted by shard.
 fn choose(
     offers: &[NodeRequest],
     asked: &mut BTreeMap<Shard, Vec<Replica>>,
@@ -126,8 +128,8 @@ fn choose(
     let mut offers = offers.to_vec();
     let mut chosen = Vec::<NodeRequest>::new();
     loop {
-        // Picking a request changes `asked` only for that request's shards. So only those shards need another call to
-        // `is_wanted`.
+        // Avoid needless calls to `is_wanted`. Since the previous iteration, its answer can have changed only for the shards of
+        // the last chosen request.
         let is_unchanged = |shard| {
             chosen.last().is_some_and(|last| {
                 last.claims

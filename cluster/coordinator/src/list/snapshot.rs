@@ -1,10 +1,12 @@
-//! Reads and lists a bucket as a snapshot shows it: each key's newest version that precedes the snapshot.
+//! Reads and lists a bucket as a snapshot shows it. For each key, that is the newest version from before the snapshot.
 //!
-//! Both walk through the listing of all versions, and skip ahead where they can. They skip runs of versions that are too new, the
-//! older versions of a key whose version has been found, and the rest of a folder that is already listed.
+//! Reads and listings both walk through all versions. Where possible, they skip:
 //!
-//! The nodes are not asked to group keys into folders, because a node might report a folder whose keys are all newer than the
-//! snapshot.
+//! - versions that are newer than the snapshot,
+//! - a key's older versions, once the right version has been found,
+//! - the rest of a folder, once the folder has been listed.
+//!
+//! Keys are grouped into folders here, not on the nodes. A node might report a folder whose keys are all newer than the snapshot.
 
 use crate::{
     AfterVersion, BucketRef, Coordinator, FoundVersion, ListPage, ListQuery, Listed, ListedVersion,
@@ -20,8 +22,9 @@ use tokio::time::Instant;
 
 /// The fewest versions that are asked for at once.
 const VERSIONS_MIN: usize = 16;
-/// Sets the size of the next page: the number of useful versions in the previous page is multiplied by this factor. Reading and
-/// discarding about 32 versions is cheaper than sending another request to skip them.
+/// How many versions the next page asks for, per useful version in the previous page.
+///
+/// Reading and discarding about 32 versions is cheaper than sending another request to skip them.
 const ASKED_PER_NEEDED: usize = 32;
 
 /// Filters a listing of versions down to those that a snapshot shows. No IO.
@@ -31,15 +34,16 @@ struct Cut<'a> {
     entries: Vec<ListedVersion>,
     /// The last key for which the version in the snapshot has been found. That version may be a delete marker.
     found: Option<String>,
-    /// A run of versions that can be skipped, as a key and the id of the run's oldest version. It is set when a version turns out
-    /// to be newer than the snapshot. The run consists of the key's versions from the same bucket generation. No snapshot was
-    /// taken between them, so they are all too new.
+    /// A key, and the oldest version id in a run of its versions that the listing can skip.
+    ///
+    /// A *run* is a sequence of versions with no snapshot between them. So once one version turns out to be newer than our
+    /// snapshot, its whole run is too new.
     run_start: Option<(String, Ballot)>,
 }
 
 impl Cut<'_> {
-    /// Takes the next listed version, and adds it to the entries if the snapshot shows it. Returns `false` if the version could
-    /// have been skipped, because its key or folder was done already.
+    /// Examines the next listed version, and adds it to the entries if the snapshot shows it. Returns `false` if listing the
+    /// version was wasted work, because its key or folder had already been handled.
     fn take(&mut self, mut listed: ListedVersion) -> bool {
         let ListedVersion::Version(found) = &mut listed else {
             return false;
@@ -103,8 +107,7 @@ enum End {
 }
 
 impl Coordinator {
-    /// Returns the id of the version of `key` that a snapshot shows, which may be a delete marker. `state` is the key's current
-    /// value.
+    /// Returns the id of `key`'s version in a snapshot. That version may be a delete marker. `state` is the key's current value.
     ///
     /// # Errors
     /// If listing the key's older versions fails.

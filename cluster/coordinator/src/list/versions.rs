@@ -1,13 +1,16 @@
-//! Lists the versions of a bucket, or of one key. A key's main row holds its newest version. Each older version has a *version
-//! row* of its own, which sorts after the main row.
+//! Lists the versions of a bucket, or of one key.
 //!
-//! The main row alone decides which version rows are valid. A version is copied to its version row before a newer version
-//! replaces it in the main row. So if the main row is read first, every version that exists throughout the listing is found in
-//! one place or the other.
+//! A key's *main row* holds its newest version. Each older version has a *version row*, which sorts after the main row. The main
+//! row alone decides which version rows are valid.
 //!
-//! A node reads the rows of one response in that order. But if the replicas disagree on a main row, it is read again separately,
-//! and its version rows must then be listed again too. Before that second listing, all the page's other disputed keys are read as
-//! well. That way, a replica that has missed many writes costs only one extra listing.
+//! The main row must be read first. A writer copies a version to its version row before replacing it in the main row. So if we
+//! miss a version in the main row, we then find it in its version row.
+//!
+//! Nodes list rows in that order. But if the replicas disagree on a main row, we read that row again. We must then list its
+//! version rows again too.
+//!
+//! Before listing again, we also read the page's other disputed keys. So a replica that has missed many writes costs only one
+//! extra listing.
 
 use super::super::{
     AfterVersion, BucketRef, Coordinator, FoundVersion, ListQuery, ListedVersion, ReadError,
@@ -33,12 +36,16 @@ struct Page<'a> {
     /// The key whose older versions come next in the listing, with a summary of its main row. The summary says which of those
     /// older versions still exist.
     key: Option<(ObjectKey, VersionsSummary)>,
-    /// The key's current version, if it has to be listed later than usual, and the row name at which to insert it. That happens
-    /// if the key has hidden versions (deleted, but kept for a snapshot) with newer ids, which must be listed first.
+    /// A key's current version that is waiting for its turn in the listing, with the row name at which it is due.
+    ///
+    /// The current version is normally listed first. But a deleted version that is kept for a snapshot may be newer, and must
+    /// then precede it.
     deferred: Option<(ObjectKey, ListedVersion)>,
     entries: Vec<ListedVersion>,
-    /// The values of keys that were read separately because their replicas disagreed. The rows of their older versions were
-    /// listed after these reads, so the values are safe to use.
+    /// The values of keys that were read in advance, because their replicas disagreed.
+    ///
+    /// A key must be read before its older versions are listed. These reads preceded the current listing, so they need not be
+    /// repeated.
     read_ahead: BTreeMap<ObjectKey, Option<LiveRow>>,
 }
 
@@ -178,9 +185,8 @@ impl Coordinator {
             let found = match rows {
                 Ok(found) => Some(found),
                 Err(rows) => {
-                    // An older version's row is created when a newer version replaces it in the key's main row. A replica that
-                    // responded just before that moment lacks the row. So if any replica has the row, do not trust a majority
-                    // that lacks it.
+                    // If any replica has an older version's row, do not trust a majority that lacks the row. A concurrent write
+                    // may have replaced the version and created the row just after that majority responded.
                     let may_be_new = !is_key && rows.iter().any(|(.., found)| is_shown(found));
                     agreed(pages, shard, place, rows).filter(|it| it.is_some() || !may_be_new)
                 }
@@ -251,9 +257,8 @@ fn row_at(after: &After) -> Option<ObjectKey> {
 impl Page<'_> {
     /// Prepares to continue a listing in the middle of `key`'s versions, after the version `after`.
     ///
-    /// Normally an earlier page has listed the key's current version. But `after` and all newer versions may have been deleted
-    /// since, for example by a client that deletes each page it gets. The current version is then an older one that has not been
-    /// listed yet, so it is added to this page.
+    /// Normally an earlier page has listed the key's current version. But suppose that the client has deleted every version on
+    /// that page. Then an older version has become current without ever being listed, so we add it to this page.
     fn resume_within(&mut self, key: &ObjectKey, after: Ballot, found: LiveRow) {
         let newest = found.summary.versions.newest;
         let is_unlisted = newest.is_some_and(|newest| newest.id < after);
@@ -264,8 +269,8 @@ impl Page<'_> {
         }
     }
 
-    /// Tells the page that the listing has reached `name`, or its end if `name` is `None`. If a version was held back in
-    /// `self.deferred` and sorts at or before that point, adds it to the page.
+    /// Adds the version that is held back in `self.deferred` to the page, once the listing has reached that version's position.
+    /// `name` is the listing's current position, and `None` means the end of the listing.
     fn reach(&mut self, name: Option<&[u8]>) {
         let due = (self.deferred).take_if(|(row, _)| name.is_none_or(|it| row.as_bytes() <= it));
         self.entries.extend(due.map(|(_, entry)| entry));
@@ -278,8 +283,8 @@ impl Page<'_> {
         at.hidden.ids().max()
     }
 
-    /// Advances `after` past the current key's version rows whose ids are newer than the key's newest version. Such rows are
-    /// leftovers that hold no existing version.
+    /// Advances the position `after` past the current key's leftover rows. A version row is a leftover if it is newer than every
+    /// version that the key still has.
     fn skip_removed(&self, after: After) -> After {
         let Some((row, (own, at))) = row_at(&after).zip(self.key.as_ref()) else {
             return after;
@@ -315,8 +320,10 @@ impl Page<'_> {
         })
     }
 
-    /// Adds the version in `row` to the page. If `row` is a key's main row, which holds its newest version, also remembers the
-    /// key in `self.key` for the older versions that follow.
+    /// Adds the version in `row` to the page.
+    ///
+    /// A key's main row holds its newest version, and is listed first. For such a row, also sets `self.key`, which the older
+    /// versions need.
     fn take(&mut self, row: ObjectKey, mut found: LiveRow) {
         let (key, older) = row.split();
         let newest = found.summary.versions.newest;

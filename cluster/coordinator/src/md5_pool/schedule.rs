@@ -1,9 +1,12 @@
-//! Decides which uploads (*streams*) are hashed together, and when. No IO.
+//! Decides which uploads are hashed together, and when. Each upload is called a *stream* here. No IO.
 //!
-//! One thread can hash several streams at once. But uploads arrive in bursts that rarely coincide, so hashing bytes as they
-//! arrive would seldom combine streams. Bytes therefore wait in their stream's *backlog* until enough streams have a backlog to
-//! fill a thread, or until the stream is *due*: it has ended, or has used half of its memory. While each stream can have a thread
-//! to itself, none waits for another.
+//! One thread can hash several streams at once. But their bytes arrive in bursts that rarely coincide. So each stream collects
+//! its bytes in a *backlog*. Hashing starts in either of two cases:
+//!
+//! - Enough streams have a backlog to fill a thread.
+//! - A stream is *due*: it has ended, or has used half of its memory.
+//!
+//! As long as each stream can have a thread to itself, no stream waits for another.
 
 use bytes::{Bytes, BytesMut};
 use ringfort_md5::{LANES, Md5};
@@ -11,14 +14,17 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::task::{Poll, Waker};
 
-/// The most unhashed bytes of one stream. This is two chunks, a typical burst. More would delay the end of an upload.
+/// The limit on one stream's unhashed bytes. It fits two chunks, which is a typical burst. With a larger backlog, an upload would
+/// wait longer for its hash at the end.
 const BACKLOG_BYTES_MAX: usize = 8 << 20;
-/// The fewest waiting bytes for which a thread is started.
+/// A thread is started only for at least this number of unhashed bytes.
 const WAKE_BYTES: usize = 256 << 10;
 /// The most bytes of one stream in a batch. This bounds how long an urgent stream waits for the current batch to end.
 const BATCH_BYTES: usize = 64 << 10;
-/// Received buffers shorter than this are joined before hashing. A batch takes the same number of bytes from the first buffer of
-/// each upload, so one short buffer would shorten the batch for all uploads.
+/// A received buffer is joined with others before hashing if it is shorter than this.
+///
+/// A thread hashes one buffer from each of several uploads in lockstep, as one batch. The batch ends with its shortest buffer, so
+/// short buffers would slow down all those uploads.
 const SHORT_BYTES: usize = 4 << 10;
 /// The extra memory that is counted for each slice of bytes that waits to be hashed. However short a slice is, it keeps a whole
 /// receive buffer of its connection alive.
@@ -30,8 +36,8 @@ pub(super) type StreamId = u64;
 pub(super) struct Schedule {
     /// The memory for the unhashed bytes of all streams together.
     shared_bytes: usize,
-    /// The number of threads to use before uploads start to share threads. Further threads start only if these threads cannot
-    /// take any more uploads.
+    /// Each upload gets a thread of its own until this number of threads is running. After that, uploads share threads, and a new
+    /// thread starts only if all others are full.
     spread: usize,
     streams: BTreeMap<StreamId, Stream>,
     next_id: StreamId,
@@ -94,8 +100,10 @@ impl Schedule {
         self.streams.remove(&id)?.md5
     }
 
-    /// Polls whether a stream has room for more bytes or, if it has ended, is completely hashed. If not, stores the waker, which
-    /// [`Self::exchange`] returns later.
+    /// Polls whether a stream's upload can continue. An open stream is ready when it has room for more bytes. An ended stream is
+    /// ready when all its bytes are hashed.
+    ///
+    /// If the stream is not ready, stores `waker`. [`Self::exchange`] later returns that waker.
     pub(super) fn poll_ready(&mut self, id: StreamId, waker: &Waker) -> Poll<()> {
         let backlog_max = self.backlog_max();
         match self.streams.get_mut(&id) {
@@ -126,8 +134,8 @@ impl Schedule {
             self.is_thread_starting = false;
         }
 
-        // Wake an upload only once a quarter of its allowance for unhashed bytes is free. Waking it after each batch would cost
-        // more than the hashing.
+        // Wake an upload only when its unhashed bytes have fallen to three quarters of their limit. Waking it after each batch
+        // would cost more than the hashing.
         let wake_below = self.backlog_max() - self.backlog_max() / 4;
         let mut woken = Vec::new();
         for Lane { id, md5, .. } in batch.drain(..) {
@@ -135,7 +143,8 @@ impl Schedule {
                 stream.md5 = Some(md5);
             }
         }
-        // Check all streams, not only the batch's: each one's share of the memory grows when another closes.
+        // Check all streams, including those outside the batch. A stream may have become ready because another stream closed and
+        // left it more memory.
         for stream in self.streams.values_mut() {
             if stream.is_ready(wake_below) {
                 woken.extend(stream.waiting.take());
@@ -151,7 +160,7 @@ impl Schedule {
         woken
     }
 
-    /// Takes equally many bytes from the most urgent streams.
+    /// Fills `batch` from the most urgent streams, and takes the same number of bytes from each.
     fn fill(&mut self, batch: &mut Vec<Lane>) {
         let width = self.width();
         let mut chosen = Vec::from_iter(self.streams.iter_mut().filter(|(_, it)| it.has_work()));
@@ -163,8 +172,10 @@ impl Schedule {
         batch.extend(chosen.into_iter().filter_map(|(id, it)| it.take(*id, len)));
     }
 
-    /// Whether to hash now: some stream has ended or used half of its memory, or enough streams have bytes to fill a thread.
-    /// `margin` raises the thresholds, so that starting a thread takes more bytes than keeping one running.
+    /// Whether enough bytes are waiting to keep a thread hashing. One stream suffices if it has ended or has used half of its
+    /// memory. Otherwise we wait for as many streams as a thread can hash at once.
+    ///
+    /// `margin` is added to the byte thresholds, so that starting a thread takes more bytes than keeping one running.
     fn is_worth_hashing(&self, margin: usize) -> bool {
         let due_from = self.backlog_max() / 2 + margin;
         let streams = || self.streams.values().filter(|it| it.has_work());
@@ -212,7 +223,8 @@ impl Stream {
         }
     }
 
-    /// Joins the stream's first pieces until the first is [`SHORT_BYTES`] long, or no more are left.
+    /// Joins buffers at the front of the stream's queue into one, until that buffer has [`SHORT_BYTES`] or no other buffer is
+    /// left.
     fn join_short_pieces(&mut self) {
         if self.pieces.len() < 2 || self.pieces[0].len() >= SHORT_BYTES {
             return;

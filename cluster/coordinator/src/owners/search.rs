@@ -1,8 +1,9 @@
-//! Finds the object version that belongs to a given *owner*: the write or upload that stored some chunks.
+//! Finds the object version that belongs to a given *owner*. An owner is the write or upload that stored some chunks.
 //!
-//! If no version is found, the owner's chunks get deleted. So that result requires a listing of all the key's versions.
-//! Timestamps and earlier searches only suggest where to look first: after a clock was corrected, a version's id can be older
-//! than the start of the operation that wrote it.
+//! If no version is found, the owner's chunks get deleted. So we report "not found" only after listing all the key's versions.
+//!
+//! Timestamps and earlier searches only suggest where to look first. For example, after a clock correction, a version can appear
+//! older than the operation that wrote it.
 
 use crate::{BucketRef, Coordinator, FoundVersion, ReadError};
 use parking_lot::Mutex;
@@ -13,13 +14,16 @@ use ringfort_types::manifest::{BodyOwner, KeyState};
 use ringfort_wire::task::boxed;
 use std::collections::{HashMap, HashSet};
 
-/// A version is usually created within this time of the start of its operation.
+/// The longest delay that is normally expected between the start of an operation and the creation of its version.
 const SOON_MS: u64 = 60_000;
 /// How many owners the cache holds, in about 20 MB.
 const CACHED_MAX: usize = 400_000;
 
-/// Maps the write or upload that stored a body to the object version that had this body in an earlier search. Without this cache,
-/// each chunk would cost a listing of its key's versions. An entry may be outdated, and a missing entry proves nothing.
+/// Caches which version each body belongs to. The map's key identifies the write or upload that stored the body, and its value is
+/// the version's id.
+///
+/// Without this cache, checking each chunk would cost a listing of its object's versions. An entry may be outdated, and a missing
+/// entry proves nothing.
 #[derive(Default)]
 pub(crate) struct VersionCache(Mutex<HashMap<[u8; 16], Ballot>>);
 
@@ -69,8 +73,8 @@ impl Coordinator {
         }
     }
 
-    /// Finds the version that each of `owners` belongs to. If an owner is missing from the result, it has no version that existed
-    /// throughout the call.
+    /// Finds the version that each of `owners` belongs to. Owners without a version are left out of the result. A version that is
+    /// added or removed during the call may be missed.
     pub(super) async fn versions_of(
         &self,
         bucket: BucketRef,
@@ -99,8 +103,8 @@ impl Coordinator {
         Ok(found)
     }
 
-    /// Adds each version in `page` whose body belongs to one of `owners` to `found`. Also caches the owner of every version in
-    /// the page.
+    /// Searches `page` for versions whose body belongs to one of `owners`, and adds them to `found`. Also caches the owner of
+    /// every version in the page.
     fn match_owners(
         &self,
         page: &[FoundVersion],

@@ -15,11 +15,11 @@ use std::sync::atomic::Ordering;
 use tokio::time::{Instant, timeout_at};
 
 impl<S: RegisterState> Proposal<'_, S> {
-    /// Whether the new value needs access to the space that full disks keep in reserve. That is so if the value adds no data, but
-    /// is large enough for a full disk to refuse it as a normal write.
+    /// Whether the new value should use the space that full disks keep in reserve. This applies to a value that adds no data, but
+    /// is so large that a full disk would refuse it.
     ///
-    /// To get that access, the value is sent like a repair, which means without the operation's start time. That is safe:
-    /// replicas check the start time only to protect new chunks from garbage collection, and this value refers to no new chunks.
+    /// Repairs may use the reserve, so we send the value like a repair: without the operation's start time. Omitting that time is
+    /// safe. It only protects new chunks from garbage collection, and this value has none.
     fn needs_reserve(&self, encoded: &EncodedValue) -> bool {
         AcceptRequest::takes_room(self.row, encoded.state.len(), encoded.body.len())
             && !self.needs_room

@@ -74,8 +74,9 @@ impl<S: RegisterState> Proposal<'_, S> {
 
         let chosen = current.is_settled.then_some(accepted);
         if self.has_read_rows && self.unresolved.prove_absent(since, chosen) {
-            // We have proved that no earlier attempt of this operation was applied. So treat the value's list of recent
-            // operations as complete. Otherwise the proposer might report the outcome as unknown.
+            // We have proved that no earlier attempt of this operation was applied. So it does not matter how far back the
+            // value's list of recent operations reaches. Claim that the list is complete, or the proposer might report the
+            // outcome as unknown.
             self.since = Ballot::ZERO;
         }
 
@@ -97,8 +98,10 @@ impl<S: RegisterState> Proposal<'_, S> {
         own.or_else(|| operations.find_invocation(self.operation.invocation?))
     }
 
-    /// Turns the operation's `change` into the proposer's next step. If rows of older versions must be read or written first,
-    /// leaves them in `self.wanted` or `self.rows`, and returns [`Step::Decide`].
+    /// Turns the operation's `change` into the proposer's next step.
+    ///
+    /// Returns [`Step::Decide`] if rows of older versions must be read or written first. The rows to read are then in
+    /// `self.wanted`, and the rows to write in `self.rows`.
     fn stage_change(
         &mut self,
         change: Change<S, ()>,
@@ -114,9 +117,11 @@ impl<S: RegisterState> Proposal<'_, S> {
                 then,
             } => {
                 if is_in_place {
-                    // This write changes an older version's row in place. Add an entry to the key's list of recent operations,
-                    // because older software notices a changed row only if the key's value changes too. Give the entry a random
-                    // id, so that a retry does not take it as proof that the operation was applied.
+                    // This write changes an older version's row in place. Older software notices that only if the key's value
+                    // changes too, so we add an entry to the value's list of recent operations.
+                    //
+                    // The entry gets a random id. With the real id, a retry would take it as proof that the operation was
+                    // applied.
                     record_id = self.coordinator.environment().random_id();
                     invocation = None;
                 }

@@ -1,5 +1,6 @@
-//! Identity rounds, which write a register's existing value again at a new ballot. They get an undecided value chosen (accepted
-//! by a majority), or repair replicas that lack it.
+//! Identity rounds, which write a register's existing value again at a new ballot.
+//!
+//! They have two uses: getting a majority to accept an undecided value, and repairing replicas that lack the value.
 
 use super::super::{BucketRef, Change, Coordinator, RegisterState, Seen, WriteError};
 use super::Proposal;
@@ -47,12 +48,12 @@ impl Coordinator {
         written.await.map(|_| ())
     }
 
-    /// Prevents operations that began before `bound` from taking effect later, so that garbage collection can delete their chunks
+    /// Blocks all unfinished operations that began before `bound`, and returns the register's value
     /// (docs/internals/design/garbage.md).
     ///
-    /// Writes the register's value again, and sends `bound` with the Prepare. From then on, the partition's replicas refuse new
-    /// attempts by such operations. Returns the value written. An operation that began before `bound`, and that this value does
-    /// not mention, can never take effect.
+    /// This writes the existing value again, and sends `bound` with the Prepare. From then on, the partition's replicas refuse
+    /// those operations. So each of them either shows in the returned value, or can never take effect. In the second case,
+    /// garbage collection may delete its chunks.
     ///
     /// # Errors
     /// As [`Coordinator::propose`]. Older operations may then still take effect.
@@ -78,8 +79,10 @@ impl Coordinator {
         state.map_err(|error| WriteError::Corrupt(error.to_string()))
     }
 
-    /// Writes the register's existing value again at a ballot above `past`, as `decision` requires. With a `bound`, replicas also
-    /// refuse operations that began before it. Returns the encoded value that is chosen, or `None` for the empty register.
+    /// Writes the register's existing value again at a ballot above `past`. `decision` says whether to write even if a majority
+    /// already holds the value. Returns the encoded value, or `None` for the empty register.
+    ///
+    /// If `bound` is set, replicas from now on refuse operations that began before that time.
     #[boxed]
     async fn identity_round<S: RegisterState>(
         &self,
@@ -107,8 +110,7 @@ impl Coordinator {
         loop {
             let mut never = |_: Seen<'_, S>| Change::Refuse(());
             match proposal.attempt(&mut never).await {
-                // Return the value that the replicas reported in the last Prepare, because the last attempt kept that value
-                // unchanged.
+                // The last attempt did not change the value, so the value from its Prepare is the result.
                 Ok(done) => return done.map(|_| proposal.shown.and_then(|shown| shown.state)),
                 Err(failure) => {
                     if let Some(error) = proposal.handle_failure(failure).await {
@@ -121,11 +123,13 @@ impl Coordinator {
 }
 
 impl<S: RegisterState> Proposal<'_, S> {
-    /// Tries to skip the newest value because its inline body cannot be fetched, for example because it is corrupt on the only
-    /// replica that has it. Such a value cannot be written to other replicas, so they could never agree on the row.
+    /// Tries to skip the newest value, and to continue with the next older one. Returns whether the value was skipped.
     ///
-    /// Skipping is allowed only in a round that writes no new value, and only if the promises prove that no majority has accepted
-    /// the skipped value. Returns whether the value was skipped. The round then continues with the next older value.
+    /// This is for a value whose inline body cannot be fetched, for example because its only copy is corrupt. We cannot write
+    /// that value to the other replicas, so the replicas would never agree.
+    ///
+    /// Skipping has two conditions. This proposal must only be repeating an existing value. And the promises must prove that no
+    /// majority has accepted the value to skip.
     pub(super) async fn pass_over(&mut self) -> bool {
         if self.identity.is_none() {
             return false;

@@ -1,7 +1,7 @@
 //! Reads the rows of a key's older versions between a proposal's Prepare and its Accept.
 //!
-//! Every change to a version also writes the key's main row, which would make our Accept fail. So if our Accept succeeds, no
-//! version has changed since we read it, however busy the key is. The rows that were read are valid for one attempt only.
+//! Suppose that another writer changes a version after we have read it. That writer also writes the key's main row, so our Accept
+//! fails. A successful Accept therefore proves that the rows were current. Each new attempt must read them again.
 
 use super::decide::Decided;
 use super::{Decide, Proposal};

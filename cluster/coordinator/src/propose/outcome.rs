@@ -14,11 +14,12 @@ use ringfort_wire::error::{CallError, NodeErrorCode};
 use ringfort_wire::timeline::{Obstacle, Wait};
 use std::time::Duration;
 
-/// The most values from earlier attempts that a proposal remembers. A proposal needs more attempts than this only if writers
-/// contend for its key.
+/// The limit on how many sent values a proposal remembers from its earlier attempts. It is reached only if writers contend for
+/// the key.
 const SENT_MAX: usize = 16;
-/// How many times a write retries without backing off, if it has lost to a competing writer after sending its Accept. Such a
-/// write may have been applied, and must find out quickly.
+/// How many immediate retries a write gets if it has sent an Accept and then loses to a competing writer. Later retries back off.
+///
+/// The Accept may have been applied, and the write must find that out quickly.
 const URGENT_RETRIES: u32 = 4;
 
 /// The new value of one attempt, whose Accept has been sent.
@@ -31,11 +32,11 @@ pub(super) struct SentValue<S> {
 /// Why an attempt ended without an outcome.
 pub(super) struct AttemptError {
     pub(super) past: Ballot,
-    /// A ballot to exceed in the next attempt: the lowest one that is high enough for a majority of the replicas. `None` if too
-    /// few replicas have responded.
+    /// The ballot that the next attempt must exceed to satisfy a majority of the replicas. `None` if too few replicas have
+    /// responded.
     pub(super) asked: Option<Ballot>,
     pub(super) why: Option<Refusal>,
-    /// Whether full disks alone keep a majority from being reached.
+    /// Whether so many disks are full that the others cannot form a majority.
     pub(super) is_full: bool,
     /// Whether every member has refused this attempt's Accept because its disk is full or an object lock is still in force.
     pub(super) is_refused_by_all: bool,
@@ -103,9 +104,10 @@ impl<S: RegisterState> Proposal<'_, S> {
         }
     }
 
-    /// Returns the result for an operation that turns out to have been applied already. If one of this proposal's own attempts
-    /// applied it, the result is a normal `Written`, so that the caller deletes the data that the write replaced. Otherwise it is
-    /// `AlreadyDone`.
+    /// Builds the result for an operation that turns out to have been applied already. That is normally `AlreadyDone`.
+    ///
+    /// If an earlier attempt of this proposal applied the operation, the result is `Written` instead. The caller then still has
+    /// to delete the data that the write replaced.
     fn already_done(&mut self, record: OperationRecord, state: S) -> Proposed<S, ()> {
         let own = self
             .sent
@@ -170,8 +172,10 @@ impl<S: RegisterState> Proposal<'_, S> {
         }
 
         if failure.is_full {
-            // Retrying frees no space, so give up. If an Accept was sent, the next reader or repair may still complete the write,
-            // unless it was the only Accept and every member refused it.
+            // Retrying frees no space, so give up.
+            //
+            // If we have sent an Accept, the outcome is unknown, because a reader or a repair may still complete the write. The
+            // failure is certain only if there was just one Accept, and every replica refused it.
             let is_definite = self.sent.is_empty() && failure.is_refused_by_all;
             return Some(if has_sent_accept && !is_definite {
                 WriteError::OutcomeUnknown(Obstacle::DisksFull.record())
@@ -185,8 +189,8 @@ impl<S: RegisterState> Proposal<'_, S> {
             return None;
         }
 
-        // A retry learns whether an earlier attempt was applied from the value's list of recent operations, which is short. So
-        // retry without delay, before competing writes push this operation off the list.
+        // Retry at once if we have sent an Accept and then lost to a competing writer. The retry must check whether that Accept
+        // was applied. The value records only its last few operations, so further writes would soon erase the evidence.
         let is_urgent = has_sent_accept && failure.is_by_rival() && self.retries <= URGENT_RETRIES;
         let wait = match is_urgent {
             true => Duration::ZERO,
@@ -247,8 +251,8 @@ impl<S: RegisterState> Proposal<'_, S> {
         let ceiling_ms = 5_u64 << self.retries.min(6);
         let jitter = environment.random_below(ceiling_ms) + 1;
         let ours: Timestamp = self.proposer.ballot().time;
-        // If our ballot is far ahead of even our own clock (beyond `reach`), the clock was wrong and has since been corrected. Do
-        // not wait for the replicas to catch up with that ballot, because the next ballot uses the correct time.
+        // A ballot beyond `reach` is far ahead of even our own clock. That means our clock was wrong, and has since been
+        // corrected. The next ballot will use the correct time, so there is no need to wait for the replicas' clocks.
         let reach = Timestamp::from_ms(environment.now_ms()).plus_ms(Clock::REACH_MS);
         let ahead_ms = why
             .filter(|why| why.reason == Reason::ClockAhead && ours <= reach)

@@ -45,8 +45,8 @@ impl<S: RegisterState> Proposal<'_, S> {
         let mut split = self.split();
         let mut is_too_low = false;
         loop {
-            // A replica wants a higher ballot, and we know which one satisfies a majority. Retrying with that ballot is quicker
-            // than waiting for a silent replica.
+            // A replica has refused our ballot as too low, and we already know how high a majority needs it to be. Retrying with
+            // a higher ballot is quicker than waiting for a silent replica.
             if is_too_low && self.proposer.asked().is_some() {
                 deadline = deadline.min(Instant::now() + STRAGGLER);
             }
@@ -92,8 +92,10 @@ impl<S: RegisterState> Proposal<'_, S> {
         }
     }
 
-    /// Waits briefly for the remaining promises, after one has reported a full disk. If too few disks have room, the write can
-    /// then be refused before its Accept is sent, when it is still certain that nothing was written.
+    /// Waits briefly for the remaining promises, to learn which disks are full. Called once any promise has reported a full disk.
+    ///
+    /// If too few disks have room, we can then refuse the write before sending its Accept. Only at that point is it certain that
+    /// nothing was written.
     async fn await_full_disk_reports(&mut self, answers: &mut Answers<PrepareReply>) {
         let deadline = Instant::now() + STRAGGLER;
         while let Ok(Some((from, reply))) = timeout_at(deadline, answers.next()).await {
@@ -138,12 +140,14 @@ impl<S: RegisterState> Proposal<'_, S> {
         true
     }
 
-    /// Waits briefly for more promises, if those so far cannot tell whether an earlier Accept of this operation was applied.
+    /// Waits briefly for more promises, if we cannot yet tell whether an earlier Accept of this operation was applied.
     ///
-    /// The doubt arises if the register is empty. Either the Accept had no effect, or the key was written and deleted, and its
-    /// tombstone has been purged. Each replica reports a *floor*: the ballot up to which tombstones may have been purged. Any
-    /// floor below the Accept's ballot rules out the second case. A replica that has just joined starts with a high floor, so the
-    /// proof may have to come from an older replica.
+    /// Suppose that we retry, and find the register empty. Perhaps our Accept had no effect. Or perhaps it was applied, the key
+    /// was then deleted, and the tombstone was purged.
+    ///
+    /// Each promise reports a *floor*: the ballot up to which the replica may have purged tombstones. One floor below our
+    /// Accept's ballot rules out the purge. A replica that has just joined starts with a high floor, so we may have to wait for
+    /// an older replica.
     pub(super) async fn await_lower_floor(&mut self) {
         let Some(first) = self.proposer.first_accept() else {
             return;
@@ -154,8 +158,8 @@ impl<S: RegisterState> Proposal<'_, S> {
         }
     }
 
-    /// Tells the replicas that this attempt sends no Accept. Otherwise they would delay the register's next Prepare while they
-    /// wait for one.
+    /// Tells the replicas that no Accept will follow this attempt's Prepare. Otherwise they would wait for that Accept, and delay
+    /// the next writer's Prepare.
     pub(super) fn withdraw(&self) {
         let ballot = self.proposer.ballot();
         let request = |to| {

@@ -1,8 +1,9 @@
 //! Writes the rows of a key's older versions, before the key's new value is proposed (see `ring`'s `register::versions`).
 //!
-//! These rows are derived from the key's current value, so they are written only once a majority is known to hold that value.
-//! They get the attempt's ballot. Rows left by a failed attempt are harmless, because the key's value alone decides which rows
-//! are valid.
+//! The rows are derived from the key's current value. So we write them only once a majority is known to hold that value. Each row
+//! gets the attempt's ballot.
+//!
+//! Rows left by a failed attempt are harmless, because the key's value alone decides which rows are valid.
 
 use super::super::{InlineBody, RegisterState, RowWrite};
 use super::{EncodedValue, Proposal, STRAGGLER};
@@ -19,8 +20,8 @@ pub(super) enum RowsFirst {
     Done(Step),
     /// More promises have arrived: decide again.
     DecideAgain,
-    /// No row was written, because the rows derive from the key's current value, and a majority may not hold that value yet. The
-    /// contained step writes that value to a majority, and ends the attempt.
+    /// No row was written. The rows are derived from the key's current value, so a majority must hold that value first. The
+    /// contained step writes the value to a majority, and ends the attempt.
     Settle(Step),
 }
 

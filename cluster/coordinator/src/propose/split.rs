@@ -1,9 +1,10 @@
-//! Decides how long a Prepare or Accept waits for its last replica, when some of the other replicas have voted for us and some
-//! for a competing writer (docs/internals/design/register.md). No IO.
+//! Decides how long a Prepare or Accept waits after a split vote (docs/internals/design/register.md). No IO.
 //!
-//! The last replica may hang, and a long wait does harm in two ways. The promises that we hold delay other writers. And their
-//! writes push our operation off the value's short list of recent operations, so that we can no longer tell whether it was
-//! applied.
+//! A vote is split if some replicas voted for us and some for a competing writer. The last replica would decide, but it may hang.
+//! A long wait does harm in two ways:
+//!
+//! - The promises that we hold delay other writers.
+//! - A value records only its last few operations. After many other writes, we can no longer tell whether ours was applied.
 
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Clock;
@@ -42,8 +43,8 @@ impl VoteSplit {
         now: Instant,
         deadline: Instant,
     ) -> Instant {
-        // A refusal counts as a competing writer only if the promised ballot is at most `reach`. A later ballot comes from a
-        // wrong clock. A quick retry would not help then, because our next ballot would be too low as well.
+        // Decide whether the refusal was caused by a competing writer. If the replica has promised a ballot beyond `reach`, the
+        // cause is a wrong clock instead. A quick retry would not help then, because our next ballot would be too low as well.
         let reach = self.ballot.time.plus_ms(Clock::REACH_MS);
         self.has_rival |=
             refusal.is_some_and(|it| it.reason == Reason::Promised && it.past.time <= reach);
@@ -61,8 +62,9 @@ mod tests {
     use ringfort_ring::hlc::Timestamp;
     use ringfort_ring::id::{Epoch, Generation};
 
-    /// Returns the deadline in milliseconds, after votes that took 10 ms. Each vote is `None` for a yes, or the reason of a
-    /// refusal and the time of the ballot to exceed.
+    /// Feeds `votes` to a `VoteSplit` after 10 ms, and returns the resulting deadline in milliseconds.
+    ///
+    /// A vote of `None` is a yes. `Some((reason, ms))` is a refusal that demands a ballot later than the time `ms`.
     fn deadline_ms(retries: u32, votes: &[Option<(Reason, u64)>]) -> u128 {
         let began = Instant::now();
         let [now, mut deadline] = [10, 5_000].map(|ms| began + Duration::from_millis(ms));

@@ -1,18 +1,20 @@
 //! Tracks which of an operation's Accepts may have been applied (docs/internals/design/register.md).
 //!
-//! A retry learns whether an earlier attempt was applied from the value's history, which lists only the last few operations. A
-//! proposal that reads older versions is slower than a PUT. It can lose to another gateway so often that the history no longer
-//! reaches back to its first Accept, and its outcome would then be unknown.
+//! Each value lists the last few operations that changed it. A retry uses this list to learn whether an earlier Accept was
+//! applied.
 //!
-//! This module avoids that by forgetting the Accepts that are known to have failed. The history then only has to reach back to
-//! the oldest remaining Accept.
+//! Suppose that a slow proposal keeps losing to PUTs from another gateway. (A proposal is slow if it reads older versions.) Soon
+//! the list no longer reaches back to the proposal's first Accept, and its outcome would be unknown.
+//!
+//! So we forget the Accepts that are known to have failed. The list then only has to reach back to the oldest remaining Accept.
 
 use ringfort_ring::ballot::Ballot;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// For each Accept of a new value, how many members have not refused it.
+/// Maps the ballot of each Accept that carried a new value to the number of replicas that may have accepted it. A replica counts
+/// until it refuses.
 #[derive(Default)]
 pub(super) struct UnresolvedAccepts(BTreeMap<Ballot, Arc<AtomicUsize>>);
 
@@ -21,18 +23,20 @@ impl UnresolvedAccepts {
         self.0.insert(ballot, Arc::new(AtomicUsize::new(members)));
     }
 
-    /// Returns the counter of members that have not refused the Accept at `ballot`. It is shared, so that a refusal can lower it
-    /// even after its attempt has ended.
+    /// Returns a counter of the replicas that may have accepted the Accept at `ballot`. Each refusal decrements the counter. It
+    /// is shared, because a refusal can arrive after the attempt has ended.
     pub(super) fn unrefused(&self, ballot: Ballot) -> Option<Arc<AtomicUsize>> {
         self.0.get(&ballot).cloned()
     }
 
-    /// Returns `true` if this operation was certainly not applied. Call this only if the current value's history does not list
-    /// the operation. The history is complete only above the ballot `since`. So the proof holds if every Accept that may have
-    /// succeeded has a higher ballot.
+    /// Tries to prove that this operation was not applied, and returns `true` on success. Call this only if the operation is
+    /// missing from the value's list of recent operations.
     ///
-    /// `chosen` is the ballot at which a majority is known to hold the value, if any. After a successful proof, Accepts below
-    /// that ballot can never be applied, so they are forgotten.
+    /// That list is complete only for ballots above `since`. So the proof succeeds if all our unresolved Accepts have ballots
+    /// above `since`.
+    ///
+    /// If `chosen` is set, a majority holds the value at that ballot. Accepts below `chosen` can then no longer be applied, so a
+    /// successful proof also forgets them.
     pub(super) fn prove_absent(&mut self, since: Ballot, chosen: Option<Ballot>) -> bool {
         self.0.retain(|_, count| count.load(Ordering::Relaxed) > 0);
         let is_absent = self.0.keys().all(|ballot| since < *ballot);

@@ -1,9 +1,9 @@
-//! Allows a version's old body to be deleted after a rewrite has replaced it. Such a *retired* body is kept until no replica
-//! refers to it.
+//! Decides when a retired body may be deleted. A version's old body is *retired* when a rewrite replaces it. It is kept until
+//! every replica has switched to the new body.
 //!
-//! Waiting for a majority would not be enough. If that majority were lost, `unsafe-recover` could continue from a replica that
-//! had missed the rewrite. That replica would refer to the deleted old chunks, and garbage collection would delete the new ones
-//! too.
+//! A majority would not be enough. Suppose that this majority is lost, and `unsafe-recover` continues from a replica that missed
+//! the rewrite. That replica refers to the old chunks, which are deleted. Nothing refers to the new chunks, so garbage collection
+//! deletes them too.
 
 use crate::versions::row_key;
 use crate::{BucketRef, Coordinator, WriteError};
@@ -21,12 +21,15 @@ use std::time::Duration;
 /// has it.
 const PAUSES_MS: [u64; 4] = [2, 10, 50, 250];
 
-/// What one replica holds of a register: the accepted ballot, and the writes or uploads that stored the object's body.
+/// What one replica holds for a row: the accepted ballot, and the owners of the object's body. An owner is the write or upload
+/// that stored a body.
 type ReplicaValue = (Ballot, Vec<BodyOwner>);
 
 impl Coordinator {
-    /// Stops protecting the old bodies that rewrites of this key have replaced, and returns their owners. The caller may then
-    /// delete their chunks. A body that some replica may still refer to stays protected until a later call.
+    /// Releases this key's retired bodies, and returns their owners. The caller may then delete those owners' chunks.
+    ///
+    /// A body is *retired* when a rewrite replaces it. If some replica may still refer to a retired body, that body is kept for a
+    /// later call.
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
@@ -63,11 +66,11 @@ impl Coordinator {
         Ok(released)
     }
 
-    /// Makes sure that a version's own row no longer refers to the replaced `body`, by writing the row again if necessary.
-    /// Returns whether that is now true on all replicas.
+    /// Removes any reference to the replaced `body` from its version's own row, by writing the row again. Returns `true` if the
+    /// reference is gone on all replicas.
     ///
-    /// Normally only older versions have their own row. But the newest version can have one too, left by a failed write, or from
-    /// a time when a newer version existed.
+    /// Normally only older versions have their own row. But the newest version can have a leftover row, from a failed write or
+    /// from a time when it was not the newest.
     async fn clear_row(
         &self,
         bucket: BucketRef,

@@ -14,7 +14,8 @@ use ringfort_types::sealed::{ChunkSeal, Salt};
 use ringfort_wire::seal::mac;
 use ringfort_wire::task::boxed;
 
-/// How an object's body is stored now, and how it would be stored after moving to where its storage class keeps new bodies.
+/// A planned move of an object's body to where its storage class keeps new bodies. Describes the body's storage before and after
+/// the move.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Relocation {
     /// How the body is stored now, for example `inline`, `3 replicas` or `4+2`.
@@ -28,8 +29,10 @@ pub struct Relocation {
 }
 
 impl Coordinator {
-    /// Describes the move that would put a version's body where its storage class keeps new bodies. Returns `None` if the body is
-    /// there already, or in a tier (an external store). A body in chunks never becomes inline again.
+    /// Plans the move of a version's body to the place where its storage class stores new bodies.
+    ///
+    /// Returns `None` if the body is there already, or is in a tier (an external store). A body that is stored in chunks is never
+    /// made inline.
     ///
     /// # Errors
     /// If the cluster has not formed, or the chunk list cannot be read.

@@ -1,5 +1,5 @@
-//! The last step of a rewrite: checks that a version's body may still be replaced by the newly stored one, and makes that change
-//! in the key's value. No IO.
+//! The last step of a rewrite, which switches a version from its old body to a newly stored one. Checks that the switch is still
+//! allowed, and then edits the key's value. No IO.
 
 use crate::{Missing, VersionEdit};
 use bytes::Bytes;
@@ -16,8 +16,10 @@ const STORAGE_TAGS: [ExtensionTag; 3] = [
     PART_DIGESTS_TAG,
 ];
 
-/// A change to how an object version is stored. There are two kinds. Either `new` keeps all the stored bytes and their owner (the
-/// write or upload that stored them), or it has a new owner and none of the old chunks.
+/// A change to how an object version is stored.
+///
+/// `new` must either keep all of the old chunks or none of them. In the first case it has the same owner as `old`, and in the
+/// second case a new owner. The *owner* is the write or upload that stored the chunks.
 #[derive(Debug)]
 pub struct BodySwap<'a> {
     /// The version's metadata, as it was read before the change was prepared.
@@ -47,8 +49,8 @@ pub enum SwapOutcome {
     Swapped,
     /// The version is gone or stored differently, or the rewrite has ended. Read the version again.
     Outdated,
-    /// Earlier rewrites of this key have left too many old bodies that cannot be deleted yet, because some replica may still
-    /// refer to them.
+    /// Too many old bodies from this key's earlier rewrites still await deletion. An old body must be kept while any replica may
+    /// refer to it.
     Backlogged,
 }
 
@@ -57,8 +59,10 @@ impl BodySwap<'_> {
         self.new.owner == self.old.owner
     }
 
-    /// Checks that the swap either keeps all chunks and their owner (the write or upload that stored them), or replaces them all.
-    /// A chunk's owner never changes, so a version that mixed two owners' chunks would lose some to garbage collection.
+    /// Checks that the swap either keeps all chunks or replaces all of them.
+    ///
+    /// Each chunk belongs forever to one *owner*: the write or upload that stored it. A version records only one owner, so
+    /// garbage collection would delete any of its chunks that belong to another.
     pub(super) fn check(&self) -> Result<(), &'static str> {
         let ids = |head: &ObjectHead| -> HashSet<_> {
             head.body.named_chunks().map(|it| it.id).collect()
@@ -84,8 +88,9 @@ impl BodySwap<'_> {
             .ok_or("a body enters or leaves a tier under a new owner, and keeps its key there")
     }
 
-    /// Returns the internal upload that stored the new bytes. Returns `None` if there are no new bytes, because the body is in a
-    /// tier (an external store) and the swap only drops its restored local copy.
+    /// Returns the internal upload that stored the new bytes, or `None` if there are no new bytes.
+    ///
+    /// There are none if the swap only drops the local copy of a body that remains in a tier (an external store).
     fn upload(&self) -> Option<BodyOwner> {
         match self.new.only_tiered() {
             None => Some(self.new.owner),
@@ -120,8 +125,8 @@ impl BodySwap<'_> {
             return Ok(SwapOutcome::Outdated);
         }
 
-        // If the stored bytes change, close the internal upload that wrote the new ones. Also list the old body as retired, which
-        // protects it until no replica refers to it.
+        // If the body was stored anew, close the internal upload that stored it. Also list the old body as retired. A retired
+        // body is kept until no replica refers to it.
         let mut rewrites = edit.state().rewrites();
         if !self.keeps_bytes() {
             // Give up if the restore status has changed. A client may meanwhile have asked to restore the body from its tier (an

@@ -101,9 +101,11 @@ impl Rig {
     }
 }
 
-/// A legal hold on an older version must be in force once it is acknowledged, even after the following race. The write of the key
-/// reaches only one replica. Another writer misses it, and overwrites the version's row without the hold. Then the first writer
-/// retries, and finds its own first attempt in the key's value.
+/// An acknowledged legal hold on an older version must survive this race:
+///
+/// 1. Writer A sets the hold, but its write of the key's value reaches only one replica.
+/// 2. Writer B does not see that write, and overwrites the version's row without the hold.
+/// 3. A retries, and finds its own first attempt in the key's value.
 #[tokio::test(start_paused = true)]
 async fn an_acknowledged_hold_survives_a_rival_that_overwrites_its_row() {
     for level in LEVELS {
@@ -262,8 +264,10 @@ async fn versions_that_were_removed_together_stay_removed_though_their_rows_are_
     );
 }
 
-/// Another gateway overtakes our first Accept, and writes so often that the key's list of recent operations no longer reaches
-/// back to it. If every replica refused that Accept, it had no effect, and the retry succeeds. If one replica was silent, the
+/// Another gateway overtakes our first Accept, and then writes the key many times. The key records only its last few operations,
+/// so it can no longer tell us whether our Accept took effect.
+///
+/// If every replica refused our Accept, we know that it had no effect, and the retry succeeds. If one replica was silent, the
 /// outcome is unknown.
 #[tokio::test(start_paused = true)]
 async fn an_accept_that_all_refused_leaves_no_doubt_on_a_busy_key() {

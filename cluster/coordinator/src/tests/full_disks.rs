@@ -49,8 +49,8 @@ async fn an_accept_that_every_full_disk_has_refused_is_definitely_not_written() 
     assert!(matches!(perhaps, Err(WriteError::OutcomeUnknown(_))));
 }
 
-/// A full disk has missed some rows, and every repair notices that again. Once the disk has refused a row with a body, repairs
-/// must stop sending it, and must keep reporting `NoRoom`. The disk still gets small rows, such as tombstones.
+/// Repairs must not keep sending large rows to a full disk. Once the disk has refused a row with a body, later repairs of that
+/// row report `NoRoom` without sending it. The disk still gets small rows, such as tombstones.
 #[tokio::test]
 async fn a_full_disk_that_is_behind_is_asked_once_and_gets_what_is_small() {
     let rig = Rig::new();

@@ -83,8 +83,8 @@ async fn a_replica_that_refuses_to_compare_leaves_it_to_the_others() {
     for _ in 0..30 {
         assert_eq!(list(&rig).await, KEYS);
     }
-    // The disk refuses only twice, both times for the same page: when it is first picked, and when the listing falls back to
-    // asking all replicas. Later listings avoid it.
+    // The disk refuses only twice, both times for the same page. It refuses when it is first picked, and again when the listing
+    // falls back to asking all replicas. Later listings avoid the disk.
     assert_eq!(*refused.lock().unwrap(), 2);
 }
 
@@ -224,11 +224,11 @@ async fn an_older_node_does_not_cost_a_read_per_key() {
     }
 }
 
-/// A key must keep mentioning an ended upload until a majority is known to have stored the end.
+/// A key must keep its record of an ended upload until a majority is known to have stored that record.
 ///
-/// In a listing of uploads, replicas omit the keys that mention none. Suppose that only replica A has stored the end, and has
-/// then dropped the mention, while replica B has missed the upload altogether. Both would omit the key, so the listing would miss
-/// an upload that is still open.
+/// When listing uploads, a replica omits keys that record no upload. Suppose that only replica A stores the upload's end, and
+/// then drops the record. Replica B has missed the upload altogether. Both A and B would omit the key, although the upload is
+/// still open.
 #[tokio::test(start_paused = true)]
 async fn the_end_of_an_upload_is_forgotten_only_once_it_is_known_to_be_chosen() {
     let rig = Rig::new();

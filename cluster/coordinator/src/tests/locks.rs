@@ -112,8 +112,8 @@ async fn a_lock_that_has_ended_here_alone_is_a_definite_no() {
     assert_eq!(rig.body().await, "kept");
 }
 
-/// The retention has expired by the clocks of the gateway and of one node, so that node accepts the removal. A repair must not
-/// spread the removal to the other nodes until the retention has expired by their clocks too.
+/// The clocks of the gateway and of one node are ahead, so both think that the retention has expired. That node accepts the
+/// removal. A repair must not spread the removal until the other nodes' clocks reach the expiry too.
 #[tokio::test(start_paused = true)]
 async fn what_one_fast_clock_has_taken_waits_for_a_majority() {
     let (rig, clock) = rig();

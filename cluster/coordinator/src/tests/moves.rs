@@ -1,5 +1,7 @@
-//! Tests of writes that are in flight when their partition moves to other disks. A new disk refuses all ballots up to a *floor*,
-//! and cannot tell what happened at those ballots. In these tests, that includes the ballot of the write's first attempt.
+//! Tests of writes that are in flight when their partition moves to other disks.
+//!
+//! A new disk knows nothing about ballots up to a limit, its *floor*, and refuses them. In these tests, the ballot of the write's
+//! first attempt is among the refused ones.
 
 use super::*;
 

@@ -30,9 +30,10 @@ async fn a_body_that_one_replica_cannot_read_is_written_anew_there() {
     panic!("not written anew");
 }
 
-/// A write reached only one disk, was never acknowledged, and its body is damaged there. The disk keeps reporting it as the
-/// newest value, but it cannot be copied to the other replicas. A repair must discard it. Otherwise the replicas would never
-/// agree on the row, which would block moving the partition to other disks.
+/// A repair must discard an unacknowledged write whose only copy has a damaged body.
+///
+/// The disk with that copy keeps reporting the write as the newest value, but cannot pass it on. So the replicas would never
+/// agree on the row, and the partition could never move to other disks.
 #[tokio::test(start_paused = true)]
 async fn a_write_that_was_never_chosen_and_has_lost_its_body_gives_way_to_the_one_before() {
     let rig = Rig::new();

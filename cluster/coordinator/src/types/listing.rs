@@ -114,8 +114,8 @@ pub struct FoundVersion {
     pub is_latest: bool,
     /// The object's summary and the write or upload that stored its chunks. `None` for a delete marker.
     pub object: Option<(ObjectSummary, BodyOwner)>,
-    /// When the version was written and when it was replaced, as values of a bucket counter that each snapshot increments. This
-    /// determines which snapshots contain the version.
+    /// The bucket's generations in which the version was written and replaced. They determine which snapshots contain the
+    /// version, because each snapshot starts a new generation.
     pub stamp: Stamp,
 }
 
@@ -144,8 +144,9 @@ impl ListedVersion {
 pub struct VersionPage {
     /// The entries.
     pub entries: Vec<ListedVersion>,
-    /// The key and version, or the common prefix, after which the next page starts. `None` if the listing is complete. Even an
-    /// empty page can have a marker, if it timed out after finding only removed versions.
+    /// The position after which the next page starts: a key and version, or a common prefix. `None` if the listing is complete.
+    ///
+    /// Even an empty page can have a next page. That happens if the listing times out after finding only removed versions.
     pub next: Option<(String, Option<Ballot>)>,
 }
 

@@ -28,12 +28,12 @@ pub struct Seen<'a, S> {
 }
 
 impl<S> Seen<'_, S> {
-    /// Returns the date that users see for this write, in milliseconds since 1970.
+    /// Returns the date that users see for this write, in milliseconds since 1970. It is computed in three steps:
     ///
-    /// The date is normally the ballot's time, so that dates follow the order of writes. But if the ballot had to jump ahead
-    /// because the replicas refuse lower ones, its time is artificial, and `now_ms` is used instead. Either time is corrected if
-    /// the replicas' clocks disagree with it. The result is never earlier than `before_ms`, the date of the write that this one
-    /// replaces.
+    /// 1. Take the ballot's time, so that dates follow the order of writes. If the replicas demanded a high ballot, that time is
+    ///    artificial, so take `now_ms` instead.
+    /// 2. Correct the time if the replicas' clocks disagree with it.
+    /// 3. Raise the time to at least `before_ms`, the date of the write that is being replaced.
     #[must_use]
     pub fn written_ms(&self, now_ms: u64, before_ms: u64) -> u64 {
         let written_ms = match self.ballot.is_asked() {
@@ -45,9 +45,11 @@ impl<S> Seen<'_, S> {
 
     /// Whether a majority of the replicas agrees that `time_ms` has been reached.
     ///
-    /// Replicas normally refuse a ballot that is ahead of their clocks, so their promises prove that the ballot's time has been
-    /// reached. They skip that check if the ballot had to jump ahead because they refuse lower ones. In that case, samples of
-    /// their clocks decide.
+    /// Normally our ballot's timestamp decides. A majority has promised that ballot, and replicas refuse ballots that are ahead
+    /// of their clocks.
+    ///
+    /// The exception is a high ballot that the replicas themselves asked for. They do not check its timestamp, so we use samples
+    /// of their clocks instead.
     #[must_use]
     pub fn has_reached(&self, time_ms: u64) -> bool {
         if self.ballot.is_asked() {
@@ -62,8 +64,8 @@ impl<S> Seen<'_, S> {
 /// attempt.
 #[derive(Debug)]
 pub enum Change<S, R> {
-    /// Write this value. The coordinator fills in the value's list of recent `operations`, and adds this operation to it together
-    /// with `answer`, so that a retry can be answered.
+    /// Write this value. The coordinator fills in the value's list of recent operations. It adds this operation and its `answer`
+    /// to the list, so that a retry gets the same answer.
     Write {
         /// The new value.
         state: S,
@@ -79,17 +81,21 @@ pub enum Change<S, R> {
     WriteBehind {
         /// The rows, in the key's partition.
         rows: Vec<RowWrite>,
-        /// Whether an older version is changed directly in its row, because the cluster's feature level does not let the key's
-        /// value record such changes. A competing writer may overwrite that row unless this very attempt succeeds. So a retry
-        /// must not treat the write as done, and applies it again.
+        /// Whether an older version is changed directly in its row. This is done at feature levels where the key's value cannot
+        /// record such changes.
+        ///
+        /// If this attempt fails, a competing writer may overwrite the row. So a retry must apply the change again, and must not
+        /// treat it as done.
         is_in_place: bool,
-        /// Whether full disks refuse the write, even if [`crate::RegisterState::adds_to`] finds nothing new in the value.
+        /// Whether full disks must refuse this write. If `false`, [`crate::RegisterState::adds_to`] decides.
         needs_room: bool,
         /// The new value.
         then: Box<Change<S, R>>,
     },
-    /// Write nothing, because a condition fails or there is nothing to do. The caller gets this answer once a majority is known
-    /// to hold the value that the decision was based on.
+    /// Write nothing, because a condition fails or there is nothing to do.
+    ///
+    /// This decision depends on the register's current value. So the caller gets the answer only once a majority is known to hold
+    /// that value.
     Refuse(R),
     /// Read these version rows, and then decide again in the same attempt.
     ReadRows(Vec<RowRead>),
@@ -111,7 +117,7 @@ pub enum BodyNeed {
     None,
     /// The body is read if a replica can supply it now. Otherwise the read succeeds without it.
     IfIntact,
-    /// The read fails without the body.
+    /// The inline body must be read. If it is unavailable, the read fails.
     Required,
 }
 

@@ -20,8 +20,9 @@ pub struct BucketRef {
     /// The partition to use, instead of the one that the key's shard maps to. Repair sets it, because it knows a row's partition
     /// but not the bucket's shard count.
     pub partition: Option<PartitionId>,
-    /// The bucket's newest snapshot, identified by its generation (a counter that each snapshot increments). If this is set, each
-    /// new version stores the generation in which it was written.
+    /// The generation of the bucket's newest snapshot. The generation is a counter that each snapshot increments.
+    ///
+    /// If this is set, each new version records the generation in which it was written.
     pub latest_snapshot: Option<Generation>,
     /// Whether listings and reads of versions include hidden versions: those that were deleted, but are kept for a snapshot.
     pub sees_hidden: bool,
@@ -62,8 +63,9 @@ impl BucketRef {
 
 /// Tells a write in progress whether it may continue after its bucket's settings have changed.
 pub trait BucketFollower: Sync {
-    /// Looks the bucket up again, and returns its current reference. Returns `None` if the proposal must stop, because the change
-    /// affects what it decides or whether it is allowed.
+    /// Looks the bucket up again after its settings have changed, and returns the current reference.
+    ///
+    /// Returns `None` if the proposal must stop, because the new settings affect its result or its permissions.
     fn follow(&self) -> BoxFuture<'_, Option<BucketRef>>;
     /// Returns the bucket that [`Self::follow`] last returned, with that bucket's snapshots.
     fn followed(&self) -> Option<(BucketRef, Vec<Generation>)>;
@@ -81,9 +83,11 @@ pub struct OperationContext {
     /// The bucket's snapshots, in ascending order. If the list does not end with the bucket's newest snapshot, it is outdated.
     /// The operation then removes no version, because an unknown snapshot might contain it.
     pub snapshots: Vec<Generation>,
-    /// Whether to add this operation to the value's list of recent operations, which lets a retry see that it was already
-    /// applied. The list is short. So internal operations that are safe to repeat set this to `false`, which leaves the room to
-    /// clients' operations.
+    /// Whether to add this operation to the value's list of recent operations. That list lets a retry see that its operation was
+    /// already applied.
+    ///
+    /// Internal operations that are safe to repeat set this to `false`. The list is short, and its slots are needed for clients'
+    /// operations.
     pub is_recorded: bool,
     /// The deadline for the answer.
     pub deadline: Instant,

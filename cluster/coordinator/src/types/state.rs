@@ -28,11 +28,15 @@ pub trait RegisterState: Rounds + Clone + Default + Send + Sync + 'static {
     fn inline_len(&self) -> u64;
     /// Whether this value stores something that `before` does not, apart from bookkeeping. Full disks refuse such a value.
     fn adds_to(&self, before: Option<&Self>) -> bool;
-    /// Clears the value's "not before" time. Replicas refuse a value until that time, for example if it removes a version whose
-    /// retention ends then. Call this once a majority has accepted the value, which proves that the time has passed.
+    /// Clears the value's "not before" time.
+    ///
+    /// Replicas refuse a value until that time. For example, a removal is refused until the version's retention ends. Call this
+    /// once a majority has accepted the value, because the time must have passed by then.
     fn end_wait(&mut self);
-    /// Called when this value replaces `before`, and a majority is not known to have accepted `before`. Carries over the
-    /// information that must not be dropped until then, such as the end of a multipart upload.
+    /// Copies from `before` the information that must be kept until a majority has stored it, such as the end of a multipart
+    /// upload.
+    ///
+    /// Called when this value replaces `before` while `before` may still be on only a minority.
     fn keep_undecided(&mut self, before: &Self);
     /// Checks this value against the object lock on the value that it replaces.
     ///
@@ -90,10 +94,11 @@ impl RegisterState for KeyState {
         Self::end_wait(self);
     }
 
-    /// Keeps mentioning the last multipart upload that ended, because its end may not have reached a majority yet.
+    /// Copies the record of the last ended multipart upload from `before`, because the upload's end may not have reached a
+    /// majority.
     ///
-    /// When listing uploads, replicas omit the rows that mention no upload, open or ended. Dropping the mention too early could
-    /// therefore hide an upload that is still open (docs/internals/design/listings.md).
+    /// When listing uploads, a replica omits rows that record no upload at all, open or ended. If we dropped the record too
+    /// early, a listing could miss an upload that is still open (docs/internals/design/listings.md).
     fn keep_undecided(&mut self, before: &Self) {
         if self.ended.is_empty() {
             self.ended.extend(before.ended.last().cloned());
@@ -114,11 +119,13 @@ impl RegisterState for KeyState {
     }
 }
 
-/// Whether changing a version from `old` to `new` needs free space. Full disks refuse such changes, to save their reserve for
-/// deletions.
+/// Whether changing a version's metadata from `old` to `new` needs free space. Full disks refuse such changes, to save their
+/// reserve for deletions.
 ///
-/// Growth of the optional field `exempt` does not count. Nor does growth of the fields that track changes to tags, legal holds
-/// and ACLs. Otherwise a full disk would refuse to release a legal hold.
+/// Two kinds of field may grow without counting:
+///
+/// - The field that the caller passes as `exempt`.
+/// - The fields that track changes to tags, legal holds and ACLs. Otherwise a full disk would refuse to release a legal hold.
 pub(crate) fn change_needs_room(
     old: &ObjectHead,
     new: &ObjectHead,

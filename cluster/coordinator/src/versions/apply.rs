@@ -22,8 +22,9 @@ use tokio::time::Instant;
 /// The most versions that one proposal removes. The key's value lists their ids, and must stay small enough that even a full disk
 /// accepts it.
 pub const REMOVALS_MAX: usize = 32;
-/// The page sizes for successive attempts to find a key's second newest version by listing. The size grows with each attempt,
-/// because other writers may remove all the listed versions before we can use the result.
+/// The page sizes for the listings that search for a key's second newest version, one size per attempt.
+///
+/// An attempt fails if other writers remove all the listed versions before we can use them. So each attempt lists more.
 const SEARCH_LIMITS: [usize; 6] = [1, 4, 16, 64, 256, 1_000];
 
 /// How an edit ended.
@@ -45,7 +46,7 @@ enum NoWriteReason<R> {
 struct Search {
     /// The id below which to list.
     from: Ballot,
-    /// The id of the version that replication last inserted into the middle of the key's history, as the edit saw it.
+    /// The id of the last version that replication inserted into the middle of the key's history, as of this edit.
     inserted: Option<Ballot>,
 }
 
@@ -53,8 +54,10 @@ struct Search {
 struct Attempt<R> {
     result: R,
     removed: Vec<(Ballot, Option<Box<ObjectHead>>)>,
-    /// The response to give if the client retries. It is set only if the edit went directly to an older version's row. The key's
-    /// value then does not remember the request, so the response needs a separate write.
+    /// The response for a client's retry, if that response still has to be stored.
+    ///
+    /// Normally the edit stores the response in the key's value. An edit that goes directly to an older version's row does not,
+    /// and so needs a separate write.
     unrecorded_answer: Option<Vec<u8>>,
 }
 
@@ -81,9 +84,8 @@ impl Coordinator {
                 Ok(edited) => return Ok(edited),
                 Err(search) => search,
             };
-            // The edit needs a listing of older versions. Make it here, outside the proposal, and extend the deadline by its
-            // duration. The listing may pass many tombstones, and must neither block other writes to the key nor use up the
-            // operation's time.
+            // The edit needs a listing of older versions, which can be slow if there are many tombstones. List outside the
+            // proposal, so that other writes to the key are not blocked. Then extend the deadline by the time spent.
             let began = Instant::now();
             let limit = limits.next().ok_or(WriteError::Conflict)?;
             listed = Some(self.ids_below(bucket, key, search, limit).await?);
@@ -91,10 +93,12 @@ impl Coordinator {
         }
     }
 
-    /// Finishes the pending removals and changes of a key's older versions. These are first noted in the key's value. This
-    /// function writes them to the versions' own rows, and drops the notes. Returns whether there was anything to do.
+    /// Applies a key's pending changes to the rows of its older versions. Returns whether there was anything to do.
     ///
-    /// A key that has no versions left becomes a tombstone. If the disks are full, only the rows of removed versions are freed.
+    /// When an older version is changed or removed, that is first recorded only in the key's value. This function updates the
+    /// version's own row, and then drops the record. A key with no versions left becomes a tombstone.
+    ///
+    /// If the disks are full, this only frees the rows of removed versions.
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
@@ -134,9 +138,11 @@ impl Coordinator {
         Ok(has_discarded)
     }
 
-    /// Overwrites a removed version's row with a tombstone, without waiting for answers. The removal must have succeeded already,
-    /// at or below `ballot`. If this write is lost, the key's next change or garbage collection repeats it, because the key still
-    /// records the removal.
+    /// Overwrites a removed version's row with a tombstone, without waiting for answers. The removal must already have succeeded,
+    /// at a ballot no higher than `ballot`.
+    ///
+    /// Losing this write is harmless, because the key's value still records the removal. Garbage collection, or the next change
+    /// to the key, writes the tombstone again.
     pub fn discard_row(&self, bucket: BucketRef, row: &RowKey, ballot: Ballot) {
         let Some(place) = self.view().and_then(|view| view.place_row(bucket, row)) else {
             return;
@@ -226,7 +232,8 @@ impl Coordinator {
         let (ballot, state, answer) = match proposed {
             Ok(Proposed::Written { ballot, state, .. }) => (ballot, state, Vec::new()),
             Ok(Proposed::AlreadyDone { record, state }) => (record.ballot, state, record.answer),
-            // A change that goes directly to a version's row may have been written, although the write of its key failed.
+            // Writing the key's row failed. But this edit also writes directly to an older version's row, and that write may have
+            // succeeded.
             Err(error) if was_in_place => {
                 if error == WriteError::BucketChanged {
                     Obstacle::Other("the bucket has changed").record();
@@ -256,9 +263,10 @@ impl Coordinator {
         Ok(Ok(Edited::Done(attempt.result)))
     }
 
-    /// Notes in the key's value that the client's request was applied, so that a retry does not apply it again. This is needed
-    /// for a change that was written directly to an older version's row. Call this only after the change has succeeded: until
-    /// then, a competing writer can overwrite the row.
+    /// Records in the key's value that the client's request was applied, so that a retry does not apply it again. Only a change
+    /// that went directly to an older version's row needs this separate write.
+    ///
+    /// Call this only after the change has succeeded. Until then, a competing writer can overwrite the row.
     #[boxed]
     async fn record_invocation(
         &self,
@@ -277,8 +285,10 @@ impl Coordinator {
         }
     }
 
-    /// Whether the feature level allows *overrides*: changes to older versions that are recorded in the key's value. If `state`
-    /// already has overrides, they must be allowed, even if this process has not seen the new level yet.
+    /// Whether an edit may write overrides. An override is a change to an older version that is recorded in the key's value.
+    ///
+    /// Overrides need a certain feature level. If `state` already has one, the cluster has reached that level, even if this
+    /// process has not heard of it yet.
     fn may_override(&self, state: Option<&KeyState>) -> bool {
         let layout = self.layout();
         layout.is_some_and(|layout| ExtensionTag::OVERRIDES.may_be_written(&layout))
@@ -336,8 +346,9 @@ impl Coordinator {
     }
 }
 
-/// Returns how many versions the next attempt may remove. The number halves with every second failed attempt, because an attempt
-/// with many removals is slow, and keeps losing to writers on other gateways.
+/// Returns how many versions the next attempt may remove. The limit is halved after every two failed attempts.
+///
+/// An attempt with many removals is slow, so it would keep losing to writers on other gateways.
 fn removals_max(may_override: bool, attempts: usize) -> usize {
     if may_override {
         let halvings = (attempts / 2).min(8);

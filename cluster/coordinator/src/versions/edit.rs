@@ -1,10 +1,10 @@
-//! Builds the value that removes or *amends* (changes) existing versions of a key, and the rows to write before it
-//! (docs/internals/design/versions.md). No IO.
+//! Builds the writes that remove or change existing versions of a key (docs/internals/design/versions.md). No IO.
 //!
-//! An amendment to an older version is first recorded in the key's value. A later proposal copies it to the version's row.
+//! An edit yields the key's new value, and the rows that must be written before that value. A change to an older version is
+//! called an *amendment*. It is first recorded in the key's value, and a later proposal copies it to the version's row.
 //!
-//! A method that needs a row which has not been read returns [`Missing`]. The caller passes that on with `?`, and is called again
-//! with a fresh edit once the row is there.
+//! A method returns [`Missing`] if it needs a row that has not been read. The caller passes that error on with `?`. Once the row
+//! has been read, the caller runs again with a fresh edit.
 
 mod removal;
 
@@ -25,9 +25,10 @@ use ringfort_types::id::RowKey;
 use ringfort_types::manifest::{KeyState, ObjectHead};
 use ringfort_types::rewrites::Rewrites;
 
-/// The most amendments (pending changes to older versions) in a key's value. Normally there is at most one, because each new
-/// amendment moves the earlier ones to their versions' rows. They pile up only while those versions' inline bodies cannot be
-/// read.
+/// The limit on amendments in a key's value. An amendment is a change to an older version that is not yet in that version's row.
+///
+/// Normally there is at most one, because each edit that adds one writes the earlier ones to their rows. Amendments pile up only
+/// while the inline bodies in those rows cannot be read.
 const AMENDMENTS_MAX: usize = 8;
 
 /// What has to be read before an edit can go on.
@@ -39,11 +40,14 @@ pub enum Missing {
     IdsBelow(Ballot),
 }
 
-/// The result of listing a key's versions that are older than `from`: the first few ids, newest first. Ordinary writes add only
-/// newer versions, so the list has no gaps unless a version is later inserted into the middle of the key's history.
+/// The ids of a key's next few versions older than `from`, newest first, as found by a listing.
+///
+/// Ordinary writes do not outdate this list, because they add only newer versions. Only inserting a version into the middle of
+/// the key's history can leave a gap in the list.
 pub(super) struct IdsBelow {
-    /// The id of the version that replication had last inserted into the middle of the key's history, at the time of the listing.
-    /// If that id changes, the listing is outdated.
+    /// The id of the last version that replication had inserted into the middle of the key's history when this listing was made.
+    ///
+    /// If the key now records a different id, another version has been inserted, and the listing is outdated.
     pub(super) inserted: Option<Ballot>,
     pub(super) from: Ballot,
     pub(super) ids: Vec<Ballot>,
@@ -54,7 +58,8 @@ pub(super) struct IdsBelow {
 pub(super) struct EditContext<'a> {
     pub(super) key: &'a RowKey,
     pub(super) now_ms: u64,
-    /// Whether the feature level lets the key's value record changes to older versions, which then override their rows.
+    /// Whether the feature level allows overrides. An override is a change to an older version that is recorded in the key's
+    /// value.
     pub(super) may_override: bool,
     pub(super) bypasses_governance: bool,
     pub(super) removals_max: usize,
@@ -65,7 +70,7 @@ pub(super) struct EditContext<'a> {
 
 /// A version that an edit amends or removes.
 pub struct VersionChange {
-    /// The version before the edit, in the form of a `KeyState` whose newest version it is.
+    /// The version as it was before the edit. It is stored as the newest version of this `KeyState`.
     pub before: KeyState,
     /// The version's new metadata, or `None` if the edit removes the version.
     pub after: Option<ObjectHead>,
@@ -177,7 +182,7 @@ impl<'a> VersionEdit<'a> {
         self.require(others.chain([RowRead { id, body }]))
     }
 
-    /// Returns version `id`, as a state that has it as the newest version. Returns `None` if the version does not exist.
+    /// Returns version `id`, or `None` if it does not exist. The result is a `KeyState` whose newest version is `id`.
     ///
     /// # Errors
     /// [`Missing`] if the version's row has not been read yet.
@@ -196,9 +201,11 @@ impl<'a> VersionEdit<'a> {
         self.prefetch([id])?;
         let row = self.found(id).and_then(|row| row.state.clone());
         let version = self.state.resolve_kept_row(id, row);
-        // The key says that `id` is its null version (written while versioning was off), but that version's row is gone. Another
-        // writer has probably replaced it since our Prepare. Force a write: it fails if there was such a writer, and otherwise
-        // proves that there is no null version.
+        // Force a write if the key's value names `id` as its null version, but the version's row is gone. (The null version is
+        // the one written while versioning was off.)
+        //
+        // Another writer has probably replaced that version since our Prepare. If so, our write fails. If our write succeeds,
+        // there really is no null version.
         self.is_changed |= version.is_none() && self.state.versions().null == Some(id);
         Ok(version)
     }
@@ -219,8 +226,8 @@ impl<'a> VersionEdit<'a> {
             return Ok(Err(held));
         }
 
-        // Let the version's replication status grow even on full disks. Otherwise lifecycle rules could not free space, because
-        // they expire an older version only after it is marked as replicated.
+        // Allow updates to the version's replication status even on full disks. Lifecycle rules expire an older version only
+        // after it is marked as replicated. Refusing that mark would keep them from freeing space.
         let old = before.head.as_deref();
         let exempt = Some(ExtensionTag::REPLICATION_STATE);
         self.needs_room |= old.is_some_and(|old| change_needs_room(old, &head, exempt));
@@ -234,8 +241,8 @@ impl<'a> VersionEdit<'a> {
             self.state = after;
         } else if !self.context.may_override {
             self.is_in_place = true;
-            // Write the row even if it has the change already. The proposal that wrote it may have failed, and then another
-            // writer may still overwrite it.
+            // Write the row even if it already has this change. The change may come from a proposal that then failed. In that
+            // case, another writer could still overwrite the row.
             self.write_row(id, &after)?;
         } else if differs {
             self.copy_amendments(Some(id))?;
@@ -248,9 +255,10 @@ impl<'a> VersionEdit<'a> {
         Ok(Ok(()))
     }
 
-    /// Reserves the row `id` for a version that is about to be inserted into the middle of the key's history. Until that
-    /// insertion, the row does not count as a version. A key has at most one reservation, so any previously reserved row is
-    /// removed.
+    /// Reserves the row `id` for a version that will be inserted into the middle of the key's history. Until then, the row does
+    /// not count as a version.
+    ///
+    /// A key has at most one reservation, so any previously reserved row is removed.
     pub fn reserve(&mut self, id: Ballot) {
         let mut merges = self.state.merges();
         let mut overrides = self.state.overrides();
@@ -262,8 +270,8 @@ impl<'a> VersionEdit<'a> {
         self.is_changed = true;
     }
 
-    /// Replaces the key's note of what replication last wrote under this key to stores other than Ringfort. Does nothing if the
-    /// key has no versions.
+    /// Replaces the key's copy cursors. They record what replication last wrote for this key to stores other than Ringfort. Does
+    /// nothing if the key has no versions.
     pub fn set_copy_cursors(&mut self, encoded: Vec<u8>) {
         let tag = ExtensionTag::COPY_CURSORS;
         let has_versions = self.state.versions().newest.is_some();
@@ -273,22 +281,25 @@ impl<'a> VersionEdit<'a> {
         }
     }
 
-    /// Writes the pending removals and changes of older versions, which are noted in the key's value, to those versions' rows.
-    /// The value can then drop its notes. Returns whether it can drop any.
+    /// Moves pending changes out of the key's value. Returns whether any change could be moved.
+    ///
+    /// When an older version is changed or removed, that is first recorded only in the key's value. This function applies those
+    /// changes to the versions' own rows.
     pub(super) fn tidy(&mut self) -> Result<bool, Missing> {
-        // If the key has a current version, make this write fail early on full disks. The write includes that version's inline
-        // body, which a very full disk accepts only as part of a removal. So the write could otherwise end up on only a minority.
+        // If the key has a current version, refuse this write up front when the disks are full. The write carries that version's
+        // inline body, and very full disks accept a body only as part of a removal. If we sent the write anyway, it could end up
+        // on only a minority.
         self.needs_room = self.state.versions().newest.is_some();
         self.is_changed = !self.state.removed_versions().is_empty();
         self.copy_amendments(None)?;
         Ok(self.is_changed)
     }
 
-    /// Brings the row of version `id` up to date, by writing all pending changes from the key's value to their rows, even on full
-    /// disks. The edit must change nothing else.
+    /// Brings the row of version `id` up to date. To do so, applies all pending changes in the key's value to their versions'
+    /// rows, even on full disks. The edit must change nothing else.
     ///
-    /// The newest version needs no row, but may have a leftover one. That row is overwritten with the version's current state,
-    /// not with a tombstone. A reader that saw the key earlier may still look for the version in its row, and must find it.
+    /// If `id` is the newest version, it needs no row, but may have a leftover one. We overwrite that row with the version's
+    /// current state. A tombstone would be wrong, because a reader that saw the key earlier may still look for the version there.
     pub(crate) fn refresh_row(&mut self, id: Ballot) -> Result<(), Missing> {
         self.copy_if_newest(id);
         self.is_changed = true;
@@ -316,8 +327,9 @@ impl<'a> VersionEdit<'a> {
         self.is_changed = true;
     }
 
-    /// Returns the write to propose, or `None` if nothing has changed. The write also turns the rows of versions that earlier
-    /// proposals removed into tombstones.
+    /// Returns the write to propose, or `None` if nothing has changed.
+    ///
+    /// If earlier proposals have removed versions, the write also replaces those versions' rows with tombstones.
     pub(super) fn finish<R>(mut self) -> Option<Change<KeyState, R>> {
         if !self.is_changed {
             return None;
@@ -352,8 +364,8 @@ impl<'a> VersionEdit<'a> {
         })
     }
 
-    /// Returns read requests for the rows of all older versions that have a pending change in the key's value, apart from version
-    /// `except`.
+    /// Returns a read request for the row of each amended version other than `except`. A version is *amended* if the key's value
+    /// holds a pending change to it.
     fn amended_except(&self, except: Option<Ballot>) -> Vec<RowRead> {
         let overrides = self.seen.state.map(KeyState::overrides).unwrap_or_default();
         let ids = overrides.amended().map(|(id, _)| id);
@@ -365,10 +377,10 @@ impl<'a> VersionEdit<'a> {
         ids.into_iter().map(|id| RowRead { id, body }).collect()
     }
 
-    /// Moves pending changes to older versions (*amendments*) from the key's value to those versions' rows.
+    /// Moves amendments from the key's value to their versions' rows. An *amendment* is a pending change to an older version.
     ///
-    /// An amendment stays pending if its version's inline body cannot be read. An offline replica may still have that body, and
-    /// writing the row without it would destroy it for good.
+    /// An amendment stays pending if its version's inline body cannot be read. Writing the row would destroy that body for good,
+    /// although an offline replica may still have it.
     fn copy_amendments(&mut self, except: Option<Ballot>) -> Result<(), Missing> {
         for read @ RowRead { id, .. } in self.amended_except(except) {
             self.require([read])?;
@@ -397,8 +409,8 @@ impl<'a> VersionEdit<'a> {
     }
 
     fn body_of(&self, id: Ballot, version: &KeyState) -> Result<Bytes, Missing> {
-        // Check `version` instead of its stored row. A pending change may have moved the body into chunks, while the row still
-        // has the old inline bytes.
+        // Return no bytes if the version's body is not inline. The version's row may still contain inline bytes, but they are
+        // outdated: a pending change has moved the body elsewhere.
         if version.head.as_ref().is_some_and(|it| !it.body.is_inline()) {
             return Ok(Bytes::new());
         }

@@ -1,5 +1,5 @@
-//! Removes or hides a version, as far as its object lock and the bucket's snapshots allow, and finds the version that takes its
-//! place. No IO.
+//! Removes or hides a version, unless an object lock or a snapshot forbids that. Also finds the version that becomes current
+//! next. No IO.
 
 use super::{Missing, VersionChange, VersionEdit, with_body};
 use crate::InlineBody;
@@ -17,10 +17,12 @@ use ringfort_types::versions::Predecessor;
 pub enum IfHeld {
     /// Refuse to remove the version.
     Refuse,
-    /// Hide the version: clients no longer see it, but it stays stored for the snapshot. This needs feature level 5. Do not use
-    /// it for a version that became current through an earlier removal in the same edit.
+    /// Hide the version: clients no longer see it, but it stays stored for the snapshot. This needs feature level 5.
+    ///
+    /// If a removal has just made a version current, the same edit must not hide that version.
     Hide,
-    /// Remove the version anyway if it is a delete marker with no older version. Snapshots show no object for the key either way.
+    /// Remove the version despite the snapshot, if it is a delete marker with no older version. With or without that marker, the
+    /// snapshot shows no object for the key.
     DropLoneMarker,
 }
 
@@ -125,8 +127,9 @@ impl VersionEdit<'_> {
         self.state.set_hidden(&hidden);
     }
 
-    /// Permanently removes a hidden version (one that was deleted, but kept for a snapshot), unless a snapshot still holds it.
-    /// This causes no change event. Returns the version's size if it was removed.
+    /// Permanently removes a hidden version, unless a snapshot still needs it. Returns the version's size if it was removed.
+    ///
+    /// A *hidden* version is one that was deleted, but kept for a snapshot. Removing it causes no change event.
     ///
     /// # Errors
     /// [`Missing`] if the version's row has not been read yet.
@@ -147,8 +150,8 @@ impl VersionEdit<'_> {
         Ok(Some(size))
     }
 
-    /// Whether version `id` is the key's newest, is a delete marker, and has no older version, not even a deleted one that is
-    /// kept for a snapshot.
+    /// Whether version `id` is the key's newest version, and is a delete marker with no older version. Deleted versions that are
+    /// kept for a snapshot also count as older versions.
     ///
     /// # Errors
     /// [`Missing`] if something has to be read first.
@@ -158,10 +161,12 @@ impl VersionEdit<'_> {
         Ok(is_marker && !covers_hidden && self.second_newest()?.is_none())
     }
 
-    /// Returns the oldest snapshot that shows version `id`, and so prevents its removal.
+    /// Returns the oldest snapshot that shows version `id`. Such a snapshot prevents the version's removal.
     ///
-    /// A snapshot does not count if it shows a newer version that has since been deleted and is kept only for snapshots. If the
-    /// operation's list of snapshots is outdated, returns the latest snapshot, to be safe.
+    /// A snapshot shows only one version of a key. So we skip the snapshots that show a newer version, now deleted but kept for
+    /// them.
+    ///
+    /// If the operation's list of snapshots is outdated, we cannot tell. Returns the latest snapshot then, to be safe.
     fn holder(&self, id: Ballot, stamp: Stamp) -> Option<Generation> {
         let snapshots = self.context.snapshots;
         let latest = self.context.latest_snapshot;
