@@ -38,7 +38,7 @@ mutate:
     target/checked/simulate --whole --mutations --seeds 50
     target/checked/simulate_control 20000
 
-# Inject faults into real processes. Needs root; see tests/system/src/bin/ringfort-chaos.rs.
+# Inject faults into real processes. Needs root; see tests/programs/src/bin/ringfort-chaos.rs.
 chaos *options='--ci':
     cargo test --workspace --profile checked --no-run
     target/checked/ringfort-chaos {{options}}

@@ -7,7 +7,7 @@
 #
 # --full gives the fault tests their full sizes. Environments are kept in
 # compat-tests/.venv (VENV_DIR overrides). Histories are judged by RINGFORT_CHECK_HISTORY, or the `check_history` beside
-# RINGFORT_BIN (cargo build -p ringfort-tests --bin check_history). HAProxy is used when it is installed; CI installs Debian's package.
+# RINGFORT_BIN (cargo build -p ringfort-test-programs --bin check_history). HAProxy is used when it is installed; CI installs Debian's package.
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 suites=()

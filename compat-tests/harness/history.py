@@ -347,7 +347,7 @@ def checker():
     named = os.environ.get("RINGFORT_CHECK_HISTORY")
     beside = Path(os.environ.get("RINGFORT_BIN", "")).parent / "check_history"
     found = Path(named) if named else beside
-    assert found.is_file(), "set RINGFORT_CHECK_HISTORY: cargo build -p ringfort-tests --bin check_history"
+    assert found.is_file(), "set RINGFORT_CHECK_HISTORY: cargo build -p ringfort-test-programs --bin check_history"
     return str(found)
 
 

@@ -2,13 +2,11 @@
 //!
 //! - [`clients`]: S3 clients that write histories down, of real and of simulated clusters;
 //! - [`model`]: what S3 owes a client, and the search for differences;
-//! - [`chaos`]: real clusters on a real kernel, and every fault that they must survive;
 //! - [`policies`]: a second evaluator of policies, and the search for differences;
 //! - [`whole`]: whole clusters of the real code under one seed.
 //!
 //! The other modules come from [`ringfort_protocol_tests`].
 
-pub mod chaos;
 pub mod clients;
 pub mod model;
 pub mod policies;

@@ -4,13 +4,22 @@ use super::cluster::Cluster;
 use super::many::quick_folder;
 use super::settings::Settings;
 use super::trace::Trace;
+use futures_util::future::LocalBoxFuture;
 use std::sync::Arc;
+
+/// The body of a test, which takes a fixture of type `T`.
+pub type BoxedTest<T> = Box<dyn FnOnce(T) -> LocalBoxFuture<'static, ()> + Send>;
+
+/// Hides the type of a test's body. Set-up code that is generic over that type would be compiled again for every test.
+pub fn box_test<T: 'static>(test: impl AsyncFnOnce(T) + Send + 'static) -> BoxedTest<T> {
+    Box::new(|fixture| Box::pin(test(fixture)))
+}
 
 /// Forms a cluster of three nodes and two gateways, and does something with it, on a thread of its own.
 ///
 /// # Panics
 /// As `work` does, or where the cluster does not form.
-pub fn on_cluster<F: Future<Output = ()>>(
+pub fn on_cluster<F: Future<Output = ()> + 'static>(
     seed: u64,
     work: impl FnOnce(Arc<Cluster>) -> F + Send + 'static,
 ) {
@@ -21,7 +30,7 @@ pub fn on_cluster<F: Future<Output = ()>>(
 ///
 /// # Panics
 /// As [`on_cluster`].
-pub fn on_coded_cluster<F: Future<Output = ()>>(
+pub fn on_coded_cluster<F: Future<Output = ()> + 'static>(
     seed: u64,
     nodes: u8,
     code: &str,
@@ -39,11 +48,15 @@ pub fn on_coded_cluster<F: Future<Output = ()>>(
 ///
 /// # Panics
 /// As [`on_cluster`].
-pub fn on_cluster_with<F: Future<Output = ()>>(
+pub fn on_cluster_with<F: Future<Output = ()> + 'static>(
     seed: u64,
     settings: Settings,
     work: impl FnOnce(Arc<Cluster>) -> F + Send + 'static,
 ) {
+    run_test(seed, settings, Box::new(|cluster| Box::pin(work(cluster))));
+}
+
+fn run_test(seed: u64, settings: Settings, work: BoxedTest<Arc<Cluster>>) {
     let running = move || {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_time()

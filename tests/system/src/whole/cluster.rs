@@ -74,6 +74,8 @@ impl Cluster {
         trace: &Trace,
         lie: Option<Mutation>,
     ) -> Self {
+        ringfort_ring::invariant::enable();
+
         let nodes = 1..=settings.nodes;
         let id = |number: u8| NodeId::from_u128(u128::from(number));
         let cluster = ClusterId::from_u128(u128::from(seed) + 1);

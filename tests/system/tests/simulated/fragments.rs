@@ -12,7 +12,7 @@ use ringfort_ring::code::Code;
 use ringfort_ring::piece::{Piece, PieceId};
 use ringfort_tests::clients::body;
 use ringfort_tests::clients::client::{Client, Request, create_bucket};
-use ringfort_tests::whole::calm::on_coded_cluster;
+use ringfort_tests::whole::calm::{BoxedTest, box_test, on_coded_cluster};
 use ringfort_tests::whole::cluster::Cluster;
 use ringfort_tests::whole::pieces::stored;
 use ringfort_types::id::ChunkId;
@@ -95,6 +95,10 @@ struct Store {
 
 /// A cluster with one node for each fragment.
 fn on_store(text: &str, test: impl AsyncFnOnce(Store) + Send + 'static) {
+    run_test(text, box_test(test));
+}
+
+fn run_test(text: &str, test: BoxedTest<Store>) {
     let code: Code = text.parse().unwrap();
     on_coded_cluster(1, code.indexes().end, text, move |cluster| async move {
         let rule: Arc<Mutex<FaultRule>> = Arc::new(Mutex::new(Box::new(|_| None)));
@@ -114,12 +118,12 @@ fn on_store(text: &str, test: impl AsyncFnOnce(Store) + Send + 'static) {
         create_bucket(&clients, "coded").await.unwrap();
         sleep(Duration::from_secs(3)).await;
         let client = Client::new(&clients, Duration::from_secs(60));
-        Box::pin(test(Store {
+        test(Store {
             cluster,
             client,
             code,
             rule,
-        }))
+        })
         .await;
     });
 }

@@ -17,7 +17,7 @@ use ringfort_tests::clients::body;
 use ringfort_tests::clients::client::{Client, Request, create_bucket};
 use ringfort_tests::clients::copier::{Copier, Headers, ranges};
 use ringfort_tests::model::digest;
-use ringfort_tests::whole::calm::on_cluster_with;
+use ringfort_tests::whole::calm::{BoxedTest, box_test, on_cluster_with};
 use ringfort_tests::whole::cluster::Cluster;
 use ringfort_tests::whole::settings::Settings;
 use ringfort_types::id::ObjectKey;
@@ -114,6 +114,10 @@ fn coded() -> Settings {
 }
 
 fn on_store_with(settings: Settings, test: impl AsyncFnOnce(Store) + Send + 'static) {
+    run_test(settings, box_test(test));
+}
+
+fn run_test(settings: Settings, test: BoxedTest<Store>) {
     on_cluster_with(1, settings, move |cluster| async move {
         let watch = Arc::<Mutex<Watch>>::default();
         for (number, machine) in cluster.machines.iter().enumerate() {
@@ -148,7 +152,7 @@ fn on_store_with(settings: Settings, test: impl AsyncFnOnce(Store) + Send + 'sta
             client,
             watch,
         };
-        Box::pin(test(store)).await;
+        test(store).await;
     });
 }
 

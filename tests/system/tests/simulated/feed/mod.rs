@@ -16,7 +16,7 @@ use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::names::BucketName;
 use ringfort_s3::versioning::Versioning;
 use ringfort_tests::clients::client::{Client, Request as S3Request, create_bucket};
-use ringfort_tests::whole::calm::on_cluster;
+use ringfort_tests::whole::calm::{BoxedTest, box_test, on_cluster};
 use ringfort_tests::whole::cluster::Cluster;
 use ringfort_tests::whole::feed::Sink;
 use ringfort_tests::whole::network::{GATEWAYS_FROM, Life};
@@ -44,6 +44,10 @@ struct Store {
 }
 
 fn on_store(versioning: Versioning, test: impl AsyncFnOnce(Store) + Send + 'static) {
+    run_test(versioning, box_test(test));
+}
+
+fn run_test(versioning: Versioning, test: BoxedTest<Store>) {
     on_cluster(1, move |cluster| async move {
         create_bucket(&cluster.clients(1), "bucket").await.unwrap();
         let store = Store {
@@ -57,7 +61,7 @@ fn on_store(versioning: Versioning, test: impl AsyncFnOnce(Store) + Send + 'stat
             .await
             .unwrap();
         store.change_feed(|feed| feed.is_enabled = true).await;
-        Box::pin(test(store)).await;
+        test(store).await;
     });
 }
 

@@ -22,7 +22,7 @@ use ringfort_s3::versioning::Versioning;
 use ringfort_tests::clients::client::{Answer, Client, Request};
 use ringfort_tests::clients::document::Element;
 use ringfort_tests::model::digest::{etag, etag_of_parts, md5_base64};
-use ringfort_tests::whole::calm::on_cluster;
+use ringfort_tests::whole::calm::{BoxedTest, box_test, on_cluster};
 use ringfort_tests::whole::cluster::Cluster;
 use ringfort_types::id::ObjectKey;
 use std::ops::Bound;
@@ -51,6 +51,10 @@ struct Store {
 }
 
 fn on_store(test: impl AsyncFnOnce(Store) + Send + 'static) {
+    run_test(box_test(test));
+}
+
+fn run_test(test: BoxedTest<Store>) {
     on_cluster(1, move |cluster| async move {
         crate::lifecycle::set_day(&cluster, Duration::from_millis(DAY_MS));
         let gateway = Arc::clone(&cluster.gateways.0[0].lock().running.as_ref().unwrap().1);
@@ -69,13 +73,13 @@ fn on_store(test: impl AsyncFnOnce(Store) + Send + 'static) {
             Objects::new(catalog.clone()),
             ObjectKey::parse("k").unwrap(),
         );
-        Box::pin(test(Store {
+        test(Store {
             cluster,
             catalog,
             objects,
             bucket,
             key,
-        }))
+        })
         .await;
     });
 }

@@ -16,7 +16,7 @@ use ringfort_import::{Imports, SourceClient};
 use ringfort_tests::clients::client::{Answer, Client, Request};
 use ringfort_tests::clients::document::Element;
 use ringfort_tests::model::digest::md5_base64;
-use ringfort_tests::whole::calm::on_cluster;
+use ringfort_tests::whole::calm::{BoxedTest, box_test, on_cluster};
 use ringfort_tests::whole::cluster::Cluster;
 use ringfort_tests::whole::stores::source::Source;
 use std::sync::Arc;
@@ -34,6 +34,10 @@ struct Stores {
 
 /// The source bucket has either versions and object lock, or neither.
 fn on_stores(has_versions: bool, test: impl AsyncFnOnce(Stores) + Send + 'static) {
+    run_test(has_versions, box_test(test));
+}
+
+fn run_test(has_versions: bool, test: BoxedTest<Stores>) {
     on_cluster(1, move |cluster| async move {
         let stores = Stores {
             source: Arc::new(Source::new(cluster.clients(1))),
@@ -49,7 +53,7 @@ fn on_stores(has_versions: bool, test: impl AsyncFnOnce(Stores) + Send + 'static
             ..Request::new(Method::PUT, "/source")
         };
         stores.client().insist(request).await.unwrap();
-        Box::pin(test(stores)).await;
+        test(stores).await;
     });
 }
 

@@ -24,7 +24,7 @@ use ringfort_replication::Replicator;
 use ringfort_tests::clients::client::{Answer, Client, Request};
 use ringfort_tests::clients::document::Element;
 use ringfort_tests::model::digest::md5_base64;
-use ringfort_tests::whole::calm::on_cluster_with;
+use ringfort_tests::whole::calm::{BoxedTest, box_test, on_cluster_with};
 use ringfort_tests::whole::cluster::Cluster;
 use ringfort_tests::whole::many::quick_folder;
 use ringfort_tests::whole::settings::Settings;
@@ -67,6 +67,14 @@ fn on_sites_with(
     is_plain: bool,
     test: impl AsyncFnOnce(Site, Site) + Send + 'static,
 ) {
+    run_test(
+        settings,
+        is_plain,
+        box_test(async |(here, there)| test(here, there).await),
+    );
+}
+
+fn run_test(settings: Settings, is_plain: bool, test: BoxedTest<(Site, Site)>) {
     on_cluster_with(1, settings, move |first| async move {
         let (folder, trace) = (tempfile::tempdir_in(quick_folder()), Trace::new(false));
         let folder = folder.unwrap();
@@ -86,7 +94,7 @@ fn on_sites_with(
         }
         let lock = [("x-amz-bucket-object-lock-enabled", "true")];
         here.send_with("PUT /bucket", &lock, "").await;
-        Box::pin(test(here, there)).await;
+        test((here, there)).await;
     });
 }
 

@@ -17,7 +17,7 @@ use ringfort_objects::{ObjectHandle, Objects, System};
 use ringfort_s3::names::{BucketName, VersionId};
 use ringfort_tests::clients::client::{Answer, Client, Request};
 use ringfort_tests::model::digest::md5_base64;
-use ringfort_tests::whole::calm::on_cluster_with;
+use ringfort_tests::whole::calm::{BoxedTest, box_test, on_cluster_with};
 use ringfort_tests::whole::cluster::Cluster;
 use ringfort_tests::whole::settings::Settings;
 use ringfort_types::id::ObjectKey;
@@ -46,11 +46,15 @@ fn on_store(test: impl AsyncFnOnce(Store) + Send + 'static) {
 }
 
 fn on_store_with(settings: Settings, test: impl AsyncFnOnce(Store) + Send + 'static) {
+    run_test(settings, box_test(test));
+}
+
+fn run_test(settings: Settings, test: BoxedTest<Store>) {
     on_cluster_with(1, settings, move |cluster| async move {
         let mut request = Request::new(Method::PUT, "/bucket");
         request.headers = &[("x-amz-bucket-object-lock-enabled", "true")];
         client(&cluster).insist(request).await.unwrap();
-        Box::pin(test(Store::open(cluster).await)).await;
+        test(Store::open(cluster).await).await;
     });
 }
 

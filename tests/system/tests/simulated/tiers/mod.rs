@@ -21,7 +21,7 @@ use ringfort_s3::event::event_name;
 use ringfort_s3::names::{BucketName, VersionId};
 use ringfort_tests::clients::client::{Answer, Client, Request};
 use ringfort_tests::model::digest::md5_base64;
-use ringfort_tests::whole::calm::on_cluster_with;
+use ringfort_tests::whole::calm::{BoxedTest, box_test, on_cluster_with};
 use ringfort_tests::whole::cluster::Cluster;
 use ringfort_tests::whole::settings::Settings;
 use ringfort_tests::whole::stores::tier_store::{Behaviour, TierStore};
@@ -64,9 +64,13 @@ fn on_store_with(
     day_s: u64,
     test: impl AsyncFnOnce(Store) + Send + 'static,
 ) {
+    run_test(seed, settings, day_s, box_test(test));
+}
+
+fn run_test(seed: u64, settings: Settings, day_s: u64, test: BoxedTest<Store>) {
     on_cluster_with(seed, settings, move |cluster| async move {
         let store = Store::open(cluster, TierStore::new(seed), day_s).await;
-        Box::pin(test(store)).await;
+        test(store).await;
     });
 }
 

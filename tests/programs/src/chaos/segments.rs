@@ -1,7 +1,7 @@
 //! What stands in a disk's segment files, as far as it takes to damage them as real disks do: bits flip in files that are
 //! complete, and the last write before a crash is torn. [The format page](../../../docs/reference/formats.md) draws them.
 
-use crate::random::Random;
+use ringfort_tests::random::Random;
 use std::fs::{File, OpenOptions, read_dir};
 use std::io;
 use std::os::unix::fs::FileExt as _;

@@ -7,8 +7,8 @@ use super::machine::Machine;
 use super::network::Fault;
 use super::segments;
 use super::trace::Trouble;
-use crate::clients::witness::SHOWS_WITHIN;
-use crate::random::Random;
+use ringfort_tests::clients::witness::SHOWS_WITHIN;
+use ringfort_tests::random::Random;
 use std::time::{Duration, Instant};
 
 /// A fault.

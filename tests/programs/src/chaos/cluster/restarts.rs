@@ -2,7 +2,7 @@
 
 use super::{ADMIN_PORT, Cluster, at, is_ready, wait};
 use crate::chaos::small_files;
-use crate::random::Random;
+use ringfort_tests::random::Random;
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -2,8 +2,8 @@
 
 use super::network::Place;
 use super::sandbox::ROOT;
-use crate::clients::reach::{Connecting, Reach, Stream};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use ringfort_tests::clients::reach::{Connecting, Reach, Stream};
 use ringfort_tls::Trust;
 use std::net::SocketAddr;
 use std::time::Duration;

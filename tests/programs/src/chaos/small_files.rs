@@ -1,6 +1,6 @@
 //! Damage to the small files of a node that does not run. Each is kept twice, and only one copy is damaged.
 
-use crate::random::Random;
+use ringfort_tests::random::Random;
 use std::fs::{OpenOptions, read};
 use std::io;
 use std::os::unix::fs::FileExt as _;

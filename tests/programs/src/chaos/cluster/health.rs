@@ -3,9 +3,9 @@
 use super::{Cluster, wait};
 use crate::chaos::machine::Machine;
 use crate::chaos::nemesis::Nemesis;
-use crate::clients::witness::CLEARS_WITHIN;
 use ringfort_admin_api::claim::ClaimKind;
 use ringfort_admin_api::health::{Diagnosis, Finding};
+use ringfort_tests::clients::witness::CLEARS_WITHIN;
 use std::time::{Duration, Instant};
 
 const PATIENCE: Duration = Duration::from_secs(60);

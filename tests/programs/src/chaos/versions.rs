@@ -1,10 +1,10 @@
 //! Versions, locks and lifecycle rules in every round. What a round recorded is checked at its end, and again after all rounds.
 
 use super::nemesis::Nemesis;
-use crate::clients::cluster::Cluster;
-use crate::clients::register::Workload;
-use crate::clients::versioned::Versioned;
-use crate::recorded::Report;
+use ringfort_tests::clients::cluster::Cluster;
+use ringfort_tests::clients::register::Workload;
+use ringfort_tests::clients::versioned::Versioned;
+use ringfort_tests::recorded::Report;
 use std::time::Duration;
 use tokio::sync::watch;
 

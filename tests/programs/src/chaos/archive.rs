@@ -1,12 +1,12 @@
 //! What each round has left: nobody writes to its keys any more, so it has to be there, as it was, when all is over. A
 //! replica that was lost and not made up for, or one that rots where nobody reads, shows here.
 
-use crate::clients::body;
-use crate::clients::client::{Client, Request};
-use crate::clients::cluster::Cluster;
-use crate::clients::register;
-use crate::recorded::line::{Kind, Line, Outcome};
 use http::{Method, StatusCode};
+use ringfort_tests::clients::body;
+use ringfort_tests::clients::client::{Client, Request};
+use ringfort_tests::clients::cluster::Cluster;
+use ringfort_tests::clients::register;
+use ringfort_tests::recorded::line::{Kind, Line, Outcome};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

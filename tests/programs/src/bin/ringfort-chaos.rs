@@ -5,7 +5,7 @@
 //! missing is said line by line. Nothing is left when it ends, however it ends.
 //!
 //! ```text
-//! cargo build --profile checked -p ringfort-cli && cargo build --profile checked -p ringfort-tests --bin ringfort-chaos
+//! cargo build --profile checked -p ringfort-cli && cargo build --profile checked -p ringfort-test-programs --bin ringfort-chaos
 //! target/checked/ringfort-chaos --ci
 //! ```
 //!
@@ -19,11 +19,11 @@
 )]
 
 use clap::Parser;
-use ringfort_tests::chaos::cluster::{Cluster, Plan};
-use ringfort_tests::chaos::nemesis::Nemesis;
-use ringfort_tests::chaos::round::{Outcome, Rounds, Settings, copy_logs, names};
-use ringfort_tests::chaos::table::{Row, head};
-use ringfort_tests::chaos::{late, sandbox};
+use ringfort_test_programs::chaos::cluster::{Cluster, Plan};
+use ringfort_test_programs::chaos::nemesis::Nemesis;
+use ringfort_test_programs::chaos::round::{Outcome, Rounds, Settings, copy_logs, names};
+use ringfort_test_programs::chaos::table::{Row, head};
+use ringfort_test_programs::chaos::{late, sandbox};
 use ringfort_tests::random::Random;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,7 @@
 //! The checks at the end of a round. One that fails or hangs must not hide what the others have found.
 
-use crate::recorded::Report;
 use futures_util::future::{LocalBoxFuture, join_all};
+use ringfort_tests::recorded::Report;
 use std::time::Duration;
 use tokio::time::timeout;
 

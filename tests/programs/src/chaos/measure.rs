@@ -1,6 +1,6 @@
 //! How available a cluster was between two moments, by the history of its clients.
 
-use crate::recorded::line::{Line, Outcome};
+use ringfort_tests::recorded::line::{Line, Outcome};
 
 /// Operations that were begun between two moments, and what became of them.
 #[derive(Clone, Copy, Debug, Default)]
@@ -36,7 +36,7 @@ pub fn availability(lines: &[Line], from: u64, until: u64) -> Availability {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::recorded::line::Kind;
+    use ringfort_tests::recorded::line::Kind;
 
     #[test]
     fn what_was_refused_or_left_open_is_no_answer_and_ends_no_gap() {
