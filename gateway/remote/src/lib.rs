@@ -20,7 +20,6 @@ mod tests;
 mod write;
 mod xml;
 
-use async_recursion::async_recursion as boxed;
 pub use config::{Clock, Credentials, RemoteConfig};
 pub use error::RemoteError;
 pub use lifecycle::Retention;
@@ -30,5 +29,6 @@ pub use listing::{
 };
 pub use object::{ObjectBody, ObjectHead, ObjectRef};
 pub use profile::Feature;
+use ringfort_boxed::boxed;
 pub use store::{IMPORTING_HEADER, RemoteStore};
 pub use write::{BucketVersioning, Payload, StoredObject};
