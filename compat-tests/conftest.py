@@ -2,6 +2,7 @@
 
 import os
 import re
+import shlex
 import sys
 import tomllib
 from pathlib import Path
@@ -17,6 +18,7 @@ from harness.haproxy import HaProxy, haproxy_binary  # noqa: E402
 from harness.names import fresh_name  # noqa: E402
 
 LONG_TESTS = tuple(line for line in (HERE / "long-tests.txt").read_text().splitlines() if line and not line.startswith("#"))
+DEFAULT_TESTS = re.findall(r"^compat-tests (.+)", (HERE.parent / "tests/default-tests.txt").read_text(), re.MULTILINE)
 
 _live_clusters = []
 
@@ -28,10 +30,15 @@ def pytest_addoption(parser):
 def pytest_configure(config):
     config.addinivalue_line("markers", "gap(reason): a known gap, from expectations.toml")
     config.addinivalue_line("markers", "long: only `./run-tests full` runs it, from long-tests.txt")
+    config.addinivalue_line("markers", "default: `./run-tests` runs it, from tests/default-tests.txt")
 
 
 def pytest_itemcollected(item):
-    if item.nodeid.startswith(LONG_TESTS):
+    is_named = item.nodeid.split("[")[0] in DEFAULT_TESTS
+    if is_named or item.nodeid.split("::")[0] in DEFAULT_TESTS:
+        item.add_marker(pytest.mark.default)
+    # The default list may pick one test from a file of long ones.
+    if item.nodeid.startswith(LONG_TESTS) and not is_named:
         item.add_marker(pytest.mark.long)
 
 
@@ -86,6 +93,15 @@ def pytest_runtest_makereport(item, call):
 
 
 def pytest_terminal_summary(terminalreporter):
+    print_hostile_rows(terminalreporter)
+    failed = {report.nodeid for outcome in ("failed", "error") for report in terminalreporter.stats.get(outcome, [])}
+    if failed:
+        terminalreporter.section("replays")
+    for test in sorted(failed):
+        terminalreporter.write_line(f"Replay it: ./run-tests {shlex.quote('compat-tests/' + test)}")
+
+
+def print_hostile_rows(terminalreporter):
     """The table of hostile rows: which answered as owed, and each that did not."""
     rows = {}
     for outcome in ("passed", "failed", "xfailed", "xpassed", "error", "skipped"):

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Runs third-party S3 clients against a cluster of three nodes and two gateways, started from RINGFORT_BIN.
 #
-#   compat-tests/run.sh [--suite boto3|aws-cli|sdks|hostile|faults|deploy|all]... [--full] [-- more pytest arguments]
+#   compat-tests/run.sh [--suite boto3|aws-cli|sdks|hostile|faults|deploy|default|all]... [--full] [-- more pytest arguments]
+#   compat-tests/run.sh --test FILE[::TEST]   runs one file or test, such as boto3/test_tags.py
 #   compat-tests/run.sh --prepare        only makes the Python environments
 #   compat-tests/run.sh --soak [--help]  runs the soak test instead, which has flags of its own
 #
@@ -11,25 +12,27 @@
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 suites=()
+paths=()
 while [ $# -gt 0 ]; do
     case "$1" in
         --suite) suites+=("${2:?--suite needs a name}"); shift 2 ;;
+        --test) paths+=("${2:?--test needs a file}"); shift 2 ;;
         --full) export RINGFORT_FULL=1; shift ;;
         --prepare) is_preparing=1; shift ;;
         --soak) is_soaking=1; shift; break ;;
         --) shift; break ;;
-        -h | --help) sed -n '2,10p' "$0" | cut -c3-; exit 0 ;;
+        -h | --help) sed -n '2,11p' "$0" | cut -c3-; exit 0 ;;
         *) echo "unknown argument $1 (--help)" >&2; exit 2 ;;
     esac
 done
-[ ${#suites[@]} -gt 0 ] || suites=(all)
-paths=()
+[ -n "${suites[*]}${paths[*]}" ] || suites=(all)
 for suite in "${suites[@]}"; do
     case "$suite" in
         # The longest files come first, so that no worker is left alone with one at the end.
         all) paths+=(aws-cli sdks faults deploy hostile boto3) ;;
+        default) mapfile -t -O ${#paths[@]} paths < <(sed -n 's/^compat-tests //p' "$here/../tests/default-tests.txt") ;;
         boto3 | aws-cli | sdks | hostile | faults | deploy) paths+=("$suite") ;;
-        *) echo "no suite $suite: boto3, aws-cli, sdks, hostile, faults, deploy, all" >&2; exit 2 ;;
+        *) echo "no suite $suite: boto3, aws-cli, sdks, hostile, faults, deploy, default, all" >&2; exit 2 ;;
     esac
 done
 if [ -z "${RINGFORT_ENDPOINTS:-}${is_preparing:-}" ]; then

@@ -58,7 +58,7 @@ TEST_SETTINGS = {
 # The tests that macros of tests/pins define.
 PINNING = {"the_bytes_are_pinned": "pin!", "the_json_is_pinned": "pin_json!"}
 
-SIMULATOR = "tests/system/simulate"
+SIMULATOR = "tests/programs/simulate"
 WHOLE = "whole"
 ANY_PROMISE = "any"
 PROMISES = ROOT / "tests/system/src/whole/promise.rs"
@@ -177,14 +177,20 @@ def copy(texts):
 def build(mutations):
     """Builds the programs that these mutations name. Returns their paths, by their crate's folder and their own name."""
     named = {check[0] for one in mutations for check in checks_of(one)}
-    # Cargo builds the simulator along with its crate's test program.
-    named = {"tests/system/simulated" if name in SIMULATIONS else name for name in named}
-    crates = {name: crate_of(ROOT / name) for name in sorted(named)}
-    command = ["cargo", "test", "--profile", "checked", "--no-run"]
+    programs = cargo("build", "-p", "ringfort-test-programs", "--bin=simulate") if named & SIMULATIONS else {}
+    crates = {name: crate_of(ROOT / name) for name in sorted(named - SIMULATIONS)}
+    packages = {"--package=" + tomllib.loads(text_of(crate / "Cargo.toml"))["package"]["name"] for crate in crates.values()}
+    targets = {"--lib" if crate == ROOT / name else f"--test={Path(name).name}" for name, crate in crates.items()}
+    return programs | (cargo("test", "--no-run", *sorted(packages), *sorted(targets)) if crates else {})
+
+
+def cargo(*arguments: str) -> dict[str, str]:
+    """Runs Cargo in the copy, and returns the programs that it has built."""
     # With tests/features, the dependencies are those of every other test build.
-    for crate in sorted({*crates.values(), ROOT / "tests/features"}):
-        command += ["-p", tomllib.loads(text_of(crate / "Cargo.toml"))["package"]["name"]]
-    command += sorted({"--lib" if crate == ROOT / name else f"--test={Path(name).name}" for name, crate in crates.items()})
+    command = ["cargo", *arguments, "--profile", "checked", "-p", "ringfort-test-features"]
+    # Most checks take less time than it would take to optimise these crates and their tests.
+    for crate in ("coordinator", "engine", "policy", "s3", "wire"):
+        command += ["--config", f"profile.checked.package.ringfort-{crate}.opt-level=0"]
     command += ["--message-format", "json-render-diagnostics"]
     places = {"CARGO_TARGET_DIR": str(TARGET / "mutations"), "CARGO_BUILD_BUILD_DIR": str(TARGET)}
     built = subprocess.run(command, cwd=COPY, env={**os.environ, **places}, stdout=subprocess.PIPE, text=True)

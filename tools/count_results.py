@@ -1,4 +1,4 @@
-"""Adds up the reports of a test run, and exits with 1 if anything failed: count_results.py FOLDER.
+"""Adds up the reports of test runs, and exits with 1 if anything failed: count_results.py FOLDER...
 
 In CI (CI=true), a test that is skipped for an unexpected reason counts as failed, so that a missing tool cannot hide it.
 """
@@ -60,7 +60,7 @@ def describe(counts: Counter[str]) -> str:
     return ", ".join(f"{counts[outcome]} {outcome}" for outcome in OUTCOMES)
 
 
-def main(reports: Path) -> int:
+def count_run(reports: Path) -> Counter[str]:
     total: Counter[str] = Counter()
     for log in reports.glob("*.log"):
         total += count_log(log)
@@ -73,10 +73,15 @@ def main(reports: Path) -> int:
     for step in failed_steps:
         print(f"  step failed: {step}")
     total["failed"] = max(total["failed"], len(failed_steps))
+    return total
+
+
+def main(runs: list[Path]) -> int:
+    total: Counter[str] = sum(map(count_run, runs), Counter())
     print(describe(total))
-    has_built_tests = (reports / "build.log").exists()
+    has_built_tests = any((reports / "build.log").exists() for reports in runs)
     return int(total["failed"] > 0 or (has_built_tests and total["passed"] == 0))
 
 
 if __name__ == "__main__":
-    sys.exit(main(Path(sys.argv[1])))
+    sys.exit(main([Path(folder) for folder in sys.argv[1:]]))

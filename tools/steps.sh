@@ -26,7 +26,8 @@ end_descendants() {
   kill -KILL "${pids[@]}" 2>/dev/null || true
 }
 
-# step NAME COMMAND...: runs the command. A failure is recorded for stop_if_failed and finish.
+# step NAME COMMAND...: runs the command. A failure is recorded for stop_if_failed and finish, and prints its cause. If the
+# log names no command that replays the failure, it prints $step_replay.
 step() {
   local name=$1 log=$step_reports/${1//[^a-zA-Z0-9]/-}.log outcome=FAILED TIMEFORMAT='%0R %0U %0S' pid wall user system
   shift
@@ -50,7 +51,7 @@ step() {
   say "$name: $outcome after $wall s, $((user + system)) s of CPU$(grep -ahE '^(seeds? |[0-9,]+ (seeds|faults|of) )' "$log" | tail -n 1 | sed 's/^/; /' | cut -c1-160)"
   if [ "$outcome" != passed ]; then
     echo "$name" >>"$step_reports/failed-steps"
-    tail -n 300 "$log" | sed 's/^/    /'
+    python3 tools/explain_failure.py "$log" "${step_replay:?}" | sed 's/^/    /'
   fi
 }
 

@@ -330,7 +330,7 @@ def fill(s3, chance, count):
 
 
 def test_to_minio_and_back_with_kills(tmp_path):
-    print("seed:", seed := int(os.environ.get("SEED", time.time())))
+    print("seed:", seed := int(os.environ.get("RINGFORT_SEED", time.time())))
     chance, buckets = random.Random(seed), ("plain", "versions")
     # If a gateway dies right after a swap, only garbage collection releases the old body.
     settings = {"RINGFORT_LIFECYCLE_DAY": "3s", "RINGFORT_GC_INTERVAL": "3s", "RINGFORT_ALLOW_SSE_C_OVER_HTTP": "true"}

@@ -133,7 +133,8 @@ def test_a_cluster_goes_to_a_newer_release_and_back_and_nobody_notices(release, 
     proxy, clients, linked = None, [], None
     try:
         proxy = HaProxy(cluster).start()
-        upgrade, bucket, seed = Upgrade(cluster, proxy), fresh_name(), random.SystemRandom().randrange(1 << 32)
+        upgrade, bucket = Upgrade(cluster, proxy), fresh_name()
+        seed = int(os.environ.get("RINGFORT_SEED", random.SystemRandom().randrange(1 << 32)))
         print(f"seed {seed}")
         s3_client(proxy.endpoint, cluster.keys).create_bucket(Bucket=bucket)
         clients = [Client(proxy.endpoint, cluster.keys, bucket, f"c{n}", seed) for n in range(CLIENTS)]

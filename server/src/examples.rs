@@ -81,7 +81,7 @@ fn the_compose_file_gives_no_privileges() {
 #[test]
 fn run_server_builds_what_the_lock_file_names() {
     let mut lines = include_str!("../../run-server").lines();
-    let build = lines.find(|line| line.starts_with("exec cargo run "));
+    let build = lines.find(|line| line.trim_start().starts_with("cargo build "));
     assert!(build.unwrap().contains(" --locked "));
 }
 

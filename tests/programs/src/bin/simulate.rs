@@ -177,6 +177,11 @@ fn run_seed(arguments: &Arguments, seed: u64, sums: &mut Sums) {
             println!("seed {seed}: {}: {}", violation.promise, violation.what);
         }
     }
+    if again.trace_hash != report.trace_hash || !report.violations.is_empty() {
+        // Later flags replace earlier ones.
+        let command = Vec::from_iter(std::env::args()).join(" ");
+        println!("Replay it: {command} --first {seed} --seeds 1");
+    }
     if arguments.shows_history {
         let described = if arguments.is_cluster {
             describe_cluster(seed)

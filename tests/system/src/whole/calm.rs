@@ -5,7 +5,7 @@ use super::many::quick_folder;
 use super::settings::Settings;
 use super::trace::Trace;
 use futures_util::future::LocalBoxFuture;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 /// The body of a test, which takes a fixture of type `T`.
 pub type BoxedTest<T> = Box<dyn FnOnce(T) -> LocalBoxFuture<'static, ()> + Send>;
@@ -57,6 +57,11 @@ pub fn on_cluster_with<F: Future<Output = ()> + 'static>(
 }
 
 fn run_test(seed: u64, settings: Settings, work: BoxedTest<Arc<Cluster>>) {
+    // `./run-tests` gives each test a process of its own, so this also fixes the order of hash maps and of `select!`. Where tests
+    // share a process, seeding again would make a running test draw the same bytes twice.
+    static SEEDING: Once = Once::new();
+    SEEDING.call_once(|| ringfort_seeded_randomness::seed(seed));
+
     let running = move || {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_time()

@@ -1,0 +1,20 @@
+#!/usr/bin/env bash
+# Cargo compiles our crates through this wrapper, for both ./run-server and ./run-tests. It does what a profile cannot express.
+compiler=("$@")
+
+# Clippy compiles the tests and their programs, so the lints need no pass of their own: a crate's tests include all of its code.
+# Libraries and the server stay with rustc, because Clippy turns off MIR optimisations.
+case " $* " in
+  *" --test "*) compiler=(clippy-driver "$@") ;;
+  *" --crate-name ringfort "* | *" --crate-type lib "*) ;;
+  # This includes build scripts and macros, and ./run-server must work without Clippy.
+  *) if command -v clippy-driver >/dev/null; then compiler=(clippy-driver "$@"); fi ;;
+esac
+
+# Optimising a test program takes longer than it saves, unless its tests compute a lot.
+case ${CARGO_PKG_NAME-}:" $* " in
+  ringfort-md5:* | ringfort-protocol-tests:*) ;;
+  *" --test "*) compiler+=(-C opt-level=0 -C debug-assertions=off) ;;
+esac
+
+exec "${compiler[@]}"
