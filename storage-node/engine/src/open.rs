@@ -61,8 +61,8 @@ impl Engine {
         disk.sync_directory().map_err(cannot())?;
 
         let least = HEADER_LEN;
-        let first = SegmentFile::create(&*disk, (disk_id, cluster), (FIRST, 1, 0), least)
-            .map_err(cannot())?;
+        let first =
+            SegmentFile::create(&*disk, disk_id, cluster, FIRST, 1, 0, least).map_err(cannot())?;
         let facts = AnchorFacts {
             counter: 0,
             disk_id,
@@ -102,9 +102,9 @@ impl Engine {
         if names.iter().any(|name| *name == segment_name(FIRST)) {
             // The anchor file is the last file that a new disk gets. So if it is missing and the first segment is empty, creation
             // was interrupted. If the segment holds data, this is a used disk that has lost its anchor file.
-            let ids = (DiskId::default(), ClusterId::default());
             let file = disk.open(&segment_name(FIRST)).map_err(cannot())?;
-            let file = SegmentFile::open(file, ids, FIRST).map_err(cannot())?;
+            let file = SegmentFile::open(file, DiskId::default(), ClusterId::default(), FIRST)
+                .map_err(cannot())?;
             let mut scanner = Scanner::new(&file, 0, false).map_err(cannot())?;
             let first = scanner.next().map_err(cannot())?;
             return Ok(!matches!(first, Some(ScanItem::End { .. })));

@@ -20,7 +20,9 @@ use crate::pin::{PinFile, remove_if_there};
 use crate::salvage::LogReader;
 use crate::segment::file::{HEADER_LEN, SegmentFile, segment_name};
 use crate::segment::location::Position;
-use crate::segment::record_format::{COMMIT_ALIGN, Entry, FactKey, HEAD_LEN, encode, number};
+use crate::segment::record_format::{
+    COMMIT_ALIGN, Entry, FactKey, HEAD_LEN, LogOrder, encode, number,
+};
 use crate::segment::scan::{Record, ScanItem, Scanner};
 use crate::segment::writer::write_end_marker;
 use ringfort_ring::hlc::Timestamp;
@@ -173,7 +175,9 @@ impl DiskCopy {
     }
 
     fn segment(&self, number: u64) -> io::Result<SegmentFile> {
-        SegmentFile::open(self.disk.open(&segment_name(number))?, self.ids(), number)
+        let (disk_id, cluster) = self.ids();
+        let file = self.disk.open(&segment_name(number))?;
+        SegmentFile::open(file, disk_id, cluster, number)
     }
 
     /// Reads the segments in `kept`, and notes all damage except that in superseded records.
@@ -343,14 +347,22 @@ impl DiskCopy {
         // Add a segment that marks this disk's replica of every partition as lost. The backup lacks the disk's later votes, so
         // the disk must not vote again until it has rejoined.
         let previous = there.last().copied().unwrap_or(0);
-        let header = (previous + 1, self.last_sequence + 1, previous);
-        let last = SegmentFile::create(disk, self.ids(), header, 0)?;
+        let (disk_id, cluster) = self.ids();
+        let first_sequence = self.last_sequence + 1;
+        let last = SegmentFile::create(
+            disk,
+            disk_id,
+            cluster,
+            previous + 1,
+            first_sequence,
+            previous,
+            0,
+        )?;
         let lost = (0..layout.partition_count())
             .map(|it| (FactKey::Lost(PartitionId(it)), layout.version + 1));
         let offset = HEADER_LEN + (lost.len() * FACT_LEN) as u64;
         write_facts(&last, HEADER_LEN..offset, lost)?;
 
-        let (disk_id, cluster) = self.ids();
         let segment = last.number;
         let facts = AnchorFacts {
             counter: 0,
@@ -379,8 +391,12 @@ fn write_facts(
         let record_len = if left < 2 * FACT_LEN { left } else { FACT_LEN };
         let mut fields = entry.encode_fields();
         fields.resize(record_len - HEAD_LEN, 0);
-        let head = (segment.first_sequence, false, Position::default());
-        let record = encode(&segment.salt, &entry, &fields, head, (&[], &[]));
+        let order = LogOrder {
+            sequence: segment.first_sequence,
+            is_copy: false,
+            synced: Position::default(),
+        };
+        let record = encode(&segment.salt, &entry, &fields, order, &[], &[]);
         bytes.extend(record.ok_or(io::ErrorKind::InvalidInput)?.front);
     }
     bytes.resize(len, 0);

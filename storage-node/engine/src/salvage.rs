@@ -77,7 +77,7 @@ impl LogReader {
         };
         let in_a_header =
             || numbers().find_map(|it| ids_in_header(&*files.file(segment_name(it)), it));
-        let Some(ids) = anchor
+        let Some((disk_id, cluster)) = anchor
             .map(|it| (it.disk_id, it.cluster))
             .or_else(in_a_header)
         else {
@@ -85,12 +85,12 @@ impl LogReader {
         };
 
         let segments: BTreeMap<u64, SegmentFile> = numbers()
-            .map(|it| (it, SegmentFile::listed(&files, ids, it, 0)))
+            .map(|it| (it, SegmentFile::listed(&files, disk_id, cluster, it, 0)))
             .collect();
         let proven = segments.values().rev().find_map(last_synced);
         Ok(Some(Self {
             disk,
-            ids,
+            ids: (disk_id, cluster),
             segments,
             has_anchor: anchor.is_some(),
             synced: proven.max(anchor.map(|it| it.synced)).unwrap_or_default(),

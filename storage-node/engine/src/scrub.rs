@@ -199,7 +199,7 @@ impl Inner {
         if offset == HEADER_LEN
             && !segment
                 .file
-                .is_header_good((self.store.disk_id, self.store.cluster))
+                .is_header_good(self.store.disk_id, self.store.cluster)
         {
             piece.bad_places.push(CorruptLocation {
                 segment: number,

@@ -353,7 +353,8 @@ impl<'a> SegmentLoader<'a> {
             let file = if is_below {
                 SegmentFile::listed(
                     self.files,
-                    (self.disk_id, self.cluster),
+                    self.disk_id,
+                    self.cluster,
                     number,
                     entry.first_sequence,
                 )
@@ -392,7 +393,7 @@ impl<'a> SegmentLoader<'a> {
 
     fn open(&self, number: u64) -> Result<SegmentFile, EngineError> {
         let file = self.files.file(segment_name(number));
-        SegmentFile::open(file, (self.disk_id, self.cluster), number)
+        SegmentFile::open(file, self.disk_id, self.cluster, number)
             .map_err(io_failure("open a segment"))
     }
 }

@@ -70,8 +70,11 @@ impl SegmentFile {
     /// Creates the file, durably. On failure, removes it again if the disk allows.
     pub fn create(
         disk: &dyn Disk,
-        (disk_id, cluster): (DiskId, ClusterId),
-        (number, first_sequence, previous): (u64, u64, u64),
+        disk_id: DiskId,
+        cluster: ClusterId,
+        number: u64,
+        first_sequence: u64,
+        previous: u64,
         len_bytes: u64,
     ) -> io::Result<Self> {
         let name = segment_name(number);
@@ -111,7 +114,8 @@ impl SegmentFile {
     /// the segment may hold records of any age. The records stay readable.
     pub fn open(
         file: Arc<dyn DiskFile>,
-        (disk_id, cluster): (DiskId, ClusterId),
+        disk_id: DiskId,
+        cluster: ClusterId,
         number: u64,
     ) -> io::Result<Self> {
         // Do not mistake a failure to open the file for a corrupt header.
@@ -130,7 +134,8 @@ impl SegmentFile {
     /// Describes a segment from its entry in the index, without reading its header. The file is opened by the first read.
     pub fn listed(
         files: &Arc<FileHandleCache>,
-        (disk_id, cluster): (DiskId, ClusterId),
+        disk_id: DiskId,
+        cluster: ClusterId,
         number: u64,
         first_sequence: u64,
     ) -> Self {
@@ -159,7 +164,7 @@ impl SegmentFile {
     }
 
     /// Whether the segment's header can be read from the disk, and agrees with the values in `self`.
-    pub(crate) fn is_header_good(&self, (disk_id, cluster): (DiskId, ClusterId)) -> bool {
+    pub(crate) fn is_header_good(&self, disk_id: DiskId, cluster: ClusterId) -> bool {
         let said = read_header(&*self.file, disk_id, cluster, self.number);
         said.is_some_and(|(first_sequence, _)| first_sequence == self.first_sequence)
     }

@@ -334,14 +334,30 @@ pub(crate) fn align_payload(fields: &mut Vec<u8>, offset: u64, payload_len: usiz
     fields.resize(fields.len() + usize::try_from(padding).unwrap_or(0), 0);
 }
 
-/// Encodes everything before the payload.
+/// The fields of a record's head that tell a recovery how the record relates to the rest of the log.
+#[derive(Clone, Copy)]
+pub(crate) struct LogOrder {
+    pub sequence: u64,
+    /// Whether compaction has copied the record from another segment.
+    pub is_copy: bool,
+    /// The position up to which the log was synced when the record was written.
+    pub synced: Position,
+}
+
+/// Encodes everything before the payload, which consists of `first` and then `second`.
 pub(crate) fn encode(
     salt: &[u8; 16],
     entry: &Entry,
     fields: &[u8],
-    (sequence, is_copy, synced): (u64, bool, Position),
-    (first, second): (&[u8], &[u8]),
+    order: LogOrder,
+    first: &[u8],
+    second: &[u8],
 ) -> Option<EncodedRecord> {
+    let LogOrder {
+        sequence,
+        is_copy,
+        synced,
+    } = order;
     let payload_len = u32::try_from(first.len().checked_add(second.len())?).ok()?;
     let fields_len = u32::try_from(fields.len()).ok()?;
 

@@ -18,7 +18,8 @@ pub(crate) use roll::write_end_marker;
 use super::file::SegmentFile;
 use super::location::{Location, Position};
 use super::record_format::{
-    COMMIT_ALIGN, EncodedRecord, Entry, HEAD_LEN, align_payload, encode, frame_count, record_len,
+    COMMIT_ALIGN, EncodedRecord, Entry, HEAD_LEN, LogOrder, align_payload, encode, frame_count,
+    record_len,
 };
 use super::zeros::Preallocation;
 use crate::checkpoint::Checkpointer;
@@ -432,8 +433,13 @@ impl Writer {
             &segment.salt,
             &item.entry,
             &fields,
-            (sequence, is_copy, synced),
-            (&item.first, &item.second),
+            LogOrder {
+                sequence,
+                is_copy,
+                synced,
+            },
+            &item.first,
+            &item.second,
         ) else {
             return Err(item);
         };

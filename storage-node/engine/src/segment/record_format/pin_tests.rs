@@ -119,8 +119,13 @@ fn the_bytes_are_pinned() {
             &[1; 16],
             &entry,
             &fields,
-            (2, true, synced),
-            (b"state", b"body"),
+            LogOrder {
+                sequence: 2,
+                is_copy: true,
+                synced,
+            },
+            b"state",
+            b"body",
         );
         pins.add_bytes(
             &format!("record {}", entry.kind()),

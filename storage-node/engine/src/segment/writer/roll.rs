@@ -5,7 +5,7 @@ use crate::disk::{is_full, is_transient, sync_failed};
 use crate::recovery::io_failure;
 use crate::segment::file::{HEADER_LEN, SegmentFile, salt, segment_name};
 use crate::segment::location::Position;
-use crate::segment::record_format::{Entry, encode, record_len};
+use crate::segment::record_format::{Entry, LogOrder, encode, record_len};
 use crate::segment::zeros::Preallocation;
 use crate::store::SegmentState;
 use crate::types::{EngineError, EngineOptions};
@@ -47,8 +47,11 @@ impl Writer {
         let make = |len| {
             SegmentFile::create(
                 &*store.disk,
-                (store.disk_id, store.cluster),
-                (number, first_sequence, previous),
+                store.disk_id,
+                store.cluster,
+                number,
+                first_sequence,
+                previous,
                 len,
             )
         };
@@ -143,8 +146,13 @@ pub(crate) fn write_end_marker(
         &segment.salt,
         &Entry::EndMarker,
         &[],
-        (sequence, false, synced),
-        (&[], &[]),
+        LogOrder {
+            sequence,
+            is_copy: false,
+            synced,
+        },
+        &[],
+        &[],
     )
     .ok_or_else(|| io::Error::other("an end marker does not fit the format"))?;
     segment
