@@ -35,7 +35,7 @@ fn mac(key: &[u8], scope: &str, payload: &[u8]) -> Hmac<Sha256> {
 /// bucket. `payload` may have at most [`PAYLOAD_BYTES_MAX`] bytes.
 #[must_use]
 pub fn sign(key: &[u8], scope: &str, payload: &[u8]) -> String {
-    debug_assert!(
+    ringfort_ring::invariant!(
         payload.len() <= PAYLOAD_BYTES_MAX,
         "a longer token would not be read back"
     );
