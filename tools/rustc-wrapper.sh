@@ -17,4 +17,13 @@ case ${CARGO_PKG_NAME-}:" $* " in
   *" --test "*) compiler+=(-C opt-level=0 -C debug-assertions=off) ;;
 esac
 
+# An incremental build costs more the first time, and makes optimised code slower. So ./run-tests turns it on for a crate only when
+# it compiles that crate again, which shows that somebody is editing.
+if [ -n "${RINGFORT_INCREMENTAL-}" ] && [[ " $* " != *" incremental="* && "$*" =~ extra-filename=(-[0-9a-f]+) ]]; then
+  # MD5 must stay in one codegen unit, so that all of a vector loop is compiled for the same instructions.
+  if [ -e "$RINGFORT_INCREMENTAL/deps/$CARGO_CRATE_NAME${BASH_REMATCH[1]}.d" ] && [ "$CARGO_PKG_NAME" != ringfort-md5 ]; then
+    compiler+=(-C "incremental=$RINGFORT_INCREMENTAL/incremental" -C codegen-units=16)
+  fi
+fi
+
 exec "${compiler[@]}"
