@@ -31,7 +31,7 @@ check:
 # Inject deliberate defects into the product and its models, and show which check catches each.
 mutate:
     python3 tests/mutate.py
-    cargo test --workspace --profile checked --no-run
+    cargo build --workspace --profile checked
     target/checked/simulate --mutations --seeds 60000
     target/checked/simulate --cluster --mutations --seeds 20000
     target/checked/simulate --versions --mutations --seeds 30000
@@ -40,12 +40,12 @@ mutate:
 
 # Inject faults into real processes. Needs root; see tests/programs/src/bin/ringfort-chaos.rs.
 chaos *options='--ci':
-    cargo test --workspace --profile checked --no-run
+    cargo build --workspace --profile checked
     target/checked/ringfort-chaos {{options}}
 
 # Long runs with fresh seeds (all simulations, S3 model, policies, fuzzing, and as root real faults and the soak test): `just soak 100000`.
 soak seeds='100000':
-    cargo test --workspace --profile checked --no-run
+    cargo build --workspace --profile checked
     ./run-tests simulate 60
     just engine-model
     target/checked/simulate --first now --seeds {{seeds}}

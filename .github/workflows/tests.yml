@@ -1,4 +1,4 @@
-# Runs ./run-tests on every change. The other workflows call this one, with or without a part of ./run-tests full.
+# Runs .ci/run on every change. The other workflows call this one, with or without a part of ./run-tests full.
 name: Tests
 
 on:
@@ -50,7 +50,7 @@ jobs:
         with:
           path: target/releases/*/checked/ringfort
           key: releases-${{ hashFiles('.ci/run') }}
-      - name: ./run-tests, with fixed seeds
+      - name: ./run-tests, and the rest of ./run-tests ci
         if: ${{ !inputs.part }}
         run: .ci/run
       - if: inputs.part
