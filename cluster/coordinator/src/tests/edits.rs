@@ -281,6 +281,7 @@ async fn an_accept_that_all_refused_leaves_no_doubt_on_a_busy_key() {
             if matches!(request, Request::Accept(accept) if accept.claim.ballot < rival) {
                 let mut nodes = nodes.lock();
                 let held = nodes[node].rows.get_mut(&row("k")).unwrap();
+                held.slot.promised = held.slot.promised.max(rival);
                 (held.slot.accepted, held.slot.durable, held.state) = (rival, rival, key.encode());
             }
             (is_one_silent && node == 2).then(gone)
