@@ -1,6 +1,6 @@
 """Prints why a step of run-tests failed, and how to replay it: explain_failure.py LOG COMMAND.
 
-Tables, passed tests and the servers' logs stay in LOG. COMMAND repeats the whole step, for a log that names no shorter replay.
+Tables, backtraces and the servers' logs stay in LOG. COMMAND repeats the whole step, for a log that names no shorter replay.
 """
 
 import re
@@ -17,13 +17,14 @@ CAUSES = (
     # A traceback of pytest.
     r"^_+ .+ _+\n(?:(?![-=]{3}|_+ ).*\n)*",
 )
+BACKTRACE = r" +\d+: \S+::| +at \S+:\d+|stack backtrace:|note: .*RUST_BACKTRACE"
 CAUSES_MAX = 5
 LINES_MAX = 40
 
 
 def shorten(cause: str) -> str:
     """Keeps both ends: a compiler puts the reason first, and a traceback last."""
-    lines = [line[:1000] for line in cause.strip().splitlines()]
+    lines = [line[:1000] for line in cause.strip().splitlines() if not re.match(BACKTRACE, line)]
     if len(lines) > LINES_MAX:
         lines[LINES_MAX // 2 : -LINES_MAX // 2] = ["[...]"]
     return "\n".join(lines)
