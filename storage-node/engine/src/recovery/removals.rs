@@ -200,7 +200,9 @@ impl Recovery {
                         return Ok(());
                     }
                     match part.removed_at.get(&print_of(key)) {
-                        Some(removed_at) if record.head.sequence > *removed_at => {
+                        // A removal spares a row with its own sequence number, as in `Store::apply`. Compaction writes such
+                        // removals to get rid of only the row's predecessors.
+                        Some(removed_at) if record.head.sequence >= *removed_at => {
                             opening.apply(record)
                         }
                         Some(_) => opening.store.forget_row(key, &record.location),

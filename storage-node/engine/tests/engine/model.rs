@@ -588,6 +588,44 @@ fn run_short_lives(seed: u64) {
     }
 }
 
+/// Removes rows and writes them again with any ballot, while segments are abandoned as after a scrub has found damage.
+///
+/// Compaction then repeats the removals that the abandoned segment may have held. If the row has since been written again with a
+/// lower ballot, the repeated removal gets that row's own sequence number. A rebuild of the index must still keep the row.
+fn run_with_abandoned_segments(seed: u64) {
+    let mut random = Random::new(seed.wrapping_mul(0x5851_f42d_4c95_7f2d));
+    let disk = SimulatedDisk::new(seed);
+    let mut engine = create(&disk, options());
+    let mut model = Model::new();
+
+    for life in 0..CHUNKS {
+        // A large chunk keeps its segment, and the removed rows in it, from being compacted.
+        let mut changes = vec![Change::Chunk(life, 1, 8_000)];
+        for key in (0..KEYS).map(key) {
+            if let Some(held) = read_row(&engine, &key).filter(|_| random.chance(1, 2)) {
+                changes.push(Change::Drop(key.clone(), held.ballot));
+            }
+            if random.chance(1, 2) {
+                changes.push(Change::Row(key, ballot(1 + random.below(1_000)), 50));
+            }
+        }
+        for change in changes {
+            write(&engine, mutation_of(&change)).unwrap();
+            model.change(&change, true);
+        }
+
+        let abandoned = Vec::from_iter((1..50).filter(|_| random.chance(1, 4)));
+        now(engine.leave_segments(&abandoned)).unwrap();
+        compact_all(&engine);
+
+        drop(engine);
+        disk.crash();
+        (engine, _) = Engine::rebuild_index(shared(&disk), options()).unwrap();
+        let found = held(&engine, &model);
+        settle(&mut model, &found, seed);
+    }
+}
+
 /// A disk, and the device for its index.
 struct Devices {
     disk: SimulatedDisk,
@@ -773,6 +811,11 @@ fn nothing_acknowledged_is_lost_wherever_the_power_goes() {
 #[test]
 fn restarts_and_rebuilds_change_nothing() {
     for_each_seed(4, run_short_lives);
+}
+
+#[test]
+fn a_rebuild_keeps_every_row_after_segments_were_abandoned() {
+    for_each_seed(25, run_with_abandoned_segments);
 }
 
 #[test]
