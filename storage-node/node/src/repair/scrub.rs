@@ -93,9 +93,11 @@ impl Scrubber<'_> {
     pub(crate) async fn run(&self, disk: &DiskReplica) {
         /// The longest wait before the wall clock is read again, since it may have been adjusted.
         const LOOK_MS: u64 = 60_000;
-        /// The longest wait while damage from the last pass remains, because it may be repaired or deleted at any time.
+        /// The longest wait while damage from the last pass remains. That damage may be repaired or deleted at any time, and the
+        /// status should show this soon.
         const LOOK_AT_DAMAGE_MS: u64 = 5_000;
-        /// How often a damaged chunk is queued for repair again after no other disk was found to have it.
+        /// How often damaged chunks that no other disk has are queued for repair again. The repair then checks anew whether an
+        /// object needs the chunk, and if so reports the loss.
         const JUDGE_EVERY: Duration = Duration::from_secs(60);
 
         let mut left = PendingRepairs::default();

@@ -4,9 +4,9 @@
 //! A pass over a disk first scans the rows that may be garbage, and then the chunks, in small steps. If there are too many
 //! chunks, the next pass continues the scan.
 //!
-//! Every replica (member) of a partition holds its tombstones, so only the first member looks for them. Other garbage may be on
-//! only one member, such as a chunk whose deletion it missed. So the members take turns to look for such garbage, one per pass.
-//! Every step is safe even if two members take it at once.
+//! A tombstone can be dropped only when every replica (member) of its partition holds it, so it is enough that the first member
+//! looks for tombstones. Other garbage may be on only one member, such as a chunk whose deletion it missed. So the members take
+//! turns to look for such garbage, one per pass. Every step is safe even if two members take it at once.
 //!
 //! Collection skips partitions that are moving. Compaction frees the space later.
 
@@ -29,8 +29,8 @@ use std::time::Duration;
 pub struct GarbagePace {
     /// The time between the end of a pass and the start of the next.
     pub every: Duration,
-    /// The interval between the starts of two scans of all chunks, unless a short `orphan_age` reduces it. A scan costs one
-    /// read per chunk.
+    /// The minimum interval between the starts of two scans of all chunks. If a twelfth of `orphan_age` is shorter, that is used
+    /// instead. A scan costs one read per chunk.
     pub chunks_every: Duration,
     /// Roughly how many chunks one pass reads; the next pass continues after them.
     pub chunks_at_once: usize,
@@ -102,8 +102,8 @@ pub struct GarbageReport {
     pub parts_emptied: u64,
     /// Rows that were deleted because their bucket had been removed.
     pub rows_buried: u64,
-    /// The number of writes and uploads that have left unreferenced chunks behind. One write is counted by each disk that finds
-    /// its chunks.
+    /// The number of writes and uploads that have left chunks behind, none of which is in use. One write is counted by each disk
+    /// that finds its chunks.
     pub orphans: u64,
     /// Unreferenced chunks whose deletion was requested on all replicas.
     pub chunks_deleted: u64,

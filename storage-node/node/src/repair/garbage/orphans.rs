@@ -30,8 +30,8 @@ const NAMED_MAX: usize = 1_000_000;
 /// instead of requesting its deletion again.
 const DELETION: Duration = Duration::from_secs(5);
 
-/// Limits the search for an object version that refers to a given chunk. At most this number of older versions is read on this
-/// disk. If none of them refers to the chunk, other disks are asked.
+/// How many of an object's older versions are read from this disk to see whether one of them uses a given chunk. This is only a
+/// shortcut: if none of them does, the full check that involves other replicas follows.
 const VERSIONS_NEAR: usize = 64;
 
 /// Caches, for each write or upload that this pass has checked, which of its chunks are still needed.

@@ -147,10 +147,10 @@ pub(super) struct Pass<'a> {
     chunks_read: usize,
     tombstones: BTreeMap<PartitionId, Tombstones>,
     gathered: usize,
-    /// For each partition, the floor to set after the row scan. Writes with ballots up to the floor are refused.
+    /// For each partition, the floor to set after the row scan. The partition then refuses writes with ballots up to the floor.
     ///
-    /// A floor is wanted for tombstones that are dated in the future. Their age counts from the moment when the floor reaches
-    /// their ballots (see `undated.rs`).
+    /// This serves tombstones whose ballots (timestamps) come from a wrong clock, and so do not tell their age. Such a tombstone
+    /// is treated as if it had been written when the floor was raised to its ballot (see `undated.rs`).
     floors_wanted: BTreeMap<PartitionId, Ballot>,
     /// Partitions whose tombstones cannot be dropped in this pass, for example because a replica is down. The pass stops
     /// gathering their tombstones, to leave room for those of other partitions.
@@ -331,11 +331,11 @@ impl Pass<'_> {
         }
     }
 
-    /// Returns whether a tombstone that is dated in the future is old enough to drop.
+    /// Returns whether a tombstone is old enough to drop, if its ballot (timestamp) comes from a clock that ran far ahead.
     ///
-    /// The age is measured with the partition's floor. Writes with ballots up to the floor are refused. So the tombstone's age
-    /// counts from the moment when the floor was raised to the tombstone's ballot. If necessary, this function schedules that
-    /// raise.
+    /// That ballot does not tell the age, so the partition's floor is used. The partition refuses writes with ballots up to its
+    /// floor. A tombstone at or below the floor was therefore written before the floor was raised, and its age is counted from
+    /// then. If necessary, this function schedules such a raise.
     fn date_by_floor(&mut self, row: &WalkedRow) -> bool {
         let floors = self.memory.floors.entry(row.partition).or_default();
         let is_old = floors.is_old(row.ballot);
@@ -384,8 +384,8 @@ impl Pass<'_> {
 
     /// Whether a bucket whose generation counter has this value may have been removed. Every removal raises that counter.
     ///
-    /// Only raises since the last forced recovery count. The recovery may have lost a bucket's entry in the list of buckets. Such
-    /// a bucket looks removed, but its data must not be deleted automatically.
+    /// Only raises since the last forced recovery count. The recovery may have lost a bucket's entry in the list of buckets. If
+    /// an earlier raise counted, that bucket would look removed, and its data would be deleted although nobody asked for that.
     fn may_be_removed(&self, generation: Generation) -> bool {
         generation > first_generation(self.layout.era)
     }
@@ -396,8 +396,10 @@ impl Pass<'_> {
         newest.is_some_and(|newest| newest.era == self.layout.era)
     }
 
-    /// Whether `bucket` has been removed for good, so that its rows and chunks can be deleted. `generation` is the bucket's
-    /// generation counter, which a removal would have raised.
+    /// Whether `bucket` has been removed for good, so that its rows and chunks can be deleted. Returns `false` if in doubt.
+    ///
+    /// `generation` is the latest value of the bucket's generation counter that the caller knows. Every removal raises that
+    /// counter. So the list of buckets is consulted only if `generation` is above the counter's starting value.
     pub(super) async fn is_removed(&mut self, bucket: BucketId, generation: Generation) -> bool {
         if bucket == BucketId::SYSTEM
             || self.buckets.contains(&bucket)
@@ -456,7 +458,8 @@ impl Pass<'_> {
         tokio::time::sleep(self.collector.pace.pause).await;
     }
 
-    /// Deletes the row of a multipart part unless the part's upload is still open. Returns whether anything was deleted.
+    /// Deletes the row of a multipart part if the part's upload has ended, or if the bucket `is_removed`. Returns whether
+    /// anything was deleted.
     ///
     /// One linearizable read of the object's key is enough to decide. The part exists, so its upload must have been created. If
     /// the key does not list the upload as open, the upload has therefore ended for good.
@@ -493,7 +496,7 @@ impl Pass<'_> {
         tokio::time::sleep(self.collector.pace.pause).await;
     }
 
-    /// Whether this disk has an outdated row for one of the object's older versions.
+    /// Whether this disk may have an outdated row for one of the object's older versions.
     ///
     /// Each older version has its own row. When a version is removed or changed, that is first noted in the object's main row.
     /// The version's row is updated later.

@@ -1,7 +1,8 @@
 //! Drops the old tombstones of one partition (docs/internals/design/garbage.md), in three steps:
 //!
 //! 1. Check that all members hold the tombstones.
-//! 2. Raise each member's floor. Writes with ballots up to the floor are refused, so no delayed write can bring a key back.
+//! 2. Raise each member's floor to the tombstones' highest ballot. Writes with ballots up to the floor are refused, so no
+//!    delayed write can bring a key back.
 //! 3. Remove the tombstones' rows.
 //!
 //! [`collect`] in `ring` decides what may be dropped. This module sends the requests.

@@ -1,7 +1,7 @@
-//! Measures the age of tombstones whose ballots (timestamps) are far in the future (docs/internals/design/clocks.md). No I/O.
+//! Finds out how old a tombstone is if its ballot (timestamp) comes from a wrong clock (docs/internals/design/clocks.md). No I/O.
 //!
-//! Suppose that a process once ran with its clock far ahead. All later ballots then lie beyond that wrong date, so they say
-//! nothing about a row's age.
+//! Suppose that a process wrote a key while its clock was a year ahead. Each later write to that key needs a still higher ballot.
+//! So for a year, the key's ballots say nothing about when it was written.
 //!
 //! The collector uses the partition's *floor* instead. Every new write must have a ballot above the floor. The collector raises
 //! the floor on all members, and starts a timer. A tombstone at or below the floor must have been written before the timer
@@ -13,7 +13,8 @@ use ringfort_ring::ballot::Ballot;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Measures the age of one partition's tombstones that are dated in the future.
+/// Tells when one partition's tombstones are old enough to drop, without reading their ballots as dates. This is needed for
+/// ballots that come from a clock that ran far ahead.
 ///
 /// Every new write must have a ballot above the partition's *floor*. Suppose that the floor was raised an hour ago. Then every
 /// tombstone at or below that floor is at least an hour old.
@@ -21,8 +22,8 @@ use tokio::time::Instant;
 pub(super) struct RaisedFloors {
     /// Tombstones at or below this ballot are old enough to be dropped.
     old: Ballot,
-    /// The latest floor, and when it was set. Writes with ballots up to the floor are refused. Once the floor has been in force
-    /// long enough, it is moved to the field `old`.
+    /// The floor that was raised most recently, and when. Tombstones at or below this ballot were written before that moment.
+    /// Once they are old enough, the ballot moves to the field `old`.
     young: Option<(Ballot, Instant)>,
 }
 

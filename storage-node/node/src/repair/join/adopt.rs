@@ -102,7 +102,7 @@ impl Joiner {
     /// A member whose clock was once wrong may report a ballot far in the future. Adopting that ballot would make this disk
     /// refuse normal ballots until that date. So such a reply is ignored if the other replies form a majority.
     ///
-    /// If the reply has to be used, writers choose even higher ballots, as they already do for the old members.
+    /// If the reply has to be used, writes still succeed: a refused writer retries with a ballot above the adopted one.
     async fn ask_old_members(&self, batch: &mut Batch<'_>, promises: bool) -> OldMemberReports {
         let learning: Vec<Learning> = batch.under_way().cloned().collect();
         let mut said = Vec::new();

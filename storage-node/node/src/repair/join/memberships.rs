@@ -2,8 +2,8 @@
 //!
 //! Voting cannot wait for the copying, which may take hours. Until a new member votes, its partition cannot tolerate a fault.
 //!
-//! [`Leaver`](crate::repair::Leaver) must not run concurrently. It would delete the writes that the disk accepts in the new
-//! partitions.
+//! [`Leaver`](crate::repair::Leaver) must not run concurrently. It could still be deleting a partition that the disk has just
+//! been given back, and would then delete the newly accepted writes too.
 
 use super::{Batch, Joiner};
 use crate::replica::{Adoption, DiskReplica};

@@ -115,8 +115,9 @@ impl Merge<'_> {
         self.merge_rows(&survey).await?;
         // Merge the system partition a second time, because other members may have added rows since the first survey.
         //
-        // A member adds a row when it suspects that a credential was deleted: it moves the credential to a new key. The first
-        // merge may have missed that key, because it scanned only the ranges in which the disks differed at the time.
+        // When a member suspects that a credential was deleted, it moves the credential to a new key, and leaves a tombstone. The
+        // first merge scanned only the ranges in which the disks differed at the time of the survey. So it may have copied the
+        // tombstone but missed the new key.
         let system = partition_of_shard([0; 16], Shard(0), self.layout.standard_partitions());
         let mut again = self.survey().await?;
         again.copies.retain(|partition, _| *partition == system);
@@ -131,8 +132,8 @@ impl Merge<'_> {
 
     /// Asks all disks what they hold of the partitions. Fails if a disk in service does not answer.
     ///
-    /// A disk that is marked as out of service need not answer. But if such a disk was restored too, its data is used. Its backup
-    /// may date from before the disk failed.
+    /// A disk that is marked as out of service need not answer, and is not even asked if its node is out too. If it does answer
+    /// and was restored from a backup, its data is used, because that backup may date from before the disk failed.
     async fn survey(&self) -> MergeResult<Survey> {
         let ids = Vec::from_iter(self.partitions.keys().copied());
         let mut survey = Survey::default();
@@ -171,9 +172,9 @@ impl Merge<'_> {
                 let past = reply.mark.rows.remove(&id);
                 let sums = Leaves::from_sums(&sums.rows).zip(Leaves::from_sums(&sums.chunks));
                 let (rows, chunks) = sums.ok_or("a disk's sums are malformed")?;
-                // Choose the leaves (subdivisions of the partition) in which to compare rows. If the other disk has a `past`, it
-                // was a full member. A row that it lacks may then have been deleted, so all leaves matter. Otherwise its empty
-                // leaves can be ignored.
+                // Choose the leaves (subdivisions of the partition) in which to compare rows. `past` is set if the other disk was
+                // a voting member when it was backed up. Such a disk should have every row, so a missing row hints at a deletion,
+                // and even its empty leaves matter. Any other disk's empty leaves can be ignored.
                 let relevant = match past {
                     Some(_) => u32::MAX,
                     None => rows.occupied(),

@@ -5,7 +5,7 @@
 //! 3. It copies the chunks.
 //! 4. It records that it has everything ("synced"), so that the move can finish.
 //!
-//! Each step is durable. After a crash, copying starts over.
+//! Each step is durable. After a crash, the disk scans the old members from the start, but skips what it has already copied.
 //!
 //! Partitions are copied in batches, with one scan of the old members per batch. If no majority of a partition's old members
 //! answers, that partition is tried again later.
@@ -54,8 +54,8 @@ const FRUITLESS_PASSES_MAX: u32 = 3;
 const BATCH: usize = SyncFactsRequest::MAX;
 /// The maximum number of rows or chunks in one page of a scan.
 const PIECE: u16 = 1_000;
-/// The number of bytes that the rate limiter charges for one page of a scan. Listing a page slows clients about as much as
-/// copying that amount of data.
+/// Listing one page of a scan slows clients about as much as copying this many bytes. While clients are active, the rate limiter
+/// charges that amount for each page.
 const LISTING_COST_BYTES: u64 = 512 << 10;
 
 /// The limits on bandwidth and memory for copying partitions to a node.
@@ -107,7 +107,7 @@ pub(crate) enum BatchOutcome {
     Idle,
     /// More partitions are waiting to be copied, and the next batch can start at once.
     More,
-    /// Nothing could be copied; wait before the next attempt.
+    /// No partition could be completed; wait before the next attempt.
     Stuck,
 }
 

@@ -20,10 +20,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// How many rows on which the old members disagree are repaired at the same time.
 const SETTLED_AT_ONCE: usize = 8;
-/// The rate limiter's charges per row, which reflect how much the work slows clients.
+/// The rate limiter's extra charges per row while clients are active. They reflect how much the work slows those clients.
 ///
-/// Copying a row costs `ROW_COST_BYTES` plus the row's size. If the members disagree on a row, it needs a full replicated write
-/// instead. That write costs `SETTLING_COST_BYTES`.
+/// Copying a row costs `ROW_COST_BYTES` on top of the row's size. If the members disagree on a row, it needs a full replicated
+/// write instead. That write costs `SETTLING_COST_BYTES`.
 const ROW_COST_BYTES: u64 = 8 << 10;
 const SETTLING_COST_BYTES: u64 = 64 << 10;
 

@@ -29,7 +29,7 @@ pub(in crate::repair) trait Wanted {
 }
 
 pub(in crate::repair) struct Window<T> {
-    /// The items to copy. An entry is `None` once it has been assigned to a holder.
+    /// The items to copy. An entry is `None` while its item is being fetched, and after it has been delivered.
     items: Vec<Option<T>>,
     queues: BTreeMap<Holder, Queue>,
     bytes: usize,

@@ -58,8 +58,8 @@ impl<'a> HandoverCheck<'a> {
         }
     }
 
-    /// Returns those `partitions` that this disk must not delete yet. Each has a needed chunk that has not reached a majority of
-    /// the members.
+    /// Returns those `partitions` that this disk must not delete yet. Each has a chunk that may still be needed, and that fewer
+    /// than a majority of the members are known to hold.
     pub(super) async fn lacking(
         &mut self,
         partitions: &[PartitionId],
@@ -138,8 +138,8 @@ impl<'a> HandoverCheck<'a> {
     /// Returns a bit mask of the leaves whose chunks must be checked one by one. A leaf is a subdivision of the partition. A leaf
     /// is skipped if it is empty on this disk, or if all members have the same checksum for it as this disk.
     ///
-    /// A matching majority would not be enough. A chunk may be damaged on a member of that majority, and missing on the new
-    /// member.
+    /// A matching majority would not be enough, because the checksums show which chunks a member has, not whether it can read
+    /// them. If two of three members match and one of their copies is damaged, the members have only one good copy.
     async fn doubtful_leaves(&mut self, partition: PartitionId) -> u32 {
         let held = self.disk.engine().digest(partition).chunks;
         if held.is_empty() {

@@ -79,8 +79,9 @@ impl Survey<'_> {
 
     /// Returns the other members that should be told to repair this chunk.
     ///
-    /// Each member should hold one piece of the chunk: a fragment or a whole copy. If some members lack their piece, this returns
-    /// those members. Otherwise it returns the members that have extra pieces to delete.
+    /// Each member is assigned at most one piece of the chunk: a fragment or a whole copy. If some members lack their piece, this
+    /// returns those members. Otherwise it returns the members that have extra pieces to delete. Members that did not answer are
+    /// left out.
     pub(super) fn to_notify(&self, own: Replica) -> Vec<Replica> {
         let has_work = |slot: &&Slot| {
             let home = self.piece_for(slot);
@@ -124,7 +125,7 @@ impl Survey<'_> {
     /// Returns `None` in three cases:
     ///
     /// - No copy is needed, because the members hold as many pieces as a successful write requires.
-    /// - A member has yet to answer.
+    /// - A member that is in service has not answered.
     /// - Too few pieces are left.
     pub(super) fn sources_of_whole_copy(&self) -> Option<Vec<Source>> {
         if self.is_stored() || self.awaits_member() {
@@ -158,8 +159,8 @@ impl Survey<'_> {
 
     /// Decides whether the new member `own` must store a whole copy of the chunk besides its fragment. If so, returns that piece.
     ///
-    /// Whole copies protect a chunk that has too few fragments. The member that `own` replaces may be about to delete one of
-    /// these copies.
+    /// A chunk that has too few fragments relies on whole copies for its redundancy. The member that `own` replaces may hold one
+    /// of them, so `own` takes a copy to keep their number from falling.
     fn stand_in(&self, own: Replica) -> Option<Piece> {
         let (_, piece) = self.wholes().next()?;
         let is_new = self.slots.old().iter().all(|slot| slot.replica != own);
@@ -222,11 +223,12 @@ impl Survey<'_> {
     }
 }
 
-/// Whether enough old members have listed their chunks, so that a new member knows every chunk to rebuild. Members in `listed`
-/// have answered, and members in `silent` have not. Any others have lost their replicas.
+/// Whether enough old members have listed their chunks, so that a new member knows every chunk that the move puts at risk.
+/// Members in `listed` have answered, and members in `silent` have not. Any others have lost their replicas.
 ///
-/// Besides a minimum number of answers, this requires an answer from the leaving member, or else from all other members. The
-/// reason is that a chunk may exist only as two whole copies, one of them on the leaving member.
+/// A minimum number of answers is not enough. Suppose that a chunk exists only as two whole copies, one of them on the leaving
+/// member. If both holders are silent, the new member never learns of the chunk, and the move leaves it with one copy. So a
+/// leaving member that is in service must answer, unless all other members have.
 pub(super) fn has_heard_enough(slots: &Slots, listed: &[Replica], silent: &[Replica]) -> bool {
     let heard = slots
         .old()

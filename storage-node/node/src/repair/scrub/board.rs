@@ -22,8 +22,9 @@ pub(crate) struct UnderWay {
     pub(crate) until: u64,
     /// The rate limit in bytes per second; 0 lets the node choose.
     pub(crate) bytes_per_s: u64,
-    /// The damaged segments that have to be emptied. Each entry has a segment's number, and a count of damaged ranges that held
-    /// no live data. Those ranges count as repaired once the segment is removed.
+    /// The damaged segments that have to be emptied, with one entry per damaged byte range. An entry has the segment's number,
+    /// and how many repairs to count once the segment is removed. That is 1 if the range held no live records. Otherwise it is 0,
+    /// because those records are counted themselves.
     pub(crate) bad_segments: Vec<(u64, u64)>,
 }
 

@@ -119,8 +119,8 @@ impl PendingRepairs {
             match &rotten.record {
                 CorruptRecord::Chunk { id } => disk.note_rotten_chunk(*id),
                 CorruptRecord::Row { partition, key, .. } => rows.push((*partition, key.clone())),
-                // This record held metadata, such as a partition's epoch. The engine no longer has that value in memory, so the
-                // record is not needed any more.
+                // Nothing is left to do for metadata, such as a partition's epoch: `restate` above rewrites every such record
+                // that is still in use.
                 CorruptRecord::Fact => {}
             }
         }

@@ -237,11 +237,11 @@ impl Pass<'_> {
 
     /// Walks the index to check it, and returns a description of any damage that was not repaired.
     ///
-    /// `is_scanned` means that the blocks of the index file have already been verified. The walk then adds little: it only checks
-    /// the sums that the index keeps, and costs a seek per page. So with `is_scanned`, the walk stops as soon as clients are
-    /// active.
+    /// `is_scanned` means that the checksums of the index file's blocks have already been verified. The walk then adds little,
+    /// and costs a seek per page. So with `is_scanned`, the walk stops as soon as clients are active.
     async fn read_index(&mut self, is_scanned: bool) -> Result<Option<String>, EngineError> {
-        // Walk at the full rate even in a slow pass, so that the walk's snapshot of the index is released soon.
+        // Walk at the full rate even in a slow pass. The walk holds a snapshot of the index, and the index file may grow until
+        // that snapshot is released.
         let rate = Some(self.rate.max(self.scrubber.pace.bytes_per_s_max));
         let clients = async {
             while !self.scrubber.coordinator.clients().are_active() {
@@ -319,7 +319,7 @@ impl Pass<'_> {
     /// ranges.
     ///
     /// A segment has to stay if it holds the only copy of a chunk, and that copy is damaged. Returns the number of unparseable
-    /// ranges that remain in such segments.
+    /// ranges that remain in such segments, counting only those that held no live records.
     async fn leave_bad_segments(&mut self) -> Result<u64, EngineError> {
         const PIECE_BYTES: u64 = 16 << 20;
         /// Give up on emptying the segments after this many steps of compaction without progress.

@@ -91,8 +91,9 @@ impl Sweeper {
 
     /// Postpones the deletion of extra chunk copies in erasure-coded partitions that have a member down.
     ///
-    /// The extra copies must stay until the member returns, and every write adds another. Scanning them would be wasted work.
-    /// They have their own leaves (subdivisions of the partition), so this removes those leaves from `differing`.
+    /// While a member is down, writes may store whole copies of their chunks to make up for its fragments. These copies must stay
+    /// until the member has its fragments, so scanning them now would be wasted work. They have their own leaves (subdivisions of
+    /// the partition), and this removes those leaves from `differing`.
     pub(super) async fn postpone_trims(
         &self,
         layout: &Layout,

@@ -61,9 +61,9 @@ impl Merge<'_> {
             let passed = std::mem::replace(&mut listed, rest.unwrap_or_default());
             let passed = Vec::from_iter(passed.into_values());
 
-            // A row is doubted if it may have been deleted between one disk's backup and another's. The doubt rests on
-            // differences between the disks, which are valid evidence only until a member finishes merging. So survey the disks
-            // again to confirm any doubt.
+            // A row is doubted if it may have been deleted between one disk's backup and another's. The evidence is that a disk
+            // lacks the row. But once members have finished merging, former members start to discard their rows, and every row
+            // would look deleted. So confirm any doubt with a fresh survey, which doubts nothing if a member has finished.
             let fresh = match passed.iter().any(|row| is_doubted(survey, row)) {
                 true => self.survey().await?,
                 false => Survey::default(),
@@ -105,8 +105,8 @@ impl Merge<'_> {
             stores.push(self.disk.copy_row(to, key.clone(), row, body));
         }
 
-        // Save the `doubted` keys, which may have been deleted, before storing their rows. The evidence for a deletion is that
-        // this disk lacks the row. If the rows were stored first, a crash could leave neither that evidence nor the list.
+        // Save the `doubted` keys, which may have been deleted, before storing their rows. The only evidence for a deletion may
+        // be that this disk lacks the row. If the rows were stored first, a crash could leave neither that evidence nor the list.
         let listed = self.disk.start().mark.lock().perhaps_deleted.len();
         if !doubted.is_empty() && listed < RestoreMark::LISTED_MAX {
             let list = |mark: &mut RestoreMark| mark.perhaps_deleted.extend(doubted);
@@ -118,7 +118,8 @@ impl Merge<'_> {
     /// Fetches the newest readable value of a row from the disks that list the row. Returns `None` if no value is readable, or if
     /// this disk already has that value.
     ///
-    /// `is_doubted` means that the row may have been deleted. A doubted row is fetched even if this disk already has it.
+    /// `is_doubted` means that the row may have been deleted. A doubted row is fetched even if this disk already has it, because
+    /// the caller needs the value to decide whether to report the row.
     async fn fetch(
         &self,
         listed: &Listed,
