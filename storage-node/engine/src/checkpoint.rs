@@ -36,9 +36,9 @@ const FEW_CHANGES: usize = 32;
 const SEEKING_CHANGES_MAX: usize = 10_000;
 /// The minimum number of bytes by which the log must grow before low disk space triggers a checkpoint.
 ///
-/// A checkpoint needs space, so it must be written before the disk fills up. One is therefore due when the log's growth since the
-/// last checkpoint reaches the remaining free space. Without this minimum, an almost full disk would write checkpoints
-/// constantly.
+/// A checkpoint needs space, so it must be written before the disk fills up. For example, with 200 MiB free, a checkpoint is due
+/// once the log has grown by 200 MiB since the last one. Without a minimum, this interval would shrink towards zero as the disk
+/// fills.
 const LOG_BYTES_MIN: u64 = 64 << 20;
 
 /// The snapshot of changes that a checkpoint writes.

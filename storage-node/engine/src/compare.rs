@@ -213,8 +213,9 @@ impl Engine {
 
     /// Whether looking up the `wanted` leaves one by one is cheaper than scanning the whole index.
     ///
-    /// The scan's cost is estimated from the number of non-empty partitions. That number can be small: rows may occupy only 16
-    /// partitions, whereas chunks spread over all of them.
+    /// The scan's cost is estimated from the number of partitions that hold any entries. `tree` selects whether the entries are
+    /// rows or chunks. The two can differ widely: one bucket's rows lie in only 16 partitions by default, but its chunks spread
+    /// over all.
     fn are_few(&self, wanted: &LeafMasks, tree: fn(&Digest) -> &Leaves) -> bool {
         let state = self.inner.store.state.read();
         let all = state.digests.partitions().map(|it| (it, u32::MAX));

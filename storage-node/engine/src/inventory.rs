@@ -8,7 +8,8 @@
 //! The inventory is written at each start, and before a segment is deleted. It has two copies, which are overwritten in place,
 //! one after the other. An update therefore needs no free space.
 //!
-//! A reader may use either copy, because the engine acts on an update only after both copies are written.
+//! A crash between the two writes leaves one copy old and one new. A reader may use either, because the engine acts on an update,
+//! for example by deleting a segment, only after both copies are written.
 
 use crate::disk::{Disk, PAGE_BYTES, is_full};
 use crate::index::facts::{CheckpointFacts, Stamp};
@@ -25,7 +26,8 @@ const MAGIC: [u8; 8] = *b"RFINVEN1";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Inventory {
-    /// The oldest checkpoint from which the current log can still be replayed.
+    /// The oldest checkpoint that the index may have. An index with an earlier checkpoint may point into segments that have been
+    /// deleted since.
     pub(crate) oldest: Stamp,
     /// The random id that was chosen when the disk was last opened.
     ///
@@ -38,7 +40,7 @@ pub(crate) struct Inventory {
     /// The segments that the disk needed when the inventory was written: those with live records, and the newest one. Segments
     /// created since then are needed too, although they are not listed.
     ///
-    /// After a backup has been loaded, the list is empty until the next start.
+    /// A restore from a backup empties the list if it drops the index. The next start fills the list again.
     pub(crate) segments: Vec<u64>,
 }
 
@@ -133,7 +135,10 @@ impl Inventory {
 }
 
 impl Store {
-    /// Records the last checkpoint and the segments that are needed now, if the disk has an inventory.
+    /// Rewrites the inventory file, if the disk has one. The file then names the last durable checkpoint, the segments with live
+    /// records, and the newest segment.
+    ///
+    /// A later start uses this to detect an outdated index or a lost segment.
     pub(crate) fn update_inventory(&self) -> Result<(), EngineError> {
         let mut inventory = self.inventory.lock();
         let Some(inventory) = &mut *inventory else {

@@ -260,10 +260,10 @@ impl Engine {
         self.inner.store.state.read().fact_changes
     }
 
-    /// Returns the latest epoch for which this disk's replica of `partition` was marked as lost, or `None` if it never was. A
-    /// replica is marked when it loses data, for example.
+    /// Returns the epoch (membership version) up to which this disk's membership of `partition` is void, for example because the
+    /// disk lost data. Returns `None` if that never happened.
     ///
-    /// To vote in the partition, the disk must have joined it at a later epoch.
+    /// For example, after `Some(7)` the disk may vote in the partition only once it has joined again, at epoch 8 or later.
     #[must_use]
     pub fn lost_up_to(&self, partition: PartitionId) -> Option<Epoch> {
         let lost = self.inner.store.fact(FactKey::Lost(partition));
@@ -351,8 +351,8 @@ impl Engine {
 
     /// Returns the disk's free bytes, as last measured by the writer, compaction or the probe.
     ///
-    /// The file system may report more free space. The engine counts every chunk at full size, even a chunk that shares another
-    /// chunk's bytes.
+    /// The file system may report more free space. The engine counts a chunk that shares another chunk's bytes at full size,
+    /// because compaction may later give it a copy of its own.
     #[must_use]
     pub fn free_bytes(&self) -> u64 {
         self.inner.store.unclaimed_bytes()
@@ -439,8 +439,8 @@ impl Engine {
     /// Rebuilds one piece of the index's secondary lists, which save background jobs from scanning the whole index. Returns
     /// whether there is more to do.
     ///
-    /// The lists need rebuilding after an older Ringfort version has used the disk, after the disk was full, and after the index
-    /// was copied to a new file.
+    /// The lists need rebuilding after a release that has no lists has written the index, after the disk was full, and after the
+    /// index was copied to a new file.
     ///
     /// # Errors
     /// `Full`, `WritesClosed`, `Corrupt`, `Io`.

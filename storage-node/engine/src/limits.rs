@@ -24,8 +24,8 @@ pub(super) struct Limits {
     lookups: Arc<Semaphore>,
     /// The maximum number of index reads that may be waiting for the disk on other threads.
     ///
-    /// The value is twice the number of `lookups` permits. The extra half is for synchronous callers, which cannot wait for a
-    /// permit.
+    /// The value is twice the number of `lookups` permits. That leaves room for all callers that hold a permit, and for as many
+    /// synchronous callers, which read without one because they cannot await it.
     offloaded_max: usize,
     upkeep: Arc<Semaphore>,
     pub(super) horizon: Arc<Semaphore>,
@@ -118,7 +118,8 @@ impl Engine {
         read
     }
 
-    /// Runs upkeep on another thread. It does not queue behind reads, because writes may be waiting for it.
+    /// Runs upkeep, such as compaction, on another thread. Upkeep does not queue behind reads, because writes may be waiting for
+    /// the space that compaction frees.
     pub(super) async fn on_a_thread<T: Send + 'static>(
         &self,
         run: impl FnOnce(&Inner) -> Result<T, EngineError> + Send + 'static,

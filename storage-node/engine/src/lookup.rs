@@ -41,8 +41,9 @@ impl Engine {
     pub fn find_row(&self, key: &RowKey) -> Result<FoundRow, EngineError> {
         let store = &self.inner.store;
         let at = index_key(key);
-        // Read the checkpoint counter first, and the index file second. If a checkpoint finishes in between, the caller at worst
-        // repeats the lookup. In the opposite order, a stale row could look current.
+        // Read the checkpoint counter before the index file. If a checkpoint finishes in between, `row_now` sees that the counter
+        // has changed, and the caller repeats the lookup. In the opposite order, a row from before the checkpoint would be paired
+        // with the counter from after it, and would look current.
         let (seen, checkpoints) = store.row_in_memory(&at);
         let row = match seen {
             RowSource::InMemory(row) => row.map(|(row, segment)| stored(row, segment)),

@@ -184,8 +184,9 @@ impl Engine {
             // Pin every segment except the new active one.
             let mut segments: Vec<u64> = store.state.read().segments.keys().copied().collect();
             segments.pop();
-            // Record in the anchor file that the pinned segments are fully synced. Otherwise, crash recovery would rewrite the
-            // last one's end marker while the backup reads it.
+            // Record in the anchor file that the pinned segments are fully synced. If the node restarts during the backup,
+            // recovery rewrites every end marker that is not known to be synced. That would change a file while the backup reads
+            // it.
             store.anchor_past(segments.last().copied().unwrap_or(0))?;
 
             let disks = layout.iter().flat_map(|it| &it.disks);

@@ -1,7 +1,8 @@
 //! The log's write queue. It holds new mutations, and the live records that compaction is copying out of old segments.
 //!
 //! Mutations are written in the order of their submission. This matters for a record that raises a partition's epoch or a
-//! bucket's generation. Such a record shuts out older writes, so all writes that were already admitted must reach the log first.
+//! bucket's generation. Once that record is durable, no write with the previous epoch or generation may appear any more. So all
+//! such writes that were already admitted must reach the log first.
 //!
 //! There is one exception to the order: rows may overtake large chunks.
 
@@ -84,8 +85,8 @@ struct QueueState {
     has_moved: bool,
     passed_bytes: u64,
     next_chunk_by: Option<Instant>,
-    /// The queue length that the writer waits for before it commits rows. The writer expects one more row from each client that
-    /// the last commit acknowledged.
+    /// The queue length that the writer waits for before it commits rows. It is the number of records that were queued when the
+    /// last commit ended, plus one for each row in that commit, whose client will probably send another.
     rows_expected: usize,
     rows_expected_by: Option<Instant>,
 }

@@ -355,13 +355,13 @@ impl Inner {
     }
 }
 
-/// Returns the size of the gap between the previous read and a new read at `from`. The caller reads the gap too, which avoids a
-/// seek. Returns 0 if the gap is large or the new read is short.
+/// Returns the size of the gap between the previous long read and a new read at `from`. The caller reads the gap too, which
+/// avoids a seek. Returns 0 if the gap is large or the new read is short.
 ///
-/// `reached` is the position where the previous read ended. This function updates it.
+/// `reached` is the position where the previous long read ended. This function updates it.
 ///
-/// Small gaps are common, because requests for neighbouring fragments often arrive out of order. Reading one extra fragment costs
-/// about as much as a seek.
+/// Requests for neighbouring fragments often arrive out of order, for example 1, 3, 2. Reading fragment 2 on the way to 3 costs
+/// about as much as seeking past it, and its own request then finds it in the page cache.
 fn bridge(reached: &mut Position, segment: u64, from: u64, len: u64) -> u64 {
     const GAP_BYTES_MAX: u64 = 2100 << 10;
     if len < GAP_BYTES_MAX / 4 {

@@ -116,8 +116,8 @@ fn garbage_of(segment: &SegmentState) -> Garbage {
 /// padded again. `new_bytes` is the size that a new segment would have.
 fn is_only_padded(state: &State, segment: &SegmentState, new_bytes: u64) -> bool {
     // Every new write takes a sequence number, but compaction's copies keep their old numbers. So if no number has been taken
-    // since this segment began, the segment holds only copies, and all of them are still live. Without this check, an idle disk
-    // would copy the same records forever.
+    // since this segment began, the segment holds only copies, and no write has superseded any of them. Its garbage must then be
+    // padding. Without this check, an idle disk could copy the same records forever.
     let is_fresh_copy = segment.file.first_sequence >= state.next_sequence;
     let stays_tiny = new_bytes < 4 * HEADER_LEN && garbage_of(segment).bytes < 4 * COMMIT_ALIGN;
     segment.live_bytes > 0 && (is_fresh_copy || stays_tiny)
@@ -216,7 +216,7 @@ impl Compactor {
             return Ok(report);
         };
 
-        // The index file decides which records are live, so the last checkpoint must cover the whole segment.
+        // The last checkpoint must cover the whole segment, so that the index file knows all the segment's records.
         if self.checkpointer.reached().segment <= at.segment {
             self.checkpointer.run_one()?;
         }
@@ -319,8 +319,8 @@ impl Compactor {
 
         // Reset `live_bytes`. It now counts only removal records, and those have been copied or are obsolete.
         //
-        // A checkpoint must store this zero before the file is deleted. Otherwise the next start would report the segment as
-        // lost.
+        // A checkpoint must store this zero before the file is deleted. Otherwise the next start would find live bytes recorded
+        // for a missing file, and report the segment as lost.
         state.segments.change(number, |it| it.live_bytes = 0);
         let mut emptied = self.emptied.lock();
         *emptied.entry(number).or_insert(state.stamp.number) < state.stored_stamp.number
@@ -328,8 +328,9 @@ impl Compactor {
 
     /// Chooses the next segment to compact.
     ///
-    /// Segments marked `is_to_be_left` come first. Next comes the segment with the most garbage, if its garbage exceeds the
-    /// threshold. Failing that, the oldest segment is chosen if too many removal records have piled up in the log.
+    /// Segments that may have unreadable bytes (`is_to_be_left`) come first. Next comes the segment with the highest percentage
+    /// of garbage, among those that exceed the threshold. Failing that, the oldest segment is chosen if too many removal records
+    /// have piled up in the log.
     ///
     /// A segment is skipped if its live records do not fit into the free space. Copying them would fill the disk and free
     /// nothing.
@@ -436,7 +437,7 @@ impl Compactor {
         Ok(None)
     }
 
-    /// Marks a segment as containing bytes that do not parse as records. Those bytes may have recorded the removal of rows, so
+    /// Notes that a segment may contain bytes that do not parse as records. Those bytes may have recorded the removal of rows, so
     /// compaction writes such removals again before it deletes the segment.
     fn suspect(&self, number: u64) {
         let mut state = self.store.state.write();
@@ -456,8 +457,9 @@ impl Compactor {
         let in_it = |location: &Location| location.position.segment == number;
         let left = live_records(&self.store, &in_it)?;
         if left.is_empty() {
-            // No index entry points into this segment, but compaction may have missed unreadable bytes in it. Those bytes may
-            // have been removal records, which have no index entries. So treat the segment as suspect.
+            // The counters or an earlier scan suggest that compaction has missed something, yet no index entry points into this
+            // segment. The missed bytes may have been removal records, which have no index entries. Mark the segment so that its
+            // removals are written again.
             self.suspect(number);
         }
         Ok(left.iter().map(LiveRecord::as_rot).collect())

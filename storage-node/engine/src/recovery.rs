@@ -7,8 +7,11 @@
 //! Next, recovery verifies every record after the checkpoint. Bad bytes before the known-synced position are damage,
 //! called *rot*. Bad bytes after that position are an interrupted write, called a *tear*. The log is cut at the tear.
 //!
-//! The cut loses no acknowledged write. Only one commit is written at a time, so any records after the tear belong to the same
-//! unfinished commit. A record of a later commit would have proved that the bad bytes were synced.
+//! Cutting at a tear loses no acknowledged write. Only one commit is written at a time, so any records after the tear belong to
+//! the same unfinished commit. A record of a later commit would have proved that the bad bytes were synced.
+//!
+//! Rot in the very last commit looks like a tear, unless the anchor file or the checkpoint covers that commit. An idle writer
+//! therefore updates the anchor file promptly.
 //!
 //! Recovery then closes the old segments. Intact records after the known-synced position may exist only in the page cache. They
 //! are therefore appended to a new segment and synced before they enter the index. On a full disk, they are rewritten in place
@@ -132,13 +135,14 @@ struct Recovery {
     gives_up_all: bool,
     /// Whether recovery has found damage that it has not recorded on disk yet. Damage is recorded at the end of recovery.
     ///
-    /// No checkpoint may be written while this is set. After a crash, replay would begin at that checkpoint and miss the damage.
+    /// While this is set, replay writes no checkpoint. After a crash, the next replay would begin at that checkpoint and miss the
+    /// damage. A rebuild of the index is exempt, because an interrupted rebuild starts over.
     has_unrecorded_damage: bool,
     /// Whether the inventory must be rewritten at the end of recovery. The inventory is the file that lists the needed segments.
     /// It is outdated if the list is empty or names a missing segment.
     ///
-    /// The rewrite must wait until recovery has recorded the loss. Otherwise, a crash in between would leave no trace of the
-    /// missing segments.
+    /// The rewrite drops the missing segments from the list, so it must wait until recovery has recorded their loss. Otherwise, a
+    /// crash in between would leave no trace of them.
     is_inventory_outdated: bool,
     report: RecoveryReport,
 }

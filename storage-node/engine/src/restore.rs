@@ -1,14 +1,15 @@
-//! Restores a disk from a backup of its files. The restore repairs the files so that the engine can open them normally.
+//! Restores a disk from a backup of its files. The restore repairs the files so that the engine can open them normally. An atomic
+//! backup, whose files were all copied at one instant, needs none of the repairs below.
 //!
-//! A backup copies the files of a running disk at different times. The index and the anchor file may therefore not match the
-//! segments. The restore drops the index, and overwrites each damaged range (a *hole*) with records that have no effect.
+//! Any other backup copies the files of a running disk at different times. The index and the anchor file may therefore not match
+//! the segments. The restore drops the index, and overwrites each damaged range (a *hole*) with records that have no effect.
 //!
 //! The backup also lacks the votes that the disk cast later, so the disk must not vote as the same replica again. The restore
 //! therefore adds a segment that marks the disk's replica of every partition as lost.
 //!
 //! A damaged record is not a hole if a later record has replaced or removed it (`superseded.rs`). The restore leaves such a
-//! record alone, and the next start skips it. The record's header proves that the damage is harmless, and a crash during an
-//! overwrite could destroy that header.
+//! record alone, and the next start skips it. Overwriting it would be risky: a crash could destroy its header, which names its
+//! row or chunk. A repeated restore could then no longer tell that the record was replaced.
 
 mod superseded;
 

@@ -32,12 +32,14 @@ pub struct Totals {
 }
 
 impl Totals {
-    /// Returns the size that the log would have if chunks that share bytes (links) each had their own copy.
+    /// Returns the space that the log is charged for: the bytes written, plus `shared_bytes` for chunks that share another
+    /// chunk's bytes (links).
     pub(crate) const fn claimed_bytes(self) -> u64 {
         self.written_bytes + self.shared_bytes
     }
 
-    /// Returns `free_bytes` minus the space needed to give every link (a chunk that shares another chunk's bytes) its own copy.
+    /// Returns `free_bytes` minus the space set aside for links. A link is a chunk that shares another chunk's bytes, until
+    /// compaction gives it a copy of its own.
     pub(crate) const fn unclaimed(self, free_bytes: u64) -> u64 {
         free_bytes.saturating_sub(self.shared_bytes)
     }

@@ -64,8 +64,8 @@ pub struct SegmentState {
     pub(crate) is_closed: bool,
     /// Whether compaction failed to read a live record here. It then keeps the segment, and skips it.
     pub(crate) is_damaged: bool,
-    /// Whether the segment contains bytes that do not parse as records. Compaction empties such a segment even if it has little
-    /// garbage.
+    /// Whether the segment is known or suspected to contain bytes that do not parse as records. Compaction empties such a segment
+    /// even if it has little garbage.
     pub(crate) is_to_be_left: bool,
     /// Whether damage has been found in this segment since startup. New chunks must not share bytes that lie in such a segment.
     pub(crate) has_rot: bool,
@@ -139,8 +139,10 @@ pub struct Store {
     pub watchdog: Arc<Watchdog>,
     pub(crate) index_doubt: Mutex<Option<String>>,
     pub state: RwLock<State>,
-    /// Keeps a checkpoint from taking its snapshot while a commit is being applied. A checkpoint thus contains all of a commit or
-    /// none of it. Otherwise, replay after a crash could count part of a commit twice.
+    /// Keeps a checkpoint from taking its snapshot while a commit is being applied.
+    ///
+    /// The writer applies a commit's records first, and then advances `State::applied`, the position from which a checkpoint is
+    /// replayed. A checkpoint taken in between would contain records that the replay after a crash counts a second time.
     pub(crate) apply_gate: Mutex<()>,
     /// The segment that is being compacted. The writer refuses new links into this segment. A link is a chunk that shares another
     /// chunk's bytes.

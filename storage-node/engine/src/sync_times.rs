@@ -14,8 +14,8 @@ const WINDOW: Duration = Duration::from_secs(10);
 /// The maximum number of syncs remembered. On a fast disk they span less than the window.
 const REMEMBERED: usize = 256;
 
-/// If a commit is larger than this, its sync time is scaled down in proportion, for example halved for twice the size. Otherwise
-/// a healthy disk would look slow whenever it is busy.
+/// The sync time of a large commit is divided by the number of whole times that this size fits into the commit: by 2 for 5 MiB,
+/// for example. Large commits take longer, so a healthy disk would otherwise look slow whenever it is busy.
 const USUAL_COMMIT_BYTES: u64 = 2 << 20;
 /// A sync that takes less than this is too quick to have included a seek. On a spinning disk, a single sync may be that quick by
 /// luck. After [`QUICK_IN_A_ROW`] quick syncs in a row, the engine concludes that the disk does not spin.

@@ -32,8 +32,8 @@ impl Engine {
     #[must_use]
     pub fn time_slice(&self) -> TimeSlice {
         let store = &self.inner.store;
-        // Shorten the slice for a background job that has only a small share of the disk's time. The job pauses only briefly
-        // between slices, so with full-length slices it would exceed its share.
+        // Shorten the slice for background work that has only a small share of the disk's time. The node enforces that share by
+        // delaying its reply after the scan, but the delay has a limit. A full slice would need a longer delay than that.
         let percent = Account::current().map_or(100, |(_, percent)| (2 * percent).min(100));
         TimeSlice {
             disk: Arc::clone(&store.disk),

@@ -79,9 +79,9 @@ impl TombstoneRuns {
         let Some(run) = run.filter(|run| run.rows >= BATCH) else {
             return;
         };
-        // Remove any cached run that overlaps the new run, so that the cached ranges stay disjoint. A scan normally notices a
-        // cached run when it reads one of the run's rows. If garbage collection has removed all those rows, the scan misses the
-        // run.
+        // Keep the cached ranges disjoint. A scan normally merges a cached run into the new one when it reads one of the cached
+        // run's rows. But if garbage collection has removed all those rows, the cached run is still in the map, so remove it
+        // here.
         while self.take_overlapping(&run.first, &run.last).is_some() {}
         if self.0.len() >= RUNS_MAX {
             self.0.clear();

@@ -241,7 +241,8 @@ pub struct EngineOptions {
     /// A separate folder for this disk's index, usually on an SSD. [`Engine::upgrade_index`](crate::Engine::upgrade_index) moves
     /// the index there.
     pub index_folder: Option<Arc<dyn Disk>>,
-    /// A value that is drawn at random for each start, so that clones of a disk can tell their indexes apart.
+    /// A value that is drawn at random for each start. The id that marks this start's checkpoints is derived from it, so a disk
+    /// can recognise an index that was written by a clone of that disk.
     pub boot: [u8; 16],
     /// The capacity of the write queue: how many bytes callers of [`Engine::reserve`](crate::Engine::reserve) may hold in total
     /// (default 32 MiB).
@@ -296,10 +297,10 @@ impl EngineOptions {
 
     /// Returns how many bytes must stay free when a small row, such as a delete, is written.
     ///
-    /// While compaction has garbage to reclaim, small rows must leave room for it. Compaction copies up to a whole segment before
-    /// it frees any space.
+    /// `is_reclaiming` says whether compaction has garbage to reclaim. If so, small rows must leave room for compaction, which
+    /// copies up to a whole segment before it frees any space.
     ///
-    /// Without such garbage, only further deletes can free space. Small rows may then use compaction's room.
+    /// If not, only further deletes can create garbage and so free space. Small rows may then use compaction's room.
     pub(crate) fn left_by_small_rows(&self, is_reclaiming: bool) -> u64 {
         match is_reclaiming {
             true => self.reserve_bytes / 8 * 3,
@@ -368,7 +369,8 @@ impl Default for EngineOptions {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum EngineError {
     /// Bytes on the disk differ from what was written. If opening a disk returns this, the disk must not vote as the same replica
-    /// again. If a read returns it, the body or chunk must be fetched from another replica.
+    /// again. If a read finds a damaged body or chunk, that must be fetched from another replica. If it finds a damaged index,
+    /// the next start rebuilds the index.
     #[error("corrupt: {what} at {place}")]
     Corrupt {
         /// What was being read.
@@ -391,7 +393,10 @@ pub enum EngineError {
     /// store the bytes themselves instead.
     #[error("cannot link to the chunk: {}", .0.name())]
     NotLinked(LinkObstacle),
-    /// A sync failed, or the engine was shut down. This change may or may not survive, and no more are accepted.
+    /// The disk accepts no writes. This change may or may not survive.
+    ///
+    /// After a failure, such as a failed sync, or a shutdown, this engine never accepts writes again. A disk that only hangs or
+    /// cannot be reached accepts them again once it responds.
     #[error("writes are closed: {why}")]
     WritesClosed {
         /// The reason.
@@ -406,7 +411,7 @@ impl EngineError {
     }
 }
 
-/// A byte range that could not be read back at startup, and what it held.
+/// A byte range that crash recovery or compaction could not read back, and what it held.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CorruptRange {
     /// Segment number.
@@ -422,8 +427,8 @@ pub struct CorruptRange {
 /// What a corrupt range held.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CorruptContent {
-    /// The current row of a key. The disk has thus forgotten a value that it accepted, and must stop voting in the row's
-    /// partition.
+    /// The current row of a key. If crash recovery reports this, the disk has lost a value that it accepted, and must stop voting
+    /// in the row's partition. If compaction reports it, the row is left for the next scrub to repair.
     Row {
         /// The partition.
         partition: PartitionId,
@@ -456,8 +461,9 @@ pub struct RecoveryReport {
     pub index_rebuilt: Option<String>,
     /// Whether one of the anchor file's two slots was unreadable, after a torn write or corruption.
     ///
-    /// Each slot stores the promise horizon: an upper bound on the timestamps of the ballots that the disk has promised. The
-    /// unreadable slot may have held the higher horizon. The caller should therefore derive a new horizon from the current time.
+    /// Each slot stores the promise horizon: an upper bound on the timestamps of the ballots that the disk has promised. Earlier
+    /// releases wrote a new horizon to only one slot, which may be the unreadable one. The caller should therefore derive a new
+    /// horizon from the current time.
     pub is_anchor_slot_bad: bool,
     /// Corrupt ranges and what they held.
     pub rot: Vec<CorruptRange>,

@@ -88,8 +88,8 @@ impl Engine {
 
             place = match (last.filter(|_| is_cut), to, place.table) {
                 (Some(after), _, table) => ScanCursor { table, after },
-                // Resume after the range's bound. That skips no row, because the bound is only a bucket id, which is never a
-                // row's key.
+                // The range is finished. Its bound `after` becomes the cursor, so the next range excludes that exact key. No row
+                // is skipped: the bound is at most a bucket id, and every row's key is longer.
                 (None, Bound::Included(after) | Bound::Excluded(after), table) => {
                     ScanCursor { table, after }
                 }

@@ -1,9 +1,10 @@
 //! The write gate stops all writes to a disk after a failure, and remembers the reason. A closed gate stays closed until the
 //! process ends.
 //!
-//! If a write or sync failed, the disk's contents are unknown. The disk must then never vote as the same replica again.
+//! If the gate closes because a write or sync on the data disk failed, the disk's contents are unknown. The disk must then never
+//! vote as the same replica again. A write that only lacked space or memory does not close the gate.
 //!
-//! After any other failure, all acknowledged data is still there, and a restart is enough.
+//! If the gate closes for another reason, such as a damaged index, all acknowledged data is still there, and a restart is enough.
 
 use super::types::EngineError;
 use std::sync::atomic::{AtomicBool, Ordering};
