@@ -3,8 +3,8 @@
 //! Only whole pages are written directly. The partial pages at both ends go through the cache, so no page is ever written both
 //! ways at once.
 //!
-//! The device writes much faster from huge pages than from ordinary memory, so the bytes are first copied into huge pages. A
-//! buffer skips that copy if it is already in huge pages and its file offset is page-aligned.
+//! The device writes much faster from huge pages than from ordinary memory, so the bytes are first copied into huge pages. That
+//! copy is skipped for a buffer that starts at a huge page boundary in memory, and at a page boundary in the file.
 
 use super::os::write_parts_at;
 use ringfort_wire::buffers::{AlignedBuffer, HUGE_PAGE_BYTES};

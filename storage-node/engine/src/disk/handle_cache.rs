@@ -55,7 +55,8 @@ impl FileHandleCache {
         })
     }
 
-    /// Closes all files that are not being read, because the process has run out of file descriptors.
+    /// Closes the cached files, except those that are being opened or are marked `stays_open`. Call this when the process has run
+    /// out of file descriptors.
     pub(crate) fn close_all(&self) {
         self.close_down_to(0);
     }

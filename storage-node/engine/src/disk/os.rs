@@ -30,8 +30,10 @@ pub(crate) const PROBE_FILE: &str = "probe";
 /// Names that may appear in a data folder but hold none of the engine's data. Most file systems have `lost+found` in their root.
 pub const NOT_OF_A_DISK: [&str; 4] = [LOCK_FILE, NEW_DISK, PROBE_FILE, "lost+found"];
 
-/// A deleted file's space is freed by truncating it in steps of this size, which is one huge page. Smaller steps are unsafe:
-/// truncating inside a huge page would zero bytes that `sendfile` has queued on a socket.
+/// A deleted file's space is freed by truncating it in steps of this size, which is one huge page.
+///
+/// Smaller steps are unsafe. After `sendfile` returns, a socket may still be sending from the file's cached pages. A cut inside a
+/// huge page zeroes the rest of that page, so the socket would send zeros.
 static FREED_AT_ONCE_BYTES: LazyLock<u64> = LazyLock::new(|| {
     const LARGEST_HUGE_PAGE_BYTES: u64 = 512 << 20;
     let told = std::fs::read_to_string("/sys/kernel/mm/transparent_hugepage/hpage_pmd_size");
@@ -227,7 +229,8 @@ struct OsFile {
 
 impl OsFile {
     fn new(file: File, direct: Option<DirectFile>) -> io::Result<Self> {
-        // The shared lock marks the file as in use, so that dropping another handle does not truncate it (see `free_in_steps`).
+        // The shared lock marks the file as in use. Dropping a handle of a deleted file truncates that file, unless another
+        // handle holds this lock (see `free_in_steps`).
         flock(&file, FlockOperation::NonBlockingLockShared)?;
         let file = Arc::new(file);
         Ok(Self { file, direct })

@@ -1,7 +1,8 @@
 //! Notices that a disk hangs, and keeps async tasks from waiting for it for ever.
 //!
-//! The duration of each disk call is counted in the watchdog's ticks, not read from a clock, so a process that was suspended does
-//! not blame its disks. Nothing is cancelled: when the calls return, the disk serves again.
+//! The duration of each disk call is counted in the watchdog's ticks, not read from a clock. Ticks stop while the process is
+//! suspended, so a suspension is not mistaken for a hung disk. Nothing is cancelled: when the calls return, the disk serves
+//! again.
 
 use crate::budget::Budget;
 use parking_lot::Mutex;

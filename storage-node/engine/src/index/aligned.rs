@@ -1,13 +1,17 @@
-//! The *aligned* format of the index file, used from feature level 5 on. Each block fills exactly one 4 KiB page, with its
-//! checksum stored elsewhere, so the kernel need not read a page before overwriting it.
+//! The *aligned* format of the index file, used from feature level 5 on.
+//!
+//! The older format stores a checksum after each 4 KiB block, so its blocks straddle the kernel's 4 KiB pages. Writing a block
+//! then changes parts of two pages, and the kernel must read both first. This format stores the checksums separately. Each block
+//! fills exactly one page, which the kernel can overwrite without reading it.
 //!
 //! ```text
 //! file  := "RFINDEX2", padded to 4096 bytes ‖ group*
 //! group := 65,536 checksums, 4 bytes each ‖ up to 65,536 blocks of 4096 bytes
 //! ```
 //!
-//! The checksums are kept in memory, and written just before the sync of their blocks. A torn page of checksums is harmless: redb
-//! overwrites only free blocks, so the old and the new page agree on every live block.
+//! The checksums are kept in memory, and written just before each sync. A power loss may leave a page of checksums half old and
+//! half new. That is harmless: redb never overwrites a data block that is in use, so such a block's checksum is the same in both
+//! versions of the page.
 
 use super::redb_file::{BLOCK_LEN, DATA_LEN, damage, to_usize, trailer};
 use crate::disk::DiskFile;

@@ -34,8 +34,8 @@ pub struct ChunkEntry {
 impl ChunkEntry {
     /// Returns this entry's rank. Of two entries for the same chunk, the one with the higher rank wins.
     ///
-    /// The sequence number decides first. Compaction keeps that number when it replaces a link (a pointer to another chunk's
-    /// bytes) with a full copy. So the second field breaks the tie in favour of the full copy.
+    /// The higher sequence number wins. Two entries have the same number when compaction has replaced a link (a pointer to
+    /// another chunk's bytes) with a full copy. The `bool` is true for the full copy, which therefore wins that tie.
     pub(crate) const fn rank(&self) -> (u64, bool) {
         (self.sequence, self.link.is_none())
     }

@@ -59,7 +59,7 @@ pub struct CheckpointFacts {
 /// Identifies a checkpoint uniquely, even among clones of one disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Stamp {
-    /// A random id, chosen each time the disk is opened.
+    /// An id that changes each time the disk is opened. It is derived from a random value, so clones get different ids.
     pub(crate) run: [u8; 16],
     /// Rises with each checkpoint of an index.
     pub(crate) number: u64,

@@ -5,8 +5,9 @@
 //!
 //! The lists are derived from the index's primary tables, and are updated in the same commit.
 //!
-//! The lists also record which checkpoint last updated them. They are stale if the index has a newer checkpoint, such as one
-//! written by Ringfort's first release. Stale lists are ignored, and are removed and rebuilt in small steps.
+//! The lists also record which checkpoint last updated them. A checkpoint on a full disk skips the lists, and so does every
+//! checkpoint of Ringfort's first release. The lists are then stale, because they name an older checkpoint than the index does.
+//! Stale lists are ignored, and are removed and rebuilt in small steps.
 //!
 //! ```text
 //! leaves: key := partition 4 (big-endian), leaf 1, kind 1 (0 object, 1 part, 2 chunk) ‖ key in that table
@@ -145,7 +146,8 @@ impl LeafEntry {
 
 /// Whether garbage collection needs to visit the object row with this `state`. The index keeps such rows in its list `bare`.
 ///
-/// A row qualifies if it has no current object. It also qualifies if it records that an older version was removed or changed.
+/// A row qualifies if it has no current object. It also qualifies if it records that an older version of the object was removed
+/// or changed. That version has a separate row, which may now be out of date.
 pub(crate) fn may_hold_garbage(state: &[u8]) -> bool {
     is_bare(state) || overrides_rows(state)
 }

@@ -177,7 +177,7 @@ pub trait Index: Send + Sync + Debug {
     /// Returns whether every block in one piece of the index file matches its checksum. Unused blocks are checked too.
     ///
     /// Pieces have a fixed size, and `piece` is the number of the one to check. Returns `None` if that piece lies past the end of
-    /// the file.
+    /// the file. Returns `Some(false)` also if the piece cannot be read, or if the file has the older, unaligned format.
     fn is_piece_whole(&self, piece: usize) -> Option<bool>;
     /// The length of the file, and whether it is [aligned].
     fn file_facts(&self) -> Result<(u64, bool), IndexError>;
@@ -202,7 +202,7 @@ pub(crate) fn inspect(disk: &dyn Disk) -> Result<Box<dyn Snapshot>, IndexError> 
 
 const LOCATION_LEN: usize = 24;
 
-/// Appends a checksum over key and value, because redb has none.
+/// Appends a checksum over key and value, because redb does not verify the values that it reads.
 fn add_checksum(key: &[u8], mut value: Vec<u8>) -> Vec<u8> {
     let crc = crc32c::crc32c_append(crc32c::crc32c(key), &value);
     value.extend_from_slice(&crc.to_le_bytes());

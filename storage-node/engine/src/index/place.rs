@@ -1,7 +1,7 @@
 //! Where a disk's index is stored: beside the segments, or in a folder on a faster device.
 //!
-//! To move the index, the engine copies the file to that folder and then removes the original. The removal is what makes the move
-//! take effect.
+//! To move the index, the engine copies the file to that folder and then removes the original. If both files exist after a crash,
+//! the engine uses the original. So the move takes effect only with the removal.
 
 use super::redb_index::INDEX_NAME;
 use crate::disk::Disk;
@@ -109,8 +109,8 @@ impl Store {
             return Ok(false);
         }
         self.gate.check()?;
-        // Set the in-memory inventory before writing the inventory file. Even a failed write may create the file, and the engine
-        // must keep it up to date from then on.
+        // Set the in-memory inventory first, because the engine keeps the inventory file up to date only if that is set. The
+        // write below may create the file even if it fails, and that file must not go stale.
         self.inventory.lock().get_or_insert_default().is_index_moved = wanted.is_moved;
         self.update_inventory()?;
         let synced = self.disk.sync_directory();

@@ -69,8 +69,8 @@ impl DatabaseHandle {
         })
     }
 
-    /// Reads the whole index file into the page cache, if that is cheaper than `lookups` random reads. Returns whether the file
-    /// was read.
+    /// Reads the whole index file into the page cache, if the file is small and that is cheaper than `lookups` random reads.
+    /// Returns whether the file was read.
     ///
     /// A read error just returns `false`. The bad block may be unused. If it is in use, a later lookup reports the error.
     pub(super) fn read_whole(&self, lookups: usize) -> bool {

@@ -11,8 +11,8 @@
 //! The block checksums are needed because redb does not verify the pages that it reads. A flipped bit in a branch page could make
 //! a row seem absent, and the row's own checksum would never be checked.
 //!
-//! Our checksum is ignored for block 0, which holds redb's header. redb overwrites that block in place, so a power loss can leave
-//! it half written. redb can recover from that using its own checksums, whereas ours would reject the file.
+//! Ordinary reads ignore our checksum for block 0, which holds redb's header. redb overwrites that block in place, so a power
+//! loss can leave it half written. redb can recover from that using its own checksums, whereas ours would reject the file.
 //!
 //! redb gives up on a file after one failed call, so a failed read is retried before redb sees the error.
 

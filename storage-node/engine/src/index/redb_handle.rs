@@ -133,7 +133,7 @@ impl DatabaseHandle {
         })
     }
 
-    /// Returns tables that reflect every finished commit. Use them for one lookup only.
+    /// Returns tables that reflect every finished commit. Use them for one lookup only, because they do not show later commits.
     pub(super) fn open_tables(&self) -> Arc<OpenTables> {
         let shared = self.open_tables.read().clone();
         shared.unwrap_or_default()
@@ -145,7 +145,8 @@ impl DatabaseHandle {
             let lists = match changes.with_lists {
                 true => ListWriter::open(transaction)?,
                 false => {
-                    // Remove some of the lists' entries, so that the primary tables can reuse their space in the file.
+                    // The lists are skipped when the disk is short of space, which leaves them stale and useless. Remove some of
+                    // their entries, so that the primary tables can reuse that space in the file.
                     ListWriter::clear(transaction, LISTED_AT_ONCE)?;
                     None
                 }

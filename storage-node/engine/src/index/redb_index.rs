@@ -215,8 +215,9 @@ impl Index for RedbIndex {
         // The index may be in the middle of being copied to a new file. This lock pauses the copying until the checkpoint is in
         // both files.
         //
-        // Otherwise the copying could bring the checkpoint's values into the new file early. The checkpoint would then not find
-        // the old values there, and it needs them to update the derived tables.
+        // Otherwise the copying could carry an entry's new value into the new file before the checkpoint gets there. The
+        // checkpoint would then not find the entry's old value in that file. It needs the old value to know what to remove from
+        // derived tables such as `links`.
         let mut renewal = self.renewal.lock();
         let written = handle.write(changes);
         if written.is_err() {
@@ -289,8 +290,8 @@ impl Index for RedbIndex {
         // `checked` is `None` if a read failed, or if the file has the older, unaligned format. Report the piece as not intact,
         // so that the caller walks the B-trees instead.
         //
-        // An unreadable block matters only if it is in use, and only the walk can tell. The same goes for a block of zeros in the
-        // older format.
+        // The walk reads only the blocks that are in use, so it shows whether an unreadable block matters. The older format
+        // always needs the walk, because there a block that was wiped to zeros looks like one that was never written.
         checked.unwrap_or(Some(false))
     }
 

@@ -121,7 +121,8 @@ fn object_of(bytes: &[u8]) -> Option<ObjectKey> {
     ObjectKey::parse_row(std::str::from_utf8(key).ok()?)
 }
 
-/// Like [`object_of`], but reuses the allocation unless the key belongs to an older version.
+/// Like [`object_of`], but reuses the allocation of `bytes`. Only the key of an object's older version, which contains a zero
+/// byte, is copied.
 pub(crate) fn into_object(mut bytes: Vec<u8>) -> Option<ObjectKey> {
     if bytes.get(size_of::<BucketId>()..)?.contains(&0) {
         return object_of(&bytes);

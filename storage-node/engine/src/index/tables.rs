@@ -18,9 +18,11 @@ pub(super) const SUMS: Definition = TableDefinition::new("sums");
 pub(super) const META: Definition = TableDefinition::new("meta");
 /// Holds a duplicate of each object row that has unpublished change events.
 ///
-/// The table is queried every second, so it is always kept complete, unlike the optional secondary lists.
+/// The table is queried every second, too often to fall back on a full scan. So it is always kept complete, unlike the optional
+/// secondary lists.
 ///
-/// A downgrade cannot make the table stale. A release that does not know the table cannot read rows with events either.
+/// A downgrade cannot make the table stale. A release that does not know the table cannot read rows with events, so it never
+/// changes such a row.
 pub(super) const OUTBOXES: Definition = TableDefinition::new("outboxes");
 /// The [lists](super::lists), which are derived from the other tables.
 pub(super) const LEAVES: Definition = TableDefinition::new("leaves");
@@ -29,7 +31,9 @@ pub(super) const UPLOADS: Definition = TableDefinition::new("uploads");
 
 /// The tables to copy when the index moves to a new file. These are all tables except the secondary lists.
 ///
-/// They are copied in this order. A derived table must come after its source table.
+/// They are copied in this order, and a derived table must come after its source. For example, a checkpoint finds the entry to
+/// remove from `links` by reading the chunk's old entry in `chunks`. If that chunk were not in the new file yet, a stale entry
+/// would stay in the new file's `links`.
 pub(super) const ALL: [Definition; 10] = [
     OBJECTS, PARTS, CHUNKS, LINKS, FACTS, SEGMENTS, DIGESTS, OUTBOXES, SUMS, META,
 ];

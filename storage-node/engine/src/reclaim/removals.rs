@@ -19,8 +19,8 @@ const ROWS_A_PIECE: usize = 10_000;
 impl Compactor {
     /// Writes new removal records for deleted rows, because the originals may have been in the damaged segment `victim`.
     ///
-    /// A deleted row needs a new removal if the row's record is in a segment older than `victim`. Newer segments need no scan,
-    /// because a row always precedes its removal.
+    /// A deleted row needs a new removal if the row's record is in a segment older than `victim`. Newer segments need no scan: a
+    /// row always precedes its removal in the log, so `victim` cannot have held the removals of their rows.
     ///
     /// Each call scans at most one segment, starting at `from`. Returns where to resume, or `None` at the end.
     pub(super) fn repeat_removals(
@@ -72,13 +72,14 @@ impl Compactor {
         let Entry::Row { key, ballot, .. } = &record.entry else {
             return Ok(());
         };
-        // A removal affects only rows with a lower sequence number. Choose its number before the lookup, so that a concurrent
-        // write gets a higher one and survives.
+        // A removal affects only rows with a lower sequence number. Choose the removal's number before the lookup. If the key is
+        // written just after the lookup, the new row then gets a higher number and survives.
         let now = self.store.state.read().next_sequence.saturating_sub(1);
         let sequence = match self.store.row_of(key)? {
             None => now,
-            // The old record outranks the current row, so the key must have been removed and then written again with a lower
-            // ballot. Give the removal the current row's sequence number, so that it affects only older records.
+            // `record` outranks the current row, yet the index does not hold it. So `record` was removed, and the key was then
+            // written again with a lower ballot. Give the removal the current row's sequence number. It then removes only the
+            // rows written before the current one.
             Some(row) if row.rank() < (*ballot, record.head.sequence) => row.sequence,
             Some(_) => return Ok(()),
         };

@@ -18,7 +18,8 @@ const PERCENT_MIN: u64 = 2;
 /// padded too.
 const BYTES_MIN: u64 = 64 << 10;
 
-/// A disk's live bytes when compaction last ran out of work. It is the baseline that tells whether the amount of data is steady.
+/// An earlier value of a disk's live bytes. The amount of data counts as steady while it stays near this baseline. After a larger
+/// change, the baseline is reset once compaction has caught up.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LiveLevel(pub(super) u64);
 
@@ -41,7 +42,8 @@ pub(super) struct Garbage {
 pub(super) struct GarbageThreshold {
     /// The percentage of garbage that a segment may keep.
     ///
-    /// On a full disk this is `None`, and no percentage is tolerated. Even deletes need space, so small gains matter there.
+    /// On a full disk this is `None`, and `BYTES_MIN` of garbage is enough, however small its percentage. Even deletes need free
+    /// space, so small gains matter there.
     percent: Option<u64>,
 }
 

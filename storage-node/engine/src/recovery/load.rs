@@ -224,7 +224,8 @@ fn empty_state(stamp: Stamp, first_segment: u64) -> State {
 /// The run id changes each time the disk is opened, and every checkpoint of the index carries it. The next start compares the
 /// two, to detect an index that belongs to a clone of this disk.
 ///
-/// Call this before changing the log or writing a checkpoint. Otherwise a clone's index could pass that comparison.
+/// Call this before changing the log or writing a checkpoint. Until then the inventory holds the previous run id, which a clone
+/// may share. After a crash, the disk could accept that clone's index although their logs now differ.
 fn record_run(
     disk: &dyn Disk,
     inventory: &mut Inventory,
@@ -240,8 +241,9 @@ fn record_run(
 /// Raises `next_sequence` above the sequence numbers in all segment headers. The records alone do not show which numbers were
 /// used, because compaction may have deleted the newest records.
 ///
-/// Sequence numbers must never go backwards. Compaction drops a removal record once no older segment remains. With too low a
-/// number, a new removal would be dropped too early.
+/// Sequence numbers must never go backwards. Compaction drops a removal record if every other segment's header has a higher
+/// number than the removal, because no such segment should contain the removed row. A new removal with too low a number would
+/// pass that test while its row is still in the log.
 fn skip_used_sequences(state: &mut State) {
     let first_sequences = state.segments.values().map(|it| it.file.first_sequence);
     if let Some(begun) = first_sequences.max() {
@@ -371,8 +373,8 @@ impl<'a> SegmentLoader<'a> {
             state.segments.insert(number, segment);
         }
 
-        // Mark the missing segments as changed, so that the next checkpoint updates their entries in the index. The loop above
-        // has already marked the existing segments.
+        // Mark the missing segments as changed, so that the next checkpoint updates their entries in the index. For the existing
+        // segments, `insert` has already done so.
         state.active.segments.extend(&self.gone);
         Ok(())
     }

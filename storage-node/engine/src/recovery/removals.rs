@@ -78,7 +78,7 @@ const BITS: u128 = 1 << 26;
 /// The set of keys that a rebuild of the index must revisit at the end. It stores hashes, so it may report false positives.
 ///
 /// A key is added if the log has two rows for it, and the earlier row has the higher ballot. The earlier row wins unless it was
-/// removed, and the rebuild learns that only by reading the rest of the log.
+/// removed. Its removal may lie anywhere later in the log, so the winner is known only at the end.
 #[derive(Debug, Default)]
 pub(super) struct ContestedKeys {
     bits: Vec<u64>,
@@ -191,7 +191,8 @@ impl Recovery {
                 // Compare each row with the latest removal of its key. If the row is older, take it out of the index. If the row
                 // is newer, apply it.
                 //
-                // One pass is enough, because a key's removed rows all come before its newer rows in the log.
+                // A key's removed rows all come before its newer rows in the log. So a removed row has left the index by the time
+                // a newer row is applied, and cannot beat that row with a higher ballot.
                 self.each_of(log, |opening, record| {
                     let Entry::Row { key, .. } = &record.entry else {
                         return Ok(());
@@ -200,8 +201,8 @@ impl Recovery {
                         return Ok(());
                     }
                     match part.removed_at.get(&print_of(key)) {
-                        // A removal spares a row with its own sequence number, as in `Store::apply`. Compaction writes such
-                        // removals to get rid of only the row's predecessors.
+                        // A row survives a removal that has the same sequence number, as in `Store::apply`. Compaction writes
+                        // such a removal to delete only the key's earlier rows.
                         Some(removed_at) if record.head.sequence >= *removed_at => {
                             opening.apply(record)
                         }

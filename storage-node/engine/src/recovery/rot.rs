@@ -155,8 +155,8 @@ impl Recovery {
         let gone = state.facts.iter();
         let gone = gone.filter(|(_, fact)| is_gone(fact.location.position));
         let anew = gone.map(|(key, fact)| {
-            // Queue the fact as `Copied`, as compaction would. The fact's old entry then stays in the index until the new record
-            // is written, so its value is never missing.
+            // Queue the fact as a copy of the missing record, as compaction would. The writer would skip an ordinary write,
+            // because it does not raise the value that the index already holds.
             let from = fact.location;
             fact_item(*key, fact.value, RecordSource::Copied { sequence, from })
         });
@@ -188,7 +188,7 @@ impl Recovery {
 
 /// Returns the value to store under [`FactKey::Lost`]. `joined` is the epoch at which the disk joined the lost partition.
 ///
-/// The value is `joined` plus one, because a stored zero means that nothing was lost.
+/// The value is `joined` plus one, because a stored zero means that nothing was lost, and 0 is a valid epoch.
 fn lost_value(joined: u64) -> ringfort_ring::ballot::Ballot {
     number(joined.saturating_add(1))
 }

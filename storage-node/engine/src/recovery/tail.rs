@@ -100,8 +100,8 @@ impl Recovery {
     ///
     /// A sync alone is not enough. After a failed sync, the kernel marks pages as clean although they never reached the disk.
     ///
-    /// Appending copies of the records is not enough either. A power loss would still leave unidentifiable bytes at the old
-    /// offsets.
+    /// Appending copies of the records is not enough either. A power loss could still destroy the originals. The next start could
+    /// not tell what that hole in the log had held, and would treat it as lost data.
     fn rewrite_in_place(&self, tail: &[TailRecord]) -> Result<(), EngineError> {
         let mut written = BTreeMap::new();
         for record in tail {

@@ -128,8 +128,8 @@ impl DamagedPayloads {
                 self.learn_write(record, record.location.position);
             }
             Entry::Link { target, .. } => {
-                // A link has no bytes of its own, and points at those in `target`. Count the link as a write only if the target's
-                // segment is being restored. Otherwise the index will ignore the link, so it cannot replace a damaged record.
+                // A link has no bytes of its own, and points at those in `target`. If the restore does not keep the target's
+                // segment, the index will ignore the link. Such a link replaces nothing, so do not count it as a write.
                 if kept.binary_search(&target.position.segment).is_ok() {
                     self.learn_write(record, target.position);
                 }

@@ -29,7 +29,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// Entries checked per page.
+/// The number of entries that one step of the walk checks.
 const PAGE: usize = 4_000;
 /// The approximate overhead of an entry in the file, excluding its key and state.
 const ENTRY_BYTES: usize = 100;
@@ -275,7 +275,8 @@ impl Engine {
     /// Returns `true` if the caller may skip the more thorough [`Engine::walk_index`]. That requires that all blocks are intact,
     /// and that no record is in a missing segment.
     ///
-    /// A small file always gives `false`. This scan leaves such a file in the page cache, so the walk is cheap.
+    /// A small file always gives `false`. This scan leaves such a file in the page cache, so the walk is cheap. The result is
+    /// also `false` if the disk does not spin, or if the file has the older, unaligned format.
     ///
     /// # Errors
     /// `Io` if the disk does not respond.

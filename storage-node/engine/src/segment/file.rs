@@ -28,7 +28,7 @@ const MAGIC: [u8; 8] = *b"RFSEGMNT";
 const VERSION: u32 = 1;
 const PREFIX: &str = "segment-";
 
-/// A segment file and its header. Only the newest segment's file is open for writing, and it stays open.
+/// A segment file and its header. The newest segment's file stays open for writing. The others are opened on demand.
 #[derive(Debug)]
 pub struct SegmentFile {
     pub number: u64,
@@ -110,8 +110,8 @@ impl SegmentFile {
         })
     }
 
-    /// Opens a segment and reads its header. If the header is corrupt, the first sequence number is taken as 0, which means that
-    /// the segment may hold records of any age. The records stay readable.
+    /// Opens a segment and reads its header. If the header is corrupt, the records stay readable, and `first_sequence` is set to
+    /// 0. That value is safe, because it makes compaction assume that the segment may hold records of any age.
     pub fn open(
         file: Arc<dyn DiskFile>,
         disk_id: DiskId,

@@ -99,8 +99,8 @@ pub(crate) fn read_payload(
         }
     };
 
-    // Use a single read if the record is small, or if the range starts in the payload's first frame. Otherwise read the record's
-    // head and the wanted frames separately.
+    // Use a single read if the range starts in the payload's first frame, or ends near the start of the record. Otherwise read
+    // the record's head and the wanted frames separately, to skip the bytes between them.
     let (front, payload) = if bytes_from == 0 || front_len + bytes_to <= ONE_READ_LEN {
         let mut front = read(at, front_len + bytes_to)?;
         let payload = front.split_off(front_len).slice(bytes_from..);

@@ -334,11 +334,11 @@ pub(crate) fn align_payload(fields: &mut Vec<u8>, offset: u64, payload_len: usiz
     fields.resize(fields.len() + usize::try_from(padding).unwrap_or(0), 0);
 }
 
-/// The fields of a record's head that tell a recovery how the record relates to the rest of the log.
+/// The fields of a record's head that tell crash recovery how the record relates to the rest of the log.
 #[derive(Clone, Copy)]
 pub(crate) struct LogOrder {
     pub sequence: u64,
-    /// Whether compaction has copied the record from another segment.
+    /// Whether the record is a copy of an earlier one, written by compaction, a scrub or crash recovery.
     pub is_copy: bool,
     /// The position up to which the log was synced when the record was written.
     pub synced: Position,

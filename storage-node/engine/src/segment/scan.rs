@@ -91,7 +91,7 @@ impl<'a> Scanner<'a> {
         })
     }
 
-    /// Scans from `offset` to `end`, for a segment that is being appended to. Verifies payloads and hashes chunks.
+    /// Scans from `offset` to `end`, so that concurrent appends are not seen. Verifies payloads and hashes chunks.
     pub fn up_to(segment: &'a SegmentFile, offset: u64, end: u64) -> io::Result<Self> {
         let mut scanner = Self::new(segment, offset, true)?;
         scanner.file_len = scanner.file_len.min(end);

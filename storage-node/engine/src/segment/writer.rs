@@ -49,8 +49,8 @@ const QUIET_AFTER: Duration = Duration::from_millis(50);
 /// This replaces [`QUIET_AFTER`] after a commit that held only large chunks. With that shorter time, a slow upload would trigger
 /// an update after each chunk, and each update costs a seek.
 const STREAM_QUIET_AFTER: Duration = Duration::from_millis(500);
-/// The interval between commits while uploads stream to a spinning disk. A sync costs about three seeks, so chunks should share
-/// it.
+/// The interval between commits while uploads stream to a spinning disk. Each commit's sync costs about three seeks, so the
+/// writer waits to collect several chunks for one commit.
 const STREAM_INTERVAL: Duration = Duration::from_millis(150);
 /// Room that every segment keeps for its end marker.
 const END_MARKER_ROOM: u64 = 2 * COMMIT_ALIGN;
@@ -145,8 +145,8 @@ impl Writer {
         }
     }
 
-    /// Writes the last synced position to the anchor. Errors are only logged, because a failed sync has already closed the disk
-    /// for writes.
+    /// Writes the last synced position to the anchor. Errors are only logged. After a transient error or on a full disk, the next
+    /// idle period tries again. Any other error has already closed the disk for writes.
     fn write_anchor(&self) {
         let horizon = self.store.anchor.lock().facts.horizon;
         if let Err(error) = self.store.write_anchor(horizon)
@@ -174,9 +174,9 @@ impl Writer {
         self.ask_free_bytes_now_and_then();
         // If too many changes are in memory, wait for a checkpoint.
         //
-        // Recovery must finish without a checkpoint, so it never waits. Suppose that it wrote one and then crashed. The next
-        // start would replay only the log after that checkpoint, and so skip recovery's unfinished work. Records would not be
-        // appended again, and damage would go unrecorded.
+        // Do not wait during crash recovery, because a checkpoint is unsafe until recovery has appended all its records. After
+        // another crash, the next start would replay only the log after that checkpoint. It would miss the records that were not
+        // yet appended again, and any damage that was not yet recorded.
         if !self.is_recovering && self.checkpointer.is_overrun() {
             self.checkpointer.wait_or_give_up();
         }
@@ -218,8 +218,8 @@ impl Writer {
             if chunks == commit.len() {
                 self.quiet_after = STREAM_QUIET_AFTER;
             }
-            // Write the whole commit through the page cache, so that it reaches the spinning disk in order. Mixing direct and
-            // cached writes would leave gaps, and the disk would have to seek back to fill them.
+            // Write the whole commit through the page cache, so that it reaches the spinning disk in order. Direct writes would
+            // reach the disk first, and it would have to seek back to write the cached pages between them.
             for record in commit {
                 record.item.caching = CachePolicy::Keep;
             }
@@ -357,7 +357,7 @@ impl Writer {
     /// free space. The row is large only because it also carries the key's current inline body.
     ///
     /// `free` is the disk's free space in bytes, and must be enough for an ordinary delete. If the new body is larger than the
-    /// old one, `free` must also leave room for compaction.
+    /// old row's state and body together, `free` must also leave room for compaction.
     fn is_deletion_with_room(&self, item: &QueuedRecord, free: u64) -> Result<bool, EngineError> {
         let Entry::Row { key, .. } = &item.entry else {
             return Ok(false);

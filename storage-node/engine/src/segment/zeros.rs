@@ -4,13 +4,14 @@
 //! systems the next fsync must also write the journal. Zeroing many blocks at once pays that cost once, instead of in every
 //! commit.
 
-/// The largest commit after which the writer fills the space ahead of the log with zeros.
+/// The size of the largest commit that counts as small.
 ///
-/// Later commits then overwrite existing blocks, so their syncs need not update the file system's journal. The price is that
-/// every byte is written twice, which is too much for larger commits.
+/// After a run of small commits, the writer fills the space ahead of the log with zeros. Later commits then overwrite existing
+/// blocks, so their syncs need not update the file system's journal. The price is that every byte is written twice, which for
+/// larger commits costs more than the journal.
 const SMALL_BYTES: u64 = 32 << 10;
-/// The largest commit after which zeros are written ahead on a spinning disk. It exceeds [`SMALL_BYTES`] because the zeros save
-/// more there: each write to the file system's journal costs two seeks.
+/// Replaces [`SMALL_BYTES`] on a spinning disk. Each write to the file system's journal costs two seeks there, so writing zeros
+/// ahead to avoid it pays off for larger commits too.
 const SMALL_SEEKING_BYTES: u64 = 768 << 10;
 /// After this many small commits in a row, more are likely to follow.
 const SMALL_IN_A_ROW: u32 = 16;

@@ -8,8 +8,8 @@ use ringfort_ring::invariant;
 impl Store {
     /// Durably stores `horizon` and the log's synced position in the anchor file. Does nothing if the file is up to date.
     ///
-    /// `horizon` is an upper bound on this disk's Paxos promises. The file has two slots, and this writes until both cover
-    /// `horizon`.
+    /// `horizon` is an upper bound on this disk's Paxos promises. The file has two slots, and this writes until both hold at
+    /// least `horizon`. The bound then survives damage to either slot.
     pub(crate) fn write_anchor(
         &self,
         horizon: ringfort_ring::hlc::Timestamp,
@@ -26,8 +26,8 @@ impl Store {
 
     /// Advances the synced position in both slots of the anchor file past `segment`. Call this before deleting the segment.
     ///
-    /// A recovery without an index expects the synced position to exist in the log. If a slot pointed into a deleted segment,
-    /// recovery would conclude that acknowledged records are lost.
+    /// If the index is lost, crash recovery takes the synced position from the anchor, and may have only one intact slot. If that
+    /// slot pointed into a deleted segment, recovery would conclude that acknowledged records are lost.
     pub(crate) fn anchor_past(&self, segment: u64) -> Result<(), EngineError> {
         let mut anchor = self.anchor.lock();
         let horizon = anchor.facts.horizon;

@@ -26,7 +26,7 @@ pub struct DurableRecord<'a> {
 /// How a record was applied.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ApplyOutcome {
-    /// The normal case. If the key now has two rows, the later row's ballot is at least as high as the earlier row's.
+    /// The normal case: the record is not a row, or the key's rows were written in the order of their ballots.
     InOrder,
     /// The log has two rows for this key, and the earlier row has the higher ballot. The earlier row wins unless it has been
     /// removed.
@@ -43,8 +43,9 @@ impl State {
     fn add_live(&mut self, location: &Location) {
         self.segments.change(location.position.segment, |segment| {
             segment.live_bytes += location.record_len();
-            // Advance the segment's end with each record, so that `live_bytes` does not exceed the segment's size in mid-commit.
-            // The space accounting takes any excess to be shared chunk data, and sets free space aside for it.
+            // Advance the segment's end now, rather than after the whole commit. Otherwise `live_bytes` could briefly exceed the
+            // segment's size. Such an excess normally means that several chunks share the same bytes, and makes the disk set free
+            // space aside for copying them.
             let end = location.position.offset + location.record_len();
             segment.end = segment.end.max(end);
         });

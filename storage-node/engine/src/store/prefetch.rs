@@ -65,8 +65,8 @@ fn key_of(entry: &Entry) -> Option<(ListKind, Vec<u8>)> {
 }
 
 impl Store {
-    /// Loads index entries into memory before they are used. Does nothing in a caller-driven engine, because prefetching needs
-    /// threads and real time.
+    /// Loads index entries into memory before they are used. Does nothing in a deterministic simulation (`is_driven_by_caller`),
+    /// because prefetching needs threads and real time.
     fn prefetch<'a>(
         &self,
         sorted: impl Iterator<Item = WantedEntry<'a>>,

@@ -259,7 +259,7 @@ pub(crate) fn as_slice(bound: &Bound<Vec<u8>>) -> Bound<&[u8]> {
     }
 }
 
-/// Whether the range is empty. `BTreeMap::range` panics on such bounds.
+/// Whether the range is empty. `BTreeMap::range` panics on some empty ranges, such as one that ends before it starts.
 fn is_empty_range(from: &Bound<Vec<u8>>, to: &Bound<Vec<u8>>) -> bool {
     match (from, to) {
         (Bound::Included(from), Bound::Included(to)) => from > to,

@@ -42,8 +42,8 @@ impl Arm {
 }
 
 impl SimulatedDisk {
-    /// Makes every read take `seek_time`, unless it continues the previous read. The disk reports that it spins unless
-    /// `seek_time` is zero.
+    /// Makes every read take `seek_time`, unless it was prefetched or starts shortly after the end of the previous read. The disk
+    /// reports that it spins unless `seek_time` is zero.
     pub fn set_seek_time(&self, seek_time: Duration) {
         let arm = &mut self.world.lock().arm;
         arm.seek_time = seek_time;

@@ -60,8 +60,8 @@ impl LinkAdmission {
 
         // Charge the link the full size of the bytes that it shares, and refuse it if only the disk's reserve is left.
         //
-        // This is stricter than the check for ordinary chunks. Those fill the write queue, which limits how much space they can
-        // claim at once. Links are tiny, so the queue does not limit them.
+        // Ordinary chunks may use half of the reserve, because the size of the write queue limits how much space a burst of them
+        // can take. A link is tiny in the queue, so a burst of links could claim far more.
         let len = source.location.record_len();
         if store.unclaimed_bytes() < self.claimed_bytes + len.max(store.options.reserve_bytes) {
             return Err(EngineError::Full);

@@ -19,7 +19,7 @@ impl Writer {
         let store = &self.store;
         let free = store.ask_free_bytes();
         let least = HEADER_LEN + needed + END_MARKER_ROOM;
-        // On a nearly full disk, preallocating a whole segment would starve everything else.
+        // On a nearly full disk, preallocating a whole segment would leave no space for other files, such as the index.
         let most = store.options.segment_bytes_max(free);
         let (previous, stored) = {
             let state = store.state.read();
@@ -125,8 +125,10 @@ impl Writer {
     }
 }
 
-/// Shortens a large segment by a random amount of up to a quarter. Replicas get the same writes, so with equal sizes they would
-/// all switch segments at the same moment, and no majority could commit meanwhile.
+/// Shortens a large segment by a random amount of up to a quarter.
+///
+/// A disk commits nothing while it switches segments. Replicas get the same writes, so with equal segment sizes they would all
+/// switch at the same moment, and writes would stall.
 fn with_jitter(len_bytes: u64, random: u8) -> u64 {
     const LARGE_BYTES: u64 = 16 << 20;
     match len_bytes {
