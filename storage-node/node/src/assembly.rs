@@ -58,8 +58,9 @@ pub struct OpenNode {
 impl OpenNode {
     /// Opens a node in its `folder`. `layouts` is shared by the whole process. Blocks, like [`Node::open`].
     ///
-    /// Call this before the process gets its first layout. A node that votes on layouts keeps its Paxos promises in a file. If a
-    /// layout exists before that file does, the node is assumed to have lost its promises.
+    /// Call this before the process gets its first layout. A node that votes on layouts keeps its Paxos promises in a file, which
+    /// this call creates. If the call finds a layout but no such file, the node may have voted before, so it is assumed to have
+    /// lost its promises.
     ///
     /// # Errors
     /// As [`Node::open`], and if a folder cannot be used.

@@ -58,8 +58,8 @@ pub(crate) async fn claim_disk(
         let asked = control[turn % control.len()];
         match ask(node.id(), disk, transport, asked, given_up).await {
             Ok((confirmed_at, ClaimAnswer::Taken)) => {
-                // Wait until this node has the layout that records the confirmation. A forced recovery may later build on this
-                // node's layout, and must know that the disk has started.
+                // Before the disk votes, wait until this node has the layout that records the confirmation. A forced recovery
+                // (`unsafe-recover`) may later continue from this node's layout, so that layout must include the disk's start.
                 layout_from(&mut layouts, confirmed_at).await;
                 if finish(disk, confirmed_at).await {
                     return;
@@ -87,8 +87,8 @@ pub(crate) async fn claim_disk(
                 if given_up.is_some() {
                     tokio::time::sleep(PAUSE).await;
                 }
-                // Wait for the layout in which the claim was decided. A node that was rolled back may have an older one, which
-                // lacks the partitions of newer storage classes.
+                // The reset must cover every partition, so wait for the layout in which the claim was decided. If this node was
+                // rolled back too, its own layout may lack the partitions of storage classes that were added since.
                 let layout = layout_from(&mut layouts, judged_at).await;
                 if node.is_arriving(&layout) {
                     let why = "this is an old copy of a disk, which cannot start over at a new address or in another node";

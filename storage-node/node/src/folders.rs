@@ -3,9 +3,10 @@
 //!
 //! A disk whose data is still needed is never given up silently. Two rules guard against file systems that are merely unmounted:
 //! - If a disk's folder is now empty or missing, no new disk is created there automatically. An operator must first add the
-//!   marker file [`NEW_DISK`]. Unmounting hides the marker too. The node removes the marker once the new disk is in the layout.
-//! - An unknown disk never replaces a missing disk automatically. A failed start may have created the unknown disk in the bare
-//!   mount point.
+//!   marker file [`NEW_DISK`]. The marker lies on the new file system, so it is seen only while that is mounted. The node removes
+//!   the marker once the new disk is in the layout.
+//! - A disk that is not in the layout never replaces a missing disk automatically. An earlier start may have created it in the
+//!   bare mount point, while the real disk was unmounted.
 //!
 //! For how a new disk enters the layout, see `entries` in `cluster/control`.
 
@@ -26,7 +27,8 @@ pub enum Held {
     Nothing,
     /// No disk, and an operator has marked the folder as a new disk.
     NewDisk {
-        /// Whether the operator has also declared the previous disk lost, whatever the consequences.
+        /// Whether the marker also declares the previous disk lost. That disk is then replaced even if too few other disks hold
+        /// its data.
         is_lost: bool,
     },
     /// The folder cannot be read, or holds an incomplete disk.

@@ -1,4 +1,4 @@
-//! A storage node: its disks, and the jobs that maintain them. Cheap to clone.
+//! A storage node: its disks, and the jobs that maintain them.
 
 mod arrival;
 mod compaction;
@@ -113,7 +113,7 @@ pub enum NodeStartError {
     NoDisk,
 }
 
-/// A storage node.
+/// A storage node. Cheap to clone.
 #[derive(Clone)]
 pub struct Node {
     inner: Arc<Inner>,
@@ -149,7 +149,8 @@ impl std::fmt::Debug for Node {
 }
 
 impl Node {
-    /// Opens the node's disks in parallel, and creates a disk in each empty folder. Blocks while they recover from their logs.
+    /// Opens the node's disks in parallel, and blocks while they recover from their logs. Creates a disk in each empty folder
+    /// that is not in `config.awaited`.
     ///
     /// A node that is already in the layout does not wait long for a slow disk. That disk starts serving when it is open.
     ///
@@ -165,8 +166,8 @@ impl Node {
         Self::open_on(Arc::new(of_the_system), config, environment, layout)
     }
 
-    /// As [`Node::open`], on disks that the caller supplies. Each disk needs its real folder even so, because the id of its
-    /// latest start is stored in a file there.
+    /// As [`Node::open`], but opens the disks through `open`, which may simulate them. Each disk still needs a real folder,
+    /// because the id of its latest start is stored in a file there.
     ///
     /// # Errors
     /// As [`Node::open`].
@@ -225,7 +226,7 @@ impl Node {
             .collect()
     }
 
-    /// Returns the storage engines of the open disks, for a caller that runs their work itself (see
+    /// Returns the storage engines of the open disks. A simulation needs them to run the engines step by step (see
     /// [`EngineOptions::is_driven_by_caller`](ringfort_engine::EngineOptions::is_driven_by_caller)).
     #[must_use]
     pub fn engines(&self) -> Vec<Engine> {

@@ -35,8 +35,8 @@ impl Node {
         let proof = |disk: &DiskReplica| {
             let (_, entry) = layout.disk(disk.id())?;
             let counts = entry.standing == DiskStanding::In && layout.node_of(entry.id) == former;
-            // The disk passes if the layout lists the id of the disk's current start. A forced recovery erases these ids from the
-            // layout. Without an id, ask the disk whether its start was confirmed.
+            // The disk passes if the cluster has confirmed its current start. The layout normally shows that, by listing the id
+            // of that start. A forced recovery erases these ids, so without one, use the disk's own confirmation status.
             let has_passed = entry
                 .boot
                 .map_or(disk.is_confirmed(), |it| it == disk.start().id());

@@ -65,8 +65,8 @@ async fn compact_at(disk: &DiskReplica, limiter: &RateLimiter) {
                     report::error(error);
                 }
                 report::pass_finished();
-                // The engine leaves some garbage until space is needed, and must then free it quickly. So poll more often if
-                // there is more garbage than room.
+                // The engine postpones some compaction until space runs short, and that compaction is then urgent. So poll more
+                // often if there is more garbage than room.
                 if stats.garbage_bytes > room && !has_failed {
                     500
                 } else {

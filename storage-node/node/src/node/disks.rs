@@ -473,8 +473,7 @@ impl Opener {
             (engine, RecoveryReport::default())
         };
 
-        // Write this start's id to the folder only now that the disk is open. Any earlier, another process might be using the
-        // folder.
+        // Write this start's id to the folder last. A successful open shows that no other process is using the folder.
         let start = slot
             .watchdog
             .watch(IoKind::Other, || Start::note(folder, boot));

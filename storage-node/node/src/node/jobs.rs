@@ -1,4 +1,4 @@
-//! The complete list of a node's background jobs.
+//! The background jobs that maintain a node's disks. `assembly.rs` starts them, together with the node's other jobs.
 //!
 //! Each disk has its own jobs once it is open, so a hung disk blocks only itself. Jobs that run in rounds over all disks (sweeps,
 //! garbage collection) skip such a disk.
@@ -68,7 +68,8 @@ impl Node {
         let disks = &self.inner.disks;
         let ssds = disks.iter().filter(|it| !it.engine().does_seek());
         // The default rate limits grow with the number of disks, and an SSD counts as two. While clients are active, copying
-        // slows to a minimum rate (`floor`). That rate does not grow with the disks, because it also protects the network.
+        // slows to a minimum rate (`floor`). That rate stays the same for any number of disks, because they all share one network
+        // link with the clients.
         let speed = (disks.slots().len() + ssds.count()) as u64;
         let limiter = |given: Option<u64>, per_disk: u64, weight| {
             let floor = coordinator.floor_under(given.unwrap_or(per_disk), per_disk);
@@ -290,8 +291,8 @@ impl Node {
     }
 
     async fn sweep(&self, sweeper: &Sweeper) {
-        /// Every Nth sweep examines all differences between replicas. The others skip differences that writes in progress may
-        /// explain.
+        /// Every Nth sweep examines all differences between replicas. The others examine a difference only if two comparisons
+        /// find it unchanged, because one that changes may come from a write in progress.
         const TAKES_ALL_EVERY: u64 = 10;
 
         let mut plans: BTreeMap<DiskId, SweepPlan> = BTreeMap::new();

@@ -1,4 +1,5 @@
-//! Decides when a disk checks for late writes. A late write reaches a disk after the disk has left the write's partition.
+//! Decides when a disk checks for late writes. A late write reaches a disk after the disk has left the write's partition, and so
+//! leaves data behind that must be deleted.
 //!
 //! The check has to visit every partition, so it is skipped while the disk receives no writes.
 

@@ -25,11 +25,12 @@ pub(super) struct RepairProgress {
 impl RepairProgress {
     pub(super) fn note_sweep(&mut self, layout_version: u64, has_failed: bool) {
         let now = Instant::now();
-        // The node counts as caught up after one sweep without failures, or after any two sweeps.
+        // The node has caught up once a sweep has found the writes that it missed while it was down. Assume that after one sweep
+        // without failures, or after any two sweeps.
         //
         // Two failed sweeps are enough because replicas form a ring, in which each compares itself with the next. This node's
-        // sweeps fail while the next replica is down. But by the end of the second sweep, the previous replica has compared
-        // itself with this node.
+        // sweeps fail while the next replica is down. But the previous replica sweeps at the same interval, so by then it should
+        // have found what is missing here.
         self.has_caught_up |= !has_failed || self.swept_at.is_some();
         self.swept_at = Some(now);
         let earlier = self

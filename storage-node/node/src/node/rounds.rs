@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// How long a round waits for another disk to finish, counted from the last disk that did. After that, the remaining disks are
-/// assumed to hang. A disk that is merely slow should need a tenth of this time.
+/// assumed to hang. This is ten times as long as a merely slow disk is expected to lag behind the others.
 const PATIENCE: Duration = Duration::from_secs(3_600);
 
 type Work<'a, T> = Pin<Box<dyn Future<Output = (DiskId, T)> + Send + 'a>>;

@@ -15,8 +15,8 @@ const WRITE_LAG: Duration = Duration::from_secs(10);
 
 /// Returns the time at which a newly queued chunk becomes overdue. `due` is when its repair is scheduled.
 ///
-/// A chunk that is due now is known to be damaged, and is overdue at once. Any other chunk may still be on its way from a writer,
-/// and gets `WRITE_LAG` to arrive.
+/// A repair is scheduled without delay only if no writer is about to send the chunk, for example if it is damaged. Such a chunk
+/// is overdue at once. Any other chunk may still be on its way, and gets `WRITE_LAG` to arrive.
 pub(super) fn owed_from(due: Instant) -> Instant {
     let now = Instant::now();
     if due <= now { now } else { now + WRITE_LAG }

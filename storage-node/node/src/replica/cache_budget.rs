@@ -11,7 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 const UNREAD_BYTES_MAX: u64 = 128 << 20;
 /// The size from which a new chunk counts as large, and may have to bypass the page cache.
 ///
-/// Smaller chunks are exempt. Bypassing would save a little CPU time on the write, but add about as much to every later read.
+/// Smaller chunks are exempt. If such a chunk bypassed the cache and had to be read back from the disk, all later reads of it
+/// would cost more.
 const LARGE_BYTES: u32 = 2 << 20;
 
 /// Limits how much newly written data enters the page cache while nothing is being read.

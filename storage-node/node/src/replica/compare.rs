@@ -1,7 +1,8 @@
 //! Answers the requests with which replicas compare their data. Each partition is divided into 32 leaves with their own
 //! checksums. A peer first asks for those checksums (the digest), and then lists the rows and chunks of the leaves that differ.
 //!
-//! Only durable state is reported, and only by a voting replica. A replica that has lost state must not be used for comparison.
+//! Only durable state is reported. A replica answers only while it votes, because otherwise its data may be incomplete. The
+//! exception is a restore from backups, which reads disks that do not vote.
 
 use super::{DiskReplica, node_error};
 use ringfort_engine::compare::LeafMasks;
@@ -26,8 +27,8 @@ impl DiskReplica {
         if !self.is_confirmed() {
             return ChangeCountsReply::default();
         }
-        // Two kinds of event can affect every partition: a new layout, and a change to partition metadata. Either may end this
-        // disk's membership. So count these events in every stripe's counter.
+        // Applying a layout or writing partition metadata may end this disk's membership in a partition, which peers must notice.
+        // These events are counted only for the whole disk, so add them to every stripe's counter.
         let of_all = self.inner.engine.fact_changes() + *self.adoptions().borrow();
         let of_each = self.inner.engine.digest_changes();
         ChangeCountsReply {
@@ -63,10 +64,13 @@ impl DiskReplica {
         Ok(DigestsReply { digests })
     }
 
-    /// Returns the partition's epoch if this disk votes there as the replica `to`, and otherwise `None`.
+    /// Returns the partition's epoch if this disk may answer a request that is addressed to `to`, and otherwise `None`.
     ///
-    /// A caller can skip the check by setting `to.joined` to `ANY_EPOCH`, and then gets `ANY_EPOCH` back. A restore from backups
-    /// does this to read disks that do not vote.
+    /// `to` names a disk, and the epoch in which it joined the partition. Both must match this disk, and the disk must be a
+    /// voting member that has lost none of the partition's data.
+    ///
+    /// If `to.joined` is `ANY_EPOCH`, this checks nothing and returns `ANY_EPOCH`. A restore from backups uses that to read disks
+    /// that do not vote.
     pub(super) fn votes_as(
         &self,
         to: ringfort_ring::quorum::Replica,

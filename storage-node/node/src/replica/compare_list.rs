@@ -10,8 +10,8 @@ use ringfort_wire::message::{
     After, CompareListReply, CompareListRequest, ListEntry, ListWhat, Shown,
 };
 
-/// The size limit for keeping a row in its stored form during a comparison. A row within the limit is converted to a listing
-/// entry only if it must be sent. A larger row is converted at once.
+/// The size limit for keeping a row in its stored form during a comparison. Most rows match and are never sent, so converting
+/// them to listing entries is put off. A larger row is converted at once, to limit memory use.
 const KEPT_STATE_BYTES: usize = 1_024;
 /// The number of rows to allocate room for: a client's full page of 1,000, plus one that shows whether more follow.
 const USUAL_ROWS: usize = 1_001;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The maximum number of pending deletions; beyond it, the oldest run early.
+/// The maximum number of pending deletions. Beyond it, those that are due soonest run early.
 const WAITING_MAX: usize = 1_000_000;
 /// The maximum number of object bodies that downloads can protect from deletion at once. It is far above the number of
 /// connections to all gateways.
@@ -76,7 +76,8 @@ impl Deletions {
 
     /// Runs the deletions that are due. If the node is stopping, all deletions count as due.
     ///
-    /// A chunk that a download holds is always kept. The download may continue on another gateway after this node has stopped.
+    /// A chunk that is being downloaded is kept even then. The download may run on a gateway in another process, and so outlast
+    /// this node's shutdown.
     #[boxed]
     pub(crate) async fn run_due(&self, is_stopping: bool) {
         let now = Instant::now();

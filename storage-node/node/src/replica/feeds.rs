@@ -77,8 +77,8 @@ impl DiskReplica {
         Ok(DiskFeeds {
             disk: self.id(),
             clock_ms,
-            // Check this only after the scan. If the disk has left a partition meanwhile, it may have deleted rows there, so the
-            // scan must not count as covering that partition.
+            // `votes` tells the requester which partitions the scan has covered, so compute it after the scan. If the disk left a
+            // partition during the scan, it may have deleted rows there before the scan reached them.
             votes: layout.map(|it| self.votes(it)).unwrap_or_default(),
             pending,
             mark: ChangeMark { start, count },
@@ -168,6 +168,9 @@ fn pending_events(engine: &Engine, clock_ms: u64) -> Result<Vec<PendingEvents>, 
 }
 
 /// Returns the row's partition and the time of its oldest unpublished event, or `None` if it has no such event.
+///
+/// A time more than `AHEAD_MS_MAX` after `clock_ms` comes from a wrong clock. That event could be of any age, so its time counts
+/// as 0.
 fn oldest_event(
     engine: &Engine,
     key: &RowKey,

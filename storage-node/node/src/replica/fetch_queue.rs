@@ -28,7 +28,7 @@ struct FetchQueue {
     wanted: BTreeMap<ChunkId, WantedChunk>,
     /// The chunks in `wanted`, ordered by due time, so that the next ones are found quickly even among very many.
     order: BTreeSet<(Instant, ChunkId)>,
-    /// Chunks that are damaged here, and that every other replica has reported missing.
+    /// Chunks that are damaged or missing here, and of which no other replica has an intact copy.
     nowhere: BTreeSet<ChunkId>,
     /// The chunk lists that are waiting to be read. A large object stores the list of its chunks in further chunks. This disk
     /// must read the list to learn which of the object's chunks it lacks.
@@ -95,8 +95,8 @@ impl MissingChunks {
     /// Queues a fetch for a chunk that is damaged on this disk. The other replicas are asked again, even if they lacked the chunk
     /// last time.
     pub(super) fn note_lost(&self, chunk: ChunkId) {
-        // Ignore a chunk that is already known to be lost. The other replicas keep requesting such a chunk, and each failed read
-        // calls this function. Those calls must not remove the chunk from `nowhere`.
+        // If the chunk is already known to be lost, keep it in `nowhere`. The other replicas lack it too, and keep requesting it
+        // from this disk. Each of those reads fails and calls this function, which would erase the finding again and again.
         if self.is_lost(chunk) {
             return;
         }

@@ -81,8 +81,9 @@ impl DiskReplica {
     ///
     /// The new floor must lie at least `age_ms` in the past. A more recent floor could reject writes that are in progress.
     ///
-    /// There is one exception. Suppose that a wrong clock has pushed this disk's ballots far into the future. Waiting for those
-    /// ballots to age would take too long, so the floor may rise to them at once (docs/internals/design/clocks.md).
+    /// There is one exception. Suppose that a wrong clock has dated this disk's ballots a year ahead. A tombstone can be dropped
+    /// only once the floor has reached its ballot, which would take a year. So the floor may rise to such ballots at once
+    /// (docs/internals/design/clocks.md).
     pub(crate) async fn raise_floor(
         &self,
         request: RaiseFloorRequest,
@@ -122,8 +123,9 @@ impl DiskReplica {
 
     /// Removes each given row if it still has exactly the given ballot.
     ///
-    /// The caller must first raise the partition's floor on all members. Ballots up to the floor are refused, so no delayed write
-    /// can bring a row back. As a safeguard, this disk refuses to remove a row above its own floor.
+    /// The caller must first raise the partition's floor to at least those ballots, on all members. A disk refuses ballots up to
+    /// its floor, so no delayed write can bring a removed row back. As a safeguard, this disk refuses to remove a row whose
+    /// ballot is above its own floor.
     pub(crate) async fn drop_rows(
         &self,
         request: DropRowsRequest,
@@ -271,8 +273,8 @@ impl DiskReplica {
         KeyState::decode(&row.state).ok()
     }
 
-    /// Returns up to `count` older versions of an object from this disk, newest first. They are the versions that `owner` most
-    /// likely created. `owner` is the write or multipart upload that stored a chunk.
+    /// Returns up to `count` noncurrent versions of the object `owner.key` from this disk, newest first. `owner` is the write or
+    /// multipart upload that stored a chunk, and the version that it created is likely to be among them.
     ///
     /// For a write, the search goes backwards from shortly after the write began. For a multipart upload, the search starts at
     /// the newest version.

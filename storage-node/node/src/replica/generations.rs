@@ -1,5 +1,5 @@
-//! Tracks each bucket's generation on this disk. The generation is a counter that rises when the bucket is removed or its
-//! settings change (docs/internals/design/buckets.md).
+//! Tracks each bucket's generation on this disk. The generation is a counter that rises when the bucket is removed, or when a
+//! setting that governs requests changes, such as its policy (docs/internals/design/buckets.md).
 //!
 //! When a request brings a higher generation, the disk at once starts refusing lower ones. It writes the new generation to its
 //! log, and only then answers the request. The log is written in order, so by then all earlier writes are durable or have failed.
@@ -19,7 +19,8 @@ pub(super) struct Generations {
 
 /// A lock guard that freezes the generations of all buckets. A generation is the version of a bucket's settings.
 ///
-/// A write holds this guard from its generation check until the write is queued in the log.
+/// A write holds this guard from its generation check until the write is queued in the log. Otherwise a higher generation could
+/// be stored and acknowledged in between, and the outdated write would still succeed.
 pub(super) struct Admission<'a> {
     shown: RwLockReadGuard<'a, HashMap<BucketId, Generation>>,
 }

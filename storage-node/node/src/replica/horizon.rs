@@ -1,7 +1,7 @@
 //! Maintains a disk's horizon: a durable time beyond which the disk promises no ballot (docs/internals/design/register.md).
 //!
-//! Promises are kept only in memory, so after a restart the disk refuses all ballots up to the horizon. The horizon is recorded
-//! a second in advance, so that one fsync covers many promises.
+//! Promises are kept only in memory, so a restart forgets them. To keep them even so, a restarted disk refuses all ballots up to
+//! the horizon. The horizon is recorded a second in advance, so that one fsync covers many promises.
 
 use parking_lot::Mutex;
 use ringfort_engine::{Engine, EngineError};
@@ -15,7 +15,8 @@ use tokio::time::Instant;
 
 /// How often a disk raises its horizon while it is being written to. The horizon is the disk's stored time limit on promises.
 ///
-/// The horizon rises even if no promise requires that. This way, a rolled-back snapshot can be recognised by its lower horizon.
+/// The horizon rises even if no promise requires that. The cluster remembers the horizons that a disk has reported. If the disk
+/// is rolled back to a snapshot, it then stands out by starting with a lower one.
 const RAISE_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) struct HorizonKeeper {
@@ -50,8 +51,8 @@ impl Shared {
 /// promised ballots. Blocks.
 ///
 /// The file `anchor` has two slots for the horizon. Call this if one slot is damaged. The current release writes both slots, but
-/// earlier releases wrote only one, possibly the damaged one. Their promises were limited by the clock, so the current time gives
-/// a safe horizon.
+/// earlier releases wrote only one, so the latest horizon may have been in the damaged slot alone. Those releases promised no
+/// ballot more than `max_skew_ms` ahead of the clock. So a horizon beyond `now_ms + max_skew_ms` covers all their promises.
 ///
 /// The new horizon must be durable before other nodes see it. Otherwise it could fall at the next start, and the disk would look
 /// like a rolled-back snapshot.
@@ -127,7 +128,9 @@ impl HorizonKeeper {
         self.shared.record(state.next(wanted)).await
     }
 
-    /// Whether the horizon reaches `wanted` and was raised recently, so that [`HorizonKeeper::raise_after_accept`] has nothing to do.
+    /// Whether the caller can skip [`HorizonKeeper::raise_after_accept`] for a write whose ballot has the time `wanted`.
+    ///
+    /// It can if the horizon, the disk's stored time limit on promises, is at least `wanted` and has risen within `RAISE_EVERY`.
     pub(super) fn is_up_to_date(&self, wanted: Timestamp) -> bool {
         let is_covered = self.shared.state.lock().covers(wanted);
         is_covered && self.shared.was_raised_recently()
@@ -136,8 +139,8 @@ impl HorizonKeeper {
     /// Raises the horizon to at least `wanted`, after a write was accepted. The horizon is the disk's stored time limit on
     /// promises. If it is high enough but has not risen for a second, it is raised by one tick.
     ///
-    /// The horizon must keep rising as data is written, because a lower horizon is what exposes a rolled-back snapshot. Most
-    /// writes raise the horizon with their promise, but repairs may come without a promise.
+    /// The cluster detects a rolled-back disk by a horizon that is lower than one it reported earlier. That works only if the
+    /// horizon keeps rising as data is written. Most writes raise it with their promise, but repairs may come without a promise.
     pub(super) async fn raise_after_accept(&self, wanted: Timestamp) -> Result<(), EngineError> {
         self.cover(wanted).await?;
         if self.shared.was_raised_recently() {

@@ -109,8 +109,9 @@ impl DiskReplica {
         }
 
         let engine = &self.inner.engine;
-        // The reply's horizon must be an upper limit on all promises from earlier epochs. So check the epochs first, and read the
-        // horizon afterwards. A disk that has reached the requested epoch makes no more promises in earlier ones.
+        // The new member uses the reply's `horizon` as an upper limit on the ballots that this disk promised in earlier epochs.
+        // The disk stops making such promises once it has reached the requested epoch. So check the epochs first, and read the
+        // horizon afterwards. In the opposite order, a promise made in between could exceed the reported horizon.
         let facts = request.replicas.iter().map(|(to, partition, epoch)| {
             let is_this = self.votes_as(*to, *partition) == Some(*epoch);
             is_this.then(|| {
@@ -365,8 +366,8 @@ impl DiskReplica {
         Ok(row.is_some_and(|row| row.ballot >= ballot))
     }
 
-    /// Stores a row that was copied from another disk. The replicas have already agreed on this row, so it is not refused for a
-    /// low ballot.
+    /// Stores a row that was copied from another disk, even if its ballot is too low for a new write. The row's value must
+    /// already be decided, either by a majority of the replicas or by the merge after a restore from backups.
     ///
     /// If this disk has a newer row for the key, the engine keeps the newer row.
     pub(crate) async fn copy_row(
@@ -417,8 +418,8 @@ impl DiskReplica {
     ///
     /// The disk normally keeps the rows that it can read. It starts empty in two cases:
     /// - No member of the partition survived.
-    /// - A surviving member joined before this disk did. Then this disk has not copied anything yet. Any rows here are left over
-    ///   from an earlier membership, and would bring deleted data back.
+    /// - A surviving member joined before this disk did. This disk was then still waiting to join, and has copied nothing. Any
+    ///   rows here are left over from an earlier membership, and would bring deleted data back.
     pub(crate) async fn begin_recovered(
         &self,
         layout: &Layout,
@@ -463,7 +464,8 @@ impl DiskReplica {
     /// Returns the partitions that have moved away for good but still have data on this disk, in order.
     ///
     /// Partitions that `unsafe-recover` took from this disk are left out. Their data was never copied to the new members, so this
-    /// disk may hold the last copy.
+    /// disk may hold the last copy. For the same reason, the result is empty if the cluster has given up this disk and
+    /// `unsafe-recover` has ever run.
     pub(crate) fn left_behind(&self, layout: &Layout) -> Vec<(PartitionId, PartitionFacts)> {
         let mut left = Vec::new();
         let own = layout.disk(self.id());

@@ -316,8 +316,8 @@ impl Walk {
         let is_asked = |cursor: &Cursor| cursor.is_asked.get(usize::from(shard.0)) == Some(&true);
         // Several disks may hold this key, but only one was asked to list the key's shard. Return that disk's row first.
         //
-        // Suppose that another disk's row came first, and the page ended there. The next page would start after this key, so the
-        // key would never be listed.
+        // The other disks' rows are not listed, but they do advance the listing's position. If one of them came first and the
+        // page ended there, the next page would start after this key. The key would then never be listed.
         let holds = |cursor: &Cursor| cursor.head() == Some(key);
         let asked = self.cursors.iter().position(|it| is_asked(it) && holds(it));
         let index = asked.or_else(|| self.cursors.iter().position(holds));
@@ -390,8 +390,9 @@ impl Walk {
             };
             live += usize::from(is_live);
 
-            // Only a live main row proves that a common prefix exists. The row of an older version does not, because the object's
-            // main row may say that this version has been removed.
+            // An object has a main row, and separate rows for its noncurrent versions. Only a live main row proves that a common
+            // prefix exists. A version's row does not, because it may linger after the main row has recorded the version's
+            // removal.
             let prefix = common_prefix(own, &request.prefix, request.delimiter.as_deref())
                 .filter(|_| is_live && version.is_none())
                 .map(str::to_owned);

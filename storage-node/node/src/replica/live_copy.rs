@@ -13,7 +13,9 @@ use std::time::UNIX_EPOCH;
 const NOTE: &str = "member/running";
 /// An empty file whose creation time reveals whether the disk's folder was copied.
 ///
-/// The file is recreated at every start and stop. This also exposes a backup that is copied back over the original folder.
+/// The file is recreated at every start and stop. Copying a backup over the original folder may preserve the existing file's
+/// creation time. But the file has been recreated since the backup, so that time no longer matches the one in the backup's
+/// `NOTE`.
 const WITNESS: &str = "member/witness";
 
 /// Returns a file's creation time as text, if the file system records it. A file system snapshot preserves that time, but copying
@@ -32,8 +34,8 @@ pub(super) fn is_live_copy(disk: &Path) -> bool {
 
 /// Records in the file `NOTE` whether the disk is running.
 ///
-/// When the disk stops, the file is emptied, not deleted. Some backup tools never delete files, so their backup would keep saying
-/// that the disk is running.
+/// When the disk stops, the file is emptied, not deleted. Some tools update a backup without ever deleting files from it. They
+/// would keep the old `NOTE`, which says that the disk is running.
 pub(super) fn note_running(disk: &Path, is_running: bool) {
     let write =
         |name: &str, bytes: &[u8]| file::write_durably(&disk.join(name), bytes, Secrecy::Plain);

@@ -1,8 +1,8 @@
 //! Tracks which partitions this disk is a member of, and whether it votes in each. To *vote* is to take part in reads and writes.
 //!
-//! A partition's *epoch* is a number that rises when its members change (docs/internals/design/moves.md). Every request carries
-//! an epoch. The disk writes a new epoch to its log before serving it, and then refuses older epochs. During that write, the
-//! membership is *closed* and requests wait.
+//! A partition's *epoch* is a number that rises when its members change (docs/internals/design/moves.md). Reads and writes carry
+//! the epoch that their sender knows. The disk writes a new epoch to its log before serving it, and then refuses older epochs.
+//! During that write, the membership is *closed* and requests wait.
 //!
 //! The log is written in order. So all writes of the old epoch are durable before the first reply in the new epoch. Otherwise a
 //! new member could copy the partition, and miss a write that was still queued.
@@ -67,7 +67,8 @@ enum Standing {
 pub(super) struct LockedMemberships<'a>(RwLockReadGuard<'a, PartitionMap<Membership>>);
 
 impl LockedMemberships<'_> {
-    /// Returns the partition's current epoch. Fails unless this disk votes there now as the replica `to`.
+    /// Returns the partition's current epoch. Fails unless this disk votes there now, and a request addressed to `to` is meant
+    /// for it. For that, `to` must name this disk and the epoch in which it last joined the partition.
     pub(super) fn epoch_of(&self, to: Replica, partition: PartitionId) -> Result<Epoch, NodeError> {
         let not_member = |why: &str| {
             Err(NodeError::new(
@@ -168,8 +169,8 @@ impl Members {
                         .is_none_or(|old| old.epoch <= membership.epoch),
                     "the epoch of partition {partition} must not fall"
                 );
-                // `next` may be stale: this disk may have finished joining the partition meanwhile. In that case, grant the vote
-                // here. `open` normally grants it, but is not called a second time.
+                // This disk may have finished joining the partition since `next` was computed. `open` has then been called on the
+                // map that `next` is about to replace, and is not called again. So grant the vote in `next` too.
                 let has_joined =
                     || engine.partition(*partition).joined == membership.replica.joined;
                 if membership.standing == Standing::New && has_joined() {
@@ -225,8 +226,8 @@ impl Members {
     pub(super) fn open(&self, partition: PartitionId, epoch: Epoch, replica: Replica) -> bool {
         let mut memberships = self.memberships.write();
         let membership = memberships.get_mut(&partition);
-        // The partition must still be in `epoch`, the epoch in which the disk began to join. The exception is a disk that has
-        // merged restored backups, which may start voting in any epoch.
+        // The disk has prepared its join for `epoch`, so it may vote only if the partition is still in that epoch. The exception
+        // is a disk that has joined by merging restored backups, because that merge is valid in any epoch.
         let membership = membership.filter(|it| it.epoch == epoch || merges(replica.joined));
         match membership.filter(|it| it.replica == replica) {
             Some(membership) if membership.standing == Standing::New => {
@@ -301,7 +302,8 @@ impl Members {
             .collect()
     }
 
-    /// Returns the partition's current epoch. Fails unless this disk votes there now as the replica `to`.
+    /// Returns the partition's current epoch. Fails unless this disk votes there now, and a request addressed to `to` is meant
+    /// for it. For that, `to` must name this disk and the epoch in which it last joined the partition.
     pub(super) fn epoch_of(&self, to: Replica, partition: PartitionId) -> Result<Epoch, NodeError> {
         self.memberships().epoch_of(to, partition)
     }
@@ -324,8 +326,8 @@ impl Members {
 
     /// Whether this disk should fetch the partition's chunks when it finds them missing.
     ///
-    /// A new member should not fetch until it votes. It will copy all chunks anyway. Also, the partition's move may be cancelled
-    /// before then, and nothing would ever delete the fetched chunks.
+    /// A new member should not fetch until it votes. It will copy all chunks anyway. Also, a disk cleans up only partitions that
+    /// it has once joined. If the move were cancelled before the join, the fetched chunks would stay behind.
     pub(super) fn keeps_chunks(&self, partition: PartitionId) -> bool {
         let memberships = self.memberships.read();
         let membership = memberships.get(&partition);
@@ -404,11 +406,11 @@ pub(crate) struct Basis {
     /// The number of layouts that the disk has applied.
     ///
     /// `fact_changes` alone is not enough. It rises when partition metadata is written, but the memberships in memory change a
-    /// moment later.
+    /// moment later. A result that was computed in between would never be seen as outdated.
     adopted: u64,
 }
 
-/// A disk's progress in the partitions in which it is a new member.
+/// The moving partitions that a disk has copied (`synced`) or is still copying (`learning`), and the partitions that it has lost.
 #[derive(Debug, Default)]
 struct Progress {
     synced: Vec<(DiskId, PartitionId, Epoch)>,

@@ -134,8 +134,8 @@ impl DiskReplica {
         count
     }
 
-    /// Fetches some of the missing chunks that are due, and returns whether there were any. Does nothing while the disk is
-    /// full, because the other replicas would then send the same chunks again and again.
+    /// Fetches some of the missing chunks that are due, and returns whether there were any. Does nothing while the disk has no
+    /// room for them. Storing them would fail, so the other replicas would have to send the same chunks again and again.
     pub(crate) async fn fetch_missing(
         &self,
         transport: &dyn Transport,
@@ -393,7 +393,7 @@ impl DiskReplica {
         })
     }
 
-    /// Whether a chunk is damaged here and every other replica has reported it missing.
+    /// Whether a chunk is damaged or missing here, and repair has found no intact copy on any other replica.
     pub(crate) fn is_nowhere_else(&self, chunk: ChunkId) -> bool {
         self.inner.missing.is_nowhere_else(chunk)
     }

@@ -94,7 +94,7 @@ impl DiskReplica {
     /// Wraps an opened disk. Blocks.
     ///
     /// # Errors
-    /// If the disk does not accept writes.
+    /// If the disk's `anchor` file is partly damaged, and cannot be rewritten.
     pub(crate) fn new(
         engine: Engine,
         recovery: RecoveryReport,
@@ -107,8 +107,9 @@ impl DiskReplica {
             cover_bad_slot(&engine, environment.now_ms(), max_skew_ms)?;
         }
 
-        // After a restore, `mark.rows` lists this disk's partitions. The list comes from the backup's layout file, which may be
-        // older or newer than the backup's log. Keep only the entries that match the log.
+        // After a restore, `mark.rows` lists the partitions of which this disk was a full member. The list comes from the
+        // backup's layout file, which may have been copied earlier or later than the data. So keep an entry only if the engine
+        // has stored the same epochs for that partition.
         start.mark.lock().rows.retain(|partition, past| {
             let facts = engine.partition(*partition);
             !start.was_restored || (facts.epoch, facts.joined) == (past.epoch, past.joined)
@@ -229,8 +230,8 @@ impl DiskReplica {
 
     /// Whether the disk may have lost acknowledged data. Such a disk must never serve again under the same id.
     ///
-    /// This is the only permanent fault. The others in [`DiskReplica::why_out_of_service`] may be fixed by a restart, or with
-    /// help from other disks.
+    /// This is the only permanent fault. The others in [`DiskReplica::why_out_of_service`] may be fixed by a restart, or by
+    /// refilling the disk from other disks.
     pub(crate) fn is_lost(&self) -> bool {
         self.inner.engine.stats().is_lost
     }
@@ -307,8 +308,10 @@ impl DiskReplica {
         self.inner.members.adoptions()
     }
 
-    /// Returns how many more milliseconds this disk will refuse new writes after its restart. It has forgotten its promises, so
-    /// it refuses every ballot that it could have promised before.
+    /// Returns how many more milliseconds this disk will refuse all ballots after its restart.
+    ///
+    /// The disk has forgotten its promises, so it refuses every ballot that it could have promised before. It also refuses
+    /// ballots too far ahead of its clock. Until the clock has advanced, these two rules may leave no acceptable ballot.
     pub(crate) fn horizon_wait_ms(&self) -> u64 {
         let now_ms = self.inner.environment.now_ms();
         self.inner.horizon.wait_ms(now_ms, self.inner.max_skew_ms)
@@ -332,8 +335,8 @@ impl DiskReplica {
 
     /// Runs one step of compaction, whose work is limited by `max_bytes`.
     pub(crate) async fn compact(&self, max_bytes: u64) -> Result<CompactReport, EngineError> {
-        /// How long after a backup the disk expects another one (35 days). During that time, compaction keeps freeing space. The
-        /// space is needed because no file can be deleted while a backup runs.
+        /// How long after a backup the disk expects another one (35 days). Compaction cannot free space while a backup runs. So
+        /// during these days it frees space early, instead of waiting until space runs short.
         const NEXT_PIN_WITHIN_MS: u64 = 35 * 86_400_000;
         let now_ms = self.inner.environment.now_ms();
         let pin = self.engine().check_pin(now_ms).await?;
@@ -422,8 +425,10 @@ impl DiskReplica {
         words
     }
 
-    /// Collects the state of the partition and bucket that a request is checked against. Fails unless this disk currently votes
-    /// in the partition as the replica `to`.
+    /// Collects the state of the partition and bucket that a request is checked against.
+    ///
+    /// Fails unless this disk currently votes in the partition, and the request is meant for it. For that, `to` must name this
+    /// disk and the epoch in which it last joined the partition.
     fn guard(
         &self,
         to: Replica,

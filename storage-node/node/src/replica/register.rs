@@ -215,8 +215,9 @@ impl DiskReplica {
             // This cannot happen: a queued Accept is always marked as pending, and the key has stayed locked. Fail rather than
             // guess.
             (Accepting::AlreadyQueued, None) => return Err(unavailable()),
-            // Write only one Accept per key at a time. Suppose that two were in flight, and the second failed quickly. The key
-            // would no longer be marked as pending, so the next Prepare would overlook the first Accept.
+            // Write only one Accept per key at a time, because a key tracks only one as pending. A second would replace the first
+            // there. If the second then failed quickly, nothing would be pending, and the next Prepare would overlook the first,
+            // which may still become durable.
             (Accepting::Append, Some(earlier)) => return Ok(AdmissionOutcome::Behind(earlier)),
             (Accepting::Append, None) => {}
         }
@@ -282,8 +283,8 @@ impl DiskReplica {
     /// Raises the disk's horizon after an Accept, in the background. The horizon is the disk's stored time limit on promises. One
     /// disk write per second is enough for all Accepts.
     ///
-    /// The horizon must keep rising as data is written, because a lower horizon is what exposes a rolled-back snapshot. Most
-    /// writes raise the horizon with their promise, but repairs may come without a promise.
+    /// The cluster detects a rolled-back disk by a horizon that is lower than one it reported earlier. That works only if the
+    /// horizon keeps rising as data is written. Most writes raise it with their promise, but repairs may come without a promise.
     async fn cover_accepted(self, ballot: Ballot) {
         if let Err(error) = self.inner.horizon.raise_after_accept(ballot.time).await {
             tracing::warn!(%error, "cannot raise the promise horizon above what was accepted");
@@ -399,8 +400,8 @@ enum Wait {
     Horizon,
 }
 
-/// Returns the earliest time at which `state` may be accepted, or 0 for any time. A state has such a time if it is valid only
-/// after an object lock has expired.
+/// Returns the earliest time at which `state` may be accepted, or 0 for any time. For example, a state that deletes a locked
+/// object version must not be accepted before the lock has expired.
 ///
 /// States in the oldest format cannot hold this time, so they are not decoded.
 fn not_before_ms(key: &RowKey, state: &[u8]) -> u64 {

@@ -194,8 +194,8 @@ impl Shard {
         }
         entry.tell_changed();
         let durable = if done.is_ok() { ballot } else { Ballot::ZERO };
-        // Drop the entry, unless that would lower the key's promise. Without an entry, the promise is the higher of two ballots:
-        // that of the stored row, and `forgotten`.
+        // Drop the entry, unless it has a promised or withdrawn ballot that would be lost. Without an entry, the key's promise is
+        // the higher of two ballots: that of the stored row, and `forgotten`, the highest evicted promise.
         let promised = entry.promised;
         let highest = promised.max(entry.withdrawn);
         if entry.pending.is_none() && highest <= durable.max(self.forgotten) {

@@ -42,14 +42,14 @@ pub(crate) struct Start {
     was_old_copy: AtomicBool,
     was_live_copy: bool,
     pub(crate) mark: Mutex<RestoreMark>,
-    /// Whether this is the disk's first start since it was restored from a backup.
+    /// Whether, at this start, the disk had been restored from a backup and had applied no layout since.
     pub(crate) was_restored: bool,
 }
 
 /// Whether the cluster has allowed a disk to serve since it started.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum StartStanding {
-    /// The cluster has not yet confirmed that the disk is up to date, and not an outdated copy such as a rolled-back snapshot.
+    /// The cluster has not yet confirmed that this is the newest copy of the disk, rather than a rolled-back snapshot or a clone.
     Asking,
     /// The start is confirmed, so the disk may vote.
     Confirmed,
@@ -202,9 +202,9 @@ impl Start {
 
 /// Makes room in the list of unconfirmed starts, by dropping entries from the middle.
 ///
-/// The cluster may in fact have confirmed some of these starts, if its replies were lost. The disk must not forget the last such
-/// start. The list grows long during an outage of the cluster, when nothing is confirmed. So the start that matters came before
-/// or after the outage, and is near one end of the list.
+/// The cluster may in fact have confirmed some of these starts, if its replies were lost. If the disk forgot the last such start,
+/// it would be mistaken for a rolled-back snapshot. The list grows long during an outage of the cluster, when nothing is
+/// confirmed. So the start that matters came before or after the outage, and is near one end of the list.
 fn thin(unfinished: &mut Vec<BootId>) {
     if let Some(surplus) = (unfinished.len() + 1).checked_sub(UNFINISHED_MAX) {
         let from = (unfinished.len() - surplus) / 2;

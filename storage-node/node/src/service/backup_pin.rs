@@ -1,5 +1,5 @@
-//! Handles requests to create, show or remove a backup pin, on all of the node's disks at once. A pin keeps a disk's files from
-//! being deleted while a backup copies them.
+//! Handles requests to create, show or remove a backup pin, or to free space for one, on all of the node's disks at once. A pin
+//! keeps a disk's log segments unchanged while a backup copies them.
 
 use crate::node::{Node, make_room};
 use futures_util::future::join_all;

@@ -32,7 +32,8 @@ pub(super) async fn store_chunk(
 
 /// Whether the gateway that writes a chunk would later read it from this replica. Only then is the chunk worth caching here.
 ///
-/// A gateway in this process prefers to read from this node's disks.
+/// Of an erasure-coded chunk, a gateway normally reads only the data fragments. Otherwise it reads from the replica with the
+/// lowest `read_rank`. A gateway in this process prefers this node's disks.
 fn is_read_here(node: &Node, writer: &Peer, request: &StoreChunkRequest) -> bool {
     if let Some(id) = PieceId::parse(request.chunk.id.0)
         && let Piece::Fragment(index) = id.piece()

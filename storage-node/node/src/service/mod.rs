@@ -79,7 +79,7 @@ impl Service for Node {
         Box::pin(Account::scope(share, percent_of(share, by), async move {
             let answer = work.await;
             // Throttle background work: delay the reply while that work is over its share of disk time. If the wait times out,
-            // the next request serves the rest of the delay.
+            // the work is still over its share, so the next reply is delayed too.
             let _ = timeout_at(latest, next_turn()).await;
             answer
         }))
@@ -105,8 +105,8 @@ fn withdraw(node: &Node, request: &WithdrawRequest) -> Answer {
 
 async fn read(node: Node, request: ReadRequest) -> Answer {
     let disk = node.disk(request.to.disk)?;
-    // Count only clients' reads as use, which keeps the disk from spinning down. Background jobs and health reports read system
-    // rows all the time, but those come from memory.
+    // `note_use` keeps the disk from spinning down, so skip it for internal buckets (those that may use the reserve). Background
+    // jobs and health reports read those all the time, but from memory.
     if request.wants_body && !request.key.bucket.may_use_reserve() {
         disk.engine().note_use();
     }
@@ -316,8 +316,8 @@ fn sync_status(node: &Node) -> SyncStatusReply {
             if disk.is_confirmed() {
                 disk.sync_status(&layout, &mut reply);
                 if is_closed {
-                    // This disk has failed, so do not report any partition as copied to it. Otherwise that partition's move could
-                    // complete.
+                    // This disk is out of service, so do not report any partition as copied to it. Otherwise that partition's
+                    // move could complete, and leave the partition depending on a copy that is unusable.
                     reply.synced.retain(|(of, ..)| *of != disk.id());
                 }
                 reply.horizons.push((disk.id(), disk.promised_up_to()));
