@@ -168,8 +168,8 @@ pub fn apply(layout: &Layout, change: &LayoutChange) -> Result<Layout, LayoutErr
         check_room(layout, &next)?;
     }
 
-    // Save the previous weights, so that an abort can restore them. Skip this for an abort itself, or a second abort would undo
-    // the first.
+    // Save the previous weights, so that an abort can restore them. An abort itself saves nothing. Otherwise it would save the
+    // rejected weights, and a second abort would bring them back.
     if !change.aborts() && changes_weights(layout, &next) {
         for disk in &mut next.disks {
             let before = layout

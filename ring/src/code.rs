@@ -12,8 +12,8 @@ const PARITY_MAX: u8 = 8;
 ///
 /// Invariants: k is at least 2, m is 1 to 8, and there are at most [`Code::WIDTH_MAX`] fragments.
 ///
-/// Also, m is at most k. This ensures that asking any k of a partition's disks finds at least one fragment of every acknowledged
-/// chunk.
+/// Also, m is at most k, so that listing any k of a partition's disks finds every chunk that was acknowledged as fragments. Such
+/// a chunk is on more than k disks, and the listing leaves out only m.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(try_from = "(u8, u8)", into = "(u8, u8)")]
 pub struct Code {

@@ -16,7 +16,8 @@
 //! - Settling also needs promises from a quorum of the reported layout. None of them may report a higher ballot. Suppose that a
 //!   proposer was paused while the control set changed. Without this rule, it could overwrite what the new set has chosen since.
 //! - A new proposal likewise needs promises from a quorum of the proposed layout. Suppose that the proposed control set is
-//!   unreachable. If even one node accepted that layout, it could never be settled, and would block all further changes.
+//!   unreachable, and one node accepts the layout. Every proposer that finds it there must settle it first, which needs the
+//!   unreachable set. That would block further changes.
 //! - An Accept needs a quorum of the base and a quorum of the new layout. Any two successors of a base share a set with the base
 //!   and with each other ([`check_successor`]). So the quorums of neighbouring versions intersect.
 //!

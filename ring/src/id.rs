@@ -92,7 +92,8 @@ pub struct Epoch(pub u64);
 )]
 pub struct Era(pub u32);
 
-/// The version number of a bucket's settings. Every change that affects how requests are handled raises it.
+/// The version number of a bucket's settings. Every change that affects how requests are handled raises it, including taking a
+/// snapshot and removing the bucket.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Debug, Default,
 )]

@@ -122,8 +122,8 @@ pub struct DiskEntry {
     /// A random id that reveals whether the disk was rolled back, for example to a backup. `None` if the disk has not started
     /// yet.
     ///
-    /// The disk generates and stores a new id at each start. The layout records the id when the disk is admitted to vote. A disk
-    /// that does not know the recorded id must have been rolled back.
+    /// The disk generates and stores a new id at each start. The layout records the id when the disk is admitted to vote. A
+    /// backup from before that start lacks the id. So a disk that does not know the recorded id must have been rolled back.
     pub boot: Option<BootId>,
     /// The layout version at which the cluster last stopped trusting this disk's data, or 0 if that never happened. A typical
     /// cause is that the disk was rolled back to a backup.
@@ -349,8 +349,9 @@ impl Layout {
     /// Returns the members that must copy a moving partition before the move may end. The list is empty if the partition is not
     /// moving.
     ///
-    /// Normally only the joining members must copy. But if the number of members changes, a new majority might not overlap an old
-    /// one. Then the members that stay must copy too (docs/internals/design/moves.md).
+    /// Normally only the joining members must copy. If the number of members changes, the members that stay must copy too
+    /// (docs/internals/design/moves.md). For example, when three members shrink to one, the remaining member may have missed a
+    /// write that the other two acknowledged.
     #[must_use]
     pub fn syncing_members(&self, partition: PartitionId) -> Vec<Replica> {
         match self.row(partition).map(|row| &row.members) {
@@ -416,8 +417,8 @@ impl Layout {
     /// Whether every partition on `disk` could be rebuilt from its other members. That takes a majority, or k members with a k+m
     /// erasure code. Otherwise giving up the disk loses data, which a person must decide.
     ///
-    /// Storage classes with one replica are ignored. Every disk holds the only replica of some of their partitions, so counting
-    /// them would mean that no lost disk could ever be replaced.
+    /// Storage classes with one replica are ignored, because their partitions can never be rebuilt. Such a class usually has
+    /// partitions on every disk. If they counted, the result would always be false, and no lost disk could be replaced.
     #[must_use]
     pub fn can_lose(&self, disk: DiskId) -> bool {
         self.can_lose_beside(disk, |_, _| false)

@@ -81,8 +81,9 @@ pub fn chunk_term(id: [u8; 16]) -> Term {
 
 /// Returns the multiplier for fragment number `index` of a chunk. A fragment adds `chunk_hash * factor` to its disk's checksum.
 ///
-/// The factors let two disks compare checksums although they hold different fragments. Suppose that disks A and B hold fragments
-/// of the same chunks. Then `checksum_a * factor_b == checksum_b * factor_a`.
+/// Two disks can still compare checksums although they hold different fragments. If disks A and B hold fragments of the same
+/// chunks, each checksum is the same sum of hashes times that disk's factor. So `checksum_a * factor_b` must equal `checksum_b *
+/// factor_a`.
 ///
 /// Every factor is odd, so that the wrapping multiplication loses no information.
 #[must_use]

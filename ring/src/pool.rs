@@ -30,7 +30,7 @@ pub use remove::remove_empty;
 pub struct PoolId(pub u8);
 
 impl PoolId {
-    /// Returns the erasure-coded pool whose number is encoded in a chunk or fragment id, or `None` for a replicated chunk.
+    /// Returns the erasure-coded pool whose number is encoded in a chunk or fragment id, or `None` if the chunk is in no pool.
     #[must_use]
     pub fn of_chunk(id: [u8; 16]) -> Option<Self> {
         PieceId::parse(id).map(|id| Self(id.pool()))

@@ -97,10 +97,10 @@ impl QuorumRule {
 
     /// Whether a majority may have accepted some value. The callback `may` answers that question for a single member.
     ///
-    /// During a move, only the old members are counted. A majority of them was enough to choose the value before the move began.
+    /// During a move, only the old members are counted. The value may date from before the move, when their majority was enough.
     ///
-    /// `full` is the number of replicas that the partition should have. With fewer members than that, the result is always true:
-    /// `unsafe-recover` has removed members that may have accepted the value.
+    /// `full` is the number of replicas that the partition should have. With fewer members than that, the result is always true.
+    /// `unsafe-recover` may have removed the missing members, and they may have been the majority that accepted the value.
     #[must_use]
     pub fn may_have_chosen(&self, full: usize, mut may: impl FnMut(Replica) -> bool) -> bool {
         let count = self.old.iter().filter(|replica| may(**replica)).count();

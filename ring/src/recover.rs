@@ -51,11 +51,12 @@ pub fn is_recovered(era: Era, row: &Row) -> bool {
     era > Era(0) && row.epoch == Epoch(first_version(era)) && !is_merged
 }
 
-/// Whether a replica that has never voted may start without first copying the partition from the other members. Only a replica
-/// that `unsafe-recover` appointed as a voter may do so.
+/// Whether a replica that has never voted may start without first copying the partition from the other members.
 ///
-/// A move or a second recovery may begin before such a replica has started. The replica may then still skip the copying, because
-/// the partition cannot make progress without its vote.
+/// Only a replica that `unsafe-recover` appointed as a voter may do so. An ordinary move makes a replica a voter only after it
+/// has copied. So a voter that has not started yet must have been appointed.
+///
+/// That still holds if a move or a second recovery has begun since, because neither can proceed without this replica's vote.
 #[must_use]
 pub fn may_begin_alone(layout: &Layout, row: &Row, replica: Replica) -> bool {
     // Round the partition's epoch down to the version that the preceding `unsafe-recover` created. This is 0 if there was none.
@@ -396,7 +397,8 @@ fn judge(
     // The old members have lost their majority. Stop any move, and continue with survivors from both the old and the new members.
     //
     // This is necessary even if the new members still have a majority. A write made during the move may survive only on new
-    // members. Finishing or aborting the move in the normal way would miss that write, because both rely on the old members.
+    // members. Continuing the move would miss that write, because a move copies only from the old members. Aborting it would
+    // discard the new members' data.
     let is_new = old_left.is_empty() && !new_left.is_empty();
     let mut survivors = old_left;
     for member in new_left {

@@ -19,8 +19,8 @@ const START_OF_2026_MS: u64 = 1_767_225_600_000;
 
 /// Returns the lowest era that a restore from backups may use: the number of minutes since the start of 2026.
 ///
-/// The era is a counter that every recovery or restore must raise. A backup cannot know how far it rose after the backup was
-/// taken, so the clock supplies a higher value.
+/// The era is a counter that every recovery or restore must raise. The cluster may have used further eras after the backup was
+/// taken, and the backup does not record them. An era that is taken from the clock avoids reusing one of those.
 pub fn earliest_era(now_ms: u64) -> Era {
     let minutes = now_ms.saturating_sub(START_OF_2026_MS) / 60_000;
     Era(u32::try_from(minutes).unwrap_or(u32::MAX / 2))
@@ -93,14 +93,17 @@ pub struct PartitionCopy {
 
 /// Chooses the restored disks whose data is merged to rebuild a replicated partition. Removes all other disks from `copies`.
 ///
-/// A former member of the partition can be left out if a majority of the members were backed up after its departure.
+/// A former member of the partition is left out if a majority of the members were backed up after it left. That majority has
+/// every write from before then. The former member could only add stale data, such as keys that were deleted since.
 pub fn choose_copies(members: &[Replica], copies: &mut Vec<PartitionCopy>) {
     let member = |copy: &PartitionCopy| members.iter().find(|it| it.disk == copy.disk);
     let has_merged = |copy: &PartitionCopy| member(copy).is_some_and(|it| it.joined == copy.joined);
     if copies.iter().any(has_merged) {
-        // One member has already merged the restored data. That member holds every key, and has already checked for deleted keys,
-        // so clear `past` to skip that check. Also ignore disks that are not members, because they may be discarding the
-        // partition by now.
+        // One member has already merged the restored data, so it holds every key. Ignore disks that are not members, because they
+        // may be discarding the partition by now.
+        //
+        // That member has also checked which keys may have been deleted. Clearing `past` turns that check off (see
+        // `is_perhaps_deleted`).
         copies.retain(|copy| member(copy).is_some());
         copies.iter_mut().for_each(|copy| copy.past = None);
     }
@@ -121,8 +124,8 @@ pub fn choose_copies(members: &[Replica], copies: &mut Vec<PartitionCopy>) {
 /// A delete leaves a tombstone, but tombstones are dropped in time. Dropping one raises the disk's `floor` to at least the
 /// tombstone's ballot, and leaves no other trace. So the key is suspect if some voting member's floor exceeds both of these:
 ///
-/// - every ballot in `held`;
-/// - the floor of every disk in `held`.
+/// - every ballot in `held`, because the delete would have come after those writes;
+/// - the floor of every disk in `held`, because those disks would have been backed up before the delete.
 pub fn is_perhaps_deleted(copies: &[PartitionCopy], held: &[(Ballot, DiskId)]) -> bool {
     let holds = |copy: &&PartitionCopy| held.iter().any(|(_, disk)| *disk == copy.disk);
     let floors = copies.iter().filter(holds).map(|copy| copy.floor);

@@ -141,7 +141,7 @@ impl Space {
     /// Returns the space to set aside on the destination disk while a partition moves.
     ///
     /// Partitions grow while they move, so this is twice `needed_bytes`. The margin matters because a disk receives many
-    /// partitions at once. If the disk filled up, none of those moves could finish.
+    /// partitions at once. If it filled up halfway, it would hold a part of each, and none of the moves could finish.
     ///
     /// Previews assume no growth, and use `needed_bytes` as it is.
     pub(crate) fn committed_bytes(&self, partition: PartitionId) -> u64 {

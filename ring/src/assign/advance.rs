@@ -3,8 +3,9 @@
 //! A moving partition has an old and a new set of members, and its row in the layout is `Joint`. A disk that is in both sets
 //! keeps its `Member::joined`, so it remains the same replica.
 //!
-//! Every write that succeeds during a move is on a majority of the old members. So the new members can safely be replaced at any
-//! time. Replacing them is like reverting the move and starting another, but takes only one layout version.
+//! Every write that succeeds during a move is on a majority of the old members, so no such write depends on the new members. They
+//! can therefore be replaced at any time. That is like reverting the move and starting another, but takes only one layout
+//! version.
 //!
 //! Only a limited number of partitions move at a time. Moves start in this order:
 //!
@@ -132,8 +133,9 @@ pub fn advance_around(
 /// Returns the next layout, with stuck moves reverted, or `None` if there is no move to revert. [`advance_around`] can then
 /// restart those moves towards other disks.
 ///
-/// A stuck move is kept if too few of the partition's old members are reachable. Another destination could not copy from those
-/// members either. And if the old members are lost for good, `unsafe-recover` needs the data on the new members.
+/// A stuck move is kept if too few of the partition's old members are reachable. Reverting would not help, because another
+/// destination could not copy from those members either. It could also do harm: if the old members are lost for good,
+/// `unsafe-recover` needs whatever the present destination has copied.
 #[must_use]
 pub fn give_way(layout: &Layout, limits: &Limits<'_>, obstacles: &Obstacles) -> Option<Layout> {
     let stepper = Stepper::new(layout, limits, obstacles);
@@ -269,8 +271,8 @@ impl<'a> Stepper<'a> {
 
     /// Whether the move from `old` to `new` retries a destination disk on which this partition stalled before.
     ///
-    /// Such a move gets no additional destination. If the disk stalled again, the whole move would be reverted, wasting the
-    /// transfer to the additional destination.
+    /// While such a move runs, the caller adds no second destination to it, even to replace a lost member. A move can only be
+    /// reverted as a whole. So if the first disk stalled again, the transfer to the second would be wasted too.
     fn is_retrying(&self, row: usize, old: &[Member], new: &[Member]) -> bool {
         let mut coming = new.iter().filter(|member| !old.contains(member));
         coming.any(|member| self.has_stalled(row, member) && !self.is_gone(row, member))
@@ -278,7 +280,8 @@ impl<'a> Stepper<'a> {
 
     /// Whether a partition's move counts against [`Limits::joint_max`], the limit on concurrent moves.
     ///
-    /// A move that stalled recently is exempt. Otherwise it could stall again and keep other moves from starting.
+    /// The move does not count if a transfer of this partition stalled recently. Such a move is likely to stall again. If it
+    /// counted, a few stalled moves could use up the limit, and no healthy move could start.
     fn counts_against_limit(&self, row: usize) -> bool {
         !self.obstacles.failed_moves.has_stalled(partition(row))
     }
@@ -317,8 +320,9 @@ impl<'a> Stepper<'a> {
     /// Whether partition number `row` cannot move because too few of its members are reachable. Applies only to the partitions of
     /// storage classes and erasure-coded pools.
     ///
-    /// Such a partition must not count against the limit on concurrent moves. Suppose that a class has one replica, and a node is
-    /// unreachable. That node's partitions could otherwise use up the limit, and block all repairs.
+    /// Such a move must not count against the limit on concurrent moves. Suppose that a class has one replica, and a node becomes
+    /// unreachable. The moves away from that node have nothing to copy from, so they cannot finish. If they counted, they could
+    /// use up the limit, and no repair could start.
     fn is_class_silent(&self, row: usize, members: &[Member]) -> bool {
         let standard = usize::try_from(self.layout.standard_partitions()).unwrap_or(usize::MAX);
         let answering = members.iter().filter(|member| !self.is_silent(member));
@@ -401,8 +405,8 @@ impl<'a> Stepper<'a> {
         wanted.iter().copied().filter(move |disk| !has(*disk))
     }
 
-    /// Returns the partition's membership with its unusable members replaced, and nothing else changed. Returns `None` if all
-    /// members are usable, or if there is no replacement.
+    /// Returns the partition's membership with its unusable members replaced, or just removed if it has more replicas than it
+    /// needs. Usable members stay. Returns `None` if all members are usable, or if there is no replacement.
     ///
     /// For a moving partition, `old` lists the members from before the move and `present` the members that it is moving to.
     /// Otherwise both list the current members.

@@ -87,10 +87,11 @@ impl Plan<'_> {
             }
         }
 
-        // `is_dead` marks the disks that a failed search has visited, so that later searches skip them.
+        // `is_dead` marks the disks that a failed search has visited. No chain leads from them to a suitable destination, so
+        // later searches skip them.
         //
-        // There are two kinds of search, each with its own list. List 1 is for very overfull sources, which may give to any
-        // underfull disk. List 0 is for the other sources, which may give only to a very underfull disk.
+        // What is suitable depends on the source, so there are two lists. List 1 is for very overfull sources, which may give to
+        // any underfull disk. List 0 is for the other sources, which may give only to a very underfull disk.
         let nothing = vec![false; self.candidates.len()];
         let mut is_dead = [nothing.clone(), nothing];
         for source in all.clone() {

@@ -93,10 +93,10 @@ impl Caps {
         })
     }
 
-    /// Measures how much data `candidates` can store under these limits. Returns the largest `slot_size` for which `holds` is
-    /// true, in units of disk weight.
+    /// Measures how much data `candidates` can store under these limits.
     ///
-    /// Each chunk has `width` fragments. Slot n consists of fragment n of every chunk.
+    /// Each chunk has `width` fragments, so the stored data consists of `width` equal parts, called slots. Slot n is fragment n
+    /// of every chunk. Returns the largest slot size that fits, in units of disk weight.
     fn slot_size_max(self, candidates: &[Candidate], width: usize) -> u64 {
         let total: u64 = candidates.iter().map(|disk| disk.weight).sum();
         let mut low = 1;
@@ -114,8 +114,8 @@ impl Caps {
 
     /// Whether `candidates` have room for `width` slots of `slot_size` each, under these limits.
     ///
-    /// Slot n consists of fragment n of every chunk. A disk may hold only one fragment of each chunk. So even a large disk can
-    /// store no more than `slot_size`.
+    /// A slot is one fragment of every chunk, and `slot_size` is the total size of those fragments. A disk may hold only one
+    /// fragment of each chunk. So even a large disk can store no more than `slot_size`.
     fn holds(self, candidates: &[Candidate], width: usize, slot_size: u64) -> bool {
         let slots = |count: usize| slot_size * count as u64;
         let on_node = |node: &[Candidate]| {

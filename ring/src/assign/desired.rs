@@ -139,8 +139,8 @@ pub(super) struct Takers {
 /// Returns how full a disk would be with one more partition. The disk holds `load` partitions, and should hold `share`. A result
 /// of [`FULL`] means exactly `share`.
 ///
-/// If `share` is zero, even one partition must make the disk overfull. Otherwise a replica would bounce between two such disks
-/// for ever.
+/// If `share` is zero, the result is always above `FULL`. Otherwise such a disk would seem to have room while it is empty, but
+/// exceed its share once it holds a partition. Balancing would pass that partition between two such disks for ever.
 fn fullness(load: usize, share: usize) -> u128 {
     let over = usize::from(share == 0);
     (widen(load + 1 + over) << FULL_BITS) / widen(share.max(1))
@@ -328,18 +328,18 @@ impl<'a> Plan<'a> {
 
     /// Adds disks to every partition that has too few members.
     ///
-    /// The first choice is a disk that already has other partitions in common with the existing members. The fallback is the disk
-    /// that is furthest below its target number of partitions.
+    /// Normally picks the disk that is furthest below its target number of partitions. In a large cluster, it first looks for a
+    /// disk that already has other partitions in common with the existing members.
     fn fill(&mut self, order: &[usize]) {
         for &row in order {
             while self.rows[row].members.len() < self.rows[row].wanted {
                 let members = &self.rows[row].members;
                 let emptiest = |fit| self.takers.all().find(|it| self.suits(row, None, *it, fit));
-                // Picking disks one at a time never leads to a dead end, as long as all disks have space. `Caps::of` chose limits
-                // per node and zone that allow a full set of replicas. Each node is in exactly one zone, so any partial set
-                // within those limits can be completed. (The sets form a laminar matroid.)
+                // Pick one disk at a time, without backtracking. A pick uses up one place on one node and in that node's zone,
+                // and affects no other node or zone. So if the limits per node and zone allow a full set of members, they still
+                // do after any pick.
                 //
-                // If space is short, the partition waits with the members that it has.
+                // If no allowed disk can take the partition now, for example for lack of space, the plan leaves it short.
                 let draft = &self.rows[row];
                 // A disk is `Doubtful` if an earlier transfer of this partition to it stalled. Allow such a disk only as the
                 // move's sole destination. A move ends only when all destinations have the data, so another stall would hold up
@@ -377,8 +377,7 @@ impl<'a> Plan<'a> {
             // If too few replacements were found, some of the members that should leave have to stay. Prefer to keep disks that
             // are not marked out.
             //
-            // Among those, keep the ones that share no node or zone with `disks`. As a result, a member leaves first if a
-            // replacement was found in its own node or zone.
+            // Among those, prefer the members that share no node or zone with `disks`, so that the replicas stay far apart.
             while disks.len() < wanted {
                 let left = row.wanted().iter().filter(|it| !disks.contains(&it.disk));
                 let rank = |it: &&Member| {

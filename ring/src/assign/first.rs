@@ -146,7 +146,8 @@ fn mix(table: &mut [Vec<usize>], candidates: &[Candidate], caps: Caps) {
     }
 
     if set_len > 1 {
-        // Shuffle the rows. Moves start in partition order, and should not all read from the same disks.
+        // Shuffle the rows, because neighbouring partitions now use the same disks. Moves start in partition order, so concurrent
+        // moves would all read from those few disks.
         for row in 1..table.len() {
             table.swap(row, random.below(row + 1));
         }

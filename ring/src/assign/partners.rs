@@ -73,10 +73,10 @@ impl Partners {
 }
 
 impl Plan<'_> {
-    /// Fills in `self.partners`, and returns the order in which to plan the partitions.
+    /// Returns the order in which to plan the partitions. In a small or balanced cluster, that is simply their numeric order.
     ///
-    /// Partitions are grouped by the set of disks that holds them, and the smallest groups come first. The aim is to use fewer
-    /// distinct sets, and a small group takes the fewest moves to dissolve.
+    /// Otherwise this also fills in `self.partners`, and groups the partitions by the set of disks that holds them. The aim is to
+    /// use fewer distinct sets. A set goes out of use once its whole group has moved, so the smallest groups come first.
     pub(super) fn group_rows(&mut self) -> Vec<usize> {
         let width = self.rows.first().map_or(0, |row| row.wanted);
         let is_balanced = self.takers.below_share().next().is_none();

@@ -10,8 +10,8 @@ use crate::id::{DiskId, Epoch, NodeId, PartitionId};
 use crate::layout::{Layout, Row};
 use alloc::collections::{BTreeMap, BTreeSet};
 
-/// How long a destination disk may lack space before the partition's move counts as stuck. This delay is long enough for an empty
-/// partition to finish moving.
+/// How long a destination disk may lack space before the partition's move counts as stuck. An empty partition can move even to a
+/// full disk, and this delay gives it time to finish.
 const EXHAUSTED_FOR_MS: u64 = 5_000;
 /// How long a transfer may make no progress before the partition's move counts as stuck.
 ///

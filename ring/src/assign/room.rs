@@ -31,8 +31,8 @@ impl Obstacles {
     /// Whether a partition's move may use half of the destination's reserved space. This is allowed if the partition has lost a
     /// disk, or must leave a drained disk.
     ///
-    /// The same rule must apply when starting a move and when deciding to revert it. Otherwise a move could be started and
-    /// reverted in an endless loop.
+    /// The same rule must apply when starting a move and when deciding to revert it. Otherwise a disk could have enough space for
+    /// the move to start, but too little for it to continue. The move would start and be reverted in an endless loop.
     pub(super) fn may_use_reserve(&self, layout: &Layout, id: PartitionId) -> bool {
         let mut members = layout.row(id).into_iter().flat_map(|row| row.deciders());
         let has_weight = |member: &Member| {
@@ -63,7 +63,8 @@ pub(super) struct Room<'a> {
     spare_bytes: Vec<u64>,
     /// For each disk, the bytes that repairs and drains may move onto it.
     ///
-    /// This includes space that is set aside for less urgent moves. Those moves are reverted first when the disk fills up.
+    /// Space that is set aside for less urgent moves is not subtracted. If the disk fills up, those moves are reverted first,
+    /// which leaves their space to the repairs and drains.
     repair_bytes: Vec<u64>,
 }
 

@@ -59,8 +59,8 @@ pub fn abort(layout: &Layout) -> Layout {
     next
 }
 
-/// Whether a partition is moving to replace an unusable member, and not just for balance. Such moves come first, may go faster,
-/// and are neither paused nor aborted.
+/// Whether a partition is moving to replace a member that is marked out, or to refill a disk that lost its state. Such moves come
+/// first, may go faster, and are neither paused nor aborted.
 #[must_use]
 pub fn is_repair(layout: &Layout, row: &Row) -> bool {
     match &row.members {

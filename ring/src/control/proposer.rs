@@ -118,7 +118,8 @@ impl Proposer {
     /// Returns the unfinished proposal that the promises revealed, if any. That is a layout newer than `base` that some node has
     /// accepted.
     ///
-    /// Such a layout may already be chosen. So the nodes that it names as voters may need a Prepare too.
+    /// Such a layout may already be chosen, so this attempt must complete it. That takes promises from the voters that it names,
+    /// who may differ from the voters of `base`.
     #[must_use]
     pub fn unsettled(&self) -> Option<&Arc<Layout>> {
         self.unsettled.as_ref()
@@ -186,8 +187,9 @@ impl Proposer {
 
     /// Proposes `next` as the next layout. Call this after [`Step::Decide`].
     ///
-    /// If `next` names a new set of voters, a majority of that set must promise first, to prove that it is reachable. Once any
-    /// node has accepted `next`, nothing can be decided without the new voters.
+    /// If `next` names a new set of voters, a majority of that set must promise first, to prove that it is reachable. An
+    /// unreachable set would block later attempts: any attempt that finds `next` accepted on a node must complete it first, and
+    /// that takes the new voters.
     ///
     /// # Errors
     /// If `next` is not a valid successor, or the attempt is not waiting for a decision.

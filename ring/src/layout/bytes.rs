@@ -2,7 +2,7 @@
 //!
 //! - The number of replicas and the feature level share one byte.
 //! - Storage classes are written only if the feature level supports them.
-//! - Revoked ids and pools are written only if there are any.
+//! - Pools are written only if there are any. The list of revoked ids is written only if it is not empty, or pools follow it.
 //!
 //! The shared byte locks out Ringfort's first release, which knows no feature levels. That release reads the whole byte as the
 //! number of replicas, and requires 1, 3 or 5. So it refuses every layout above level 0.

@@ -3,8 +3,8 @@
 //! An absent disk is marked out after the same delay as a node that is down. Marking a disk out cannot be undone. So it happens
 //! only if the other disks can take all of the absent disk's data.
 //!
-//! Otherwise the absent disk becomes *overdue*. Its replicas are rebuilt elsewhere, and data that fits nowhere else waits for the
-//! disk to return.
+//! Otherwise the absent disk becomes *overdue*, provided that the other disks have space at least for its replicas. Those are
+//! rebuilt elsewhere, and the rest of its data waits for the disk to return.
 
 use super::brakes::FILL_PERCENT;
 use super::{Facts, LivenessSettings};

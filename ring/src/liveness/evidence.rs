@@ -42,8 +42,9 @@ impl Reports {
     ///
     /// Reports from nodes that are themselves down are ignored, because the reporter's own network may be at fault.
     ///
-    /// After an outage of the whole network, though, all reporters are down, and no node could ever count as up again. So if all
-    /// reporters are down, a report of having heard from `about` does count.
+    /// There is one exception. After an outage of the whole network, every node is considered down. All reports would be ignored,
+    /// so no node could ever count as up again. Therefore, if all reporters are down, a report of having heard from `about` does
+    /// count.
     pub(super) fn judge(
         &self,
         now_ms: u64,

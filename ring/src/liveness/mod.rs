@@ -96,7 +96,8 @@ pub struct Facts<'a> {
     /// Disks that can no longer be trusted: a sync failed, the disk was rolled back to an older state, or it has bit rot that
     /// cannot be pinpointed.
     pub lost: &'a [DiskId],
-    /// How many bytes each disk holds, if known. If none is known, free space is not checked.
+    /// How many bytes each disk holds, if known. If the list is empty, nodes are marked out without a check of free space, and
+    /// absent disks are not marked out at all.
     pub used_bytes: &'a [(DiskId, u64)],
 }
 

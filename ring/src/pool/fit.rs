@@ -34,9 +34,9 @@ fn room(layout: &Layout, pool: &Pool, required: Tolerance) -> usize {
 /// gets no worse.
 ///
 /// A pool that receives new chunks must survive as many failures as replicated data would. So even adding a node or zone can be
-/// refused, by raising that requirement.
+/// refused. For example, a third zone lets three replicas survive the loss of a zone, and the pool must then survive that too.
 ///
-/// Any other pool only has to keep its present fault tolerance.
+/// A pool that receives no new chunks only has to keep its present fault tolerance.
 pub(crate) fn check_room(before: &Layout, after: &Layout) -> Result<(), LayoutError> {
     for pool in after.live_pools() {
         let is_current = pool.state == PoolState::Current;

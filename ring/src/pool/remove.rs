@@ -54,8 +54,9 @@ pub fn remove_empty(
 ///
 /// Every report must say "empty", and every member in service must have reported.
 ///
-/// A silent member whose node is marked out may still return with its data. If there is such a member, the silent members must be
-/// too few to have stored an acknowledged chunk on their own.
+/// A member whose node is marked out need not report, but it may return with its data. If such a member is silent, there is one
+/// more condition: the silent members alone must be too few for a write to be acknowledged. Then any acknowledged chunk would
+/// also be on a member that reported.
 fn holds_nothing(
     layout: &Layout,
     partition: PartitionId,

@@ -191,8 +191,9 @@ pub fn prepare(slot: &Slot, guard: &Guard, claim: &Claim) -> Result<(), Refusal>
 /// Refuses an Accept until this replica's own clock reaches `not_before_ms`. That is the expiry time of an object lock that would
 /// forbid the write.
 ///
-/// Rewrites of an existing value are checked too. Suppose that a minority accepted the value too early. Without the check, the
-/// next proposer's rewrite would make that value chosen.
+/// Rewrites of an existing value are checked too. Suppose that one replica has a fast clock, and accepts the write too early. The
+/// next proposer finds the value there, and rewrites it to all replicas. If they did not check, the write would take effect while
+/// the lock still holds.
 ///
 /// # Errors
 /// The refusal to send back.

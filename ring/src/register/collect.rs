@@ -41,8 +41,9 @@ pub enum Verdict<K> {
     No,
     /// A member is missing some of the tombstones. Send them to that member before dropping any tombstone.
     ///
-    /// Dropping a tombstone makes all members refuse ballots up to that tombstone's ballot. A missing tombstone with a lower
-    /// ballot could then no longer be resent. It would need a full Prepare and Accept.
+    /// The order matters because a tombstone is resent with its original ballot. Dropping another tombstone, with ballot B, makes
+    /// all members refuse ballots up to B. A missing tombstone below B would then need a new ballot, and so a full Prepare and
+    /// Accept.
     Behind,
     /// The tombstones in `rows` may be dropped. First make all members refuse ballots up to `floor`, so that a delayed write
     /// cannot bring a deleted key back.

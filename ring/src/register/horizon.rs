@@ -55,8 +55,8 @@ impl Horizon {
     /// Returns the horizon that must be stored on disk before a ballot at time `wanted` can be promised. The horizon is the
     /// latest ballot time that may be promised.
     ///
-    /// The result leaves a margin for the next ballots, and is never below the stored horizon. The local clock is not used, so a
-    /// wrong clock cannot push the horizon into the future.
+    /// The result leaves a margin for the next ballots, and is never below the stored horizon. It does not depend on this node's
+    /// clock, which may be wrong.
     #[must_use]
     pub fn next(&self, wanted: Timestamp) -> Timestamp {
         self.recorded.max(wanted.plus_ms(Self::AHEAD_MS))
@@ -76,10 +76,11 @@ impl Horizon {
         self.recorded = self.recorded.max(recorded);
     }
 
-    /// Returns how many milliseconds a restarted disk must wait until it can promise ballots, or 0 if it already can.
+    /// Returns how many milliseconds a restarted disk must wait until it can promise ballots that come from a clock, or 0 if it
+    /// already can.
     ///
-    /// The disk refuses ballots up to the time `self.restart`. It also refuses ballots more than `max_skew_ms` ahead of its
-    /// clock. If `self.restart` is far enough in the future, every ballot is refused until the clock catches up.
+    /// Such a ballot must be later than `self.restart`, but at most `max_skew_ms` ahead of the disk's clock. If `self.restart` is
+    /// far in the future, no ballot meets both conditions until the clock catches up.
     #[must_use]
     pub fn wait_ms(&self, now_ms: u64, max_skew_ms: u64) -> u64 {
         self.restart

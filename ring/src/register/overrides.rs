@@ -51,10 +51,10 @@ impl<T> Overrides<T> {
         self.0.retain(|(other, _)| *other != id);
     }
 
-    /// Drops the pending amendments of the versions for which `keeps_row` returns false. Pending removals are kept.
+    /// Drops the pending amendments that no longer have a row to be applied to. Pending removals are kept.
     ///
-    /// `keeps_row` says whether a version is still stored as an older version. That ends when the version is removed or becomes
-    /// the newest.
+    /// Each version except the newest is stored in a row of its own, and `keeps_row` says whether that row is still in use. It is
+    /// not if the version has become the newest, or was removed and is not kept for a snapshot.
     pub fn prune(&mut self, keeps_row: impl Fn(Ballot) -> bool) {
         self.0
             .retain(|(id, entry)| matches!(entry, Override::Removed) || keeps_row(*id));

@@ -4,8 +4,11 @@
 //! values. This state machine tracks only ballots and votes, and decides what the client may be told.
 //!
 //! A definite response must be based on a *chosen* value, one that a majority has accepted. A value that a promise merely
-//! reported is not enough. Also, once an operation has sent its own value in an Accept, that value could take effect later. So
-//! before it reports a refusal, the operation must rewrite the current value at a higher ballot.
+//! reported is not enough.
+//!
+//! Once an operation has sent its own value in an Accept, a later proposer could find that value and complete the write. So
+//! before it reports a refusal, the operation must rewrite the current value at a higher ballot. Later proposers take the value
+//! with the highest ballot, and so never pick the refused one.
 
 use crate::ballot::Ballot;
 use crate::invariant;
@@ -71,7 +74,7 @@ pub enum Decision {
     /// Rewrite the current value unchanged at this attempt's ballot, even if a majority already holds the value.
     ///
     /// Repair needs this for a replica that missed the value. That replica may by now refuse the value's original ballot as too
-    /// low (docs/internals/design/repair.md).
+    /// low, so it can only receive the value at a new one (docs/internals/design/repair.md).
     Rewrite,
 }
 
@@ -104,8 +107,8 @@ pub struct View<'a, S> {
     /// The highest ballot at which a tombstone of this key may have been dropped. This is the lowest floor among the promises.
     ///
     /// A member's floor is the ballot up to which it refuses writes. Before a tombstone is dropped, every member raises its floor
-    /// to at least the tombstone's ballot. So even the lowest floor covers all dropped tombstones. A single member's floor can be
-    /// higher merely because the partition moved (docs/internals/design/moves.md).
+    /// to at least the tombstone's ballot. So even the lowest floor covers all dropped tombstones. The highest floor could
+    /// overstate them, because a member that has just joined starts with a high floor (docs/internals/design/moves.md).
     pub floor: Ballot,
 }
 
@@ -255,10 +258,11 @@ impl<S> Proposer<S> {
                 .iter()
                 .any(|(from, promise)| *from == replica && promise.accepted == highest.accepted)
         };
-        // Take the lowest floor. Tombstones may have been dropped up to that ballot.
+        // Before a tombstone is dropped, every replica raises its `floor` to at least the tombstone's ballot. So the lowest floor
+        // is an upper bound on the ballots of dropped tombstones.
         //
-        // `counted` leaves out the replicas whose value `pass_over` skipped. Such a replica may have replied before a tombstone
-        // was dropped, so its floor may be too low.
+        // `counted` leaves out the replicas whose value `pass_over` skipped. Such a replica may have replied before it raised its
+        // floor, which would make the bound too low.
         let floor = self.counted().map(|(_, promise)| promise.floor).min()?;
         Some(View {
             accepted: highest.accepted,
@@ -303,8 +307,8 @@ impl<S> Proposer<S> {
     /// The value is skipped only if the promises prove that no majority has accepted it. Nor can it gain a majority later,
     /// because the promising replicas now refuse its ballot.
     ///
-    /// No chosen value can lie between the skipped value and the next lower one. A replica that had accepted such a value would
-    /// have reported that value's ballot, or a higher one.
+    /// Skipping cannot hide a chosen value. The replicas that reported lower ballots include a member of every majority. So one
+    /// of them has accepted the latest chosen value, and has reported that value's ballot or a higher one.
     pub fn pass_over(&mut self, full: usize) -> bool {
         let highest = self.counted().map(|(_, promise)| promise.accepted).max();
         let Some(highest) = highest.filter(|highest| !highest.is_zero()) else {
@@ -523,8 +527,9 @@ impl<S> Proposer<S> {
     /// A retry may use a ballot far ahead of the clock only if a majority is known to require that
     /// (docs/internals/design/clocks.md).
     ///
-    /// Suppose that one of three members is unreachable, and a second refuses the ballot. The attempt has failed, but only one
-    /// member's requirement is known. Without waiting for the third member, every retry would be too low again.
+    /// Suppose that one of three members is unreachable, and a second requires such a ballot. The attempt has failed, but one
+    /// reply is not a majority. If the proposer never waited for the third member, every retry would take its ballot from the
+    /// clock, and be refused again.
     fn may_learn_more(&self) -> bool {
         let is_too_low = self.refusal.is_some_and(|why| {
             matches!(

@@ -2,8 +2,8 @@
 //!
 //! A read is done when any majority of replicas reports the same accepted ballot. An empty register simply counts as ballot zero.
 //!
-//! It does not matter if another replica reports a higher ballot. Had that ballot been chosen before the read began, a member of
-//! the majority would have known of it.
+//! It does not matter if another replica reports a higher ballot. Any two majorities overlap. So if a majority had accepted that
+//! ballot before the read began, one of the agreeing replicas would have reported it, or a still higher one.
 
 use crate::ballot::Ballot;
 use crate::quorum::{QuorumRule, Replica, Tally, Verdict};

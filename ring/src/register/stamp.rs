@@ -19,12 +19,13 @@ pub struct Stamp {
     /// The bucket's generation at the time when a newer version replaced this one. The generation is a counter that rises with
     /// each snapshot.
     ///
-    /// After a failed write, this value can be too high. It is never too low.
+    /// A write that tried to replace the version and failed can leave this value too high. At worst, the version is then kept for
+    /// too long. The value is never too low.
     pub until: Generation,
     /// Lets the reader of a snapshot skip many object versions at once.
     ///
-    /// All versions from the id `run_start` up to this version were written in `generation` or later. So an older snapshot
-    /// contains none of them.
+    /// All versions from the id `run_start` up to this version were written in `generation` or later. So if this version is too
+    /// new for a snapshot, all of them are.
     pub run_start: Option<Ballot>,
     /// Whether the version was deleted, and is kept only for snapshots. This flag is not serialised: it comes from the key's
     /// [`Hidden`] list.
@@ -39,7 +40,8 @@ pub struct Hidden(Vec<(Ballot, Generation, Generation)>);
 impl Hidden {
     /// Records that object version `id` is deleted, but kept for existing snapshots.
     ///
-    /// `now` is the bucket's current generation. The generation is a counter that rises with each snapshot.
+    /// `now` is the bucket's current generation, a counter that rises with each snapshot. The version counts as replaced by `now`
+    /// at the latest, so that future snapshots do not include it.
     pub fn add(&mut self, id: Ballot, stamp: Stamp, now: Generation) {
         self.0.push((id, stamp.generation, stamp.until.min(now)));
     }
