@@ -67,8 +67,11 @@ pub trait Actor: Sync {
         bucket.check_open()
     }
 
-    /// Reloads a bucket that has changed, and authorizes the actor again. The result must have the same bucket id.
-    /// `BucketChanged` tells the caller to start over.
+    /// Called when a write finds that its cached bucket settings are out of date. Loads the current settings, authorizes the
+    /// actor against them, and returns them, so that the write can continue.
+    ///
+    /// Fails with `BucketChanged` if the whole operation has to start over instead. An implementation must do so if the bucket
+    /// was deleted and recreated under the same name. The default always does so.
     fn reauthorize<'a>(
         &'a self,
         _stale: &'a Bucket,
@@ -85,7 +88,8 @@ pub trait Actor: Sync {
         Ok(())
     }
 
-    /// Called when a copy request or a CompleteMultipartUpload has passed its checks. The remaining work may take a long time.
+    /// Called when a copy request or a CompleteMultipartUpload has passed its checks. The remaining work may take a long time, so
+    /// the actor may begin its response now.
     fn on_accepted(&self) {}
 
     /// Wraps the future that moves the bytes of a copy request. An implementation may cancel the transfer once no client is

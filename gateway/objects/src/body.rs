@@ -1,4 +1,4 @@
-//! The body pipeline. Every body is written by `write_body` and read by [`ObjectHandle::read`].
+//! The body pipeline. `write_body` stores a body that arrives as plaintext, and [`ObjectHandle::read`] streams a stored body.
 
 use crate::{KeyUse, ObjectHandle, ObjectVersion};
 use bytes::Bytes;

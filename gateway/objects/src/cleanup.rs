@@ -63,7 +63,8 @@ impl ObjectHandle<'_> {
 
     /// Deletes the chunks of a completed or aborted upload, except those in `used`, and clears the metadata of its parts.
     ///
-    /// The parts are listed afresh, because a client may have replaced one while the upload was being ended.
+    /// The parts are listed afresh. A client may have replaced a part while the upload was being ended, and an earlier listing
+    /// would miss the chunks of the replacement.
     pub(crate) fn free_parts(&self, upload: UploadId, used: HashSet<ChunkId>) {
         let objects = self.objects.clone();
         let bucket = self.bucket.clone();

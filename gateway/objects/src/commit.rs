@@ -1,4 +1,4 @@
-//! The only place where objects, uploads and parts change.
+//! Commits changes to objects, uploads and parts. Changes to how an existing version is stored go through `swap` instead.
 //!
 //! The metadata of each key or part is a replicated value, called a register. Each change is one *proposal*: a consensus write to
 //! that register. The request's condition, object locks and quotas are checked as part of that write, and the change's events are
@@ -96,8 +96,8 @@ pub(crate) struct PendingChunks {
 }
 
 impl PendingChunks {
-    /// Whether a retry can reuse the stored body if the commit fails. This is true for a large replicated body that another
-    /// cluster has sent in several requests.
+    /// Whether a retry can reuse the stored body if the commit fails. That is the case if earlier requests stored the body, and
+    /// this request stored only its chunk list. Replication sends large bodies in this way.
     pub(crate) const fn is_resumable(&self) -> bool {
         self.body.is_none() && self.list.is_some()
     }

@@ -103,13 +103,15 @@ impl ObjectHandle<'_> {
         }
 
         if never_existed(version, condition, self.key)? {
-            // This path contacts no storage node, so nothing has confirmed that the cached bucket is still unversioned.
+            // The cached bucket is unversioned, but versioning may have been enabled since, and then the version could exist.
+            // Storage nodes would notice the stale bucket, but this path sends them nothing. So check explicitly.
             if self.objects.catalog.has_changed(self.bucket).await? {
                 return Err(OperationError::BucketChanged);
             }
         } else {
-            // Versioning may have been enabled meanwhile. The request must then start over instead of adding a delete marker. So
-            // act as `SystemFor`, which fails with `BucketChanged` when the bucket's settings have changed.
+            // The client asked to remove the null version. If versioning has been enabled meanwhile, `delete_current` would
+            // reload the bucket and add a delete marker instead. `SystemFor` prevents that: it never reloads a bucket, so the
+            // request fails with `BucketChanged` and starts over.
             let actor = SystemFor(self.actor.event_source());
             let object = self.objects.object(&actor, self.bucket, self.key);
             object.delete_current(condition, invocation).await?;
@@ -254,8 +256,9 @@ fn remove_all(
     if_held: IfHeld,
 ) -> Result<Vec<RemovalResult>, Missing> {
     edit.prefetch(removals.iter().filter_map(|it| it.stored_id(edit)))?;
-    // Remove the noncurrent versions first, from newer to older. The key's state records the predecessor of the current version,
-    // and this order keeps that information exact.
+    // Remove the noncurrent versions first, from newer to older. The key's state points to the version just before the current
+    // one. Removing that version moves the pointer one step back. In the opposite order, that step would lead to a version that
+    // is already removed.
     //
     // Remove the current version last, so that an older version has to be promoted to current only once.
     let mut ordered: Vec<_> = removals.iter().enumerate().collect();
@@ -308,9 +311,10 @@ fn remove(
         let bucket = latest.as_deref().unwrap_or(object.bucket);
         // A snapshot protects the version, so the deletion is normally refused.
         //
-        // The snapshots in `of_site` are an exception. They were taken automatically while the bucket was a follower of another
-        // site. A switch between sites must not change what clients may delete. So if no other snapshot protects the version,
-        // allow the deletion, but keep the version hidden.
+        // The snapshots in `of_site` are an exception. They were taken automatically while this cluster was the standby of a
+        // failover pair, and the other cluster does not have them. If they blocked deletions, a request that succeeds before a
+        // failover would fail after it. So if no other snapshot protects the version, allow the deletion, and keep the version
+        // hidden for those snapshots.
         let of_site = &bucket.snapshots.notes.of_site;
         let all = bucket.snapshots.generations();
         let result = match stamp.holder(all.filter(|it| !of_site.contains(it))) {

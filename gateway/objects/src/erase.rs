@@ -35,8 +35,10 @@ impl ObjectHandle<'_> {
         self.remove_one(id, condition, rights, None).await
     }
 
-    /// Frees the key's hidden versions, and returns their sizes. A hidden version is deleted but still stored. Versions that a
-    /// snapshot or a recovery still needs are kept.
+    /// Frees the key's hidden versions, and returns their sizes. A hidden version is deleted but still stored.
+    ///
+    /// A version is kept while a snapshot shows it. It is also kept if it may belong to a snapshot whose record was lost in an
+    /// `unsafe-recover`.
     #[boxed]
     pub async fn free_hidden(&self) -> Result<Vec<u64>, OperationError> {
         let mut freed = Vec::new();

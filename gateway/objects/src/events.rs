@@ -11,8 +11,8 @@ use ringfort_types::manifest::{KeyState, ObjectHead, PartState};
 
 /// A stored value that may have an outbox: a list of events that are stored with the value until they are published.
 pub(crate) trait EventHolder: Sized {
-    /// Adds the events of a write to `self`, the value about to be stored. `rows` are the versions that the same commit first
-    /// writes to separate storage keys.
+    /// Adds the events of a write to `self`, the value about to be stored. `rows` are the records that the same write stores
+    /// beside this value, such as a noncurrent version.
     ///
     /// # Errors
     /// If the value has no room for more unpublished events.

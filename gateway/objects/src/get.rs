@@ -137,9 +137,9 @@ impl ObjectHandle<'_> {
             state = state.resolve_kept_row(id, read.state).unwrap_or_default();
             inline = read.body;
         } else if wants_body && state.inline_len() > 0 {
-            // A small body is stored inline with the key's state, but the earlier read left the body out. Fetch it now that this
-            // is known to be the wanted version. If the body were always fetched, losing it would make older versions in
-            // snapshots unreadable too.
+            // A small body is stored inline with the key's state, but `state` was read without it. Fetch it only now that the
+            // newest version is known to be the wanted one. A read that asks for a lost body fails. So always asking for it would
+            // also break reads of the key's older versions.
             let read = coordinator.read::<KeyState>(bucket, &row, true).await?;
             state = read.state.unwrap_or_default();
             inline = read.body;
@@ -171,8 +171,9 @@ impl ObjectHandle<'_> {
         let bucket = self.bucket;
         let key = self.key;
         let mut row = self.row();
-        // The newest version's body may be stored inline with the key's state. If the request names a version, first read the
-        // state without that body. Otherwise, losing the newest body would make older versions unreadable too.
+        // The newest version's body may be stored inline with the key's state, and a read that asks for a lost body fails. A
+        // request for an older version must not fail for that reason. So if the request names a version, first read the state
+        // without the body.
         let mut read = coordinator
             .read::<KeyState>(bucket.reference, &row, wants_body && named.is_none())
             .await?;

@@ -1,7 +1,8 @@
 //! The object layer: what S3 does to objects, without HTTP.
 //!
-//! [`Objects::object`] gives an [`Actor`] a handle for one key. Every change goes through `ObjectHandle::commit` or, for existing
-//! versions, [`ObjectHandle::commit_edit`]. Every body goes through the module `body`. Authorization is the caller's job.
+//! [`Objects::object`] gives an [`Actor`] a handle for one key. Every client's write goes through `ObjectHandle::commit` or, for
+//! existing versions, [`ObjectHandle::commit_edit`]. The module `body` handles uploads and downloads. Authorization is the
+//! caller's job.
 //!
 //! The background services (rewrites, tiering and lifecycle rules) live in crates that depend on this one. They change how a
 //! version is stored through [`swap`]. Reads do not depend on those crates, because [`tier_store`] fetches the bodies that were

@@ -304,8 +304,8 @@ impl CommitRound<'_, KeyState> {
 
     /// Returns the id and date for a version that a client is writing now.
     ///
-    /// The new version is never dated before the key's previous version. The exception is a previous version from another store
-    /// that is dated far in the future.
+    /// The new version is normally not dated before the key's previous version. But another store may have had a wrong clock. So
+    /// in a bucket with imported or replicated versions, a previous date that lies far in the future is ignored.
     fn new_version(&self) -> Version {
         let now_ms = self.seen.written_ms(self.now_ms, 0);
         let newest = self.seen.state.and_then(|state| state.versions().newest);

@@ -34,7 +34,8 @@ pub trait BucketPass: Sync {
 impl Objects {
     /// Claims a background job for this gateway, and then runs the job for a while with [`run_steps`].
     ///
-    /// The claim saves `record` with a new lease. The `record` passed in must still hold the lease that was read from `register`.
+    /// The claim saves `record` with a new lease, which marks this gateway as the job's worker. Pass `record` with the lease that
+    /// was read from `register`, because that lease shows whether another gateway is still working on the job.
     #[boxed]
     pub async fn run_pass<P: BucketPass>(
         &self,

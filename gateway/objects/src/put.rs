@@ -44,7 +44,7 @@ pub struct PutOptions {
     /// Whether the client waits for `100 Continue` before it sends the body. Checking the condition first can then save the
     /// upload.
     pub is_body_deferred: bool,
-    /// By how many bytes the body may be shorter than announced.
+    /// By how many bytes the body may be shorter than announced. The announced length of a form upload includes other fields.
     pub length_slack: u64,
 }
 
@@ -117,8 +117,8 @@ impl ObjectHandle<'_> {
         let head = &source.version.head;
         check_copy_size(head.size)?;
         let mut cipher = self.new_cipher(&options.encryption, None).await?;
-        // A retry is normally recognised by the new object's ETag. With SSE-C and SSE-KMS, each try produces a different ETag, so
-        // use the source's name instead.
+        // `precheck_copy` recognises a retry by a hash that normally includes the body's MD5, and takes that MD5 from the stored
+        // ETag. With SSE-C and SSE-KMS, the ETag is no MD5 and differs with each try. So hash the source's name instead.
         let content = cipher
             .hides_digests
             .then(|| format!("{}/{}", source.bucket.name, source.key.as_str()));
@@ -192,9 +192,9 @@ impl ObjectHandle<'_> {
         }
 
         let state = self.state().await?;
-        // Check whether an earlier try of this request has succeeded. The digest that identifies the request includes the new
-        // object's ETag, which may be unknown before the copy. In that case, use the current object's ETag. If an earlier try
-        // created the current object, the digests will match.
+        // Check whether an earlier try of this request has succeeded. The hash that identifies the request normally includes the
+        // body's MD5, which is not known before the copy. But if an earlier try created the current object, that object's ETag is
+        // the MD5. So compute the hash with that ETag.
         if let Some(head) = &state.head
             && let Some(invocation) =
                 self.put_invocation(options, content.unwrap_or(&head.etag), size)

@@ -5,7 +5,8 @@
 //! with the new generation.
 //!
 //! Continuing is safe only if nothing but snapshots has changed. After any other change, the first attempt must not be
-//! acknowledged. For example, the bucket may have been deleted as empty, or handed over to another site.
+//! acknowledged. For example, DeleteBucket may have missed the unfinished write, found the bucket empty and removed it. The
+//! client would then be told of an object that does not exist. Handing the bucket over to another site has the same risk.
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;

@@ -36,10 +36,10 @@ pub(crate) fn inline(
 
 /// Streams encrypted chunks to be imported by another cluster. Returns the stream's length, and the stream.
 ///
-/// The stream gets no more memory than a download would. When memory is short, it sends one frame at a time.
+/// The stream gets no more memory than a download would. When memory is short, it sends smaller pieces, down to a single frame.
 ///
-/// The limit prevents a deadlock between two clusters that replicate to each other. Otherwise both could fill their memory with
-/// outgoing chunks, and neither could receive any.
+/// The limit prevents a deadlock between two clusters that replicate to each other. A receiver waits until it has free memory. If
+/// both clusters filled their memory with outgoing chunks, each would wait forever for the other to receive them.
 pub(crate) fn export(coordinator: &Coordinator, chunks: Vec<ChunkRef>) -> (u64, BodyStream) {
     let lengths = chunks
         .iter()

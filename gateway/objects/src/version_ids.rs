@@ -36,8 +36,8 @@ impl ObjectHandle<'_> {
     /// An alias is a stored row that maps an imported version id to an internal one. The newest version is found through `state`,
     /// and gets its alias only just before it is replaced.
     ///
-    /// So `state` must be read before the alias. In the opposite order, a write between the two reads would hide the version from
-    /// both.
+    /// So `state` must be read before the alias. In the opposite order, the lookup could find no alias yet, a write could then
+    /// replace the version, and `state` would no longer show it either.
     pub(crate) async fn resolve_alias_in(
         &self,
         state: &KeyState,

@@ -230,8 +230,8 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Whether the average chunk is shorter than a quarter of the longest chunk. If so, a copy should rewrite the data into full-size
-/// chunks.
+/// Whether the average chunk is shorter than a quarter of the longest chunk, after allowing for `SHORT_CHUNKS_MAX` extra chunks.
+/// If so, a copy should rewrite the data into full-size chunks.
 ///
 /// Objects become fragmented when a client emulates appending with a multipart upload. The client copies the object as the first
 /// part, and uploads new data as the second. Each such append leaves one more short chunk.

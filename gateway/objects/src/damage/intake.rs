@@ -92,8 +92,8 @@ impl DamageLog {
                 record.reason = reason;
                 self.put_unless_known(&name, &record).await
             }
-            // The loss is already in the damage log. However, a scan of the remote store also reports lost bodies that have
-            // reappeared. So recheck whether the body is still lost.
+            // The loss is already in the damage log, so `judge` did not read the body. But the scan of a remote store also files
+            // a report when it finds a lost body intact again. So read the body now, to see whether the log entry can be removed.
             Ok(known @ Verdict::Known(_)) if record.suspicion.found_by == FoundBy::TierScan => {
                 match self.apply(&name, record, known).await? {
                     Some(open) => self.recheck(&open.name(), keys, true).await.map(drop),

@@ -368,8 +368,8 @@ async fn judge_key(
 ) -> Option<Verdict> {
     let encoded = head.body.envelope()?;
     let opened = match Envelope::decode(encoded) {
-        // The damage record says that the KMS key is missing. To prove that the KMS key is back, really unwrap the data key with
-        // `open`. `verify` would also succeed on a node that has no access to the key store.
+        // The damage record says that the KMS key is missing, and a success here can remove the record. `verify` is too lenient
+        // for that: it succeeds on a node that has no access to the key store. So really unwrap the data key, with `open`.
         Ok(envelope) if matches!(record.cause, Cause::Key(_)) => keys.open(&envelope).await,
         _ => keys.verify(encoded).await,
     };

@@ -75,7 +75,8 @@ impl DamageLog {
         })
     }
 
-    /// Groups the unresolved damage records by cause. Counts at most one page of records for each cause.
+    /// Groups the unresolved damage records by cause. Once `NAMES_PER_PAGE` records of a cause are counted, its later pages are
+    /// skipped.
     async fn groups(&self) -> Result<Vec<DamageGroup>, CatalogError> {
         let mut folders = BTreeMap::new();
         let mut after: Option<String> = None;

@@ -45,7 +45,7 @@ impl Objects {
         };
 
         // A damage record is renamed as it goes from suspected to lost, and from lost to accepted. Look up the three names in
-        // that order, so that a concurrent rename cannot hide the record.
+        // that order. A record that is renamed in between then moves to a name that is still to be read.
         let mut logged = None;
         for name in [suspected.name(), lost.name()] {
             let open = log.get(&name).await?;

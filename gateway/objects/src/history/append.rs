@@ -54,8 +54,8 @@ impl ObjectHandle<'_> {
 
     /// Whether the key has a version with this `id`. `state` is the key's current state.
     ///
-    /// The id may have been imported from another store, or issued by this cluster. Both are tried, because a recovered cluster
-    /// may be offered a version that it created itself and still has.
+    /// `id` is looked up both as an imported id and as an id that this cluster issued. The second case arises when a recovered
+    /// cluster is offered a version that it created itself and still has.
     #[boxed]
     pub async fn has_version(
         &self,
@@ -137,8 +137,8 @@ impl Append<'_> {
                 == self.object.as_ref().map(|it| &it.head.etag)
     }
 
-    /// Whether to reject the incoming version. It is rejected if the key already has it, or if a client has permanently deleted
-    /// it here.
+    /// Whether to reject the incoming version. It is rejected if the key already has it. When two sites merge their histories, it
+    /// is also rejected if it was permanently deleted here, unless the sender has set `may_return`.
     ///
     /// `Err` means that more data is needed. The caller must read the stored row that the error names, and then call this again.
     pub(super) fn is_unwanted(

@@ -3,8 +3,8 @@
 //! Such a store cannot tell us whether its current version came from replication or from one of its own clients. So we keep track
 //! of our own writes.
 //!
-//! The information is kept in the local key's state, not with each version. Delete markers could not hold it, and it would be
-//! lost when a version is deleted.
+//! The information is kept in the local key's state, not with each version. A delete marker has no object metadata to hold it,
+//! and an object's metadata disappears when that version is deleted.
 
 use super::destination_id;
 use ringfort_catalog::Bucket;

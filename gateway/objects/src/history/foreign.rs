@@ -84,7 +84,7 @@ pub struct ForeignObject {
     pub checksum: Option<StoredChecksum>,
     /// The standard headers and user metadata.
     pub headers: ObjectHeaders,
-    /// The storage class, tags and ACL.
+    /// The storage class, tags and ACL. For a replicated object, also the lock and the replication state.
     pub labels: Extensions,
     /// The encryption to apply, or `None` for the bucket's default.
     pub encryption: Option<ManagedEncryption>,

@@ -25,8 +25,9 @@ use ringfort_wire::task::boxed;
 
 /// The largest imported body that is read completely into memory before it is stored.
 ///
-/// With a slow source, garbage collection could delete a body's first chunks before the body is committed. Buffering avoids that.
-/// If the body is larger or memory is short, an internal upload protects the chunks instead. That costs a second consensus write.
+/// Garbage collection deletes chunks that stay uncommitted for too long, which could happen with a slow source. A buffered body
+/// is safe, because it is stored just before its commit. If the body is larger or memory is short, an internal upload protects
+/// the chunks instead. That costs a second consensus write.
 pub(crate) const BUFFERED_BYTES_MAX: usize = 1 << 20;
 
 /// The end of the year 9999. HTTP has no later dates.

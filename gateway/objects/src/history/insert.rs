@@ -74,8 +74,8 @@ impl ObjectHandle<'_> {
         let id = id_between(place.below, place.above, random).ok_or_else(no_room)?;
         let operation = self.coordinator().operation(None);
         let reserved = self.commit_edit(operation, &WriteCondition::None, |edit| {
-            // Reserving an id that an existing version uses would hide that version. So skip the reservation in that case. The
-            // `Insert` that follows then fails, because its id is not reserved.
+            // Readers ignore whatever is stored under a reserved id. So do not reserve an id that an existing version uses, or
+            // that version would disappear. Without the reservation, the `Insert` that follows fails.
             if is_open(edit.state(), place, id) && edit.kept_version(id)?.is_none() {
                 edit.reserve(id);
             }

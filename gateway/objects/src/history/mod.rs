@@ -1,9 +1,9 @@
 //! Reads and changes a key's version history, in order to mirror another store (docs/internals/design/import.md).
 //!
-//! An import only ever appends versions to a history.
+//! An import adds versions only at the newest end of a history. It may also remove versions, or change their tags, ACL and lock.
 //!
-//! Each change to a bucket's settings raises a counter, the bucket's generation. An importer fails when the generation changes,
-//! and does not reload the bucket. So raising the generation stops all running importers.
+//! Each write carries its bucket's generation, a counter, and is refused if that counter has since been raised. Unlike a client's
+//! request, an importer does not then reload the bucket and retry. So raising the generation stops all running importers.
 
 mod acl;
 mod append;

@@ -3,8 +3,8 @@
 //! The decision compares the dates of the changes. The sites' clocks may differ, so the sender measures the current difference
 //! and corrects for it.
 
-/// The smallest clock skew between two sites that gets corrected. A smaller skew counts as zero, so that both sites compare the
-/// same dates.
+/// The smallest clock skew between two sites that gets corrected. Each site measures the skew with a slightly different result,
+/// so the sites could disagree about which change was later. Treating a small skew as zero lets both compare the same dates.
 const SKEW_MS_MIN: u64 = 1_000;
 /// The furthest that a plausible date can lie in the future. A change with a later date is assumed to come from a clock that was
 /// wrong at the time.
@@ -17,8 +17,8 @@ pub struct Dated<'a> {
     pub at_ms: u64,
     /// The tie-breaker for equal dates.
     pub name: &'a [u8],
-    /// Whether `at_ms` comes from the clock of the site that holds this change. Only then is `at_ms` corrected for that site's
-    /// clock skew.
+    /// Whether the site that holds this change also made it. If the change was replicated from elsewhere, `at_ms` comes from
+    /// another clock, and the holder's clock skew does not apply to it.
     pub is_own: bool,
 }
 
@@ -59,10 +59,11 @@ impl Clocks {
         if held.is_own && !is_two_way {
             return is_after(corrected_ms) || is_after(sent.at_ms) || is_misdated(corrected_ms);
         }
-        // A change that is dated in the future normally loses.
+        // A change that is dated in the future was made with a wrong clock, and normally loses.
         //
-        // Skip that rule if the clocks differ and the receiver itself wrote `held`. A new version is never dated before the
-        // previous version. So `held` may merely have inherited a future date from a version that the other site wrote.
+        // Skip that rule if the clocks differ and the receiver itself wrote `held`. Suppose that the sender's clock is an hour
+        // ahead, and a client of the receiver overwrites one of the sender's versions. A version is never dated before its
+        // predecessor, so the overwrite gets a future date although the receiver's clock is right.
         let trusts_clock = self.skew_ms == 0 || !held.is_own;
         if trusts_clock && is_misdated(held.at_ms) != is_misdated(corrected_ms) {
             return is_misdated(corrected_ms);

@@ -118,8 +118,8 @@ impl ObjectHandle<'_> {
     /// slices into which the sender has divided the body.
     ///
     /// # Errors
-    /// Any error that appending the object would give. `BadDigest` if the pieces do not match the object; they are then
-    /// discarded.
+    /// If the object's metadata is invalid, or the object exceeds a quota. `BadDigest` if the pieces do not match the object;
+    /// they are then discarded.
     #[boxed]
     pub async fn offer_pieces(
         &self,
@@ -415,8 +415,8 @@ impl ObjectHandle<'_> {
 
 /// Whether `envelope` holds a data key that is wrapped with a customer's key (SSE-C).
 ///
-/// Replication accepts only such envelopes from a sender. Any other envelope would name one of this cluster's KMS keys, and let
-/// the sender apply that KMS key to an unrelated body.
+/// Replication accepts only such envelopes from a sender. Any other envelope would name one of this cluster's KMS keys. A sender
+/// could then attach another object's envelope to its own body, and this cluster would unwrap the data key in it.
 pub(super) fn is_customers(envelope: &[u8]) -> bool {
     Envelope::decode(envelope).is_ok_and(|it| it.scheme() == Scheme::Customer)
 }

@@ -210,8 +210,8 @@ impl ObjectHandle<'_> {
     /// Refuses a replicated null version if the key already has a null version. The existing version would be overwritten, even
     /// if it is locked.
     ///
-    /// The check cannot race with another write. Versioning is enabled, and the append that follows fails if the key's newest
-    /// version has changed.
+    /// No null version can appear between this check and the append. Versioning is enabled, so clients do not create null
+    /// versions. And if another version is appended in between, our append fails because the key's newest version has changed.
     ///
     /// A version that is inserted below newer ones is not checked here, because `Insert` checks it.
     async fn check_null_is_free(&self, version: &ForeignVersion) -> Result<(), OperationError> {
@@ -294,8 +294,8 @@ impl ObjectHandle<'_> {
     /// The retention period starts now, because counting from an old `modified_ms` would end the period early. If `modified_ms`
     /// lies in the future, the period starts then.
     fn with_default_retention(&self, mut locked: Lock, modified_ms: u64) -> Lock {
-        // Skip the default retention if the sender has already applied it. That is the case if the sender is our failover
-        // partner, and this bucket's lock settings were copied from there.
+        // Skip the default if the sender is our failover partner, and this bucket's lock settings were copied from there. The
+        // sender has then already applied the default to every object that should have it.
         let is_applied = self.actor.is_peer_site() && self.bucket.pairing.has_leader_lock;
         if let Some(default) = self.bucket.lock.and_then(|it| it.default)
             && !is_applied

@@ -184,7 +184,8 @@ pub fn short_digest(bytes: &[u8]) -> u64 {
 pub struct ReplicationState {
     /// The digest of the tags and lock that were last received. Set only if the object was replicated from another store.
     pub received: Option<u64>,
-    /// How many times other stores have sent new tags or a new lock for the object.
+    /// How many updates of the tags and lock `receive_labels` has applied. A sender must quote this number, so a delayed update
+    /// is ignored.
     pub revision: u64,
     /// The state of each destination to which delivery has been tried.
     pub deliveries: Vec<ReplicaDelivery>,
@@ -206,8 +207,8 @@ pub struct ReplicaDelivery {
     pub etag: String,
     /// Whether the last try has failed.
     pub has_failed: bool,
-    /// Whether replication skips this version. A version is skipped if the destination already has a newer one by the time that a
-    /// rule selects the version.
+    /// Whether this version is deliberately not sent. For example, the destination already has a newer version, and sending this
+    /// one would make it current there. Or an operator has accepted that the destination lacks this version.
     pub is_skipped: bool,
 }
 

@@ -130,8 +130,10 @@ pub struct LabelMerge {
     pub stamps: LabelStamps,
     /// How far the receiver's clock is ahead of the sender's.
     pub skew_ms: i64,
-    /// Whether the sender may itself have placed a legal hold on the receiver's object. If so, the sender may lift a hold whose
-    /// origin the receiver has not recorded in a version vector.
+    /// Whether the sender may earlier have replicated a legal hold to the receiver's object.
+    ///
+    /// This matters if the receiver has a hold but no version vector for it, and so cannot tell who set the hold. The sender may
+    /// lift such a hold only if this flag is set.
     pub may_release: bool,
     /// Whether the receiver originally got this version from the sender. If so, the receiver need not replicate these labels
     /// back.
@@ -278,8 +280,9 @@ fn note_earlier_tags(before: &Extensions, after: &mut Extensions) {
         .iter()
         .filter(|it| !it.etag.is_empty())
         .peekable();
-    // Suppose that a destination is behind, but no earlier tags are recorded. That happens after a change made below feature
-    // level 4. The destination's tags are then unknown, so record nothing until the destination has caught up.
+    // A destination may be behind although no earlier tags are recorded, because changes below feature level 4 record none. A
+    // list begun now would lack the tags that the destination still has, and they would be mistaken for a change by a client
+    // there. So record nothing until the destination has caught up.
     let mut sent = plain.clone().filter_map(|it| it.labels);
     if earlier.is_empty() && sent.any(|it| it != labels.digest()) {
         return;

@@ -61,8 +61,8 @@ impl ObjectHandle<'_> {
     ) -> Result<PutResult, OperationError> {
         let state = self.state().await?;
         let Some(upload) = find_open(Some(&state), id) else {
-            // The upload is not open, perhaps because an earlier try of this request completed it. Check for that first, because
-            // the earlier try's success could make the other checks fail.
+            // The upload is not open, perhaps because an earlier try of this request completed it. Check for that before anything
+            // else. For example, `If-None-Match` would fail on the very object that the earlier try created.
             return self.earlier_completion(Some(&state), id, options).await;
         };
         options.expected.check_upload(upload)?;
@@ -169,7 +169,7 @@ impl ObjectHandle<'_> {
             .with(&completion.parts_digest)
             .digest();
         let operation = self.coordinator().operation(invocation);
-        // A failed commit must not delete the parts' chunks, because the upload stays open.
+        // A failed commit deletes the chunks in `pending`. Leave the parts' chunks out, because the upload stays open.
         let pending = PendingChunks {
             body: None,
             list: Some(list),

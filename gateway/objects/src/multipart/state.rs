@@ -45,8 +45,8 @@ pub(crate) fn unchanged_body(state: &KeyState) -> InlineBody {
 
 /// Returns the uploads that a write has ended: those that are open in `before` but not in `after`.
 ///
-/// Only this comparison is reliable. A consensus write may run several rounds, and each round chooses anew which uploads to end.
-/// The committed state need not come from the last round.
+/// Use this instead of noting which uploads the write's filter selected. A consensus write may run the filter in several rounds,
+/// and then commit the result of an earlier round. So an upload that the last round selected may still be open.
 pub fn ended_between<'a>(
     before: &'a KeyState,
     after: &'a KeyState,

@@ -128,7 +128,7 @@ impl Quotas {
         }
 
         for limit in &limits {
-            // Box this large future, so that the many writes without a quota do not carry it.
+            // Unboxed, this large future would enlarge the future of every write, although most writes have no quota.
             Box::pin(self.refresh(limit)).await;
         }
         QuotaReservation {

@@ -81,8 +81,8 @@ impl ObjectHandle<'_> {
 /// `gaps` is the key's log of removed versions. `oldest_ms` is the date of the oldest remaining version. Returns `true` if the
 /// log began after `at_ms`, but no later than `oldest_ms`.
 ///
-/// A log that had begun by `at_ms` shows that the key already existed. This holds even if the log lists no removal, because older
-/// Ringfort releases do not log their removals.
+/// The log is started by a write to the key. So if it had begun by `at_ms`, the key existed then. An empty log does not disprove
+/// that, because older Ringfort releases remove versions without logging them.
 fn began_after(gaps: &HistoryGaps, at_ms: u64, oldest_ms: u64) -> bool {
     !gaps.was_recording(at_ms) && gaps.was_recording(oldest_ms)
 }

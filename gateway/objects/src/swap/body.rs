@@ -1,6 +1,7 @@
 //! Re-encrypts a version's body with a fresh data key, verifies the result, and replaces the old body with it.
 //!
-//! Merely wrapping the old data key would not be enough, because that key remains unprotected in old log segments and backups.
+//! Merely wrapping the old data key would not be enough. If that key was stored in plaintext, it remains readable in old log
+//! segments and backups, and would still decrypt the body.
 
 use super::{RewriteOutcome, backlogged, require_swapped};
 use crate::encryption::{BodyCipher, KeyUse};
@@ -111,8 +112,8 @@ impl ObjectHandle<'_> {
 
         let coordinator = self.coordinator();
         let row = self.row();
-        // A rewritten body can be stored inline, with the metadata, only if it belongs to the key's newest version. For an older
-        // version, even a small body goes into a chunk.
+        // The write that replaces a body can carry inline bytes only for the key's newest version. So for an older version, even
+        // a small body goes into a chunk.
         let stays_inline = version.head.body.is_inline()
             && version.row == row
             && version.head.size <= coordinator.inline_max_of(self.bucket.reference) as u64;

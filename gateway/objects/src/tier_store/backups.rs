@@ -3,12 +3,12 @@
 //! A backup refers to a body in a remote store by the body's name there. So renaming a body makes earlier backups outdated. This
 //! is tracked without clocks:
 //!
-//! 1. Each rename writes an unmarked reminder for the bucket.
-//! 2. A backup marks the reminder before reading the bucket.
-//! 3. When the backup ends, it removes the reminder if the mark is still there.
+//! 1. Each rename writes a reminder for the bucket, with `is_being_saved` cleared.
+//! 2. A backup sets `is_being_saved` before it reads the bucket.
+//! 3. If the flag is still set when the backup ends, no body was renamed in between. The backup then removes the reminder.
 //!
-//! A backup also clears the mark if it finds a re-encrypted body that has yet to return to the remote store. Such a body is about
-//! to get a new name.
+//! A backup also clears the flag if it finds a re-encrypted body that has yet to return to the remote store. Such a body is about
+//! to get a new name, which this backup cannot know.
 //!
 //! Reminders are only informational: no data is deleted or kept because of them.
 
@@ -132,8 +132,10 @@ impl TierStores {
         Ok(())
     }
 
-    /// Removes the reminders that this bucket needs a backup, except those written since the backup began. Call this after the
-    /// backup has read the bucket's last version.
+    /// Records that a metadata backup of the bucket is complete. Call this after the backup has read the bucket's last version.
+    ///
+    /// Removes the bucket's "needs a new backup" reminders that `begin_backup` flagged with `is_being_saved`. If a body was
+    /// renamed during the backup, the flag was cleared. That reminder stays, because the backup may hold the body's old name.
     #[boxed]
     pub async fn end_backup(&self, bucket: &BucketName) -> Result<(), CatalogError> {
         for name in self.renames(&format!("{PREFIX}{bucket}/")).await? {
@@ -169,8 +171,8 @@ impl TierStores {
         Ok(())
     }
 
-    /// Lists the names of the backup reminders that start with `prefix`. Returns at most `PAGE` names, because the list need not
-    /// be complete.
+    /// Lists the names of the backup reminders that start with `prefix`. Returns at most `PAGE` names. That is enough, because
+    /// reminders only produce a warning for the operator.
     async fn renames(&self, prefix: &str) -> Result<Vec<String>, CatalogError> {
         if !self.records_renames() {
             return Ok(Vec::new());

@@ -33,7 +33,8 @@ use tokio::time::{Instant, timeout};
 
 /// The timeout for the first bytes of a read.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long a download may stall once its first bytes have arrived. The timeout is long enough to resume a stalled download.
+/// How long a download may stall once its first bytes have arrived. This leaves the S3 client time to notice the stall, and to
+/// request the remaining bytes again.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// How many concurrent reads may wait for the whole `ANSWER_TIMEOUT`. Further reads give up as soon as the store seems to hang.
 const PATIENT_READS: usize = 16;
@@ -61,7 +62,7 @@ pub struct TierClient {
 #[derive(Default)]
 struct StoreHealth {
     answered: Option<Instant>,
-    /// The error of the last failed call. It is cleared when the store answers again.
+    /// The error of the last failed call, not counting missing or truncated objects. The next successful call clears it.
     error: Option<String>,
     /// How long the slowest of the recent reads has waited for its first bytes.
     latency: Duration,
@@ -175,7 +176,7 @@ impl TierClient {
         &self.name
     }
 
-    /// Returns the error of the last failed call to the remote store, or `None` if the store has responded since.
+    /// Returns why the remote store was last found unavailable, or `None` if a call has succeeded since.
     pub fn last_error(&self) -> Option<String> {
         self.health.lock().error.clone()
     }
