@@ -18,8 +18,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 
-/// The limit on chunks that a download fetches ahead. Further chunks would only evict the earlier ones from the processor's
-/// cache.
+/// The limit on chunks that a download fetches ahead. With more, the newest chunks would push the earlier ones out of the
+/// processor's cache before those have been sent to the client.
 const READ_AHEAD_MAX: usize = 4;
 
 /// A stream of a body's bytes. An error ends the stream. The caller must then abort the client's connection, so that the client
@@ -120,8 +120,8 @@ impl Download {
             return Ok(None);
         };
 
-        // Do not read ahead while fetches are queueing. Extra fetches would lengthen the queue, and so delay the bytes that other
-        // clients need now.
+        // Do not read ahead while fetches are queueing. Our extra fetches would lengthen the queue, and so delay chunks that
+        // other clients are already waiting for.
         while self.may_read_ahead() && !self.is_crowded() {
             self.start_fetch();
         }

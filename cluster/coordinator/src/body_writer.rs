@@ -28,7 +28,8 @@ use tokio::time::{Instant, sleep_until};
 const MOVES_MAX: u32 = 2;
 /// How many chunks of a body may be arbitrarily short. A chunk ends early if the client is slow or memory is scarce.
 ///
-/// Every later chunk must either be full, or hold at least `1 / SHORT_CHUNKS_MAX` of the body's expected length.
+/// Every later chunk, except the last, must either be full, or hold at least `1 / SHORT_CHUNKS_MAX` of the body's expected
+/// length.
 ///
 /// This bounds the number of chunks. A bound is needed because each part of a multipart upload lists all its chunks in its
 /// metadata.
@@ -89,8 +90,8 @@ impl Coordinator {
         DataKey::new(bytes)
     }
 
-    /// Returns a new data key for a body whose client has asked for no server-side encryption. The body is encrypted anyway, but
-    /// this key is stored unencrypted.
+    /// Returns a new data key for a body whose client has asked for no server-side encryption. The body's chunks are encrypted
+    /// anyway, but this key is stored unencrypted. An inline body stays plaintext.
     ///
     /// Returns `None` if the cluster [does not encrypt bodies yet](Self::may_seal).
     #[must_use]
@@ -329,8 +330,8 @@ impl BodyWriter {
         if let Some(memory) = self.coordinator.inner.memory.try_reserve_chunk(demand) {
             return Ok(memory);
         }
-        // Finish our own transfers before waiting for memory. A failed transfer holds its chunk's memory until we handle it, so
-        // writers that waited with transfers in flight could deadlock.
+        // Finish our own transfers before waiting for memory. A failed transfer holds its chunk's memory until we handle it, and
+        // we handle none while we wait. So two writers could otherwise wait for each other's memory for ever.
         self.await_transfers(0).await?;
         Ok(Box::pin(self.coordinator.inner.memory.reserve_chunk(demand)).await)
     }

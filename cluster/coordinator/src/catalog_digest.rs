@@ -13,8 +13,9 @@ const DEADLINE: Duration = Duration::from_millis(100);
 
 /// A digest of the layout version and of all rows in the system bucket's partition.
 ///
-/// If two digests are equal, no write succeeded in the time between them. A majority must agree on each digest, and any majority
-/// includes a replica that would have that write.
+/// If two digests are equal, no write succeeded in the time between them. A successful write is on a majority of the replicas,
+/// and a majority must agree on each digest. The two majorities share a replica, so the write would have changed the second
+/// digest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CatalogDigest {
     layout_version: u64,

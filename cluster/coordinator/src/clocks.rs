@@ -1,8 +1,9 @@
 //! Estimates the current time from the clocks of a key's replicas (docs/internals/design/clocks.md). Retention and expiry count
 //! from the date of a write, so a single wrong clock must not decide that date.
 //!
-//! The timestamp in the write's Paxos ballot would not do. It can be too early, because replicas do not check that. It can also
-//! be too late, if the replicas demanded a high ballot.
+//! The timestamp in the write's Paxos ballot would not do. It can be too early, because replicas accept a ballot that is behind
+//! their clocks. It can also be too late: to exceed a ballot that a fast clock has left on the replicas, a writer must use a
+//! timestamp in the future.
 //!
 //! Nodes report their clocks in reply to the regular pings. A write sends extra pings only if those replies are old, or if our
 //! own clock has been set since.

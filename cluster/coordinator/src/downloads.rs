@@ -18,8 +18,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The base of the time limit for which a download protects its body from deletion. The full limit adds the time needed to read
-/// the body at [`BYTES_PER_SECOND_MIN`].
+/// How long even the smallest download may protect its body from deletion. A larger download also gets the time needed to read
+/// its body at [`BYTES_PER_SECOND_MIN`].
 const HOLD_MIN: Duration = Duration::from_hours(1);
 const BYTES_PER_SECOND_MIN: u64 = 64 << 10;
 const HOLD_MAX: Duration = Duration::from_hours(7 * 24);

@@ -52,8 +52,9 @@ impl Coordinator {
         // The order matters: first look up the replicas, then send them the bucket's new generation (the version of its
         // settings).
         //
-        // Suppose that a partition gets a new replica in between. Then `places` is outdated, so the requests below fail, and the
-        // new replica cannot be overlooked.
+        // Suppose that a partition gets a new replica meanwhile, which may miss the new generation. `places` then has an outdated
+        // epoch, so the replicas refuse the comparison below, and the caller starts over. With the opposite order, we would not
+        // notice.
         let places = places_of(bucket, &view);
         self.raise_on(bucket, bucket.generation, Reach::All).await?;
         let settled: Vec<_> = places
@@ -137,7 +138,8 @@ impl Coordinator {
         highest: Ballot,
     ) -> Result<(), ReadError> {
         // Look up the bucket's current generation (the version of its settings), because replicas refuse requests with an older
-        // one. Each snapshot increments the generation, so a new snapshot would otherwise make this work start over.
+        // one. Another snapshot may have incremented the generation since we began. Without this lookup, we would then fail, and
+        // the caller would have to start over.
         let current = self.bucket_of_row(bucket.id, place.partition, bucket.generation, row);
         let current = current.await?;
         if self.read::<KeyState>(current, row, false).await?.ballot < highest {
@@ -165,7 +167,7 @@ fn not_voting(place: &Place, node: NodeId) -> ReadError {
 ///
 /// All pages begin after `from`. The second result is the position after which the next pages begin.
 ///
-/// Rows of older versions are ignored, because the key's main row decides which versions exist.
+/// The separate rows that hold a key's noncurrent versions are ignored, because the key's main row decides which versions exist.
 fn compare(
     rule: &QuorumRule,
     from: &RowKey,

@@ -378,8 +378,8 @@ impl Coordinator {
                 .lock()
                 .observe(outage, Instant::now())
         };
-        // Stay ready if the only unavailable partitions belong to storage classes other than `STANDARD`. Otherwise load balancers
-        // would drop every gateway.
+        // Stay ready if the only unavailable partitions belong to storage classes other than `STANDARD`. All gateways see the
+        // same outage. If they all became unready, the load balancer would cut off the `STANDARD` objects too.
         let lacking = counts.without_quorum;
         if lacking == counts.of_classes_without_quorum {
             let reason = match lacking {

@@ -221,7 +221,7 @@ impl Coordinator {
 
     /// Sends a disk the chunk deletions that it has missed. Returns whether the call succeeded.
     ///
-    /// All reads of these chunks ended long ago.
+    /// The node still waits for the usual grace period, because a read of these chunks may be in progress.
     async fn delete_on(&self, disk: DiskId, chunks: &[(Replica, PartitionId, ChunkId)]) -> bool {
         let node = self
             .view()

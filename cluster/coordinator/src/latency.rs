@@ -169,8 +169,9 @@ impl Coordinator {
 /// Picks the latency totals to report for each disk and kind of call. Normally these come from the `longer` period. If our calls
 /// to a disk were slow but have become fast again, they come from the `shorter`, more recent period.
 ///
-/// This avoids a false alarm. The called node times the same calls, but resets its totals at other moments. If only we still
-/// reported slow calls, the health report would blame the network.
+/// This avoids a false alarm. The called node times the same calls. If they are slow for us but fast for the node, the health
+/// report blames the network. After a slow disk has recovered, that would happen whenever the node resets its totals before we
+/// do.
 fn current_sums([longer, shorter]: &[BTreeMap<Series, DiskLatency>; 2]) -> Vec<DiskLatency> {
     let sums = longer
         .iter()

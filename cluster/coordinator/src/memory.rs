@@ -1,8 +1,8 @@
 //! Limits the total memory for bodies on their way to or from clients (docs/internals/design/overload.md). One part of the budget
 //! is for each request's small buffers, and the rest is for chunks.
 //!
-//! When memory runs out, a download continues in very small steps. An upload waits in a queue instead, because small steps would
-//! store its object in tiny chunks for ever.
+//! When memory runs out, a download continues in very small steps. An upload waits in a queue instead, because each of its steps
+//! becomes a stored chunk. Small steps would leave its object in tiny chunks for ever.
 //!
 //! Three rules keep clients from stalling that queue:
 //!
@@ -19,8 +19,8 @@ use ringfort_wire::timeline::Wait;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
-/// The minimum buffer size. A download gets a buffer of this size even when no memory is left, and an upload never asks for a
-/// smaller one.
+/// The size below which a lack of memory never shrinks a buffer. A download gets this much even when no memory is left. An upload
+/// asks for less only if its chunk needs less.
 pub(super) const SMALLEST_BUFFER_BYTES: usize = FRAME_BYTES as usize;
 const SMALL_BUFFER_BYTES: usize = 256 << 10;
 const MEDIUM_BUFFER_BYTES: usize = 1 << 20;

@@ -81,8 +81,9 @@ impl FeedSurvey {
 
     /// Returns a time before which all of the bucket's change events in this partition have been published.
     ///
-    /// Each replica reports such a time for itself. The result is the latest time that a majority confirms. Any majority will do:
-    /// a successful write keeps its event on a majority until publication, and two majorities always share a replica.
+    /// Each replica reports a time before which it holds no unpublished event. The result is the latest time that a majority
+    /// confirms. That is enough, because a successful write keeps its event on a majority until publication. Two majorities
+    /// always share a replica, and that replica would have reported the event.
     fn clear_before_ms(&self, bucket: BucketId, place: &Place) -> Option<u64> {
         let of_disk = |disk| {
             let said = self

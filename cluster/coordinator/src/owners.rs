@@ -34,10 +34,11 @@ pub enum Owned {
 impl Coordinator {
     /// Returns a `BucketRef` with the bucket's current generation, which is the version number of its settings.
     ///
-    /// Starts from the generation `held`, and asks the replicas of `row` whether they know a newer one.
+    /// Starts from the generation `held`, and asks the replicas of `row` whether they know a newer one. If no replica answers,
+    /// the result keeps `held`.
     ///
     /// # Errors
-    /// If no replica answers, or the generation keeps changing.
+    /// If the cluster has not formed, or the generation keeps changing.
     #[boxed]
     pub async fn bucket_of_row(
         &self,
@@ -154,7 +155,8 @@ impl Coordinator {
         }
 
         // Read the key again before reporting any owner's chunks as unused. A background rewrite may have replaced a version's
-        // body during our search. The key's value then lists the old body, which must be kept for a while.
+        // body during our search, so that we found no version with the old body. That body must still be kept until all replicas
+        // have switched, and only the key's new value says so.
         sought.retain(|owner| named.get(owner) == Some(&Owned::Nothing));
         if !sought.is_empty() {
             let row = RowKey::object(bucket.id, key.clone());

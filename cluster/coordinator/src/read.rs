@@ -175,7 +175,7 @@ impl AgreedValue {
 }
 
 impl Coordinator {
-    /// Reads one register. Takes one round if the replicas agree, which they do unless a write was cut short.
+    /// Reads one register. Takes one round if a majority of the replicas agrees, which is the usual case.
     ///
     /// # Errors
     /// [`ReadError::NotEnoughReplicas`] if no majority answers or the row cannot be settled. A read never guesses.

@@ -75,8 +75,7 @@ impl RepairRound {
         }
     }
 
-    /// Processes the responses that have arrived. Returns `true` if all replicas have responded and agree, so that no repair is
-    /// needed.
+    /// Processes the responses that have arrived. Returns `true` if no response is pending, and none shows a need for repair.
     ///
     /// `newcomers` are the disks to which the partition is moving. They are allowed to be behind, because they will copy all rows
     /// anyway. Otherwise every read during the move would trigger a repair.
@@ -96,7 +95,7 @@ struct Survey {
     reader: Reader,
     highest: Ballot,
     /// The bucket's generation (the version of its settings), if a replica reported a newer one than we sent. The bucket has then
-    /// been changed or deleted, and we must leave its rows alone.
+    /// been changed or deleted, and that replica refuses repairs under the old generation.
     newer_generation: Option<Generation>,
 }
 
@@ -269,8 +268,8 @@ impl Coordinator {
             }
             // The bucket's settings have changed, so retry with their newer generation (version number).
             //
-            // That is safe because only a node's background jobs set `bucket.partition`. Unlike a client's request, such a job
-            // was never checked against the old settings.
+            // That is safe here. If `bucket.partition` is set, the repair comes from internal work that does not track the
+            // bucket's settings. It only spreads a value that is stored already, so no setting can forbid it.
             bucket.generation = newer;
             (place, survey) = self.survey(bucket, row).await.ok_or_else(lacking)?;
             if survey.newer_generation.is_some() {
@@ -388,8 +387,8 @@ impl Coordinator {
 
     /// Writes a row's value again at a ballot above `past`, to repair a replica that refuses lower ballots.
     ///
-    /// A replica gets into that state if its clock ran ahead before a restart. Without this write, the replica would lack the row
-    /// until real time caught up.
+    /// For example, a replica's clock ran ahead, and the replica then restarted. It has forgotten its promises, so it refuses all
+    /// ballots up to that future time. Without this write, it would lack the row until real time caught up.
     async fn rewrite_past(
         &self,
         bucket: BucketRef,
@@ -405,7 +404,8 @@ impl Coordinator {
 
     /// Fetches the value at `ballot` from `holder`, and sends it to the replicas in `behind` as an Accept with the same ballot.
     ///
-    /// Full disks are skipped if the value needs space. If all the disks are full, the inline body is not even fetched.
+    /// Full disks are skipped if the value needs space. If every replica in `behind` is full, the inline body is not even
+    /// fetched.
     async fn replay(
         &self,
         bucket: BucketRef,

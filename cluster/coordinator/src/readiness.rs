@@ -45,8 +45,9 @@ pub(super) enum Outage {
 
 /// Decides from successive rounds of pings whether this gateway takes traffic.
 ///
-/// Brief outages are ignored. Otherwise, starting or stopping one node could take every gateway out of the load balancer for a
-/// moment.
+/// A gateway that takes traffic ignores a brief `Outage::Local`. Gateways and control nodes notice a starting or stopping node at
+/// different moments, so for a while any outage can look local. Reacting at once could take every gateway out of the load
+/// balancer.
 #[derive(Default)]
 pub(super) struct TrafficGate {
     was_open: bool,

@@ -71,8 +71,9 @@ impl Coordinator {
         let now = Instant::now();
         let took = now - std::mem::replace(&mut budget.attempt_began, now);
         let lost = took.saturating_sub(SLOW_ATTEMPT_COST);
-        // An attempt that took more than three call timeouts must have been a slow transfer. Extend the deadline then, even if no
-        // link looks congested now. The congested connection may have broken meanwhile.
+        // A call to a silent node ends after one call timeout. So an attempt that took more than three must have been a slow
+        // transfer. Extend the deadline then, even if no link looks congested now. The congested connection may have broken
+        // meanwhile.
         let was_transfer = took > 3 * self.inner.options.call_timeout;
         if !lost.is_zero() && (was_transfer || self.inner.links.is_any_congested(&Lane::ALL)) {
             budget.deadline += lost;

@@ -34,7 +34,8 @@ impl Coordinator {
     ///
     /// Returns `None` if too many old bodies from this key's earlier rewrites still await deletion.
     ///
-    /// With `needs_room`, fails at once if the disks are full. Full disks would refuse the rewrite's last step anyway.
+    /// With `needs_room`, fails at once if the disks are full. That avoids storing a new body only to have the full disks refuse
+    /// the switch to it.
     ///
     /// # Errors
     /// As [`Coordinator::propose`].

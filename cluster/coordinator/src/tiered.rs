@@ -26,8 +26,11 @@ pub struct SuspectBody {
     pub id: UploadId,
     /// The body's size in bytes.
     pub size: u64,
-    /// The cluster's era: a counter that each run of `unsafe-recover` increments. It was read while the body's version or upload
-    /// still existed.
+    /// An era in which the body's version or upload still existed. The era is a counter that each run of `unsafe-recover`
+    /// increments.
+    ///
+    /// Such a run can lose versions. So a body that was last used in an earlier era is kept, as it may be the last copy of a lost
+    /// version.
     pub era: Era,
 }
 

@@ -25,7 +25,7 @@ impl Coordinator {
     /// How much each bucket holds, or `None` if no replica knows yet. A node spends a few seconds counting after it starts, and
     /// longer if it has many objects.
     ///
-    /// The figure includes every write acknowledged before the call, as long as a majority of the replicas answers.
+    /// The figure is based on the median of each partition's replicas. It can be off while several replicas of a partition lag.
     #[boxed]
     pub async fn usage(&self, buckets: &[BucketRef]) -> Vec<Option<Usage>> {
         let Some(view) = self.view() else {
@@ -81,7 +81,7 @@ impl Coordinator {
 
 /// Returns a bucket's usage in one partition, as the median of the replicas' reports.
 ///
-/// One replica that has missed writes or deletions cannot skew the median. Data that is on a majority is always counted.
+/// If all replicas report, a minority that has missed writes or deletions cannot skew the median.
 fn of_partition(bucket: BucketId, place: &Place, said: &UsageReports) -> Option<Usage> {
     let layout = &place.view.layout;
     // While the partition is moving to other disks, use only the old disks' counts. The new disks have not copied everything yet.

@@ -104,8 +104,9 @@ pub fn inserted_rows(
 /// `until` is the bucket's current generation, a counter that each snapshot increments. The row records that the version was
 /// replaced in that generation.
 ///
-/// We record this even if our proposal does not replace the version. Suppose that a competing writer replaces it, and writes the
-/// same row. Our write may overwrite that row, and must not erase its `until`.
+/// We record this even if our proposal does not replace the version. A competing writer may be replacing it, and writing the same
+/// row. Our copy can overwrite that writer's row, although that writer's proposal wins. If our copy lacked `until`, the row would
+/// no longer say which snapshots contain the version.
 fn row_of_newest(
     key: &RowKey,
     state: &KeyState,
@@ -213,7 +214,7 @@ impl Coordinator {
     }
 
     /// Lists the versions of one key that are older than `id`, newest first. This can include the current version. Returns up to
-    /// `limit` versions, and never more than 1,000.
+    /// `limit` versions. The caller must keep `limit` at or below 1,000.
     ///
     /// Asks only the key's replicas. Does not stop early, even if it has to skip many removed versions.
     ///

@@ -20,8 +20,8 @@ const LATENCY_GOAL_WHEN_SMALL: Duration = Duration::from_secs(2);
 const SHARE_MIN: f64 = 0.125;
 /// The time without any success after which a full congestion window counts as stalled, and doubles in size.
 ///
-/// Without this, calls to hung disks would block all other calls. And during an outage, queued clients would wait instead of
-/// getting an error.
+/// Without this, calls to hung disks would fill the window, and block the calls to healthy disks. And during an outage, clients
+/// would stay in the queue, where nothing times out, instead of getting an error.
 ///
 /// The window does not grow if a congested network link explains the delay.
 const STALL: Duration = Duration::from_secs(2);

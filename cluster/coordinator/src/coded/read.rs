@@ -62,8 +62,9 @@ impl Coordinator {
             plan.probe();
         }
         let bypasses_tls = read.key.is_some() && !damage.has_seen_wrong_bytes;
-        // Decoding from parity fragments in our own zone saves traffic between zones. But parity can be wrong, so the result must
-        // be verified. `bypasses_tls` implies that we decrypt the chunk, and decryption verifies it.
+        // Decoding from parity fragments in our own zone saves traffic between zones. But parity can be wrong, so do this only if
+        // the result will be verified. That holds with `bypasses_tls`: the chunk is then decrypted, and decryption fails on wrong
+        // bytes.
         if bypasses_tls {
             let view = &place.view;
             plan.prefer_near(|replica| view.node(replica).is_some_and(|it| view.is_far(it)));

@@ -252,8 +252,8 @@ impl ReadPlan {
         });
         match held {
             Held::Fragment(_) => usable.next(),
-            // Look first where the writer puts whole copies: on the members with the lowest `read_rank`. The ranks are hashes, so
-            // they are computed only here, where a read is already degraded.
+            // Look first where the writer puts whole copies: on the disks with the lowest `read_rank`. Each rank costs a hash.
+            // Healthy reads need no whole copy, so computing the ranks only here spares them that cost.
             Held::Whole => usable.min_by_key(|it| read_rank(self.chunk.0, it.replica.disk)),
         }
     }

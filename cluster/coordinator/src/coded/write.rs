@@ -105,7 +105,8 @@ impl Coordinator {
             }
         }
 
-        // Keep a wait for a silent member out of the average latency, or later writes would wait longer and longer.
+        // Do not record the latency if we timed out on a disk and finished without it. The timeout is a multiple of the average
+        // latency, so each recorded timeout would make the next one longer.
         if !was_late || plan.missed().next().is_none() {
             hedge.note_success(began.elapsed());
         }

@@ -88,8 +88,8 @@ impl<Rule: Fn(&[Holding]) -> bool> WritePlan<Rule> {
                     State::Failed
                 };
             } else if is_stored && *state == State::Late {
-                // One member has answered, so give the late ones more time. All members may have been slow together, and sending
-                // extra whole copies of the chunk would only add to their load.
+                // One member has stored its piece, so give the late members more time. Otherwise the next poll would replace
+                // their fragments with whole copies of the chunk. If all members are slow together, that only adds to their load.
                 *state = State::Pending;
             }
         }

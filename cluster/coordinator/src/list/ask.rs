@@ -32,8 +32,8 @@ use tokio::time::{Instant, timeout_at};
 const LONE_ROWS_MAX: usize = 256;
 
 impl Coordinator {
-    /// Fetches one page from the nodes, with retries, and merges their responses. The merged page ends at the last position that
-    /// a majority of every shard's replicas has reached.
+    /// Fetches one page from a majority of each shard's replicas, with retries, and merges their responses. The merged page ends
+    /// at the last position that all of those responses have reached.
     pub(super) async fn merged_page(
         &self,
         bucket: BucketRef,

@@ -84,7 +84,8 @@ impl Coordinator {
                 shards: asked.claims.clone(),
                 ..list.clone()
             };
-            // The comparing disk may have to examine a few more rows than the disk that sent them.
+            // Double the limit on examined rows. The comparing disk must reach the same position as the sending disk, but may
+            // have more rows to pass on the way.
             list.examine_limit += EXAMINE_LIMIT;
             let compare = CompareListRequest {
                 list,
@@ -182,8 +183,9 @@ fn shown_by_all(pages: Vec<(Vec<ListEntry>, UpTo)>) -> (Vec<ListEntry>, UpTo) {
 /// These replicas form a majority. So if none of them differs for a shard, that shard's rows are agreed. The other shards are
 /// merged row by row.
 ///
-/// A disk that differs is never ignored, even if a majority agrees without it. A disk reports each common prefix only once, under
-/// one key's shard. If we ignored the disk for that shard, we could lose a prefix that has live keys in other shards.
+/// A disk that differs is never ignored, even if a majority agrees without it. The reason is that a disk reports each common
+/// prefix only once, with one key as proof. Suppose that it reports `p/` with the key `p/a`, which the majority knows to be
+/// deleted. The disk may also hold a live `p/b` in another shard. If we ignored its report, `p/` could be missing from the page.
 fn judged_by_shard(
     bucket: BucketRef,
     query: &ListQuery,

@@ -85,8 +85,8 @@ fn by_node(mut disks: Vec<NodeRequest>) -> Vec<NodeRequest> {
     nodes
 }
 
-/// Whether a listing should skip this replica. A replica that has just joined may lack most rows, so we skip it if the older
-/// replicas can form a majority.
+/// Whether a listing should skip this replica. While a partition is moving, its new replicas may still lack most rows. We skip
+/// them if the other replicas can form a quorum.
 fn is_spared(rules: &Rules<'_>, claim: &ShardClaim) -> bool {
     let Some(rule) = rules.get(&claim.shard).filter(|rule| rule.is_joint()) else {
         return false;
@@ -95,7 +95,7 @@ fn is_spared(rules: &Rules<'_>, claim: &ShardClaim) -> bool {
     newcomers.contains(&claim.to) && rule.holds(|replica| !newcomers.contains(&replica))
 }
 
-/// Covers a majority of each shard with as few requests as possible. Returns `None` if some shard has no majority.
+/// Covers a majority of each shard with few requests, which are picked greedily. Returns `None` if some shard has no majority.
 fn plan(rules: &Rules<'_>, disks: &[NodeRequest]) -> Option<Plan> {
     let mut asked: BTreeMap<Shard, Vec<Replica>> = BTreeMap::new();
     let show = choose(disks, &mut asked, |_, asked| asked.is_empty());

@@ -3,8 +3,9 @@
 //! A key's *main row* holds its newest version. Each older version has a *version row*, which sorts after the main row. The main
 //! row alone decides which version rows are valid.
 //!
-//! The main row must be read first. A writer copies a version to its version row before replacing it in the main row. So if we
-//! miss a version in the main row, we then find it in its version row.
+//! The main row must be read first. A writer copies a version to its version row before replacing it in the main row. So a
+//! version that has already left the main row is in its version row by the time we look there. With the opposite order, the
+//! version could move between our two reads, and we would miss it in both places.
 //!
 //! Nodes list rows in that order. But if the replicas disagree on a main row, we read that row again. We must then list its
 //! version rows again too.
@@ -44,8 +45,8 @@ struct Page<'a> {
     entries: Vec<ListedVersion>,
     /// The values of keys that were read in advance, because their replicas disagreed.
     ///
-    /// A key must be read before its older versions are listed. These reads preceded the current listing, so they need not be
-    /// repeated.
+    /// A key's main row must be read before the rows of its older versions are listed. These keys were read before the latest
+    /// list request, so their values can be used without listing again.
     read_ahead: BTreeMap<ObjectKey, Option<LiveRow>>,
 }
 
@@ -185,8 +186,9 @@ impl Coordinator {
             let found = match rows {
                 Ok(found) => Some(found),
                 Err(rows) => {
-                    // If any replica has an older version's row, do not trust a majority that lacks the row. A concurrent write
-                    // may have replaced the version and created the row just after that majority responded.
+                    // If any replica has this version's row, do not trust a majority that lacks the row, but read it again. A
+                    // concurrent write may just have moved the version from the key's main row to this row. That majority can
+                    // include a replica that responded before the move.
                     let may_be_new = !is_key && rows.iter().any(|(.., found)| is_shown(found));
                     agreed(pages, shard, place, rows).filter(|it| it.is_some() || !may_be_new)
                 }
@@ -200,8 +202,8 @@ impl Coordinator {
             };
             page.take(row, found.unwrap_or_default());
 
-            // We have just read this key separately, so its value may be newer than the listed rows of its older versions. List
-            // those rows again, or a version could be missed.
+            // We have just read this key separately, after its version rows were listed. In between, a write may have moved the
+            // current version to a new version row. List those rows again, or we would miss that version.
             if is_key && is_read {
                 let room = page.query.limit.saturating_sub(page.entries.len());
                 let rest = names.by_ref().take(room.saturating_add(1));

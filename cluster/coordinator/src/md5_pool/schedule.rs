@@ -17,7 +17,8 @@ use std::task::{Poll, Waker};
 /// The limit on one stream's unhashed bytes. It fits two chunks, which is a typical burst. With a larger backlog, an upload would
 /// wait longer for its hash at the end.
 const BACKLOG_BYTES_MAX: usize = 8 << 20;
-/// A thread is started only for at least this number of unhashed bytes.
+/// How many more unhashed bytes it takes to start a thread than to keep one running. The margin is smaller if memory is scarce,
+/// and does not apply to an upload that has ended.
 const WAKE_BYTES: usize = 256 << 10;
 /// The most bytes of one stream in a batch. This bounds how long an urgent stream waits for the current batch to end.
 const BATCH_BYTES: usize = 64 << 10;
@@ -173,7 +174,7 @@ impl Schedule {
     }
 
     /// Whether enough bytes are waiting to keep a thread hashing. One stream suffices if it has ended or has used half of its
-    /// memory. Otherwise we wait for as many streams as a thread can hash at once.
+    /// memory. Otherwise `width()` streams must have bytes waiting, which is the number that currently share a thread.
     ///
     /// `margin` is added to the byte thresholds, so that starting a thread takes more bytes than keeping one running.
     fn is_worth_hashing(&self, margin: usize) -> bool {

@@ -2,8 +2,8 @@
 //!
 //! If no version is found, the owner's chunks get deleted. So we report "not found" only after listing all the key's versions.
 //!
-//! Timestamps and earlier searches only suggest where to look first. For example, after a clock correction, a version can appear
-//! older than the operation that wrote it.
+//! Timestamps and earlier searches only suggest where to look first. For example, a version's id is normally dated shortly after
+//! its operation began. But after a clock correction, it can have an earlier date.
 
 use crate::{BucketRef, Coordinator, FoundVersion, ReadError};
 use parking_lot::Mutex;

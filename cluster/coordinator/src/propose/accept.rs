@@ -19,7 +19,8 @@ impl<S: RegisterState> Proposal<'_, S> {
     /// is so large that a full disk would refuse it.
     ///
     /// Repairs may use the reserve, so we send the value like a repair: without the operation's start time. Omitting that time is
-    /// safe. It only protects new chunks from garbage collection, and this value has none.
+    /// safe. Replicas use it to refuse an operation so old that garbage collection may have deleted its new chunks, and this
+    /// value has no new chunks.
     fn needs_reserve(&self, encoded: &EncodedValue) -> bool {
         AcceptRequest::takes_room(self.row, encoded.state.len(), encoded.body.len())
             && !self.needs_room

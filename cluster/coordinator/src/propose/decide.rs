@@ -120,8 +120,8 @@ impl<S: RegisterState> Proposal<'_, S> {
                     // This write changes an older version's row in place. Older software notices that only if the key's value
                     // changes too, so we add an entry to the value's list of recent operations.
                     //
-                    // The entry gets a random id. With the real id, a retry would take it as proof that the operation was
-                    // applied.
+                    // The entry gets a random id. With the real id, a retry would conclude that the operation was applied. That
+                    // could be wrong: if this attempt fails, a competing writer may overwrite the version's row.
                     record_id = self.coordinator.environment().random_id();
                     invocation = None;
                 }

@@ -128,8 +128,8 @@ impl<S: RegisterState> Proposal<'_, S> {
     /// This is for a value whose inline body cannot be fetched, for example because its only copy is corrupt. We cannot write
     /// that value to the other replicas, so the replicas would never agree.
     ///
-    /// Skipping has two conditions. This proposal must only be repeating an existing value. And the promises must prove that no
-    /// majority has accepted the value to skip.
+    /// Skipping has two conditions. This proposal must be an identity round, which writes no new value of its own. And the
+    /// promises must prove that no majority has accepted the value to skip, so that no client was told that its write succeeded.
     pub(super) async fn pass_over(&mut self) -> bool {
         if self.identity.is_none() {
             return false;

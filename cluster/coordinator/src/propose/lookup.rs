@@ -1,7 +1,8 @@
 //! Reads the rows of a key's older versions between a proposal's Prepare and its Accept.
 //!
-//! Suppose that another writer changes a version after we have read it. That writer also writes the key's main row, so our Accept
-//! fails. A successful Accept therefore proves that the rows were current. Each new attempt must read them again.
+//! Every change to a version needs a proposal on the key's main row. Suppose that another writer changes a version after we have
+//! read it. Its proposal has then overtaken our Prepare with a higher ballot, so the replicas refuse our Accept. A successful
+//! Accept therefore proves that the rows were current. Each new attempt must read them again.
 
 use super::decide::Decided;
 use super::{Decide, Proposal};

@@ -17,9 +17,10 @@ use std::time::Duration;
 /// The limit on how many sent values a proposal remembers from its earlier attempts. It is reached only if writers contend for
 /// the key.
 const SENT_MAX: usize = 16;
-/// How many immediate retries a write gets if it has sent an Accept and then loses to a competing writer. Later retries back off.
+/// A write that has sent an Accept and then loses to a competing writer retries at once, unless more than this many of its
+/// attempts have failed.
 ///
-/// The Accept may have been applied, and the write must find that out quickly.
+/// The retry must find out whether the Accept was applied. That is urgent, because a value records only its last few operations.
 const URGENT_RETRIES: u32 = 4;
 
 /// The new value of one attempt, whose Accept has been sent.

@@ -145,9 +145,9 @@ impl<S: RegisterState> Proposal<'_, S> {
     /// Suppose that we retry, and find the register empty. Perhaps our Accept had no effect. Or perhaps it was applied, the key
     /// was then deleted, and the tombstone was purged.
     ///
-    /// Each promise reports a *floor*: the ballot up to which the replica may have purged tombstones. One floor below our
-    /// Accept's ballot rules out the purge. A replica that has just joined starts with a high floor, so we may have to wait for
-    /// an older replica.
+    /// Each promise reports a *floor*: the ballot up to which the replica may have purged tombstones. Such a tombstone would have
+    /// a higher ballot than our Accept, so a floor below our Accept's ballot rules out the purge. A replica that has just joined
+    /// starts with a high floor, so we may have to wait for one that has been a member for longer.
     pub(super) async fn await_lower_floor(&mut self) {
         let Some(first) = self.proposer.first_accept() else {
             return;

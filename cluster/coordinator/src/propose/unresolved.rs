@@ -32,8 +32,8 @@ impl UnresolvedAccepts {
     /// Tries to prove that this operation was not applied, and returns `true` on success. Call this only if the operation is
     /// missing from the value's list of recent operations.
     ///
-    /// That list is complete only for ballots above `since`. So the proof succeeds if all our unresolved Accepts have ballots
-    /// above `since`.
+    /// That list is complete only for ballots above `since`. If all our unresolved Accepts have ballots above `since`, the list
+    /// would show any of them that was applied. So the proof succeeds in exactly that case.
     ///
     /// If `chosen` is set, a majority holds the value at that ballot. Accepts below `chosen` can then no longer be applied, so a
     /// successful proof also forgets them.

@@ -1,4 +1,4 @@
-//! The last step of a rewrite, which switches a version from its old body to a newly stored one. Checks that the switch is still
+//! The step of a rewrite that switches a version from its old body to a newly stored one. Checks that the switch is still
 //! allowed, and then edits the key's value. No IO.
 
 use crate::{Missing, VersionEdit};
@@ -26,7 +26,10 @@ pub struct BodySwap<'a> {
     pub old: &'a ObjectHead,
     /// The version's new metadata. Only its fields about storage are used, because tags and locks may have changed meanwhile.
     pub new: &'a ObjectHead,
-    /// The new inline body, if the swap replaces the stored bytes. Only a key's newest version can get one.
+    /// The bytes to store inline if `new` describes an inline body, and empty otherwise. Ignored if `new` has the same owner as
+    /// `old`, because the version then keeps its stored bytes.
+    ///
+    /// Only a key's newest version can be given inline bytes.
     pub inline: Bytes,
     /// Set if `new` has another storage class.
     pub class_change: Option<ClassChange>,
@@ -88,9 +91,10 @@ impl BodySwap<'_> {
             .ok_or("a body enters or leaves a tier under a new owner, and keeps its key there")
     }
 
-    /// Returns the internal upload that stored the new bytes, or `None` if there are no new bytes.
+    /// Returns the internal upload that stored the new body, either in this cluster or in a tier (an external store).
     ///
-    /// There are none if the swap only drops the local copy of a body that remains in a tier (an external store).
+    /// Returns `None` if nothing was uploaded. That happens when a body is both in a tier and in this cluster, and the swap only
+    /// drops the cluster's copy.
     fn upload(&self) -> Option<BodyOwner> {
         match self.new.only_tiered() {
             None => Some(self.new.owner),
@@ -137,8 +141,11 @@ impl BodySwap<'_> {
             let was_open = self
                 .upload()
                 .is_none_or(|upload| rewrites.end(upload).is_some_and(|it| it.version == version));
-            // Only the newest version can get an inline body. New chunks are usable only if the upload that stored them was still
-            // open. Otherwise garbage collection may have deleted them.
+            // Only the newest version can get an inline body. A change to any other version is first recorded in the key's value,
+            // and that record cannot carry a body.
+            //
+            // New chunks are usable only if the upload that stored them was still open. Otherwise garbage collection may have
+            // deleted them.
             let is_possible = if self.new.body.is_inline() {
                 edit.is_newest(version)
             } else {

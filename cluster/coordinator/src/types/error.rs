@@ -24,10 +24,10 @@ pub enum WriteError {
     /// Nothing was written: the replicas' disks are full.
     #[error("{DisksFull}")]
     Full,
-    /// Nothing was written: the write would remove a locked version.
+    /// Nothing was written: the write would remove a version that is locked, or that a snapshot holds.
     #[error("the version is locked")]
     Locked,
-    /// Nothing was written: this version of the software cannot read the stored data.
+    /// Nothing was written: the stored data is damaged or in an unknown format, or the new data is inconsistent.
     #[error("cannot read stored data: {0}")]
     Corrupt(String),
 }

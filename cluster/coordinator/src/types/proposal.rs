@@ -30,8 +30,8 @@ pub struct Seen<'a, S> {
 impl<S> Seen<'_, S> {
     /// Returns the date that users see for this write, in milliseconds since 1970. It is computed in three steps:
     ///
-    /// 1. Take the ballot's time, so that dates follow the order of writes. If the replicas demanded a high ballot, that time is
-    ///    artificial, so take `now_ms` instead.
+    /// 1. Take the ballot's time, so that dates follow the order of writes. But if the ballot was made just to exceed one that
+    ///    the replicas reported, its time comes from no clock, so take `now_ms` instead.
     /// 2. Correct the time if the replicas' clocks disagree with it.
     /// 3. Raise the time to at least `before_ms`, the date of the write that is being replaced.
     #[must_use]
@@ -48,8 +48,8 @@ impl<S> Seen<'_, S> {
     /// Normally our ballot's timestamp decides. A majority has promised that ballot, and replicas refuse ballots that are ahead
     /// of their clocks.
     ///
-    /// The exception is a high ballot that the replicas themselves asked for. They do not check its timestamp, so we use samples
-    /// of their clocks instead.
+    /// The exception is a ballot that was made just to exceed one that the replicas reported. Its timestamp may be in the future,
+    /// and replicas accept it anyway. So we then use samples of their clocks instead.
     #[must_use]
     pub fn has_reached(&self, time_ms: u64) -> bool {
         if self.ballot.is_asked() {

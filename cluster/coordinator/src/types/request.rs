@@ -125,7 +125,8 @@ pub enum StoredBody {
 /// The state of a row after repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RepairOutcome {
-    /// Every replica that answers has the row's current value.
+    /// The repair has nothing more to do. Normally every replica that answers now has the row's current value. A replica that
+    /// could not be updated is left to a later repair.
     Whole,
     /// A replica is still behind, because its disk has no room for the value.
     NoRoom,

@@ -97,8 +97,9 @@ impl RegisterState for KeyState {
     /// Copies the record of the last ended multipart upload from `before`, because the upload's end may not have reached a
     /// majority.
     ///
-    /// When listing uploads, a replica omits rows that record no upload at all, open or ended. If we dropped the record too
-    /// early, a listing could miss an upload that is still open (docs/internals/design/listings.md).
+    /// When listing uploads, a replica omits rows that record no upload at all, open or ended. Suppose that an Abort has reached
+    /// only replica A, so the upload is still open, and that replica B has missed the upload altogether. If A dropped its record,
+    /// both would omit the row, and a listing would miss the upload (docs/internals/design/listings.md).
     fn keep_undecided(&mut self, before: &Self) {
         if self.ended.is_empty() {
             self.ended.extend(before.ended.last().cloned());

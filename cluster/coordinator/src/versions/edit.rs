@@ -204,7 +204,8 @@ impl<'a> VersionEdit<'a> {
         // Force a write if the key's value names `id` as its null version, but the version's row is gone. (The null version is
         // the one written while versioning was off.)
         //
-        // Another writer has probably replaced that version since our Prepare. If so, our write fails. If our write succeeds,
+        // Another writer has probably replaced the null version with a new one since our Prepare, so answering "no such version"
+        // could be wrong. The write tests this. If there was such a writer, our write fails and we retry. If our write succeeds,
         // there really is no null version.
         self.is_changed |= version.is_none() && self.state.versions().null == Some(id);
         Ok(version)
@@ -287,8 +288,8 @@ impl<'a> VersionEdit<'a> {
     /// changes to the versions' own rows.
     pub(super) fn tidy(&mut self) -> Result<bool, Missing> {
         // If the key has a current version, refuse this write up front when the disks are full. The write carries that version's
-        // inline body, and very full disks accept a body only as part of a removal. If we sent the write anyway, it could end up
-        // on only a minority.
+        // inline body, and very full disks accept a body only as part of a removal. If we sent the write anyway, only the disks
+        // with room would accept it, and they may be a minority.
         self.needs_room = self.state.versions().newest.is_some();
         self.is_changed = !self.state.removed_versions().is_empty();
         self.copy_amendments(None)?;
@@ -298,8 +299,9 @@ impl<'a> VersionEdit<'a> {
     /// Brings the row of version `id` up to date. To do so, applies all pending changes in the key's value to their versions'
     /// rows, even on full disks. The edit must change nothing else.
     ///
-    /// If `id` is the newest version, it needs no row, but may have a leftover one. We overwrite that row with the version's
-    /// current state. A tombstone would be wrong, because a reader that saw the key earlier may still look for the version there.
+    /// If `id` is the newest version, it needs no row. But it may have a leftover row, for example from before a newer version
+    /// was removed. We overwrite that row with the version's current state. A tombstone would be wrong: a reader that read the
+    /// key before that removal still looks for the version in this row.
     pub(crate) fn refresh_row(&mut self, id: Ballot) -> Result<(), Missing> {
         self.copy_if_newest(id);
         self.is_changed = true;
@@ -379,8 +381,8 @@ impl<'a> VersionEdit<'a> {
 
     /// Moves amendments from the key's value to their versions' rows. An *amendment* is a pending change to an older version.
     ///
-    /// An amendment stays pending if its version's inline body cannot be read. Writing the row would destroy that body for good,
-    /// although an offline replica may still have it.
+    /// An amendment stays pending if its version's inline body cannot be read. A row is always written as a whole, so writing it
+    /// now would erase that body for good, although an offline replica may still have it.
     fn copy_amendments(&mut self, except: Option<Ballot>) -> Result<(), Missing> {
         for read @ RowRead { id, .. } in self.amended_except(except) {
             self.require([read])?;

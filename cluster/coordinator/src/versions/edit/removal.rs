@@ -19,7 +19,8 @@ pub enum IfHeld {
     Refuse,
     /// Hide the version: clients no longer see it, but it stays stored for the snapshot. This needs feature level 5.
     ///
-    /// If a removal has just made a version current, the same edit must not hide that version.
+    /// If a removal has just made a version current, the same edit must not hide that version. Hiding would store it with the
+    /// inline body that the key had before the edit, which belongs to the removed version.
     Hide,
     /// Remove the version despite the snapshot, if it is a delete marker with no older version. With or without that marker, the
     /// snapshot shows no object for the key.
@@ -163,8 +164,8 @@ impl VersionEdit<'_> {
 
     /// Returns the oldest snapshot that shows version `id`. Such a snapshot prevents the version's removal.
     ///
-    /// A snapshot shows only one version of a key. So we skip the snapshots that show a newer version, now deleted but kept for
-    /// them.
+    /// A snapshot shows only one version of a key. So a snapshot does not count if it shows a hidden version that is newer than
+    /// `id`. A *hidden* version is one that was deleted, but is kept for a snapshot.
     ///
     /// If the operation's list of snapshots is outdated, we cannot tell. Returns the latest snapshot then, to be safe.
     fn holder(&self, id: Ballot, stamp: Stamp) -> Option<Generation> {
@@ -184,7 +185,8 @@ impl VersionEdit<'_> {
     /// [`Missing`] if something has to be read first.
     pub fn second_newest(&mut self) -> Result<Option<KeyState>, Missing> {
         // The newest version points to its predecessor. Start there if possible, which skips the tombstones of all versions that
-        // were removed in between.
+        // were removed in between. Ignore the pointer if a version was ever inserted into the middle of the key's history,
+        // because the pointer could skip that version too.
         let inserted = self.state.merges().inserted;
         let start = match self.state.predecessor().filter(|_| inserted.is_none()) {
             Some(predecessor) => predecessor.id,
