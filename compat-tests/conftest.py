@@ -97,8 +97,9 @@ def pytest_terminal_summary(terminalreporter):
     failed = {report.nodeid for outcome in ("failed", "error") for report in terminalreporter.stats.get(outcome, [])}
     if failed:
         terminalreporter.section("replays")
+    command = "RINGFORT_LONG=1 ./run-tests" if os.environ.get("RINGFORT_LONG") else "./run-tests"
     for test in sorted(failed):
-        terminalreporter.write_line(f"Replay it: ./run-tests {shlex.quote('compat-tests/' + test)}")
+        terminalreporter.write_line(f"Replay it: {command} {shlex.quote('compat-tests/' + test)}")
 
 
 def print_hostile_rows(terminalreporter):

@@ -65,8 +65,6 @@ PROMISES = ROOT / "tests/system/src/whole/promise.rs"
 # By the first word of `caught_by`: arguments of the simulator, and how many seeds it runs at a time.
 PROTOCOLS = {"rows": ([], 100), "clusters": (["--cluster"], 20)}
 SIMULATIONS = {WHOLE, *PROTOCOLS}
-# The exit code of a program of Rust that panicked.
-PANICKED = 101
 # A mutated test gets this much more time than it takes without the mutation.
 HANGS_AFTER_SECONDS = 120
 
@@ -241,9 +239,7 @@ def try_test(program, test, mutation):
 @cache
 def broken_seed(simulator, simulation, first, count, mutation):
     """The first of some seeds that breaks a promise, and which; `None`: none does."""
-    code, said = run(mutation, [simulator, *PROTOCOLS[simulation][0], "--first", str(first), "--seeds", str(count)])
-    if code == PANICKED:
-        return first, "no panic"
+    _, said = run(mutation, [simulator, *PROTOCOLS[simulation][0], "--first", str(first), "--seeds", str(count)])
     broken = re.findall(r"^seed (\d+): ([^:\n]+)", said, re.MULTILINE)
     return min(((int(seed), promise) for seed, promise in broken), default=None)
 
@@ -280,8 +276,7 @@ def look(programs, name, check):
         count = min(block, int(bound) - first)
         if found := broken_seed(programs[SIMULATOR], program, first, count, name):
             seed, promise = found
-            # A panic does not tell which seed of the block it was.
-            if broken_seed(programs[SIMULATOR], program, seed, count if promise == "no panic" else 1, None):
+            if broken_seed(programs[SIMULATOR], program, seed, 1, None):
                 return f"NOT CAUGHT: seed {seed} of {program} is broken without it too"
             return f"{program}, after {seed + 1} seeds: {promise}"
     return f"NOT CAUGHT by {bound} seeds of {program}"

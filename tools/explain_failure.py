@@ -10,6 +10,8 @@ from pathlib import Path
 CAUSES = (
     # The output of a Rust test.
     r"^---- \S+ (?:stdout|crashed) ----\n(?:(?!---- |failures:|Replay it:).*\n)*",
+    # A panic outside a test.
+    r"^thread .* panicked at .*\n.*\n",
     # A message of the compiler.
     r"^(?:error|warning).*\n +--> (?:.+\n)*",
     # A promise that a simulation or an injected fault has broken, with its excerpt.
@@ -17,20 +19,21 @@ CAUSES = (
     # A traceback of pytest.
     r"^_+ .+ _+\n(?:(?![-=]{3}|_+ ).*\n)*",
 )
-BACKTRACE = r" +\d+: \S+::| +at \S+:\d+|stack backtrace:|note: .*RUST_BACKTRACE"
+BACKTRACE = r"^stack backtrace:\n(?: .*\n)*|^note: .*RUST_BACKTRACE.*\n"
 CAUSES_MAX = 5
 LINES_MAX = 40
 
 
 def shorten(cause: str) -> str:
     """Keeps both ends: a compiler puts the reason first, and a traceback last."""
-    lines = [line[:1000] for line in cause.strip().splitlines() if not re.match(BACKTRACE, line)]
+    lines = [line[:1000] for line in cause.strip().splitlines()]
     if len(lines) > LINES_MAX:
         lines[LINES_MAX // 2 : -LINES_MAX // 2] = ["[...]"]
     return "\n".join(lines)
 
 
 def explain(log: str, command: str) -> str:
+    log = re.sub(BACKTRACE, "", log, flags=re.MULTILINE)
     causes = re.findall("|".join(CAUSES), log, re.MULTILINE) or ["\n".join(log.splitlines()[-LINES_MAX:])]
     paragraphs = [shorten(cause) for cause in causes[:CAUSES_MAX]]
     if len(causes) > CAUSES_MAX:

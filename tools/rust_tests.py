@@ -16,7 +16,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 DEFAULT_TESTS = "tests/default-tests.txt"
 # A step may set these, and a replay then needs them too.
-SEED_VARIABLES = ("RINGFORT_SEEDS", "RINGFORT_TIER_SEEDS")
+REPLAY_VARIABLES = ("RINGFORT_LONG", "RINGFORT_SEEDS", "RINGFORT_TIER_SEEDS")
 
 
 def list_tests(program: str, arguments: list[str]) -> list[str]:
@@ -43,8 +43,8 @@ def select(selection: str, folder: str, names: list[str]) -> list[str]:
 
 
 def print_replay(folder: str, name: str) -> None:
-    variables = [f"{variable}={os.environ[variable]}" for variable in SEED_VARIABLES if variable in os.environ]
-    print("Replay it:", *variables, "./run-tests", folder, name)
+    variables = [f"{variable}={os.environ[variable]}" for variable in REPLAY_VARIABLES if variable in os.environ]
+    print("\nReplay it:", *variables, "./run-tests", folder, name)
 
 
 def run_together(folder: str, command: list[str]) -> bool:
@@ -94,7 +94,6 @@ def main(selection: str, kind: str, program: str, *arguments: str) -> bool:
 
     names = select(selection, folder, list_tests(program, list(arguments)))
     if not names:
-        print("No test of this program is selected.")
         return True
     if is_simulated:
         return run_apart(folder, program, names)

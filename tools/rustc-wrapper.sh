@@ -8,7 +8,7 @@ case " $* " in
   *" --test "*) compiler=(clippy-driver "$@") ;;
   *" --crate-name ringfort "* | *" --crate-type lib "*) ;;
   # This includes build scripts and macros, and ./run-server must work without Clippy.
-  *) if command -v clippy-driver >/dev/null; then compiler=(clippy-driver "$@"); fi ;;
+  *) if clippy-driver -V >/dev/null 2>&1; then compiler=(clippy-driver "$@"); fi ;;
 esac
 
 # Optimising a test program takes longer than it saves, unless its tests compute a lot.

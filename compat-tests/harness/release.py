@@ -75,6 +75,8 @@ def share_dependencies(source, commit):
     if FEATURES not in old:
         old = old.replace("[workspace.dependencies]\n", f"[workspace.dependencies]\n{FEATURES}\n")
         old = old.replace("members = [", 'members = ["tests/features", ', 1)
+    # Today's lock file no longer pins this one.
+    old = old.replace('async-recursion = "', 'async-recursion = "=')
     profiles = new[new.index("[profile.") :]
     old = re.sub(r'(\[workspace\.package\]\nversion = "[^"]+)', rf"\1+{commit}", old)
     (source / "Cargo.toml").write_text(old[: old.index("[profile.")] + profiles)

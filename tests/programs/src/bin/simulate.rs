@@ -18,6 +18,7 @@ use ringfort_tests::simulation::{
     run_versions,
 };
 use ringfort_tests::whole::many::CHILD;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Instant, UNIX_EPOCH};
@@ -126,7 +127,7 @@ fn run_seeds(arguments: &Arguments) -> ExitCode {
                 if place >= arguments.seeds {
                     return sums;
                 }
-                run_seed(arguments, arguments.first + place, &mut sums);
+                check_seed(arguments, arguments.first + place, &mut sums);
             }
         };
         let threads: Vec<_> = (0..workers).map(|_| scope.spawn(work)).collect();
@@ -160,6 +161,20 @@ fn run_seeds(arguments: &Arguments) -> ExitCode {
     }
 }
 
+/// Runs a seed, and prints how to replay it if it breaks a promise or an invariant.
+fn check_seed(arguments: &Arguments, seed: u64, sums: &mut Sums) {
+    let broken_before = sums.broken;
+    if catch_unwind(AssertUnwindSafe(|| run_seed(arguments, seed, sums))).is_err() {
+        println!("seed {seed}: the simulation panicked");
+        sums.broken += 1;
+    }
+    if sums.broken > broken_before {
+        // Later flags replace earlier ones.
+        let command = Vec::from_iter(std::env::args()).join(" ");
+        println!("Replay it: {command} --first {seed} --seeds 1");
+    }
+}
+
 fn run_seed(arguments: &Arguments, seed: u64, sums: &mut Sums) {
     let report = arguments.run(seed, arguments.mutation);
     let again = arguments.run(seed, arguments.mutation);
@@ -176,11 +191,6 @@ fn run_seed(arguments: &Arguments, seed: u64, sums: &mut Sums) {
         for violation in &report.violations {
             println!("seed {seed}: {}: {}", violation.promise, violation.what);
         }
-    }
-    if again.trace_hash != report.trace_hash || !report.violations.is_empty() {
-        // Later flags replace earlier ones.
-        let command = Vec::from_iter(std::env::args()).join(" ");
-        println!("Replay it: {command} --first {seed} --seeds 1");
     }
     if arguments.shows_history {
         let described = if arguments.is_cluster {

@@ -24,7 +24,11 @@ fn main() -> ExitCode {
     let began = Instant::now();
     let (mut broken, mut versions, mut changes) = (0_u64, 0, 0);
     for seed in 0..seeds {
-        let report = run(seed, None);
+        let Ok(report) = std::panic::catch_unwind(|| run(seed, None)) else {
+            println!("seed {seed}: the simulation panicked");
+            broken += 1;
+            continue;
+        };
         versions += report.version;
         changes += report.control_changes;
         broken += u64::from(!report.violations.is_empty());
