@@ -5,8 +5,9 @@
 //! never decreases.
 //!
 //! Code names a capability instead of a number: `layout.level >= level::BACKUP_PINS`. Once a level has shipped in a release,
-//! nothing may be added to it, so new capabilities need the next level. New fields of stored values are listed in
-//! `ringfort_types::form` instead, because each field's stored tag includes its level.
+//! nothing may be added to it, so new capabilities need the next level.
+//!
+//! A new field in a stored value needs no constant here. Declare it, with the level that it needs, in `ringfort_types::form`.
 
 use alloc::string::{String, ToString as _};
 use core::fmt;

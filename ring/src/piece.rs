@@ -1,8 +1,11 @@
-//! The ids of chunks in erasure-coded pools, and of their pieces. A piece is what one disk stores of a chunk: a fragment, or the
-//! whole chunk.
+//! The ids under which disks store erasure-coded data.
 //!
-//! A disk stores each piece as a chunk under an id of its own. So every log record, acknowledgement and listing names both the
-//! chunk and the fragment's index, and the pieces of one chunk sort next to each other.
+//! Erasure coding turns a chunk of an object's data into several fragments, each for a different disk. Sometimes a disk holds the
+//! whole chunk instead. A *piece* is either of the two.
+//!
+//! Each piece has its own 128-bit id, so a disk can treat it like any ordinary chunk. The id has the fields below, with their
+//! widths in bits. `random` identifies the chunk, `mark` is a constant that tells these ids from ordinary ones, and `pool` is the
+//! number of the erasure-coded pool. The pieces of one chunk differ only in `piece`, so they sort next to each other.
 //!
 //! ```text
 //! bits := random 80 | mark 36 | pool 6 | piece 6

@@ -1,12 +1,14 @@
-//! Makes a snapshot's content final.
+//! Makes a snapshot's content final, so that it can no longer change.
 //!
 //! A write that was in flight during the snapshot may have reached only one replica. A repair could complete that write much
-//! later, and so change the snapshot. Two steps prevent this:
+//! later, and so change the snapshot. Two steps prevent this.
 //!
-//! 1. Taking a snapshot increments the bucket's *generation*, a counter that every write carries. We store the new generation on
-//!    every replica, so that none accepts a write with an older one.
-//! 2. We compare the replicas' rows, and find each key's highest ballot. The key is final once a majority holds a value at that
-//!    ballot or above.
+//! First, we stop such writes from arriving late. Every write carries the bucket's *generation*, a counter that each snapshot
+//! increments. We store the new generation on every replica, so that none accepts a write with an older one.
+//!
+//! Second, we decide the writes that have already arrived somewhere. Writes to a key are ordered by their *ballots*, and a repair
+//! spreads the write with the highest one. So we find each key's highest ballot on any replica, and make sure that a majority
+//! holds a value at that ballot or above. After that, no leftover write can replace the majority's value.
 
 use super::list::places_of;
 use super::raise::Reach;

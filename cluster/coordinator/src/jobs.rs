@@ -59,8 +59,10 @@ impl Coordinator {
         self.inner.gateway.get().is_some()
     }
 
-    /// Keeps reporting this process's jobs and health to the control nodes. Only a gateway without a storage node needs this,
-    /// because other processes cannot call it.
+    /// Periodically sends the state of this process's background jobs, and its health, to the nodes that manage the cluster.
+    ///
+    /// Run this only in a gateway without a storage node. A storage node can be asked for its report. Such a gateway accepts no
+    /// calls from the cluster, so it has to send its report unasked.
     #[boxed]
     pub async fn report_jobs(self, id: NodeId, name: String) {
         self.inner.gateway.get_or_init(|| (id, name));

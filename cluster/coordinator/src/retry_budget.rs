@@ -122,8 +122,8 @@ mod tests {
         assert!(budget.allows(WAIT));
     }
 
-    /// Each response restarts the timeout for unreachable replicas. So a connection that is lost late in an operation gets as
-    /// long to recover as one that is lost early.
+    /// An operation gives up after 3 s without answers from the replicas. Here they answer every 2.2 s, which restarts that
+    /// timer. So the operation may keep retrying until its overall deadline of 20 s.
     #[tokio::test(start_paused = true)]
     async fn replicas_that_answer_are_asked_until_the_deadline() {
         let mut budget = budget();

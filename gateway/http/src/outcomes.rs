@@ -6,8 +6,8 @@ use ringfort_wire::timeline::Obstacle::{self, Busy, Contention, RateLimit};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Failures are reported once there are `FAILURES_MIN` of them over at least `LASTS`. The brief errors during a restart or a
-/// change of the cluster's layout stay below that threshold.
+/// Failures are reported once they have gone on for `LASTS`. There must also be `FAILURES_MIN` of them, or one that kept its
+/// client waiting for half of `LASTS`. The brief errors during a restart or a change of the cluster's layout do not qualify.
 const FAILURES_MIN: u64 = 3;
 const LASTS: Duration = Duration::from_secs(12);
 /// How long after its last failure a series of failures counts as over, provided that a request has succeeded since. Without a

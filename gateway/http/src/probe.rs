@@ -131,9 +131,10 @@ impl Gateway {
 
     /// Whether another gateway is doing better than this one.
     ///
-    /// The other gateway must have passed its self-test. But an idle gateway's self-test only reads, which proves no advantage if
-    /// this gateway can read too. In that case the other gateway must also have served writes, or have a correct clock while ours
-    /// is ahead.
+    /// The other gateway must have passed its self-test. If this gateway cannot even read, that is enough.
+    ///
+    /// If only our writes fail, they may be failing everywhere, and an idle gateway would not notice because its self-test only
+    /// reads. So the other gateway must then also have served writes recently, or have a correct clock while ours is ahead.
     async fn can_another_serve(&self, can_read: bool) -> bool {
         let is_ahead = self.coordinator().clock_ahead_ms() > Some(0);
         let (mut all, _) = self.coordinator().process_reports().await;

@@ -1,10 +1,10 @@
 //! Enforces the rate limits of accounts, access keys and buckets, on each gateway separately.
 //!
 //! A request over the limit is refused before it does anything. Bytes are never refused: uploads and downloads are slowed down
-//! instead. A slowed request occupies one of the gateway's permits for concurrent requests for longer. So each limited account,
-//! key or bucket may use only a share of those permits.
+//! instead. But the gateway handles only a fixed number of requests at once, and slowed transfers could crowd out all others. So
+//! a limit on bytes also caps the number of concurrent transfers.
 //!
-//! Without a limit, a request only checks a flag.
+//! While no limit is in use on this gateway, a request only checks a flag.
 
 use crate::metrics;
 use parking_lot::Mutex;
@@ -156,8 +156,8 @@ impl RateLimits {
         self.enter(pace, key.rate_limit, is_transfer, || {
             LimitScope::of_key(key)
         })?;
-        // Do not call `enter` without a limit, because that removes the account's limiter. Requests made with the admin token use
-        // a stand-in key that never carries the account's limit, and they would reset the account's usage.
+        // If the key carries no account limit, `enter` would conclude that the limit was lifted, and forget the account's recent
+        // usage. That can be wrong: requests made with the admin token use a stand-in key that never carries the limit.
         if key.account_limit.is_none() {
             return Ok(());
         }

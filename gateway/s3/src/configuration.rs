@@ -101,10 +101,11 @@ impl Configuration {
         }
     }
 
-    /// Checks a request to write this unsupported setting. The write is accepted only if `document` leaves the feature off.
+    /// Checks a PUT of an S3 setting that Ringfort does not implement. The PUT is accepted only if its XML body, `document`, asks
+    /// for the behaviour that already applies.
     ///
-    /// Returns `true` if the document sets transfer acceleration to `Suspended`. The caller must store that, so that later reads
-    /// report it.
+    /// Returns whether the caller has to store anything. That is so in only one case: the document sets transfer acceleration to
+    /// `Suspended`. Acceleration stays off, but later GETs must report `Suspended` instead of no status.
     ///
     /// # Errors
     /// `NotImplemented` if the document sets any other value. `MalformedXML` if it is invalid.

@@ -42,9 +42,11 @@ pub struct Guard {
     pub floor: Ballot,
     /// The birth bound: a new value is refused if its operation began before this time. Never decreases.
     pub bound: Timestamp,
-    /// The replica refuses all ballots up to this time.
+    /// The replica refuses every ballot whose timestamp is at or before this time.
     ///
-    /// A restart forgets promises. This is the latest ballot time that the replica could have promised before its last restart.
+    /// A replica promises proposers to refuse ballots lower than theirs, but forgets those promises when it restarts. No ballot
+    /// that it promised before the restart is later than this time. So refusing everything up to this time keeps the forgotten
+    /// promises.
     pub horizon: Timestamp,
     /// The replica's own wall clock, in milliseconds since 1970.
     pub now_ms: u64,

@@ -88,8 +88,9 @@ impl Engine {
 
             place = match (last.filter(|_| is_cut), to, place.table) {
                 (Some(after), _, table) => ScanCursor { table, after },
-                // The range is finished. Its bound `after` becomes the cursor, so the next range excludes that exact key. No row
-                // is skipped: the bound is at most a bucket id, and every row's key is longer.
+                // This range is finished, so continue just after its upper bound. A row whose key equals the bound would be
+                // skipped, but there is no such row. The bound is no longer than a bucket id, whereas a row's key is a bucket id
+                // followed by more bytes.
                 (None, Bound::Included(after) | Bound::Excluded(after), table) => {
                     ScanCursor { table, after }
                 }

@@ -44,9 +44,10 @@ enum NoWriteReason<R> {
 
 /// A listing of older versions that an edit needs before it can decide.
 struct Search {
-    /// The id below which to list.
+    /// A version id. Only the key's versions with smaller ids, which are the older ones, are listed.
     from: Ballot,
-    /// The id of the last version that replication inserted into the middle of the key's history, as of this edit.
+    /// The id of the last version that replication had inserted into the middle of the key's history when the edit asked for this
+    /// listing. If the key later records another id, the listing may lack a version.
     inserted: Option<Ballot>,
 }
 

@@ -201,12 +201,12 @@ impl<'a> VersionEdit<'a> {
         self.prefetch([id])?;
         let row = self.found(id).and_then(|row| row.state.clone());
         let version = self.state.resolve_kept_row(id, row);
-        // Force a write if the key's value names `id` as its null version, but the version's row is gone. (The null version is
-        // the one written while versioning was off.)
+        // A key has at most one *null version*, which each PUT replaces while versioning is off. Suppose that our copy of the
+        // key's value says that `id` is the null version, but the row of `id` is gone. Then another writer has probably replaced
+        // it since we read that value. The key would still have a null version, so "no such version" would be wrong.
         //
-        // Another writer has probably replaced the null version with a new one since our Prepare, so answering "no such version"
-        // could be wrong. The write tests this. If there was such a writer, our write fails and we retry. If our write succeeds,
-        // there really is no null version.
+        // To find out, write the key's value even though it is unchanged. If there was another writer, our write fails, and we
+        // retry with the new value. If our write succeeds, there really is no null version.
         self.is_changed |= version.is_none() && self.state.versions().null == Some(id);
         Ok(version)
     }

@@ -73,7 +73,7 @@ pub(crate) struct RequestBody {
     pub(crate) progress: Arc<BodyProgress>,
     timeout: BodyTimeout,
     pace: Throttle,
-    /// Whether an operation has begun to store the body. From then on, the operation cannot start over.
+    /// Whether an operation has begun to read the body. The body can be read only once, so the operation then cannot start over.
     pub(crate) is_consumed: bool,
     /// The file of an HTML form upload. Operations see only this file as the body.
     pub(super) file: Option<FormFile>,

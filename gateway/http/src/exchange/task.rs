@@ -18,8 +18,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// How long a slow request waits for its outcome, in order to respond with the real status. After that, a 200 response is started
-/// while the work continues.
+/// How long the gateway holds back a response, hoping that the work ends and its real status can be sent. After that, it sends
+/// status 200 while the work continues, so that the client does not time out.
 pub(crate) const RESULT_WAIT: Duration = Duration::from_secs(5);
 /// The longer wait that replaces [`RESULT_WAIT`] while the request is still being checked, so that a refusal gets its real
 /// status. It is shorter than any SDK's timeout (30 s in the AWS SDK for Java).
@@ -161,8 +161,8 @@ async fn outcome(mut stage: watch::Receiver<TaskStage>) -> Result<BufferedRespon
 pub(crate) struct TaskRegistry(Mutex<HashMap<InvocationDigest, TaskWaiter>>);
 
 impl TaskRegistry {
-    /// Spawns `run`, and returns a waiter for it. If an earlier try of the same call is running or has succeeded, returns a
-    /// waiter for that try, and does not spawn `run`.
+    /// Spawns `run`, and returns a waiter for it. If an earlier try of the same call is still running, returns a waiter for that
+    /// try instead. The same applies for `RESULT_TTL` after a slow try has succeeded.
     pub(crate) fn enter(
         self: &Arc<Self>,
         call: Option<InvocationDigest>,

@@ -66,8 +66,9 @@ impl Actor for RequestContext {
     fn event_source(&self) -> EventSource {
         EventSource {
             cause: match self.routed.operation {
-                // `Reinstate` makes a local version current again by copying it. That new version must be replicated back to the
-                // sender, so it is not attributed to replication.
+                // Unlike other replication requests, `Reinstate` creates a version that the sender does not have: a duplicate of
+                // one that is stored here. Do not attribute it to replication, because it would then not be replicated to the
+                // sender.
                 Operation::Replica(ReplicaOperation::Reinstate) => Cause::Operator,
                 Operation::Replica(_) => Cause::Replication,
                 _ => Cause::Client,

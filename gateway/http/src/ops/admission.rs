@@ -43,8 +43,8 @@ pub(super) fn may_be_stale(failure: &OperationError) -> bool {
         return false;
     };
     match error.code {
-        // These errors follow a read from the storage nodes, which would have noticed a stale bucket. They are also too common to
-        // justify another read.
+        // These errors come from reading the storage nodes, which would have noticed a stale bucket. They are also too common to
+        // check the bucket again each time.
         ErrorCode::NoSuchBucket
         | ErrorCode::NoSuchKey
         | ErrorCode::PreconditionFailed

@@ -128,7 +128,8 @@ impl RequestContext {
         }
     }
 
-    /// Describes the access for a listing that would show `key`.
+    /// Describes a ListObjectsV2 request with `key` as its prefix. Authorizing the result tells whether the requester may learn
+    /// that `key` exists.
     pub(super) fn listing<'a>(&self, key: Option<&'a ObjectKey>) -> RequestedAccess<'a> {
         RequestedAccess {
             listed: key.map(ObjectKey::as_str),
@@ -173,7 +174,8 @@ impl RequestContext {
         }
     }
 
-    /// Looks up the named bucket, and authorizes `access` to it.
+    /// Looks up the named bucket, and authorizes `access` to it. Two decisions may be left to the operation: a read that depends
+    /// on the object's ACL or tags, and the entries of DeleteObjects.
     ///
     /// Set `is_fresh` to bypass the cache. That is needed if the operation contacts no storage node, because only nodes notice a
     /// stale bucket.
@@ -258,9 +260,9 @@ impl RequestContext {
         let decide = |permission| self.decide(bucket, access, permission, &access_list, context);
         let is_allowed = |permission: &Permission| match bucket.as_of {
             None => decide(*permission).is_allowed(),
-            // A request to a snapshot looks like one for the current version, but reads an older one. So it needs the permission
-            // for versions, such as `s3:GetObjectVersion`. In addition, the plain permission, such as `s3:GetObject`, must not be
-            // explicitly denied.
+            // A request to a snapshot may return a version that has since been replaced, even though it names no version id. So
+            // it needs the permission for versions, such as `s3:GetObjectVersion`. In addition, the plain permission, such as
+            // `s3:GetObject`, must not be explicitly denied.
             Some(_) => {
                 decide(in_snapshot(*permission)).is_allowed()
                     && !decide(*permission).is_explicit_denial()
@@ -485,8 +487,8 @@ impl RequestContext {
     /// and not a recreated one, because anything stored so far belongs to the bucket's id.
     ///
     /// # Errors
-    /// `BucketChanged` if the name now belongs to another bucket. The new bucket may already have existed when the request
-    /// arrived, so the request must start over instead of reporting a missing bucket.
+    /// `BucketChanged` if the bucket was deleted and recreated, so that the request starts over. `NoSuchBucket` could be wrong:
+    /// if our cache was stale, the new bucket may have existed during the whole request.
     pub(super) async fn reauthorize_bucket(
         &self,
         bucket: &Bucket,

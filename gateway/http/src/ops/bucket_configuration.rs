@@ -1,4 +1,4 @@
-//! GetBucketLocation, and the S3 settings that Ringfort does not implement. Those have a fixed value for every bucket.
+//! GetBucketLocation, and the S3 settings that Ringfort does not implement. Clients can read those, but cannot turn them on.
 
 use super::RequestContext;
 use crate::exchange::{Response, empty, xml};

@@ -28,8 +28,10 @@ use tokio::sync::OnceCell;
 /// How many keys are deleted concurrently. Their messages to the same storage node are sent and committed together.
 const AT_ONCE: usize = 100;
 
-/// The actor for one entry of DeleteObjects. It does not recognise retries, because all entries would share the id by which an
-/// SDK marks the tries of one request. If the bucket changes, the entry starts over.
+/// Represents the requester to the object layer, for one entry of DeleteObjects.
+///
+/// It withholds the id that an SDK sends with every try of a request. All entries would share that id, so one entry could be
+/// mistaken for a retry of another. If the bucket's settings change, the entry starts over.
 struct BatchEntry<'a>(&'a RequestContext);
 
 impl Actor for BatchEntry<'_> {
@@ -193,8 +195,10 @@ async fn delete_key_entries(
         .collect()
 }
 
-/// Removes several versions of one key with as few consensus writes as possible, because each of them also rewrites any small
-/// body that is stored inline with the key. Stops at the first entry that must be handled alone, and returns the results so far.
+/// Removes several versions of one key in as few writes as possible. That matters because a small object's body is stored with
+/// its key, so every write to the key stores that body again.
+///
+/// Stops at the first entry that must be handled alone, such as one without a version id, and returns the results so far.
 async fn delete_version_batch(
     request: &RequestContext,
     bucket: &Arc<Bucket>,

@@ -135,8 +135,8 @@ async fn find(request: &RequestContext, bucket: &Bucket) -> Result<Part, Operati
 
 /// Whether completing `upload` created the object `head`.
 ///
-/// Normally the object names the upload as the owner of its body. A background rewrite changes that owner, and then only the
-/// key's list of recently ended uploads can tell.
+/// Normally `head.owner` names the upload that stored the body. But a background job that stores the body again changes that
+/// field. So also search the key's list of recently ended uploads, which records the version that each has created.
 fn is_made_by(head: &ObjectHead, upload: UploadId, state: &KeyState) -> bool {
     let ended = state
         .ended

@@ -83,8 +83,8 @@ pub(super) async fn list_multipart_uploads(
             response.next_upload_id_marker = upload.id.to_string();
         }
         Some(ListingRow::Prefix(prefix)) => response.next_key_marker = prefix.clone(),
-        // The listing ran out of time before it found an upload. A marker for continuing would reveal the key of an object, so it
-        // is given only to a requester who may list that key.
+        // The listing ran out of time while it passed over keys without uploads. To continue, the client needs the last of those
+        // keys as a marker. That reveals an object's name, so the requester must be allowed to list it.
         None if response.is_truncated => match found.next.and_then(|next| marker_of(next, &list)) {
             Some(key) if request.may_list(bucket, &key).await => {
                 response.next_key_marker = key.into()
@@ -106,8 +106,8 @@ pub(super) async fn list_multipart_uploads(
     Ok(xml(write_uploads(&response)))
 }
 
-/// Returns a key marker that continues the listing at `next`, if there is one. A key under a common prefix cannot be a marker,
-/// because it would skip the rest of that prefix.
+/// Converts the position `next` to a `key-marker` for the client's next request. Returns `None` if no marker can express it. For
+/// example, with the delimiter `/`, the marker `a/b` would skip all remaining keys under `a/`.
 fn marker_of(next: After, list: &ListQuery) -> Option<ObjectKey> {
     let key = match next {
         After::Key(key) => key,

@@ -131,8 +131,8 @@ async fn add_versions(
         Some(ListedVersion::Version(it)) => it.original_id.clone(),
         _ => None,
     };
-    // If the page ends at a null version, use its internal id as the marker instead of `null`. By the next request, `null` may
-    // refer to a newer version.
+    // Clients see the id `null` for a version that was written while versioning was off. If the page ends at such a version, use
+    // its internal id as the marker. By the next request, a newer version may have taken over the id `null`.
     page.next = found
         .next
         .map(|(key, id)| (key, original_id.or(id.map(id_text))));

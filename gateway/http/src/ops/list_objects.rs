@@ -52,8 +52,8 @@ pub(super) async fn list_objects_v2(
         },
     };
 
-    // A short or empty page is fine here, because a continuation token can encode any position. Other listings cannot do that,
-    // because they continue from a key that the page has listed.
+    // Allow the page to end early, even empty, because a continuation token can encode any position. Version 1 of ListObjects
+    // cannot allow that, because its clients continue from the page's last key.
     let (page, last) = asked.page_or_piece(request, bucket, after, true).await?;
     let next = match last.filter(|_| page.is_truncated) {
         Some(last) => {

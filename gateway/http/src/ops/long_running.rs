@@ -5,8 +5,9 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_CopyObject.html>, "Response and special errors"). A request that is
 //! refused before the work begins, or finishes quickly, gets its real status.
 //!
-//! The work runs in its own task. An SDK's retry with the same invocation id waits for that same work. Without an id, the work
-//! stops when its client disconnects, because a retry would start it over.
+//! The work runs in its own task. AWS's SDKs send the same *invocation id* with every try of a call, so their retry can wait for
+//! that task. Without an id, a retry has to start over. So a copy without an id stops transferring data when its client
+//! disconnects.
 
 use super::{RequestContext, run_in_bucket};
 use crate::exchange::{

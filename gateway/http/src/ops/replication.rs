@@ -26,8 +26,8 @@ pub(super) async fn put_bucket_replication(
     let tidied = tidy_replication(request.dialect, document);
     let rules = read_replication(tidied.as_ref().map_or(document, String::as_bytes))?;
     request.require_form(ExtensionTag::REPLICATION, "replication")?;
-    // Each new destination needs `iam:PassRole`. Replication writes with the operator's credentials for the remote store, and
-    // those may also give access to data that other buckets have replicated there.
+    // Each new or changed rule that is enabled needs `iam:PassRole`, the permission to use the operator's credentials for its
+    // destination. Those credentials may also give access to the data that other buckets have replicated there.
     let before = bucket.settings.replication.clone().unwrap_or_default();
     for destination in rules.changed_destinations(&before) {
         request.require_pass_role(bucket, &format!("remote/{destination}"))?;
@@ -58,8 +58,9 @@ pub(super) async fn receive_replica(
         let detected = request.gateway.sites().detect_rollback(seen).await;
         let is_rolled_back = detected
             .map_err(|why| S3Error::with_message(ErrorCode::ServiceUnavailable, why.to_string()))?;
-        // Refuse replication if this site's data was rolled back to an earlier state. The exception is a bucket that has been
-        // promoted to accept writes here: let the request through, so that the sender learns that it is no longer the leader.
+        // Refuse replication if this site was rolled back to an earlier state, because revoked access keys may work here again.
+        // The exception is a bucket that has been promoted to accept writes here. Let that request through, because its response
+        // tells the sender that this site has taken over.
         if is_rolled_back && !bucket.accepts_writes() {
             let why = "The follower was rolled back, so revoked keys may work there: see `ringfort doctor` at that site.";
             return Err(S3Error::with_message(ErrorCode::InvalidBucketState, why).into());

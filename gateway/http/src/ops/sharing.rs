@@ -104,7 +104,8 @@ impl RequestContext {
     ) -> Result<(), OperationError> {
         let of_owner = AccessList::private(&bucket.owner);
         let permitted = self.permit(bucket, access, &of_owner, context);
-        // Permission to list is not enough for GetPart, which may go on to read a part of an open upload.
+        // Permission to list is not enough for GetPart. Even if the object is missing, GetPart can return data, from an upload
+        // that is still open.
         if permitted.is_ok() || self.routed.operation == Operation::GetPart {
             return Ok(permitted?);
         }
@@ -121,7 +122,8 @@ impl RequestContext {
         list: &AccessList,
     ) -> Vec<&'static str> {
         let mut names = granted(bucket, list, uses_object_acl(access), self.key.as_deref());
-        // As on AWS, a bucket policy that demands `bucket-owner-full-control` need not also allow `s3:PutObjectAcl`.
+        // Setting an ACL in an upload normally needs `s3:PutObjectAcl`. Waive that for `bucket-owner-full-control` if the bucket
+        // has a policy. As on AWS, a policy can then demand that ACL without also granting the permission.
         if bucket.policy.is_some() && self.grants_owner_full_control(bucket) {
             names.push("PutObjectAcl");
         }

@@ -127,9 +127,9 @@ impl UploadLookup {
                 let named = upload.extensions.get(NAMED_ENCRYPTION).ok().flatten();
                 add_encryption(context, named.as_ref(), has_customer_key(upload));
             }
-            // The upload is not open, so the request cannot change anything. Waive the policy's conditions on the new object,
-            // such as its tags. The request will get `NoSuchUpload` or the result of an earlier try, and must not get a 403
-            // instead.
+            // The upload is not open, so its tags and other settings are unknown, and a policy's conditions on them would fail. A
+            // retry of a successful CompleteMultipartUpload would then get a 403. So waive those conditions. That is safe,
+            // because the request can only get `NoSuchUpload` or the result of its earlier try.
             Self::Ended | Self::Unknown => context.waive(&NEW_OBJECT_KEYS),
         }
     }
@@ -183,8 +183,8 @@ impl RequestContext {
             }
         };
 
-        // Decide as if an ACL granted the permission to the account that started the upload. The user who started it needs no
-        // further grant, and is refused only if a policy explicitly denies the action.
+        // Decide as if an ACL granted the permission to the account that started the upload. Other users of that account also
+        // need a permission of their own. The user who started the upload does not, as long as nothing forbids the action.
         let as_granted = AccessList {
             owner: &bucket.owner,
             granted: access.permissions.iter().map(|it| it.name()).collect(),

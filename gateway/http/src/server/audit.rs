@@ -1,4 +1,4 @@
-//! The audit log: one line per request, whatever its outcome.
+//! The audit log: one line per request, whatever its outcome. Health checks are not logged.
 //!
 //! Text from clients is logged as a quoted string, so a line feed or an escape sequence in it cannot forge a log line. Headers,
 //! queries and bodies are never logged as sent: they carry signatures and secrets.
@@ -80,8 +80,8 @@ pub(super) struct RequestLog {
     /// The body bytes received and sent so far.
     pub(super) bytes: u64,
     pub(super) timeline: Timeline,
-    /// The totals already reported to live traces while the request was running. `traced_round` says when, as a value of the
-    /// tracer's counter that ticks about once a second.
+    /// The bytes and time that this request has already reported to live traces while it was running. `traced_round` is the time
+    /// of that report, on a counter that the tracer advances about once a second.
     pub(super) traced: TraceTotals,
     pub(super) traced_round: Option<u32>,
 }

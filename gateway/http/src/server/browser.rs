@@ -113,9 +113,9 @@ impl CorsContext {
         let found = match (name, &self.asked, answer.status().as_u16()) {
             (None, _, _) => Ok(None),
             (Some(name), None, ..400) => match catalog.remembered_behind(name) {
-                // A change has just evicted the bucket from our cache, so load it. Although this request is not cross-origin, its
-                // response needs `Vary` if the bucket has CORS rules. Otherwise an HTTP cache would serve the response to
-                // cross-origin requests too.
+                // The bucket is not cached, so load it. Although this request is not cross-origin, its response needs `Vary` if
+                // the bucket has CORS rules. Otherwise an HTTP cache would reuse the response, which has no CORS headers, for
+                // cross-origin requests.
                 None => bucket_with_rules(gateway, name, false).await,
                 cached => Ok(cached),
             },

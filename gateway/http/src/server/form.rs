@@ -112,7 +112,7 @@ pub(super) async fn post_object(
     let call = ops::RequestContext::new(gateway, parts, routed, sender, &audit.request_id, permit);
     audit.record_parameters(&call.parameters);
 
-    // Box this future because it is large: it contains the futures of all operations.
+    // Box this future, so that its state does not enlarge the enclosing future.
     let stored = Box::pin(ops::run(Box::new(call), incoming)).await?;
     Ok(form_response(
         &form,

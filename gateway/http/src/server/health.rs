@@ -9,8 +9,10 @@ use crate::state::Gateway;
 use http::request::Parts;
 use http::{Method, StatusCode};
 
-/// Answers a health check. Returns `None` for all other requests, including website visits. A request with credentials or a query
-/// is an S3 request, because a bucket may be called `health` or `minio`.
+/// Answers a health check. Returns `None` for all other requests, including website visits.
+///
+/// A bucket may be called `health` or `minio`, so these paths can also name objects. A request is therefore left to S3 if it has
+/// credentials, or any query other than MinIO's `maintenance` option.
 pub(super) async fn health(gateway: &Gateway, parts: &Parts) -> Option<(StatusCode, ResponseBody)> {
     if ![Method::GET, Method::HEAD].contains(&parts.method)
         || gateway.config().is_website

@@ -27,7 +27,7 @@ pub(super) struct InterimResponses {
 
 impl InterimResponses {
     /// Returns a handle if the request should get repeated `100 Continue` responses: it comes from botocore, and has an `Expect`
-    /// header. A proxy that cannot forward interim responses does not forward that header either.
+    /// header. This is safe behind a proxy too, because a proxy that cannot forward such responses removes that header.
     pub(super) fn of<B>(&self, request: &Request<B>) -> Option<Self> {
         request.headers().get(EXPECT)?;
         let agent = request.headers().get(USER_AGENT)?.to_str().ok()?;

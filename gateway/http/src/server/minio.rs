@@ -33,10 +33,11 @@ pub(super) fn admin_route(parts: &Parts) -> Option<Result<&'static Route, AdminE
         return None;
     }
     let route = Route::find(&parts.method, path);
-    // Tell admin calls from S3 requests to a bucket named `minio`. Admin clients sign without a region, which no S3 client may
-    // do. But MinIO's Python admin client can be given a region, and has the same user agent as MinIO's Python S3 client. So that
-    // user agent counts as an admin client only on known admin routes. `Dialect::of` is no help here, because it also matches
-    // MinIO's other S3 clients, for which these paths are object keys.
+    // These paths could also be object keys in a bucket named `minio`, so check who is calling. Admin clients normally sign with
+    // an empty region, which no S3 client may do. MinIO's Python admin client can be given a region, and shares its user agent
+    // with the Python S3 client. So that user agent counts only if the path is a known admin route.
+    //
+    // Do not use `Dialect::of` here, because it also matches MinIO's other S3 clients.
     let is_admin = has(AUTHORIZATION, "//s3/aws4_request")
         || has(USER_AGENT, "madmin-go/")
         || has(USER_AGENT, "minio-py/") && route.is_ok();

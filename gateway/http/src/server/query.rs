@@ -1,4 +1,7 @@
-//! Recognises requests to AWS's query APIs, reads the form, checks the signature, and calls [`ringfort_access::iam`] or [`ringfort_access::sts`].
+//! Serves IAM (users and policies) and STS (temporary credentials) on the S3 port.
+//!
+//! AWS calls these *query APIs*, because a request consists of URL-encoded parameters such as `Action=CreateUser`. This module
+//! recognises such a request, checks its signature, and passes it to [`ringfort_access::iam`] or [`ringfort_access::sts`].
 
 use super::audit::RequestLog;
 use super::guard::ConnectionState;

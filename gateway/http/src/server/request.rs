@@ -362,7 +362,7 @@ async fn handle(
     let dialect = call.dialect;
     let operation = call.routed.operation;
     let progress = Arc::clone(&incoming.progress);
-    // Box this future because it is large: it contains the futures of all operations.
+    // Box this future, so that its state does not enlarge the enclosing future.
     let mut work = Box::pin(ops::run(call, incoming));
     let outcome = std::future::poll_fn(|context| {
         audit.bytes = progress.received();

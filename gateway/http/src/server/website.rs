@@ -210,7 +210,7 @@ impl WebsiteContext<'_> {
             &self.request_id,
             permit,
         );
-        // Box this future because it is large: it contains the futures of all operations.
+        // Box this future, so that its state does not enlarge the enclosing future.
         Box::pin(ops::read(call)).await
     }
 }

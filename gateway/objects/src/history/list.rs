@@ -167,8 +167,9 @@ impl HistoryHandle<'_> {
     pub async fn newest_versions(&self, limit: usize) -> Result<Vec<HistoryEntry>, OperationError> {
         let handle = self.0;
         let mut keys = Vec::new();
-        // Skip a key that contains a NUL, because no object has such a key. Older versions are stored under internal names that
-        // do contain a NUL, so a lookup could find another key's version.
+        // Return no versions if the key contains a NUL, which no object's key does. Looking it up would be wrong: an older
+        // version of `photo` is stored under an internal name that begins with `photo\0`, so we could find a version of another
+        // key.
         if !handle.key.as_str().contains('\0') {
             let top = Ballot::last_at(Timestamp::MAX);
             handle

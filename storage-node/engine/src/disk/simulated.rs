@@ -334,8 +334,10 @@ impl SimulatedDisk {
         world.end_life();
     }
 
-    /// Kills the process (at the point set by [`SimulatedDisk::crash_after`]) without a power loss. The next process sees the
-    /// unsynced writes, but they are still only in the page cache.
+    /// Simulates killing and restarting the process while the machine stays on. The next process sees all unsynced writes, but a
+    /// later power loss can still lose them.
+    ///
+    /// To kill the process in the middle of its work, first stop its IO with [`SimulatedDisk::crash_after`].
     pub fn kill(&self) {
         self.world.lock().end_life();
     }

@@ -1,4 +1,5 @@
-//! A snapshot of redb's file, as the engine reads it.
+//! Reads the disk's index from redb, the embedded database that stores it. All reads through one `RedbSnapshot` see the index as
+//! it was at a single moment.
 
 use super::chunks::ChunkEntry;
 use super::digest::Digest;

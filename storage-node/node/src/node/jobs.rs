@@ -79,7 +79,8 @@ impl Node {
         let joiner = Joiner {
             transport: Arc::clone(&transport),
             coordinator: Arc::clone(&coordinator),
-            // Rebuilding lost replicas gets twice the minimum rate, because durability matters more than clients' latency.
+            // The last argument multiplies the rate to which copying slows down while clients are active. It is 2 for rebuilding
+            // lost replicas, because durability matters more than clients' latency.
             repair: limiter(pace.repair_bytes_per_s, 256 << 20, 2),
             balance: limiter(pace.balance_bytes_per_s, 64 << 20, 1),
             totals: Arc::clone(&self.inner.joins),

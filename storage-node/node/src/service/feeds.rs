@@ -1,4 +1,6 @@
-//! Tells a gateway what each of the node's disks has for change feeds: unpublished events, and event logs that have changed.
+//! Answers a gateway's poll for news in the change feeds, which record the writes to a bucket as events.
+//!
+//! Each disk reports which events still wait to be published to an event log, and which logs have changed since the last poll.
 
 use crate::node::Node;
 use futures_util::future::join_all;

@@ -35,7 +35,7 @@ pub(crate) struct Plan {
 
 /// The partitions that a disk compares with one other disk.
 pub(super) struct Neighbour {
-    /// The index of the comparing disk in the layout.
+    /// The position in `Layout::disks` of our own disk (not of the neighbour).
     my_index: u16,
     stripes: BTreeMap<usize, Stripe>,
 }

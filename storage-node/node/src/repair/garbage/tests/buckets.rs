@@ -134,7 +134,8 @@ async fn what_a_lost_bucket_holds_is_kept_and_what_a_removed_one_held_is_not() {
         ..Layout::clone(&cluster.layout)
     };
     cluster.layout = Arc::new(layout);
-    // Run passes with the layout from before the recovery, as if they had begun earlier. They must delete nothing.
+    // Simulate garbage collection that began before a forced recovery: publish the new layout, but collect with the old one. Such
+    // a pass cannot tell a bucket that the recovery lost from one that a user removed, so it must delete nothing.
     let before = cluster.layouts.send_replace(Some(cluster.layout.clone()));
     let recovered = std::mem::replace(&mut cluster.layout, before.unwrap());
     assert_eq!(cluster.collect(3).await.rows_buried, 0);
