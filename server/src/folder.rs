@@ -25,15 +25,15 @@ pub(crate) mod probe;
 
 use crate::failure::Failure;
 use crate::secrets::GivenKeys;
-use ringfort_admin_api::figures::quoted;
 use ringfort_control::file::{self, FileError, FolderLock, Secrecy};
+use ringfort_os::owner::chown_advice;
 use ringfort_wire::environment::Environment;
 use rustix::fs::Access;
 use rustix::io::Errno;
-use rustix::process::{getegid, geteuid};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 /// Makes the folder if need be, and takes it for this process.
@@ -75,18 +75,30 @@ pub(crate) fn check_permitted(folder: &Path) -> Result<(), Failure> {
     }
 }
 
-fn chown_advice(folder: &Path) -> String {
-    let (uid, gid) = (geteuid().as_raw(), getegid().as_raw());
-    let name = quoted(&folder.to_string_lossy());
-    let create = if folder.exists() {
-        String::new()
-    } else {
-        format!("mkdir -p {name} && ")
-    };
-    format!(
-        "If the folder is meant for this store, run `{create}chown -R {uid}:{gid} {name}` as root; for a container, do that to \
-         the folder that is mounted there"
-    )
+/// Adds what to `chown` to a failed start, if root has left a file in `folder` that this user cannot read. `sudo cp` does that.
+pub(crate) fn explain_files_of_root(folder: &Path, mut failure: Failure) -> Failure {
+    let explain = |folder: &Path| Some((unreadable_file_of_root(folder, 2)?, chown_advice(folder)));
+    if let Some((path, advice)) = probe::one(folder, explain).flatten()
+        && !failure.message.contains(&advice)
+    {
+        failure.message = format!("{failure}\n{} belongs to root. {advice}", path.display());
+    }
+    failure
+}
+
+/// Searches `folder`, and `depth` levels of subfolders.
+fn unreadable_file_of_root(folder: &Path, depth: u8) -> Option<PathBuf> {
+    let names = file::names_in(folder).ok()??;
+    let mut names = names.iter().filter(|name| *name != "lost+found");
+    names.find_map(|name| {
+        let path = folder.join(name);
+        let found = path.symlink_metadata().ok()?;
+        if found.uid() == 0 && rustix::fs::access(&path, Access::READ_OK) == Err(Errno::ACCESS) {
+            return Some(path);
+        }
+        let below = depth.checked_sub(1).filter(|_| found.is_dir())?;
+        unreadable_file_of_root(&path, below)
+    })
 }
 
 /// Whether this is a folder with nothing in it but placeholders, such as `.gitkeep`.
@@ -142,7 +154,8 @@ const REMEDY: &str = "restore a copy of the file. A server with several folders 
 
 /// Reads a JSON file of the folder; `None` if it is missing.
 pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Failure> {
-    let Some(bytes) = file::read(path).map_err(Failure::start)? else {
+    let refusal = |error| with_remedy(path.parent().unwrap_or(path), error);
+    let Some(bytes) = file::read(path).map_err(refusal)? else {
         return Ok(None);
     };
     if has_wrong_checksum(&bytes) {

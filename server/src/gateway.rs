@@ -152,6 +152,7 @@ impl ProcessKind for GatewayProcess {
     ) -> Result<(FolderLock, Self::Folder), Failure> {
         let cluster = self.credentials.cluster()?;
         let lock = folder::open(&plan.data)?;
+        plan.fit_open_files(0);
         let id = member::own_id(&plan.data, &plan.environment)?;
         Ok((lock, (cluster, id)))
     }

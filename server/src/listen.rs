@@ -9,6 +9,7 @@ pub mod tls;
 
 use crate::failure::Failure;
 use crate::listen::tls::Tls;
+use crate::machine::MACHINE;
 use crate::metrics::Metrics;
 use axum::http::{Request, StatusCode, header};
 use axum::response::IntoResponse;
@@ -252,7 +253,7 @@ async fn serve(
     routes: watch::Receiver<Router>,
     mut shutdown: watch::Receiver<bool>,
 ) {
-    let slots = Slots::new(CONNECTIONS_MAX);
+    let slots = Slots::new(MACHINE.other_connections(CONNECTIONS_MAX));
     loop {
         let accepted = tokio::select! {
             _ = shutdown.wait_for(|is_over| *is_over) => return,

@@ -1,20 +1,27 @@
-//! The defaults that follow the machine's memory, cores and disks (docs/reference/limits.md).
+//! The defaults that follow the machine's memory, cores, disks and limit on open files (docs/reference/limits.md).
 
 use ringfort_coordinator::CoordinatorOptions;
 use ringfort_engine::EngineOptions;
 use ringfort_wire::client::ClientOptions;
 use ringfort_wire::server::ServerOptions;
+use rustix::process::{Resource, getrlimit};
 use std::path::Path;
 use std::sync::LazyLock;
 
 /// The memory for which the components' own defaults are made.
 const USUAL_MIB: usize = 1024;
+/// The open files that a process needs whatever its load, such as listeners, locks and its own small files.
+const FILES_OF_A_PROCESS: usize = 32;
+/// The open files that each disk needs besides its finished segments.
+const FILES_OF_A_DISK: usize = 16;
 
 /// What this process may use.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Machine {
     pub(crate) memory_mib: usize,
     pub(crate) cores: usize,
+    /// The limit on open files, which includes sockets.
+    pub(crate) files: usize,
 }
 
 /// This machine, or the container's part of it.
@@ -23,7 +30,12 @@ pub(crate) static MACHINE: LazyLock<Machine> = LazyLock::new(|| Machine {
     memory_mib: memory_mib(|path| std::fs::read_to_string(path).ok()).unwrap_or(USUAL_MIB),
     // This heeds the quotas of cgroups.
     cores: std::thread::available_parallelism().map_or(1, usize::from),
+    files: open_files_max().unwrap_or(usize::MAX),
 });
+
+fn open_files_max() -> Option<usize> {
+    getrlimit(Resource::Nofile).current?.try_into().ok()
+}
 
 /// The least of the machine's memory and the limits of this process's cgroup and its ancestors.
 fn memory_mib(read: impl Fn(&Path) -> Option<String>) -> Option<usize> {
@@ -67,6 +79,25 @@ impl Machine {
         self.scale(usual).min(usual.saturating_mul(multiple.max(1)))
     }
 
+    /// Returns how many files are left once the process and its disks have theirs.
+    ///
+    /// Clients get half of them, and finished segments an eighth. The rest is for other processes, outside services and the admin
+    /// port. So idle clients cannot take the files that a disk needs.
+    fn spare_files(self, disks: usize) -> usize {
+        self.files
+            .saturating_sub(FILES_OF_A_PROCESS + FILES_OF_A_DISK * disks)
+    }
+
+    /// Returns how many connections the S3 and website ports may have together.
+    pub(crate) fn client_connections(self, disks: usize) -> usize {
+        (self.spare_files(disks) / 2).max(8)
+    }
+
+    /// Limits the connections that strangers can open on the admin port, or on the port for other processes.
+    pub(crate) fn other_connections(self, usual: usize) -> usize {
+        usual.min((self.files / 32).max(8))
+    }
+
     /// For each of so many disks. The usual memory is enough for three.
     pub(crate) fn engine(mut self, disks: usize) -> EngineOptions {
         self.memory_mib = self.memory_mib * 3 / disks.max(3);
@@ -79,6 +110,8 @@ impl Machine {
             checkpoint_table_bytes: at_most(usual.checkpoint_table_bytes),
             removals_at_once: at_most(usual.removals_at_once),
             queue_bytes: queue_bytes.try_into().unwrap_or(usual.queue_bytes),
+            segments_open: (self.spare_files(disks) / 8 / disks.max(1))
+                .clamp(2, usual.segments_open),
             ..usual
         }
     }
@@ -105,6 +138,7 @@ impl Machine {
     pub(crate) fn server(self, disks: usize) -> ServerOptions {
         let mut options = ServerOptions::default();
         options.connections_max = self.scale(options.connections_max);
+        options.unproved_max = self.other_connections(options.unproved_max);
         for lane in [
             &mut options.metadata,
             &mut options.chunks,
@@ -174,9 +208,36 @@ mod tests {
             let machine = Machine {
                 memory_mib,
                 cores: 2,
+                files: usize::MAX,
             };
             let spare = machine.spare_bytes(24 << 20, bodies_mib << 20);
             assert_eq!(spare >> 20, expected, "{machine:?}, {bodies_mib}");
+        }
+    }
+
+    #[test]
+    fn connections_and_segments_fit_the_limit_on_open_files() {
+        for (files, disks) in [
+            (128, 1),
+            (256, 3),
+            (256, 8),
+            (1024, 0),
+            (1024, 36),
+            (4096, 60),
+        ] {
+            let machine = Machine {
+                memory_mib: 32 << 10,
+                cores: 8,
+                files,
+            };
+            let per_disk = FILES_OF_A_DISK + machine.engine(disks).segments_open;
+            let connections = machine.client_connections(disks)
+                + machine.other_connections(128)
+                + machine.server(disks).unproved_max;
+            assert!(
+                FILES_OF_A_PROCESS + disks * per_disk + connections < files,
+                "{files}, {disks}"
+            );
         }
     }
 
@@ -189,7 +250,11 @@ mod tests {
             (32 << 10, 8, 12, [1024, 2048, 2, 512, 16, 64, 341]),
             (128 << 10, 32, 8, [1024, 4096, 4, 512, 32, 64, 512]),
         ] {
-            let machine = Machine { memory_mib, cores };
+            let machine = Machine {
+                memory_mib,
+                cores,
+                files: usize::MAX,
+            };
             let sizes = [
                 machine.scale(256),
                 machine.concurrency(1024),

@@ -108,6 +108,7 @@ impl ProcessKind for NodeProcess {
         let settings = &self.settings;
         let name = settings.name.clone();
         let disks = settings.disks.clone();
+        plan.fit_open_files(disks.len());
         let mut config = self.storage.node(id, name, cluster, disks)?;
         config.awaited = awaited;
         plan.report_secret_files();

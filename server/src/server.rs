@@ -203,6 +203,7 @@ impl ProcessKind for ServerProcess {
         };
         let token_hash = ringfort_admin_server::hash_token(&admin_token);
         plan.report_secret_files();
+        plan.fit_open_files(self.home.disk_count().max(made.nodes.len()));
         Ok((lock, (made, token_hash)))
     }
 

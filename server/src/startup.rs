@@ -27,13 +27,20 @@ pub(crate) async fn run<K: ProcessKind>(
     flags: K::Flags,
 ) -> Result<ExitCode, Failure> {
     ringfort_erasure::self_test().map_err(Failure::failed)?;
-    let (mut kind, mut plan) = K::plan(flags)?;
+    let (mut kind, plan) = K::plan(flags)?;
     if is_check {
         kind.check(&plan)?;
         crate::output::print_line("the settings are valid");
         return Ok(ExitCode::SUCCESS);
     }
 
+    let data = plan.data.clone();
+    let ended = serve(kind, plan).await;
+    ended.map_err(|failure| crate::folder::explain_files_of_root(&data, failure))
+}
+
+/// Starts a process whose settings are valid, and stops it at a signal.
+async fn serve<K: ProcessKind>(mut kind: K, mut plan: Plan) -> Result<ExitCode, Failure> {
     tracing::debug!(machine = ?*MACHINE, "the defaults follow the machine");
     let body_memory_bytes = plan.coordinator.body_memory_bytes;
     ringfort_wire::buffers::scale_spares(|usual| MACHINE.spare_bytes(usual, body_memory_bytes));

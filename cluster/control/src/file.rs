@@ -14,11 +14,14 @@
     reason = "the one file of control that touches the file system"
 )]
 
+pub use ringfort_os::lock::FolderLock;
+
+use ringfort_os::owner;
 use serde::de::DeserializeOwned;
 use std::ffi::OsString;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 const MAGIC: [u8; 4] = *b"RFCF";
@@ -147,12 +150,7 @@ fn write_fresh(fresh: &Path, bytes: &[u8], secrecy: Secrecy) -> Result<(), FileE
         }
         _ => {}
     }
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(fresh)
-        .map_err(io_error("create", fresh))?;
+    let mut file = owner::create_file(fresh, mode).map_err(io_error("create", fresh))?;
     file.write_all(bytes).map_err(io_error("write", fresh))?;
     file.sync_all().map_err(io_error("sync", fresh))
 }
@@ -193,7 +191,7 @@ pub fn create_folder(path: &Path) -> Result<(), FileError> {
     if above != path {
         create_folder(above)?;
     }
-    match fs::DirBuilder::new().mode(0o700).create(path) {
+    match owner::create_folder(path, 0o700) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
             return Err(io_error("create folder", path)(error));
         }
@@ -236,41 +234,12 @@ pub fn is_readable_by_others(path: &Path) -> Result<bool, FileError> {
     Ok(found.permissions().mode() & 0o077 != 0)
 }
 
-/// Exclusive use of a folder by this process, until it is dropped.
-#[derive(Debug)]
-pub struct FolderLock {
-    file: File,
-}
-
-impl FolderLock {
-    /// Leaves a note in the lock's file for its next holder. A power cut may lose it.
-    ///
-    /// # Errors
-    /// I/O errors.
-    pub fn set_note(&self, note: &str) -> io::Result<()> {
-        self.file.write_all_at(note.as_bytes(), 0)?;
-        self.file.set_len(note.len() as u64)
-    }
-}
-
 /// Locks a folder for this process.
 ///
 /// # Errors
 /// `None` inside: another process has it.
 pub fn lock_folder(folder: &Path) -> Result<Option<FolderLock>, FileError> {
-    let path = folder.join("lock");
-    let file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .mode(0o600)
-        .open(&path)
-        .map_err(io_error("open", &path))?;
-    match rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(Some(FolderLock { file })),
-        Err(rustix::io::Errno::WOULDBLOCK) => Ok(None),
-        Err(error) => Err(io_error("lock", &path)(error.into())),
-    }
+    FolderLock::try_lock(folder).map_err(io_error("lock", folder))
 }
 
 /// Frames a body with its kind, version and checksum.

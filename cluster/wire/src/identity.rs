@@ -338,7 +338,6 @@ pub(crate) fn read_if_any(path: &Path) -> Result<Option<String>, IdentityError> 
     reason = "keys and certificates are written when a process joins, beside the simulated disks"
 )]
 pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> Result<(), IdentityError> {
-    use std::os::unix::fs::OpenOptionsExt as _;
     let new_path = path.with_extension("new");
     let write = || -> io::Result<()> {
         // A file left over from a crash may have different permissions.
@@ -346,11 +345,7 @@ pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> Result<(), IdentityErr
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
-        let mut file = std::fs::OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&new_path)?;
+        let mut file = ringfort_os::owner::create_file(&new_path, 0o600)?;
         file.write_all(bytes)?;
         file.sync_all()?;
         std::fs::rename(&new_path, path)?;

@@ -1,10 +1,13 @@
-//! The system calls that only Linux has, and what other systems use instead. Both modules have the same functions.
+//! What Ringfort needs from the operating system beyond the standard library: locks on folders, the owners of a store's files, and
+//! the system calls that only Linux has. Other systems get a fallback for each of those calls.
 //!
 //! A call that only saves time fails with `Unsupported` elsewhere. Its callers must do without it on Linux too, where a file system
 //! may refuse it. Flush files with `File::sync_data` and `File::sync_all`: unlike `fsync`, they use `F_FULLFSYNC` on macOS.
 
 #[cfg(target_os = "linux")]
 mod linux;
+pub mod lock;
+pub mod owner;
 #[cfg(any(test, not(target_os = "linux")))]
 #[cfg_attr(
     target_os = "linux",

@@ -88,6 +88,11 @@ impl ServerHome {
         &self.folders
     }
 
+    /// Returns how many disks answer. A later start may name only the first folder, which remembers the others.
+    pub(super) fn disk_count(&self) -> usize {
+        self.folders.len().max(1 + self.copies.len())
+    }
+
     /// Takes over what has happened while this folder was away. The process must have locked it. Blocks.
     pub(super) fn catch_up(&mut self) -> Result<(), FileError> {
         let home = &self.folders[0];

@@ -5,6 +5,7 @@ use crate::failure::Failure;
 use crate::input::setup_file::LoadedSetup;
 use crate::listen::admin_api::AdminApi;
 use crate::listen::tls::TlsSettings;
+use crate::machine::MACHINE;
 use crate::settings::gateway::GatewayFlags;
 use crate::settings::kms;
 use ringfort_coordinator::CoordinatorOptions;
@@ -57,6 +58,20 @@ impl Plan {
             flags,
             drain,
         })
+    }
+
+    /// Lowers the limit on connections, so that this many disks still have the open files that they need.
+    pub(crate) fn fit_open_files(&mut self, disks: usize) {
+        let ports = 1 + usize::from(self.flags.website_listen.is_some());
+        let connections = MACHINE.client_connections(disks) / ports;
+        if self.s3_listen.is_some() && connections < self.gateway.connections_max {
+            self.gateway.connections_max = connections;
+            tracing::warn!(
+                files = MACHINE.files,
+                connections,
+                "the limit on open files allows fewer connections than usual: raise it with `ulimit -n`, or LimitNOFILE under systemd"
+            );
+        }
     }
 
     /// Has the log and `doctor` name the secrets that a stolen disk would show in spite of an external master key.

@@ -13,6 +13,7 @@ mod direct;
 pub(crate) mod handle_cache;
 pub mod os;
 pub mod read_only;
+mod removed;
 pub mod simulated;
 pub mod watchdog;
 pub(crate) mod watched;

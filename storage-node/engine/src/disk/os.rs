@@ -1,6 +1,6 @@
 //! A [`Disk`] backed by a real folder.
 //!
-//! An exclusive `flock` on the file `lock` keeps other processes out until this one exits.
+//! A [`FolderLock`] keeps other processes out until this one exits.
 //!
 //! New files are preallocated with `fallocate` where supported. File contents are synced with `fdatasync`, and file names with an
 //! `fsync` of the folder.
@@ -11,18 +11,21 @@
 #![allow(clippy::disallowed_methods, reason = "a disk on the file system")]
 
 use crate::disk::direct::DirectFile;
+use crate::disk::removed::RemovalFlags;
 use crate::disk::{Disk, DiskFile};
+use ringfort_os::lock::{FolderLock, LOCK_FILE};
+use ringfort_os::owner;
 use ringfort_wire::file_range::FileRange;
 use rustix::fs::{FlockOperation, flock, fstatvfs};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice};
 use std::num::NonZeroU64;
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 
-pub(super) const LOCK_FILE: &str = "lock";
 /// The file that an operator creates to mark an empty folder as a new disk.
 pub const NEW_DISK: &str = "new-disk";
 /// The file that is written to see whether an idle disk responds.
@@ -62,8 +65,8 @@ pub struct OsDisk {
     folder: PathBuf,
     directory: File,
     is_rotational: bool,
-    // Held for its lock only.
-    _lock: File,
+    removals: RemovalFlags,
+    _lock: FolderLock,
 }
 
 impl OsDisk {
@@ -73,7 +76,7 @@ impl OsDisk {
     /// `WouldBlock` if another process holds the folder, or any other system error.
     pub fn open(folder: &Path) -> io::Result<Self> {
         if !folder.is_dir() {
-            std::fs::create_dir(folder)?;
+            owner::create_folder(folder, 0o777)?;
             // Sync the parent folder. Otherwise a crash could lose the new folder's directory entry, and with it all files
             // inside, even synced ones.
             if let Some(parent) = folder.parent() {
@@ -86,23 +89,11 @@ impl OsDisk {
             }
         }
 
-        let lock = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .mode(0o600)
-            .open(folder.join(LOCK_FILE))?;
-        flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|error| {
-            if error == rustix::io::Errno::WOULDBLOCK {
-                io::Error::new(
-                    io::ErrorKind::WouldBlock,
-                    format!("{} is in use by another process", folder.display()),
-                )
-            } else {
-                error.into()
-            }
-        })?;
+        let lock = FolderLock::try_lock(folder).map_err(|error| with_remedy(folder, error))?;
+        let Some(lock) = lock else {
+            let why = format!("{} is in use by another process", folder.display());
+            return Err(io::Error::new(io::ErrorKind::WouldBlock, why));
+        };
 
         let directory = File::open(folder)?;
         Ok(Self {
@@ -112,6 +103,7 @@ impl OsDisk {
             ),
             directory,
             folder: folder.to_path_buf(),
+            removals: RemovalFlags::default(),
             _lock: lock,
         })
     }
@@ -145,15 +137,19 @@ impl OsDisk {
     }
 }
 
+/// Says what to `chown`, if the system has denied access to a file in `folder`.
+fn with_remedy(folder: &Path, error: io::Error) -> io::Error {
+    if rustix::io::Errno::from_io_error(&error) != Some(rustix::io::Errno::ACCESS) {
+        return error;
+    }
+    let message = format!("{error}. {}", owner::chown_advice(folder));
+    io::Error::new(error.kind(), message)
+}
+
 impl Disk for OsDisk {
     fn create(&self, name: &str, len_bytes: u64) -> io::Result<Arc<dyn DiskFile>> {
         let path = self.path(name)?;
-        let file = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&path)?;
+        let file = owner::create_file(&path, 0o600).map_err(|it| with_remedy(&self.folder, it))?;
         if len_bytes > 0
             && let Err(error) = ringfort_os::preallocate(&file, len_bytes)
         {
@@ -162,15 +158,16 @@ impl Disk for OsDisk {
             return Err(error);
         }
         let direct = DirectFile::open(&path, len_bytes);
-        Ok(Arc::new(OsFile::new(file, direct)?))
+        Ok(Arc::new(OsFile::new(file, direct, &self.removals)?))
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
         let file = OpenOptions::new()
             .read(true)
             .write(true)
-            .open(self.path(name)?)?;
-        Ok(Arc::new(OsFile::new(file, None)?))
+            .open(self.path(name)?)
+            .map_err(|error| with_remedy(&self.folder, error))?;
+        Ok(Arc::new(OsFile::new(file, None, &self.removals)?))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -178,11 +175,14 @@ impl Disk for OsDisk {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        std::fs::remove_file(self.path(name)?)
+        let path = self.path(name)?;
+        self.removals.unlink(&path, || std::fs::remove_file(&path))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        std::fs::rename(self.path(from)?, self.path(to)?)
+        let from = self.path(from)?;
+        let to = self.path(to)?;
+        self.removals.unlink(&to, || std::fs::rename(&from, &to))
     }
 
     fn sync_directory(&self) -> io::Result<()> {
@@ -222,25 +222,31 @@ pub(super) fn list_files(folder: &Path) -> io::Result<Vec<String>> {
 
 #[derive(Debug)]
 struct OsFile {
+    /// Whether the engine has removed the file. This is dropped before `file`, so that it cannot outlive the inode number.
+    is_removed: Arc<AtomicBool>,
     file: Arc<File>,
     /// The handle for direct writes. Only newly created files have one, because the log never appends to any others.
     direct: Option<DirectFile>,
 }
 
 impl OsFile {
-    fn new(file: File, direct: Option<DirectFile>) -> io::Result<Self> {
+    fn new(file: File, direct: Option<DirectFile>, removals: &RemovalFlags) -> io::Result<Self> {
         // The shared lock marks the file as in use. Dropping a handle of a deleted file truncates that file, unless another
         // handle holds this lock (see `free_in_steps`).
         flock(&file, FlockOperation::NonBlockingLockShared)?;
-        let file = Arc::new(file);
-        Ok(Self { file, direct })
+        Ok(Self {
+            is_removed: removals.watch(&file)?,
+            file: Arc::new(file),
+            direct,
+        })
     }
 }
 
 impl Drop for OsFile {
     fn drop(&mut self) {
         // Free a deleted file's space only if nothing else shares this handle. A response may still be sending bytes from it.
-        if let Some(file) = Arc::get_mut(&mut self.file)
+        if self.is_removed.load(Ordering::Acquire)
+            && let Some(file) = Arc::get_mut(&mut self.file)
             && let Err(error) = free_in_steps(file)
         {
             tracing::debug!(%error, "cannot free a removed file in steps; closing it frees the rest");
@@ -406,6 +412,21 @@ mod tests {
             len_after(&|_| Box::new(std::fs::hard_link(&path, &link))),
             LEN
         );
+    }
+
+    #[test]
+    fn a_link_count_of_zero_alone_truncates_nothing() {
+        let folder = tempfile::tempdir().unwrap();
+        let disk = OsDisk::open(folder.path()).unwrap();
+        let path = folder.path().join("a");
+        let _earlier = disk.create("a", 4096).unwrap();
+        disk.remove("a").unwrap();
+
+        let file = disk.create("a", 4096).unwrap();
+        let observer = File::open(&path).unwrap();
+        std::fs::remove_file(&path).unwrap();
+        drop(file);
+        assert_eq!(observer.metadata().unwrap().len(), 4096);
     }
 
     #[test]

@@ -3,20 +3,20 @@
 #![allow(clippy::disallowed_methods, reason = "a disk on the file system")]
 
 use super::handle_cache::is_read_only;
-use super::os::{LOCK_FILE, list_files};
+use super::os::list_files;
 use super::{Disk, DiskFile};
-use rustix::fs::{FlockOperation, flock};
+use ringfort_os::lock::SharedFolderLock;
 use std::fs::File;
 use std::io::{self, IoSlice};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A data folder that is open for reading only. If it has a lock file, a shared lock keeps nodes from starting on it meanwhile.
+/// A data folder that is open for reading only. A shared lock keeps nodes from starting on it meanwhile.
 #[derive(Debug)]
 pub struct ReadOnlyDisk {
     folder: PathBuf,
-    _lock: Option<File>,
+    _lock: SharedFolderLock,
 }
 
 impl ReadOnlyDisk {
@@ -25,19 +25,10 @@ impl ReadOnlyDisk {
     /// # Errors
     /// `WouldBlock` if a node is using the folder, or any other system error.
     pub fn open(folder: &Path) -> io::Result<Self> {
-        let lock = match File::open(folder.join(LOCK_FILE)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            opened => Some(opened?),
-        };
-        // Fail only if another process holds the lock. Other errors may mean that the file system has no locks, as with a mounted
-        // backup. No node can run on such a file system.
-        let locked = lock
-            .as_ref()
-            .map(|it| flock(it, FlockOperation::NonBlockingLockShared));
-        if locked == Some(Err(rustix::io::Errno::WOULDBLOCK)) {
+        let Some(lock) = SharedFolderLock::try_lock(folder)? else {
             let why = "a running process is using it: stop that first";
             return Err(io::Error::new(io::ErrorKind::WouldBlock, why));
-        }
+        };
         Ok(Self {
             folder: folder.to_owned(),
             _lock: lock,
