@@ -38,7 +38,7 @@ pub(crate) use first::{control_of, first_rows};
 pub use progress::{CopyReports, FailedMoves, MoveProgress};
 pub use remove::{remove_disk, remove_node};
 pub use room::Obstacles;
-pub use settle::{abort, is_repair, settle};
+pub use settle::{abort, settle};
 
 /// One replica to be created.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -40,13 +40,17 @@ pub enum MemberState {
 /// The capacity of each section, if every disk that takes part is up.
 #[must_use]
 pub fn of(layout: &Layout) -> Vec<Capacity> {
-    with_members(layout, |_, _| MemberState::Complete)
+    with_members(layout, |_, member| match layout.takes_part(member) {
+        true => MemberState::Complete,
+        false => MemberState::Down,
+    })
 }
 
 /// Returns the capacity and fault tolerance of each section. A section is the standard partitions, one storage class, or one
 /// pool.
 ///
-/// `state_of` gives the state of each member. Every chunk and key in a section survives at least the reported failures.
+/// `state_of` gives the state of each member. Every chunk and key in a section survives at least the reported failures. A member
+/// that is out adds nothing to that margin, but keeps its partition available for as long as it serves.
 #[must_use]
 pub fn with_members(
     layout: &Layout,
@@ -62,7 +66,12 @@ pub fn with_members(
             };
             let members = row.deciders();
             let k = section.coding.map(|it| it.code.k());
-            let serving = at_least(members, MemberState::Lacking, state).len();
+            let serves = |member: &&Member| {
+                let disk = layout.disks.get(usize::from(member.disk));
+                disk.is_some_and(|it| member.joined > it.given_up)
+                    && state_of(partition, member) != MemberState::Down
+            };
+            let serving = members.iter().filter(serves).count();
             unavailable += u64::from(serving < k.unwrap_or(majority(members.len())));
 
             if let Some(k) = k {

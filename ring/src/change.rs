@@ -4,13 +4,14 @@
 //! change yields the next layout version, or an error that tells the operator what to do. Changes are sent in postcard encoding,
 //! so only append variants: never reorder or remove them.
 
-use crate::assign;
+use crate::assign::{self, Obstacles};
 use crate::class::{self, ClassName, ClassRule};
 use crate::code::Code;
 use crate::id::{DiskId, Epoch, NodeId};
 use crate::layout::{DiskEntry, DiskStanding, Layout, LayoutError, NodeEntry, NodeStanding};
 use crate::level::Level;
 use crate::pool::{self, ChunkHome};
+use crate::readmit;
 use alloc::format;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
@@ -47,8 +48,7 @@ pub enum Change<Inner> {
         /// The node's new standing.
         standing: NodeStanding,
     },
-    /// Gives up a disk that is lost or can no longer be trusted. This cannot be undone, so it is refused if the other disks could
-    /// not continue without it.
+    /// Gives up a disk that is lost or can no longer be trusted. This is refused if the other disks could not continue without it.
     DiskOut {
         /// Which disk.
         disk: DiskId,
@@ -99,6 +99,11 @@ pub enum Change<Inner> {
         /// The zones that may hold the fragments. An empty list allows all zones.
         zones: Vec<alloc::string::String>,
     },
+    /// Brings a disk that is out back in. The caller must have the disk checked first (see [`readmit`]).
+    DiskIn {
+        /// Which disk.
+        disk: DiskId,
+    },
 }
 
 /// What is drained.
@@ -132,7 +137,7 @@ pub fn is_for_newer_releases(refusal: &str) -> bool {
 
 /// A change that can be applied to a layout.
 trait Step {
-    fn apply_to(&self, layout: &mut Layout) -> Result<(), LayoutError>;
+    fn apply_to(&self, layout: &mut Layout, obstacles: &Obstacles) -> Result<(), LayoutError>;
 
     /// Whether the change must be refused if it leaves too few disks for the replicas. This is false for changes that only record
     /// what has already happened, such as the loss of a disk.
@@ -151,14 +156,35 @@ pub fn level_of(change: &LayoutChange) -> Option<Level> {
     change.level()
 }
 
+/// Whether a change asks to bring a disk back in.
+#[must_use]
+pub fn brings_disks_in(change: &LayoutChange) -> bool {
+    match change {
+        Change::Apply(changes) => changes.iter().any(|it| matches!(it, Change::DiskIn { .. })),
+        change => matches!(change, Change::DiskIn { .. }),
+    }
+}
+
 /// Returns the next version of `layout`, with `change` applied.
 ///
 /// # Errors
 /// A message for the operator if the change names something unknown, leaves too few disks, changes nothing, or makes the layout
 /// invalid.
 pub fn apply(layout: &Layout, change: &LayoutChange) -> Result<Layout, LayoutError> {
+    apply_around(layout, change, &Obstacles::default())
+}
+
+/// Like [`apply`], but an abort also keeps the moves that rebuild the overdue disks in `obstacles`.
+///
+/// # Errors
+/// As [`apply`].
+pub fn apply_around(
+    layout: &Layout,
+    change: &LayoutChange,
+    obstacles: &Obstacles,
+) -> Result<Layout, LayoutError> {
     let mut next = layout.clone();
-    change.apply_to(&mut next)?;
+    change.apply_to(&mut next, obstacles)?;
     // Some steps (removals) bump the version themselves. Undo that: this function bumps it once.
     next.version = layout.version;
     if next == *layout {
@@ -222,7 +248,7 @@ fn no_room(needed: usize, left: usize) -> LayoutError {
 }
 
 impl Step for Never {
-    fn apply_to(&self, _: &mut Layout) -> Result<(), LayoutError> {
+    fn apply_to(&self, _: &mut Layout, _: &Obstacles) -> Result<(), LayoutError> {
         match *self {}
     }
 
@@ -240,7 +266,7 @@ impl Step for Never {
 }
 
 impl<Inner: Step> Step for Change<Inner> {
-    fn apply_to(&self, layout: &mut Layout) -> Result<(), LayoutError> {
+    fn apply_to(&self, layout: &mut Layout, obstacles: &Obstacles) -> Result<(), LayoutError> {
         match self {
             Self::SetWeight { disk, bytes } => set_weight(layout, *disk, *bytes)?,
             Self::Drain(Drained::Disk(disk)) => disk_mut(layout, *disk)?.capacity_bytes = 0,
@@ -250,12 +276,16 @@ impl<Inner: Step> Step for Change<Inner> {
                 node_mut(layout, *node)?.standing = *standing;
             }
             Self::DiskOut { disk } => put_out(layout, *disk)?,
+            Self::DiskIn { disk } => {
+                let level = layout.level;
+                readmit::bring_in(disk_mut(layout, *disk)?, level)?;
+            }
             Self::RemoveNode { node } => *layout = assign::remove_node(layout, *node)?,
             Self::RemoveDisk { disk } => *layout = assign::remove_disk(layout, *disk)?,
             Self::SetReplicas(replicas) => set_replicas(layout, *replicas)?,
             Self::Pause => layout.is_balancing_paused = true,
             Self::Resume => layout.is_balancing_paused = false,
-            Self::Abort => *layout = assign::abort(layout),
+            Self::Abort => *layout = assign::abort(layout, obstacles),
             Self::SetControl { nodes } => set_control(layout, nodes)?,
             Self::SetLevel(level) => set_level(layout, *level)?,
             Self::SetClass { name, rule } => class::define(layout, *name, rule)?,
@@ -268,7 +298,7 @@ impl<Inner: Step> Step for Change<Inner> {
                 // version, and all epochs that it sets are equal.
                 let version = layout.version;
                 for change in changes {
-                    change.apply_to(layout)?;
+                    change.apply_to(layout, obstacles)?;
                     layout.version = version;
                 }
             }
@@ -290,6 +320,7 @@ impl<Inner: Step> Step for Change<Inner> {
             | Self::Abort => true,
             Self::SetStanding { .. }
             | Self::DiskOut { .. }
+            | Self::DiskIn { .. }
             | Self::Pause
             | Self::Resume
             | Self::Revoke(_)
@@ -332,11 +363,7 @@ fn disk_mut(layout: &mut Layout, id: DiskId) -> Result<&mut DiskEntry, LayoutErr
 fn set_weight(layout: &mut Layout, disk: DiskId, bytes: u64) -> Result<(), LayoutError> {
     let disk = disk_mut(layout, disk)?;
     if bytes > 0 && disk.standing == DiskStanding::Out {
-        let id = disk.id;
-        return Err(format!(
-            "disk {id} was given up for good: empty its folder, and it joins as a new disk"
-        )
-        .into());
+        return Err(readmit::why_unusable(disk));
     }
     disk.capacity_bytes = bytes;
     let node = disk.node;
@@ -356,10 +383,16 @@ fn set_weight(layout: &mut Layout, disk: DiskId, bytes: u64) -> Result<(), Layou
 fn put_out(layout: &mut Layout, disk: DiskId) -> Result<(), LayoutError> {
     let is_in = disk_mut(layout, disk)?.standing == DiskStanding::In;
     if is_in && !layout.can_lose(disk) {
+        let if_lost = match readmit::command_to_spare(layout, disk) {
+            Some(command) => format!(
+                "first bring back what is out with `{command}`, which loses nothing. Only if that is impossible, \
+                 `ringfort unsafe-recover --give-up {disk} --dry-run` shows what would be lost"
+            ),
+            None => format!("run `ringfort unsafe-recover --give-up {disk}`"),
+        };
         return Err(format!(
             "too few others hold the partitions of disk {disk}: without it, they could never be moved or repaired again. \
-             Empty it instead (--drain), or wait until other lost replicas are rebuilt. If it is lost for good, run \
-             `ringfort unsafe-recover --give-up {disk}`"
+             Empty it instead (--drain), or wait until other lost replicas are rebuilt. If it is lost for good, {if_lost}"
         )
         .into());
     }

@@ -2,8 +2,11 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 use super::*;
-use crate::assign::{Limits, advance, first_layout};
-use crate::id::ClusterId;
+use crate::assign::{Limits, advance, advance_around, first_layout, settle};
+use crate::capacity::{self, MemberState};
+use crate::id::{ClusterId, Era};
+use crate::layout::Member;
+use crate::recover::{Loss, recover};
 use crate::topology::{DiskSpec, NodeSpec, Topology};
 use alloc::string::ToString;
 use alloc::vec;
@@ -181,13 +184,12 @@ fn refusals_say_what_to_do() {
         disk: disk(10),
         bytes: 5,
     };
-    assert!(refusal(&out, &again).contains("given up for good"));
+    assert!(refusal(&out, &again).contains("bring it back in first"));
     let removed = apply(&layout, &LayoutChange::RemoveNode { node: node(4) }).unwrap();
     assert_eq!((removed.nodes.len(), removed.version), (3, 2));
 }
 
-/// Marking a disk out cannot be undone. With two of three disks out, a partition could never move again, even if all three still
-/// work.
+/// With two of three disks out, a partition could not move, even if all three still work.
 #[test]
 fn a_disk_that_others_cannot_do_without_is_not_put_out() {
     let layout = layout();
@@ -294,4 +296,121 @@ fn certificates_are_revoked_from_level_3() {
         let bytes = postcard::to_allocvec(&(&layout, 7_u8)).unwrap();
         assert_eq!(postcard::from_bytes(&bytes), Ok((layout.clone(), 7_u8)));
     }
+}
+
+const ALL: Limits<'static> = Limits {
+    joint_max: 100,
+    balances: true,
+    lost: &[],
+    silent: &[],
+};
+const BACK: LayoutChange = LayoutChange::DiskIn {
+    disk: DiskId::from_u128(10),
+};
+
+/// Returns a layout in which disk 10 is out, and disk 40 can take its partitions.
+fn with_a_disk_out() -> Layout {
+    let mut layout = layout();
+    layout.level = crate::level::DISK_RETURNS;
+    layout.disks[3] = DiskEntry::new(disk(40), 3, 100);
+    apply(&layout, &LayoutChange::DiskOut { disk: disk(10) }).unwrap()
+}
+
+#[test]
+fn a_return_changes_only_standing_and_weight() {
+    let mut out = with_a_disk_out();
+    out.disks[0].size_bytes = 500;
+    // The disk was once found to be an old copy. Its replicas from that time must stay barred.
+    out.disks[0].given_up = Epoch(1);
+    let mut expected = out.clone();
+    expected.version += 1;
+    expected.disks[0].standing = DiskStanding::In;
+    assert_eq!(apply(&out, &BACK).unwrap(), expected);
+    assert_eq!(readmit::returning(&out, &expected), [disk(10)]);
+    assert_eq!(refusal(&expected, &BACK), UNCHANGED);
+
+    out.disks[0].capacity_bytes = 0;
+    assert_eq!(weights(&apply(&out, &BACK).unwrap())[0], (500, 0));
+    out.level = Level(5);
+    assert!(refusal(&out, &BACK).contains("--level 6"));
+}
+
+#[test]
+fn a_returned_disk_joins_anew_where_its_membership_has_ended() {
+    for moved in [0, 7, 8] {
+        let mut layout = with_a_disk_out();
+        let limits = Limits {
+            joint_max: moved,
+            ..ALL
+        };
+        if let Some((joint, _)) = advance(&layout, &limits) {
+            layout = settle(&joint, |_| true).unwrap();
+        }
+        let back = apply(&layout, &BACK).unwrap();
+        assert_eq!(back.rows, layout.rows);
+
+        let (next, _) = advance(&back, &ALL).unwrap();
+        let mut held = 0;
+        for (number, row) in next.rows.iter().enumerate() {
+            for own in row.wanted().iter().filter(|it| it.disk == 0) {
+                assert_eq!(own.joined.0 > back.version, number < moved);
+                held += 1;
+            }
+        }
+        assert_eq!(held, 6, "its share");
+    }
+}
+
+#[test]
+fn a_disk_that_a_recovery_gave_up_cannot_return() {
+    let loss = Loss {
+        disks: [disk(10)].into(),
+        ..Loss::default()
+    };
+    let recovered = recover(&with_a_disk_out(), Era(1), &loss, None).unwrap();
+    assert!(refusal(&recovered.layout, &BACK).contains("may hold the last copy"));
+    let second = LayoutChange::DiskOut { disk: disk(20) };
+    assert!(!refusal(&recovered.layout, &second).contains("--use"));
+}
+
+#[test]
+fn a_refusal_to_take_a_disk_out_names_the_return_that_allows_it() {
+    let mut out = with_a_disk_out();
+    out.disks[3].standing = DiskStanding::Out;
+    let second = LayoutChange::DiskOut { disk: disk(20) };
+    let command = format!("`ringfort layout apply --use {}`", disk(10));
+    assert!(refusal(&out, &second).contains(&command));
+    apply(&apply(&out, &BACK).unwrap(), &second).unwrap();
+}
+
+#[test]
+fn a_disk_that_is_out_but_serves_keeps_partitions_available_and_adds_no_margin() {
+    let without = |dead: &[u16]| {
+        let state_of = |_, member: &Member| match dead.contains(&member.disk) {
+            true => MemberState::Down,
+            false => MemberState::Complete,
+        };
+        let found = capacity::with_members(&with_a_disk_out(), state_of)[0];
+        (found.unavailable, found.tolerance.disks)
+    };
+    assert_eq!(without(&[]), (0, 0));
+    assert_eq!(without(&[1]), (0, 0));
+    assert_eq!(without(&[0, 1]), (8, 0));
+}
+
+#[test]
+fn an_abort_keeps_the_rebuild_of_an_overdue_disk() {
+    let layout = apply(&with_a_disk_out(), &BACK).unwrap();
+    let obstacles = Obstacles::of_overdue([disk(10)].into());
+    let (rebuilding, moves) = advance_around(&layout, &ALL, &obstacles).unwrap();
+    assert_eq!(moves.len(), 8);
+
+    let abort = LayoutChange::Apply(vec![Change::Abort]);
+    assert_eq!(
+        apply_around(&rebuilding, &abort, &obstacles).unwrap().rows,
+        rebuilding.rows
+    );
+    // Once the disk answers again, these moves repair nothing.
+    let aborted = apply(&rebuilding, &abort).unwrap();
+    assert!(aborted.rows.iter().all(|row| !row.is_joint()));
 }

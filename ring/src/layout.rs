@@ -100,7 +100,9 @@ pub enum DiskStanding {
     /// The disk is in service.
     #[default]
     In,
-    /// The disk is lost or can no longer be trusted. Its partitions move to other disks, and it never returns under this id.
+    /// The disk is lost or can no longer be trusted. Its partitions move to other disks.
+    ///
+    /// If the disk works, it still votes in the partitions that have not moved yet. Only an operator can bring it back in.
     Out,
 }
 
@@ -160,6 +162,12 @@ impl DiskEntry {
             boot: None,
             given_up: Epoch(0),
         }
+    }
+
+    /// Whether `unsafe-recover` has declared this disk permanently lost.
+    #[must_use]
+    pub fn is_given_up(&self) -> bool {
+        self.standing == DiskStanding::Out && crate::recover::begins_empty(self.given_up)
     }
 }
 

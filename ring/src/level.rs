@@ -130,6 +130,9 @@ pub const WIDE_POLICY_NAMES: Level = Level(5);
 
 // Level 6 has not shipped yet: add the capabilities of release 0.6.0 here.
 
+/// A disk that is out can come back in (`Change::DiskIn`, `CheckDiskRequest`).
+pub const DISK_RETURNS: Level = Level(6);
+
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

@@ -24,6 +24,7 @@ pub mod plan;
 pub mod pool;
 pub mod quorum;
 pub mod rate;
+pub mod readmit;
 pub mod recover;
 pub mod register;
 pub mod restore;

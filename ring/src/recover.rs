@@ -96,7 +96,7 @@ pub fn begins_empty(joined: Epoch) -> bool {
 /// Whether `unsafe-recover` has declared this member's disk permanently lost.
 pub(crate) fn is_given_up(layout: &Layout, member: &Member) -> bool {
     let disk = layout.disks.get(usize::from(member.disk));
-    disk.is_some_and(|disk| disk.standing == DiskStanding::Out && begins_empty(disk.given_up))
+    disk.is_some_and(crate::layout::DiskEntry::is_given_up)
 }
 
 /// The nodes and disks that an operator declares permanently lost in `unsafe-recover`.

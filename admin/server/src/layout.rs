@@ -3,7 +3,9 @@
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::{AdminState, ChangeLayout, tiers};
-use ringfort_admin_api::change::{PostLayoutChange, PostLayoutPlan, nodes_out, short_id};
+use ringfort_admin_api::change::{
+    CHECK_PENDING, PostLayoutChange, PostLayoutPlan, nodes_out, short_id,
+};
 use ringfort_admin_api::layout::{Changed, GetLayout, LayoutPlan, LayoutState, NODE_BYTES_PER_S};
 use ringfort_coordinator::Coordinator;
 use ringfort_ring::change::apply;
@@ -11,6 +13,7 @@ use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
 use ringfort_ring::level;
 use ringfort_ring::plan::preview_in;
+use ringfort_ring::readmit::{is_pending, returning};
 use ringfort_ring::space::{DiskReport, Space};
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::error::CallError;
@@ -76,6 +79,13 @@ pub(crate) async fn plan(
             )
         });
         plan.warnings.splice(0..0, warnings);
+        plan.warnings.extend(returning(&layout, &next).into_iter().map(|disk| {
+            format!(
+                "disk {} is out, and comes back in only after a scrub has read all of it, which can take hours. If you stop \
+                 waiting, the scrub continues: repeat the change later",
+                short_id(disk)
+            )
+        }));
         let revoked = layout.nodes.iter().filter(|node| next.revoked.contains(&node.id));
         plan.warnings.extend(revoked.map(|node| {
             format!(
@@ -104,7 +114,10 @@ pub(crate) async fn change(
     })?;
     let nodes_out = nodes_out(&change);
     let changed = change_layout(change).await;
-    let version = changed.map_err(|why| ApiError::refused(in_names(&layout, why)))?;
+    let version = changed.map_err(|why| match is_pending(&why) {
+        true => ApiError::conflict(CHECK_PENDING, why),
+        false => ApiError::refused(in_names(&layout, why)),
+    })?;
     tracing::info!(version, change = ?request.changes, "changed the layout");
     caller.changed(
         "",

@@ -15,8 +15,10 @@ use crate::failure::Failure;
 use clap::{Args, Subcommand};
 use control::{ControlConstraints, control_for, is_named};
 use moves::until_moved;
-use ringfort_admin_api::change::{ChangeRequest, PostLayoutChange, PostLayoutPlan, WantedChange};
-use ringfort_admin_api::client::AdminClient;
+use ringfort_admin_api::change::{
+    CHECK_PENDING, ChangeRequest, PostLayoutChange, PostLayoutPlan, WantedChange,
+};
+use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_admin_api::layout::{Changed, GetLayout};
 use ringfort_admin_api::message::{GetStatus, NodeState};
 use ringfort_admin_api::moves::MoveGoal;
@@ -49,7 +51,8 @@ pub(crate) enum LayoutCommand {
 #[derive(Args)]
 #[command(next_help_heading = "Changes")]
 struct ChangeArgs {
-    /// Use a node or disk: its size becomes its weight, and it gets data (repeatable)
+    /// Use a node or disk: its size becomes its weight, and it gets data. A disk that is out is checked, and comes back in
+    /// (repeatable)
     #[arg(long = "use", value_name = "NODE|DISK")]
     used: Vec<String>,
     /// Set the weight of a disk: the data is distributed by weight, and 0 empties the disk (repeatable)
@@ -67,7 +70,7 @@ struct ChangeArgs {
     /// End the maintenance of a node, or take it back in (repeatable)
     #[arg(long = "in", value_name = "NODE")]
     back: Vec<String>,
-    /// Give up a lost node or disk, and rebuild its replicas elsewhere; a disk never comes back (repeatable)
+    /// Give up a lost node or disk, and rebuild its replicas elsewhere; a disk comes back only with --use (repeatable)
     #[arg(long, value_name = "NODE|DISK")]
     out: Vec<String>,
     /// Set the number of replicas: 1, 3 or 5
@@ -353,14 +356,26 @@ pub(super) fn is_agreed() -> Result<bool, Failure> {
     Ok(matches!(answer.as_str(), "y" | "yes"))
 }
 
-/// Makes a change, and says so.
+/// Makes a change, and says so. If the change brings a disk back in, this waits for the disk's check.
 async fn change(
     admin: &AdminArgs,
     request: &ChangeRequest,
     said: &str,
 ) -> Result<Changed, Failure> {
-    let body = request.clone();
-    let changed = admin.call(PostLayoutChange { body }).await?;
+    let client = admin.client()?;
+    // Errors bypass the driver's retries, because a change whose outcome is unknown must not be repeated.
+    let attempt = || async {
+        let body = request.clone();
+        Ok(client.call(PostLayoutChange { body }).await)
+    };
+    let changed = wait::until(admin.json, None, attempt, |answer| match answer {
+        Ok(changed) => Verdict::Done(changed),
+        Err(AdminError::Refused { problem, .. }) if problem.code == CHECK_PENDING => {
+            Verdict::Waiting(Progress::new(problem.message))
+        }
+        Err(error) => Verdict::Failed(error.into()),
+    })
+    .await?;
     admin.print(&changed, |changed| {
         anstream::println!("layout version {}: {said}", changed.version);
     })?;

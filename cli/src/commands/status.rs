@@ -372,6 +372,8 @@ fn disk_state(node: &NodeState, disk: &DiskState) -> String {
     let health = disk.health.as_ref();
     if let Some(why) = &disk.writes_closed {
         format!("NO WRITES ({why})")
+    } else if disk.can_return(node) && disk.partitions > 0 {
+        "OUT (still serves)".to_owned()
     } else if disk.standing == "out" {
         "OUT".to_owned()
     } else if !node.is_reachable {

@@ -20,6 +20,9 @@ endpoints! {
         body: ChangeRequest, response: Changed;
 }
 
+/// The code of the refusal that a change gets while a returning disk is being checked.
+pub const CHECK_PENDING: &str = "CheckPending";
+
 /// Changes, all of them or none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -35,7 +38,8 @@ pub struct ChangeRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub enum WantedChange {
-    /// The disks of a node, or one disk, get their whole size as weight.
+    /// The disks of a node, or one disk, get their whole size as weight. A disk that is out comes back in, once it has passed a
+    /// check. Until then, the change is refused with the code `CheckPending`: repeat it.
     Use {
         /// The node or disk.
         what: String,
@@ -69,7 +73,7 @@ pub enum WantedChange {
         /// The node.
         node: String,
     },
-    /// A node or disk is lost: its partitions are rebuilt elsewhere. A disk never comes back.
+    /// A node or disk is lost: its partitions are rebuilt elsewhere. A disk comes back only through `use`.
     Out {
         /// The node or disk.
         what: String,

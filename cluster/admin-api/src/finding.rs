@@ -190,8 +190,9 @@ findings! {
     /// A disk takes no writes.
     DiskClosed = "disk-closed", Redundant, [Named(&[FolderUnwritable, ControlWithoutMajority])],
         "Do what the finding says: the disk may be intact, or hold the last copy of some data.";
-    /// A disk was taken out, and gets no new data.
-    DiskOut = "disk-out", Redundant, [], "Replace it. Keep the old one until `ringfort status` says `replicated YES`.";
+    /// A disk was taken out, so its partitions move away. If it works, it serves them until then.
+    DiskOut = "disk-out", Redundant, [],
+        "Bring it back in with `ringfort layout apply --use`, or replace it. Keep it until `ringfort status` says `replicated YES`.";
     /// A disk was replaced or lost.
     DiskGone = "disk-gone", Redundant, [Named(&[VersionsLost])], "Keep it until no partition needs it, then run `ringfort layout apply --remove`.";
     /// A disk has only its reserve left.

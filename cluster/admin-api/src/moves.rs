@@ -5,6 +5,7 @@ use crate::doctor::{COMES_BACK_IN, quorum_obstacle};
 use crate::figures::{bytes, quoted, span};
 use crate::layout::{LayoutPlan, no_room};
 use crate::message::{ClusterStatus, DiskState, NodeState};
+use ringfort_ring::level::DISK_RETURNS;
 use std::time::Duration;
 
 /// For how long moves may make no progress for no known reason.
@@ -210,8 +211,14 @@ impl MoveGoal<'_> {
                 "A partition needs {needed} disks that are far enough apart: add a node, or restart one with a further --disk"
             ),
         });
+        let or_return = serving_out_disk(status).map_or(String::new(), |disk| {
+            format!(
+                ". Or bring back the disk that is out: run {}",
+                return_command(status, disk)
+            )
+        });
         Some(blocked(
-            format!("{what}. {remedy}"),
+            format!("{what}. {remedy}{or_return}"),
             left,
             DEAD_END_PATIENCE,
         ))
@@ -294,6 +301,26 @@ pub(crate) fn unused_disk(status: &ClusterStatus) -> Option<&DiskState> {
     });
     let (_, disk) = disks.find(|(_, disk)| disk.weight_bytes == 0 && disk.partitions == 0)?;
     Some(disk)
+}
+
+/// A disk that is out, but still serves partitions.
+#[must_use]
+pub fn serving_out_disk(status: &ClusterStatus) -> Option<&DiskState> {
+    let mut disks = status.disks();
+    let (_, disk) = disks.find(|(node, disk)| disk.can_return(node) && disk.partitions > 0)?;
+    Some(disk)
+}
+
+/// What an operator runs to bring a disk back in.
+#[must_use]
+pub fn return_command(status: &ClusterStatus, disk: &DiskState) -> String {
+    let command = format!("`ringfort layout apply --use {}`", disk.short_id());
+    match status.features.level < DISK_RETURNS.0 {
+        true => format!(
+            "`ringfort layout apply --level {DISK_RETURNS}` (which rules out a rollback), then {command}"
+        ),
+        false => command,
+    }
 }
 
 /// A node that is out but answers, and whose partitions will count again once it is back in.

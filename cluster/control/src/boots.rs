@@ -75,7 +75,10 @@ fn take(
         Some(given_up) if may_begin_anew && covers_all(layout, at, given_up) => {
             let disk = &mut next.disks[at];
             disk.boot = Some(claim.boot);
-            disk.given_up = disk.given_up.max(given_up);
+            // The epoch of a recovery already covers all identities, and is what keeps the disk from coming back in.
+            if !disk.is_given_up() {
+                disk.given_up = disk.given_up.max(given_up);
+            }
             ClaimAnswer::Taken
         }
         _ => ClaimAnswer::OldCopy {

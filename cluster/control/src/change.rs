@@ -3,10 +3,15 @@
 //! Raising the feature level is refused while a process does not, or might not, support that level. A process that arrives in
 //! the meantime is rejected later, by any process that knows the level.
 
+use crate::conductor::ConductorView;
 use crate::plane::{ControlError, ControlPlane};
+use crate::readmit::DiskChecks;
 use crate::service::LayoutChanger;
 use futures_util::future::join_all;
-use ringfort_ring::change::{LayoutChange, UNCHANGED, UNSUPPORTED, apply, level_of};
+use ringfort_ring::assign::Obstacles;
+use ringfort_ring::change::{
+    LayoutChange, UNCHANGED, UNSUPPORTED, apply, apply_around, brings_disks_in, level_of,
+};
 use ringfort_ring::layout::Layout;
 use ringfort_ring::level::Level;
 use ringfort_wire::message::ReleasesRequest;
@@ -14,10 +19,12 @@ use ringfort_wire::release::obstacles;
 use std::sync::Arc;
 
 /// Applies changes through a control plane. Each is judged on the layout that it follows; a refusal is a sentence.
+/// `view` belongs to this node's conductor, which knows the rebuilds that an abort must keep.
 #[must_use]
-pub fn apply_changes(plane: ControlPlane) -> LayoutChanger {
+pub fn apply_changes(plane: ControlPlane, view: Arc<ConductorView>) -> LayoutChanger {
     Arc::new(move |bytes| {
         let plane = plane.clone();
+        let obstacles = Obstacles::of_overdue(view.overdue());
         Box::pin(async move {
             let change: LayoutChange = postcard::from_bytes(&bytes)
                 .map_err(|_| UNSUPPORTED.to_owned())
@@ -25,17 +32,35 @@ pub fn apply_changes(plane: ControlPlane) -> LayoutChanger {
             if let Some(level) = level_of(&change) {
                 check_level(&plane, level).await?;
             }
+            let checks = check_disks(&plane, &change).await?;
+
             let mut was_proposed = false;
             let changed = plane.update(|layout| {
-                let next = successor(layout, &change, was_proposed);
+                let next = successor(layout, &change, &obstacles, was_proposed)?;
+                if let Some(next) = &next {
+                    checks.admit(layout, next)?;
+                }
                 was_proposed = true;
-                next
+                Ok::<_, String>(next)
             });
             let layout = changed.await?;
             tracing::info!(version = layout.version, ?change, "changed the layout");
             Ok(layout.version)
         })
     })
+}
+
+/// Has the disks checked that a change brings back in. A change that would be refused anyway starts no check.
+async fn check_disks(
+    plane: &ControlPlane,
+    change: &LayoutChange,
+) -> Result<DiskChecks, ControlError> {
+    if !brings_disks_in(change) {
+        return Ok(DiskChecks::default());
+    }
+    let layout = plane.read().await?;
+    let next = apply(&layout, change).map_err(|why| ControlError::Refused(why.to_string()))?;
+    Ok(DiskChecks::ask(plane, &layout, &next).await)
 }
 
 /// Asks every node what it supports, and who calls it.
@@ -65,9 +90,10 @@ async fn check_level(plane: &ControlPlane, level: Level) -> Result<(), ControlEr
 fn successor(
     layout: &Layout,
     change: &LayoutChange,
+    obstacles: &Obstacles,
     was_proposed: bool,
 ) -> Result<Option<Layout>, String> {
-    match apply(layout, change) {
+    match apply_around(layout, change, obstacles) {
         Ok(next) => Ok(Some(next)),
         Err(why) if was_proposed && why.0 == UNCHANGED => Ok(None),
         Err(why) if was_proposed => Err(format!("{why}; the change may already have been made")),
@@ -85,11 +111,12 @@ mod tests {
     #[test]
     fn a_change_that_was_made_unseen_is_not_said_to_have_changed_nothing() {
         let change = LayoutChange::Pause;
+        let none = Obstacles::default();
         let before = layout(7, 5, "a:1");
-        let mut after = successor(&before, &change, false).unwrap().unwrap();
+        let mut after = successor(&before, &change, &none, false).unwrap().unwrap();
         after.version += 1;
-        assert_eq!(successor(&after, &change, true), Ok(None));
-        let why = successor(&after, &change, false).unwrap_err();
+        assert_eq!(successor(&after, &change, &none, true), Ok(None));
+        let why = successor(&after, &change, &none, false).unwrap_err();
         assert_eq!(why, UNCHANGED);
     }
 }

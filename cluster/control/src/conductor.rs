@@ -300,6 +300,7 @@ impl Conductor {
                 .tracker
                 .look(now_ms, &layout, &reports, measured, liveness);
             self.view.show(Some(seen));
+            self.view.show_overdue(liveness.overdue());
             let joint_max = self.settings.joint_max;
             let mut facts = reports.facts(&layout, &observations.liveness, verdicts, joint_max);
             facts.emptiness = observations

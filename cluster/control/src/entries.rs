@@ -6,6 +6,7 @@
 use crate::replacement;
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeEntry, NodeStanding};
+use ringfort_ring::readmit::why_unusable;
 use std::collections::BTreeSet;
 
 /// A node that wants in.
@@ -190,9 +191,9 @@ pub fn announce(layout: &Layout, node: NodeId, found: &FoundDisks) -> AnnouncedD
             Some(known) if known.node != index => announced.notes.push(format!(
                 "disk {id} belongs to another node and is not used: start with an empty folder"
             )),
-            Some(known) if known.standing == DiskStanding::Out => announced.notes.push(format!(
-                "disk {id} was given up while it was away and cannot rejoin: start with an empty folder"
-            )),
+            Some(known) if known.is_given_up() => {
+                announced.notes.push(why_unusable(known).to_string())
+            }
             Some(_) => {}
         }
     }
@@ -447,9 +448,9 @@ mod tests {
         let next = announced(&[(2, 60)]).next.unwrap();
         let smaller = next.disks.iter().find(|one| one.id == disk(2));
         assert_eq!(smaller.unwrap().capacity_bytes, 60);
-        // The lost one does not come back.
+        // The lost one does not come back by itself.
         let back = announce(&next, node, &found(&[(1, 100), (2, 60)], 0));
-        assert!(back.next.is_none() && back.notes[0].contains("cannot rejoin"));
+        assert!(back.next.is_none() && back.notes.is_empty());
     }
 
     #[test]

@@ -21,6 +21,15 @@ pub struct Obstacles {
 }
 
 impl Obstacles {
+    /// Returns obstacles that consist only of overdue disks.
+    #[must_use]
+    pub fn of_overdue(overdue: BTreeSet<DiskId>) -> Self {
+        Self {
+            overdue,
+            ..Self::default()
+        }
+    }
+
     /// Whether `member` must be rebuilt elsewhere because its disk has been absent for too long. Always false in an erasure-coded
     /// partition.
     pub(super) fn is_overdue(&self, layout: &Layout, id: PartitionId, member: &Member) -> bool {

@@ -4,10 +4,10 @@
 //! of the new ones. Before a hand-over, the new members must also report that they have copied the partition. Reverting is
 //! possible at any time, because the old members never stopped voting.
 
-use super::Move;
 use super::desired::is_out;
+use super::{Move, Obstacles};
 use crate::id::{DiskId, Epoch, PartitionId};
-use crate::layout::{Layout, Member, Members, Row};
+use crate::layout::{Layout, Member, Members};
 use alloc::vec::Vec;
 
 /// Returns the next layout, in which each partition that has finished moving belongs to its new members alone. Returns `None` if
@@ -39,18 +39,19 @@ pub fn settle(layout: &Layout, synced: impl Fn(PartitionId) -> bool) -> Option<L
 ///
 /// A change of the replica count is not undone. Partitions that still have the old count keep it until balancing resumes.
 #[must_use]
-pub fn abort(layout: &Layout) -> Layout {
+pub fn abort(layout: &Layout, obstacles: &Obstacles) -> Layout {
     let mut next = layout.clone();
     next.version = layout.version.saturating_add(1);
     next.is_balancing_paused = true;
     for disk in &mut next.disks {
         disk.capacity_bytes = disk.capacity_before_bytes;
     }
-    for row in &mut next.rows {
+    for (id, row) in (0..).map(PartitionId).zip(&mut next.rows) {
         let Members::Joint { old, new } = &row.members else {
             continue;
         };
-        if !replaces_gone(layout, old, new) {
+        let is_gone = |it: &Member| is_out(layout, it.disk) || obstacles.is_overdue(layout, id, it);
+        if !replaces_gone(old, new, is_gone) {
             row.members = Members::Stable(old.clone());
             row.epoch = Epoch(next.version);
         }
@@ -59,21 +60,12 @@ pub fn abort(layout: &Layout) -> Layout {
     next
 }
 
-/// Whether a partition is moving to replace a member that is marked out, or to refill a disk that lost its state. Such moves come
-/// first, may go faster, and are neither paused nor aborted.
-#[must_use]
-pub fn is_repair(layout: &Layout, row: &Row) -> bool {
-    match &row.members {
-        Members::Stable(_) => false,
-        Members::Joint { old, new } => replaces_gone(layout, old, new),
-    }
-}
-
-fn replaces_gone(layout: &Layout, old: &[Member], new: &[Member]) -> bool {
+/// Whether a move is a repair: it replaces a member that is gone, or refills a disk that lost its state.
+fn replaces_gone(old: &[Member], new: &[Member], is_gone: impl Fn(&Member) -> bool) -> bool {
     let mut leaving = old.iter().filter(|member| !new.contains(member));
     leaving.any(|member| {
         let is_rejoined = new.iter().any(|other| other.disk == member.disk);
-        is_rejoined || is_out(layout, member.disk)
+        is_rejoined || is_gone(member)
     })
 }
 

@@ -1,6 +1,6 @@
 //! Handles disks that hang or are missing while their node still responds.
 //!
-//! An absent disk is marked out after the same delay as a node that is down. Marking a disk out cannot be undone. So it happens
+//! An absent disk is marked out after the same delay as a node that is down. Only an operator can undo that. So it happens
 //! only if the other disks can take all of the absent disk's data.
 //!
 //! Otherwise the absent disk becomes *overdue*, provided that the other disks have space at least for its replicas. Those are

@@ -416,7 +416,7 @@ impl Assembly {
             acceptor: Arc::clone(&open.acceptor),
             layouts: Arc::clone(layouts),
             plane: self.plane.clone(),
-            changer: apply_changes(self.plane.clone()),
+            changer: apply_changes(self.plane.clone(), open.node.conductor_view()),
             claims: Claims::new(
                 open.node.id(),
                 self.plane.clone(),

@@ -8,6 +8,7 @@ mod jobs;
 mod late_writes;
 mod monitor;
 mod progress;
+mod readmit;
 mod rounds;
 
 pub(crate) use compaction::make_room;

@@ -139,8 +139,7 @@ function DiskActions({ disk, node }: { disk: Disk; node: Node }) {
       label={`Actions for disk ${what}`}
       actions={{
         Use:
-          isIn &&
-          disk.weight_bytes === 0 &&
+          (isIn ? disk.weight_bytes === 0 : disk.standing === "out" && !disk.writes_closed) &&
           plan(`Store data on disk ${what}?`, { use: { what } }, "It gets a share of the data, by its size."),
         Drain:
           isIn &&

@@ -13,7 +13,7 @@ import { type Disk, holdsData, type Node, needsReplacing, type Status, shortId, 
 import { showPlan } from "./PlanDialog";
 
 const GIVING_UP = {
-  disk: "Its data is rebuilt on the other disks. It never takes data again, but keep it until nothing is missing.",
+  disk: "Its data is rebuilt on the other disks. It does not come back in by itself. Keep it until nothing is missing.",
   node: "Its data is rebuilt on the other nodes, as far as they have room. If it returns, it takes part again.",
 };
 
@@ -63,7 +63,7 @@ function DeadDisk({ disk, node, status }: { disk: Disk; node: Node; status: Stat
       title={`Replace disk ${shortId(disk)} of ${node.name}`}
       summary={
         isOut ? (
-          "It takes no data any more. If its successor is in place, only wait."
+          "It is out. If it works again, “Use” in its menu brings it back. If its successor is in place, only wait."
         ) : (
           <Prose text={capitalize(withLocalTimes(why))} />
         )

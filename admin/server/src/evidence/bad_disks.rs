@@ -21,6 +21,11 @@ pub(crate) fn bad_disks(nodes: &[NodeState]) -> Vec<BadDisk> {
                 why.push("is gone: its data is being rebuilt".to_owned());
             } else if let Some(closed) = &disk.writes_closed {
                 why.push(format!("takes no writes: {closed}"));
+            } else if disk.can_return(node) {
+                why.push(format!(
+                    "is out, but works: `ringfort layout apply --use {}` brings it back in",
+                    disk.short_id()
+                ));
             } else if disk.standing == "out" {
                 why.push("is out".to_owned());
             }

@@ -4,13 +4,14 @@ use super::bad_disks::bad_disks;
 use ringfort_admin_api::figures::moment;
 use ringfort_admin_api::health::{ControlState, DiskHealthState, FeatureState, ReplicationState};
 use ringfort_admin_api::layout::standing_name;
-use ringfort_admin_api::message::{ClusterStatus, NodeState};
+use ringfort_admin_api::message::{ClusterStatus, DiskState, NodeState};
+use ringfort_admin_api::moves::{return_command, serving_out_disk};
 use ringfort_coordinator::Coordinator;
-use ringfort_ring::change::{LayoutChange, apply};
+use ringfort_ring::assign::Obstacles;
+use ringfort_ring::change::{LayoutChange, apply_around};
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeEntry, NodeStanding};
 use ringfort_ring::level::Level;
-use ringfort_ring::recover::begins_empty;
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
@@ -18,7 +19,7 @@ use ringfort_wire::message::{
     NodeCondition, NodeHealthReply, NodeHealthRequest, PingRequest, ProcessState, ReleasesRequest,
 };
 use ringfort_wire::release::obstacles;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A conductor's view is stale if it is this many milliseconds older than the newest.
@@ -158,7 +159,14 @@ impl Gathered {
                         || !matches!(disk.fault, None | Some(Failed | NotMounted | Unresponsive));
                 }
             }
-            for disk in node.disks.iter_mut().filter(|disk| disk.standing == "out") {
+            let is_lost = |disk: &DiskState| disk.standing == "out" && !disk.can_return(node);
+            let lost: Vec<bool> = node.disks.iter().map(is_lost).collect();
+            for (disk, _) in node
+                .disks
+                .iter_mut()
+                .zip(lost)
+                .filter(|(_, is_lost)| *is_lost)
+            {
                 let class = disks
                     .get(&disk.id)
                     .and_then(|it| layout.single_copies_on(it.id));
@@ -177,11 +185,11 @@ impl Gathered {
         status.cut_off = self.cut_off.iter().map(name).collect();
         status.bad_disks = bad_disks(&status.nodes);
         let is_new = status.is_new();
+        let reason = self.waits_for(layout).or_else(|| waits_for_return(status));
         let replication = &mut status.replication;
         replication.moving = status.partitions.moving;
         replication.is_balancing_paused = layout.is_balancing_paused;
-        replication.can_abort =
-            layout.is_balancing_paused && apply(layout, &LayoutChange::Abort).is_ok();
+        replication.can_abort = layout.is_balancing_paused && self.can_abort(layout);
         let disks = status.nodes.iter().flat_map(|node| &node.disks);
         replication.missing_chunks = disks.map(|disk| disk.missing_chunks).sum();
         if let Some((by, seen)) = &self.seen {
@@ -206,11 +214,19 @@ impl Gathered {
             .partitions
             .total
             .saturating_sub(status.partitions.whole);
-        let reason = self.waits_for(layout);
         let (replicas, total) = (status.replicas, status.partitions.total);
         replication.has_classes = layout.classes.iter().any(|it| it.rule.replicas.is_some());
         replication.has_codes = layout.live_pools().next().is_some();
         replication.judge(replicas, total, lacking, reason.as_deref());
+    }
+
+    /// Whether an abort is sure to change something. It may keep the moves that replace absent disks.
+    fn can_abort(&self, layout: &Layout) -> bool {
+        let mut absent: BTreeSet<DiskId> = layout.disks.iter().map(|disk| disk.id).collect();
+        for present in self.measured.values().flat_map(|it| &it.reply.disks) {
+            absent.remove(&present.disk);
+        }
+        apply_around(layout, &LayoutChange::Abort, &Obstacles::of_overdue(absent)).is_ok()
     }
 
     /// The names of the nodes whose standing in the control register matches `is_so`.
@@ -260,7 +276,7 @@ impl Gathered {
                 DiskStanding::Out => "out",
             }
             .to_owned();
-            disk.is_given_up = entry.standing == DiskStanding::Out && begins_empty(entry.given_up);
+            disk.is_given_up = entry.is_given_up();
             disk.weight_bytes = entry.capacity_bytes;
             let measures = measured.map(|measured| &measured.reply.disks);
             let measures = measures.and_then(|disks| disks.iter().find(|one| one.disk == entry.id));
@@ -312,6 +328,16 @@ impl Gathered {
         let waits: Vec<String> = waits.collect();
         (!waits.is_empty()).then(|| waits.join(" "))
     }
+}
+
+/// Explains why partitions count as short although their disk serves.
+fn waits_for_return(status: &ClusterStatus) -> Option<String> {
+    let disk = serving_out_disk(status)?;
+    Some(format!(
+        "Disk {} serves, but does not count while it is out. To bring it back in, run {}.",
+        disk.short_id(),
+        return_command(status, disk)
+    ))
 }
 
 pub(crate) fn name_of(layout: &Layout, id: NodeId) -> String {

@@ -172,6 +172,9 @@ fn class_named(name: &str) -> Result<ClassName, String> {
 }
 
 /// Each disk of a node, or one disk, at its whole size.
+///
+/// Disks that are out come back in only if the name can mean nothing else. Otherwise one dead disk would keep an operator from using
+/// the other disks of its node.
 fn use_all(layout: &Layout, what: &str) -> Result<Vec<One>, String> {
     let named = named(layout, what)?;
     let is_meant = |disk: &&DiskEntry| match &named {
@@ -179,6 +182,11 @@ fn use_all(layout: &Layout, what: &str) -> Result<Vec<One>, String> {
         Named::Disk(one) => one.id == disk.id,
     };
     let meant = layout.disks.iter().filter(is_meant);
+    if meant.clone().all(|disk| disk.standing == DiskStanding::Out)
+        && meant.clone().next().is_some()
+    {
+        return Ok(meant.map(|disk| Change::DiskIn { disk: disk.id }).collect());
+    }
     let whole = meant.filter(|disk| disk.standing == DiskStanding::In && disk.size_bytes > 0);
     let changes: Vec<One> = whole
         .map(|disk| Change::SetWeight {
@@ -402,6 +410,15 @@ mod tests {
         refused(&layout, both, "several disks");
         layout.disks[3].standing = DiskStanding::Out;
         let used = r#"{"changes": [{"use": {"what": "n4"}}]}"#;
+        let request: ChangeRequest = serde_json::from_str(used).unwrap();
+        let back = Change::DiskIn {
+            disk: layout.disks[3].id,
+        };
+        assert_eq!(
+            request.resolve(&layout),
+            Ok(LayoutChange::Apply(vec![back]))
+        );
+        layout.disks.pop();
         refused(&layout, used, "no disk that could be used");
         assert!(serde_json::from_str::<ChangeRequest>(r#"{"changes": [{"dran": {}}]}"#).is_err());
     }

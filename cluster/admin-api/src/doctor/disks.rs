@@ -6,7 +6,7 @@ use crate::figures::{bytes, moment, quoted};
 use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::{ClusterStatus, DiskState, NodeState};
-use crate::moves::unused_disk;
+use crate::moves::{return_command, serving_out_disk, unused_disk};
 use ringfort_wire::message::{DiskFault, ProcessState};
 
 /// A disk with less than so many hundredths of its file system free is nearly full.
@@ -33,7 +33,10 @@ fn writes(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<
         let what = format!(
             "{name} is out. It held the only replicas of objects of the class {class}, which cannot be rebuilt."
         );
-        let remedy = "Run `ringfort unsafe-recover` to accept the loss of these objects. Everything else is rebuilt without that.";
+        let remedy = format!(
+            "{}Run `ringfort unsafe-recover` to accept the loss of these objects. Everything else is rebuilt without that.",
+            way_back(status, node, disk)
+        );
         let finding = problem(FindingCode::ClassLost, &disk.id, what, remedy);
         return Some(finding.risking("These objects cannot be read."));
     }
@@ -45,6 +48,9 @@ fn writes(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<
     if disk.is_replaced() {
         return Some(gone(status, node, disk));
     }
+    if disk.can_return(node) {
+        return Some(out_but_working(status, node, disk));
+    }
     let (code, what) = match &disk.writes_closed {
         Some(why) => (
             FindingCode::DiskClosed,
@@ -54,12 +60,13 @@ fn writes(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<
         None if !node.is_reachable && disk.partitions == 0 => return None,
         None if disk.standing == "out" => (
             FindingCode::DiskOut,
-            format!("{name} is out: it takes no new data."),
+            format!("{name} is out: it gets no new partitions."),
         ),
         None => return None,
     };
     let remedy = remedy_for_intact(status, node, disk);
-    let remedy = remedy.unwrap_or_else(|| remedy_for_dead(status, node, disk));
+    let remedy = remedy
+        .unwrap_or_else(|| way_back(status, node, disk) + &remedy_for_dead(status, node, disk));
     let mut finding = problem(code, &disk.id, what, remedy);
     if disk.fault == Some(DiskFault::Unconfirmed) {
         let is_stuck =
@@ -75,6 +82,50 @@ fn writes(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<
     } else {
         ""
     }))
+}
+
+fn out_but_working(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Finding {
+    let name = name(node, disk);
+    let (what, risk) = match disk.partitions {
+        0 => (
+            format!("{name} works, but is out, and has no partitions left."),
+            "",
+        ),
+        count => (
+            format!("{name} is out, but still serves reads and writes for {count} partitions."),
+            "The cluster does not rely on it, so it may be unable to rebuild another disk that fails.",
+        ),
+    };
+    let is_needed = disk.partitions > 0
+        && (status.partitions.whole < status.partitions.total
+            || status.capacity.bodies.iter().any(|it| it.members == 1));
+    let otherwise = match is_needed {
+        true => "Do not empty or replace it: it may hold the last copy of some data.".to_owned(),
+        false => remedy_for_dead(status, node, disk),
+    };
+    let remedy = format!(
+        "To check it and bring it back in, run {}. {otherwise}",
+        return_command(status, disk)
+    );
+    problem(FindingCode::DiskOut, &disk.id, what, remedy).risking(risk)
+}
+
+/// Returns the sentence to put before the remedy for a disk that does not work, if bringing a disk back in would help.
+fn way_back(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> String {
+    match serving_out_disk(status) {
+        _ if disk.is_given_up => String::new(),
+        _ if disk.standing == "out" => format!(
+            "If only its cable or its mount has failed, fix that, restart {}, and run {}. ",
+            node.name,
+            return_command(status, disk)
+        ),
+        Some(other) if disk.partitions > 0 => format!(
+            "First bring disk {} back in, which is out but works: run {}. Then see to this one. ",
+            other.short_id(),
+            return_command(status, other)
+        ),
+        _ => String::new(),
+    }
 }
 
 /// A disk that was replaced or lost. It is needless only once everything is confirmed to be elsewhere.

@@ -371,7 +371,12 @@ fn disks_are_named_by_their_first_digits() {
     check(
         |status| status.nodes[0].disks[0].standing = "out".to_owned(),
         &["disk-out 1111aaaa-rest"],
-        &["`new-disk`", "Keep the old disk"],
+        &[
+            "still serves",
+            "--use 1111aaaa",
+            "`new-disk`",
+            "Keep the old disk",
+        ],
     );
     check(
         |status| status.nodes[0].disks[0].missing_chunks = 2,

@@ -299,6 +299,15 @@ impl DiskState {
         self.id.get(..8).unwrap_or(&self.id)
     }
 
+    /// Whether it is out, but works, so that an operator can bring it back in. `node` is its node.
+    #[must_use]
+    pub fn can_return(&self, node: &NodeState) -> bool {
+        self.standing == "out"
+            && !self.is_given_up
+            && node.is_reachable
+            && self.writes_closed.is_none()
+    }
+
     /// Whether it was replaced or lost, and no partition names it any more.
     #[must_use]
     pub fn is_forgotten(&self) -> bool {

@@ -311,3 +311,23 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn an_old_copy_of_a_disk_that_a_recovery_gave_up_stays_given_up() {
+    let recovered = ringfort_ring::recover::first_version(ringfort_ring::id::Era(1));
+    let disk = DiskId::from_u128(11);
+    let mut layout = base(None);
+    layout.disks.push(DiskEntry {
+        standing: ringfort_ring::layout::DiskStanding::Out,
+        given_up: Epoch(recovered),
+        boot: Some(boot(3)),
+        ..DiskEntry::new(disk, 0, 100)
+    });
+    let claim = DiskClaim {
+        disk,
+        given_up: Some(Epoch(recovered + 7)),
+        ..claim(5, &[])
+    };
+    let next = judged(&layout, &[claim]).next;
+    assert!(next.is_some_and(|it| it.disks[1].is_given_up()));
+}

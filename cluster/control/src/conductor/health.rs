@@ -4,6 +4,8 @@
 //! it has copied everything. A member may lack what was written while it was away, so nothing is reported as complete until all
 //! nodes have compared their data since the last absence, and since this conductor began to watch, because it knows nothing
 //! earlier.
+//!
+//! A disk that is out counts towards quorums for as long as it serves. It is no copy to rely on, so its partitions stay short.
 
 use super::reports::Reports;
 use ringfort_ring::id::{DiskId, Epoch, Era, NodeId, PartitionId};
@@ -266,8 +268,7 @@ impl HealthTracker {
         let closed: BTreeSet<DiskId> = reports.closed_disks().into_iter().collect();
         let is_serving = layout.disks.iter().map(|disk| {
             let node = layout.nodes.get(usize::from(disk.node));
-            disk.standing == DiskStanding::In
-                && node.is_some_and(|node| !away.contains(&node.id))
+            node.is_some_and(|node| !away.contains(&node.id))
                 && self.used.contains_key(&disk.id)
                 && !closed.contains(&disk.id)
         });
@@ -380,6 +381,10 @@ fn holders(layout: &Layout) -> BTreeSet<NodeId> {
 fn count_short(layout: &Layout, reports: &Reports, present_disks: &PresentDisks) -> Shortage {
     let (lost, synced) = (reports.lost(), reports.synced());
     let serves = |disk: u16| present_disks.serving.get(usize::from(disk)) == Some(&true);
+    let is_in = |disk: u16| {
+        let entry = layout.disks.get(usize::from(disk));
+        entry.is_some_and(|entry| entry.standing == DiskStanding::In)
+    };
     let disk_id = |disk: u16| layout.disks.get(usize::from(disk)).map(|disk| disk.id);
     // Whether a disk still has the identity with which it joined a partition.
     let is_still = |disk: u16, partition: PartitionId, joined: Epoch| {
@@ -394,7 +399,8 @@ fn count_short(layout: &Layout, reports: &Reports, present_disks: &PresentDisks)
     for (number, row) in (0_u32..).zip(&layout.rows) {
         let partition = PartitionId(number);
         let is_member = |member: &Member| is_still(member.disk, partition, member.joined);
-        let holds = |member: &Member| serves(member.disk) && is_member(member);
+        let holds =
+            |member: &Member| serves(member.disk) && is_in(member.disk) && is_member(member);
         let (settled, coming) = row.members.sets();
         let mut copies: Vec<u16> = settled
             .iter()

@@ -119,10 +119,7 @@ impl Reports {
             synced: self.synced(),
             lost: lost.collect(),
             silent,
-            obstacles: Obstacles {
-                overdue: liveness.overdue().clone(),
-                ..Obstacles::default()
-            },
+            obstacles: Obstacles::of_overdue(liveness.overdue().clone()),
             joint_max,
             ..StepInputs::default()
         }

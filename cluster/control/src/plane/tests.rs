@@ -358,7 +358,8 @@ async fn the_feature_level_rises_only_where_every_process_can_do_it() {
     let change = LayoutChange::Apply(vec![Change::SetLevel(Level::NEWEST)]);
     let change = postcard::to_allocvec(&change).unwrap();
     let raise = async || {
-        let changed = apply_changes(cluster.plane(1).clone())(change.clone().into()).await;
+        let changed =
+            apply_changes(cluster.plane(1).clone(), Arc::default())(change.clone().into()).await;
         changed.map_err(|why| why.to_string())
     };
     cluster.transport.insert(id(4), Arc::new(Nothing));

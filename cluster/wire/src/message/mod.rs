@@ -265,6 +265,8 @@ requests! {
     40 StartScrub(StartScrubRequest) -> StartScrubReply;
     /// The progress and findings of a scrub.
     41 ScrubStatus(ScrubStatusRequest) -> ScrubStatusReply;
+    /// May this disk come back in? Requires feature level 6.
+    43 CheckDisk(CheckDiskRequest) -> CheckDiskReply;
     /// Which tombstones does a replica hold?
     45 SurveyTombstones(SurveyTombstonesRequest) -> SurveyTombstonesReply;
     /// Raise a partition's floor.

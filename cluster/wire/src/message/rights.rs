@@ -63,6 +63,7 @@ impl Request {
             | Self::RepairStatus(_)
             | Self::Usage(_) => true,
             Self::ChangeCounts(_)
+            | Self::CheckDisk(_)
             | Self::ScanChunks(_)
             | Self::FetchRows(_)
             | Self::SyncStatus(_)

@@ -1,6 +1,6 @@
 //! Scrubs, which read back everything on a node's disks: starting one, and checking its progress.
 
-use ringfort_ring::id::DiskId;
+use ringfort_ring::id::{BootId, DiskId};
 use serde::{Deserialize, Serialize};
 
 /// Start scrubbing all of a node's disks, one after the other. This cancels any pass in progress.
@@ -28,6 +28,24 @@ pub struct ScrubStatusRequest {}
 pub struct ScrubStatusReply {
     /// A node's open disks.
     pub disks: Vec<DiskScrub>,
+}
+
+/// Check a disk that is out, before it comes back in. The first request starts a scrub, and later ones report on it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckDiskRequest {
+    /// The disk.
+    pub disk: DiskId,
+}
+
+/// The answer to a CheckDisk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CheckDiskReply {
+    /// Ask again. The text tells an operator what the check waits for.
+    Pending(String),
+    /// The disk must stay out. The text tells an operator why.
+    Failed(String),
+    /// This start of the disk may come back in.
+    Passed(BootId),
 }
 
 /// The scrubs of one disk.

@@ -323,7 +323,7 @@ fn plain() -> Filling {
 }
 
 /// A number here is never changed and never given to another kind; new kinds are added.
-const KINDS: [(u16, &str); 71] = [
+const KINDS: [(u16, &str); 72] = [
     (1, "Prepare"),
     (2, "Accept"),
     (3, "Read"),
@@ -360,6 +360,7 @@ const KINDS: [(u16, &str); 71] = [
     (36, "SyncFacts"),
     (40, "StartScrub"),
     (41, "ScrubStatus"),
+    (43, "CheckDisk"),
     (45, "SurveyTombstones"),
     (46, "RaiseFloor"),
     (47, "DropRows"),

@@ -43,6 +43,7 @@ impl Node {
         loop {
             self.inner.pulse.wait(TICK).await;
             self.inner.disks.slots().iter().for_each(Slot::tick);
+            self.expire_checks();
         }
     }
 

@@ -207,6 +207,7 @@ impl Scrubber<'_> {
                 return None;
             }
             Ok(PassEnd::Finished) => {
+                board.end_check(id, &under_way.pass, Ok(()));
                 let counts = under_way.pass.counts;
                 tracing::info!(
                     disk = %id,
@@ -219,6 +220,7 @@ impl Scrubber<'_> {
             }
             Err(error) => {
                 tracing::warn!(%error, disk = %id, "a scrub was interrupted; trying again");
+                board.end_check(id, &under_way.pass, Err(error.to_string()));
                 under_way.pass.trouble = Some(error.to_string());
             }
         }

@@ -228,10 +228,10 @@ impl DiskReplica {
         }
     }
 
-    /// Whether the disk may have lost acknowledged data. Such a disk must never serve again under the same id.
+    /// Whether the disk may have lost acknowledged data. The cluster marks such a disk out at once.
     ///
-    /// This is the only permanent fault. The others in [`DiskReplica::why_out_of_service`] may be fixed by a restart, or by
-    /// refilling the disk from other disks.
+    /// The other faults in [`DiskReplica::why_out_of_service`] may be fixed by a restart, or by refilling the disk from other
+    /// disks.
     pub(crate) fn is_lost(&self) -> bool {
         self.inner.engine.stats().is_lost
     }

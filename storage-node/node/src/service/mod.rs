@@ -151,6 +151,7 @@ async fn answer(node: &Node, peer: &Peer, request: Request, data: Payload) -> An
         Request::FetchRows(it) => return fetch_rows(node, it).await,
         Request::Locate(it) => Response::Locate(node.disk(it.disk)?.locate(it).await?),
         Request::StartScrub(it) => Response::StartScrub(node.start_scrub(&it)),
+        Request::CheckDisk(it) => Response::CheckDisk(node.check_disk(it.disk)),
         Request::StartRepair(_) => Response::StartRepair(health::start_repair(node)),
         Request::SurveyRecovery(_) => Response::SurveyRecovery(usable_disks(node)),
         Request::SurveyCopy(it) => Response::SurveyCopy(survey_copy(node, &it)?),
@@ -303,7 +304,7 @@ fn sync_status(node: &Node) -> SyncStatusReply {
         for disk in node.disks_open() {
             let why = disk.why_out_of_service();
             let is_closed = why.is_some();
-            // The cluster permanently removes any disk that is listed in `reply.closed`. So leave out a faulty disk that may
+            // The cluster marks out any disk that is listed in `reply.closed`. So leave out a faulty disk that may
             // still recover, after a restart or with the help of other disks.
             let is_curable = is_closed && (!disk.is_lost() || node.is_arriving(&layout));
             if !is_curable {

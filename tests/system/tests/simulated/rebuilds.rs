@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 mod reports;
+mod returns;
 mod seeks;
 
 use bytes::Bytes;

@@ -163,3 +163,24 @@ fn what_a_recovery_gave_up_does_not_come_back() {
             .all(|it| it.remedy.starts_with("A recovery gave it up"))
     );
 }
+
+#[test]
+fn a_disk_that_is_out_but_serves_is_brought_back_before_another_is_replaced() {
+    for level in [5, 6] {
+        let (_, findings) = found(|it| {
+            (it.features.level, it.features.newest) = (level, 6);
+            it.nodes[0].disks[0].standing = "out".into();
+            it.nodes[1].disks[0].writes_closed = Some("an fsync failed".into());
+            it.partitions.degraded = std::mem::take(&mut it.partitions.whole);
+        });
+        let remedy = |code: &str| &findings.iter().find(|it| it.code == code).unwrap().remedy;
+        for remedy in [remedy("disk-out"), remedy("disk-closed")] {
+            assert!(
+                remedy.contains("`ringfort layout apply --use 1111aaaa`"),
+                "{remedy}"
+            );
+            assert_eq!(remedy.contains("--level 6"), level < 6);
+        }
+        assert!(!remedy("disk-out").contains("new-disk"));
+    }
+}

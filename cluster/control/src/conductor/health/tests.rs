@@ -358,3 +358,19 @@ fn a_slow_disk_is_named_with_the_moment_since_when() {
     }
     assert_eq!(since.map(|(disk, _)| disk), Some(disk_id(3)));
 }
+
+#[test]
+fn a_disk_that_is_out_counts_towards_quorums_while_it_serves() {
+    let mut watch = Watch::new();
+    watch.layout = apply(&watch.layout, &LayoutChange::DiskOut { disk: disk_id(4) }).unwrap();
+    assert_eq!(
+        watch.look(&[]).replication.partitions_short,
+        held_by(&watch.layout, 4)
+    );
+    assert_eq!(watch.look(&[5]).replication.without_quorum, 0);
+
+    let hung = watch.look_after(&[5], 5_000, |_, reply| {
+        reply.used.retain(|(disk, _)| *disk != disk_id(4))
+    });
+    assert!(hung.replication.without_quorum > 0);
+}

@@ -189,6 +189,9 @@ impl Filling {
                 is_mending: self.flag,
             }),
             Request::ScrubStatus(ScrubStatusRequest {}),
+            Request::CheckDisk(CheckDiskRequest {
+                disk: DiskId(self.id),
+            }),
             Request::SurveyTombstones(SurveyTombstonesRequest {
                 to: self.to(),
                 partition: self.partition(),

@@ -196,6 +196,7 @@ impl Filling {
                     next_ms: self.number,
                 }],
             }),
+            Response::CheckDisk(CheckDiskReply::Passed(ringfort_ring::id::BootId(self.id))),
             Response::SurveyTombstones(SurveyTombstonesReply::Held(vec![
                 Holding::Same,
                 Holding::Newer,

@@ -3,6 +3,9 @@
 //! A pass that an operator requests (an *order*) replaces the disk's current pass. State that must survive a restart
 //! ([`SavedScrubState`]) is stored on the disk itself.
 
+mod check;
+
+use check::Check;
 use ringfort_engine::scrub::ScrubCursor;
 use ringfort_ring::id::DiskId;
 use ringfort_wire::message::{DiskScrub, ScrubCounts, ScrubPass};
@@ -61,6 +64,7 @@ struct Order {
 struct Entry {
     kept: SavedScrubState,
     order: Option<Order>,
+    check: Option<Check>,
     current: Option<ScrubPass>,
     /// The totals of the passes that have ended or were abandoned since startup.
     ended: ScrubCounts,

@@ -50,6 +50,7 @@ impl Pass<'_> {
     }
 
     pub(super) async fn run(&mut self) -> Result<PassEnd, EngineError> {
+        let is_check = self.scrubber.board.lock().has_check(self.disk.id());
         if self.under_way.until == 0 {
             self.under_way.until = self.engine().newest_segment();
             self.under_way.pass.bytes_expected = self.engine().bytes_from(ScrubCursor::default());
@@ -61,7 +62,7 @@ impl Pass<'_> {
             return Ok(PassEnd::Superseded);
         }
 
-        let is_scanned = self.engine().scan_index_file().await?;
+        let is_scanned = !is_check && self.engine().scan_index_file().await?;
         if !is_scanned {
             // Find the live records whose segment file is missing, if there are any.
             let lost = self.engine().live_in(Vec::new()).await?;

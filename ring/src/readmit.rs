@@ -1,0 +1,96 @@
+//! Brings a disk that is out back in (docs/internals/design/moves.md).
+//!
+//! Only the disk's standing and weight change. Where the disk is still a member, it has missed writes like any member that was
+//! away, and no tombstone was dropped without it. Where its membership has ended, it can only join anew, by an ordinary move.
+//!
+//! The layout cannot tell whether the disk works. The node that decides the change must have the disk checked first.
+
+use crate::id::DiskId;
+use crate::layout::{DiskEntry, DiskStanding, Layout, LayoutError};
+use crate::level::{self, Level};
+use alloc::format;
+use alloc::string::{String, ToString as _};
+use alloc::vec::Vec;
+
+/// How a refusal begins if the change only has to wait for a disk's check. Never change this text: other releases recognise the
+/// refusal by it.
+pub const PENDING: &str = "waiting for the check of disk";
+
+/// Whether the change that got this refusal should be requested again, because a disk is still being checked.
+#[must_use]
+pub fn is_pending(refusal: &str) -> bool {
+    refusal.starts_with(PENDING)
+}
+
+/// Returns the disks that are out in `before`, and in service in `after`.
+#[must_use]
+pub fn returning(before: &Layout, after: &Layout) -> Vec<DiskId> {
+    let out = before
+        .disks
+        .iter()
+        .filter(|disk| disk.standing == DiskStanding::Out);
+    let is_in = |id: &DiskId| {
+        after
+            .disk(*id)
+            .is_some_and(|(_, disk)| disk.standing == DiskStanding::In)
+    };
+    out.map(|disk| disk.id).filter(is_in).collect()
+}
+
+/// Puts a disk back into service. It keeps its weight, so that no more partitions move than necessary. If it has no weight, for
+/// example because a replacement has inherited it, the disk's size becomes its weight.
+pub(crate) fn bring_in(disk: &mut DiskEntry, level: Level) -> Result<(), LayoutError> {
+    if disk.standing == DiskStanding::In {
+        return Ok(());
+    }
+    if disk.is_given_up() {
+        return Err(why_unusable(disk));
+    }
+    level::require("bringing a disk back in", level::DISK_RETURNS, Some(level))
+        .map_err(|why| why.to_string())?;
+
+    disk.standing = DiskStanding::In;
+    if disk.capacity_bytes == 0 {
+        disk.capacity_bytes = disk.size_bytes;
+    }
+    Ok(())
+}
+
+/// Tells an operator how to get data onto a disk that is out.
+#[must_use]
+pub fn why_unusable(disk: &DiskEntry) -> LayoutError {
+    let id = disk.id;
+    let why = match disk.is_given_up() {
+        true => format!(
+            "a recovery gave disk {id} up for good, and it may hold the last copy of some data. Once you have checked your data, \
+             empty its folder and create a file named `new-disk` there: it then joins as a new disk"
+        ),
+        false => format!(
+            "disk {id} is out: bring it back in first, with `ringfort layout apply --use {id}`"
+        ),
+    };
+    why.into()
+}
+
+/// Returns a command that brings back enough disks for the cluster to do without `lost`, if there are such disks.
+pub(crate) fn command_to_spare(layout: &Layout, lost: DiskId) -> Option<String> {
+    let mut trial = layout.clone();
+    for disk in trial.disks.iter_mut().filter(|disk| !disk.is_given_up()) {
+        disk.standing = DiskStanding::In;
+    }
+    if !trial.can_lose(lost) {
+        return None;
+    }
+
+    // Leave out the disks that make no difference, such as those that were replaced long ago.
+    let mut flags = String::new();
+    for id in returning(layout, &trial) {
+        let (at, _) = layout.disk(id)?;
+        trial.disks[at].standing = DiskStanding::Out;
+        if !trial.can_lose(lost) {
+            trial.disks[at].standing = DiskStanding::In;
+            flags += &format!(" --use {id}");
+        }
+    }
+    Some(format!("ringfort layout apply{flags}"))
+}

@@ -1,0 +1,264 @@
+//! A disk that is out comes back in once it has passed its check, and brings no deleted object with it.
+
+use super::*;
+use ringfort_admin_api::change::{ChangeRequest, PostLayoutChange, WantedChange};
+use ringfort_admin_api::health::GetDiagnosis;
+use ringfort_ring::layout::DiskStanding;
+use ringfort_ring::readmit::is_pending;
+use ringfort_tests::whole::disk::MachineDisk;
+
+/// The machine whose disk goes out.
+const AWAY: usize = 2;
+
+/// Runs a test on a cluster with replicas, and then on one with a code.
+fn on_both(nodes: u8, test: impl AsyncFn(Store) + Clone + Send + 'static) {
+    for code in [None, "2+1".parse().ok()] {
+        let settings = Settings {
+            nodes,
+            code,
+            ..Settings::calm()
+        };
+        let test = test.clone();
+        on_cluster_with(1, settings, async move |cluster| {
+            test(Store::new(&cluster, 8).await).await
+        });
+    }
+}
+
+impl Store {
+    fn device(&self, machine: usize) -> MachineDisk {
+        self.cluster.machines[machine].lock().disk.clone()
+    }
+
+    async fn until_out(&self, machine: usize) {
+        let disk = self.engine(machine).disk_id();
+        let is_out = |it: &Self| {
+            it.cluster.layout().unwrap().disk(disk).unwrap().1.standing == DiskStanding::Out
+        };
+        self.until("the disk is out", is_out).await;
+    }
+
+    /// Makes a disk's fsyncs fail, and writes until the disk has closed.
+    async fn pull_cable(&mut self, machine: usize) {
+        self.device(machine).platter.fail_syncs("");
+        while self.engine(machine).takes_writes() {
+            self.put(1).await;
+        }
+    }
+
+    fn power_cycle(&self, machine: usize) {
+        let mut machine = self.cluster.machines[machine].lock();
+        machine.crash(true);
+        machine.start().unwrap();
+    }
+
+    /// Requests the disk's return once.
+    async fn ask_back(&self) -> Result<(), String> {
+        let what = self.engine(AWAY).disk_id().to_string();
+        let body = ChangeRequest {
+            changes: vec![WantedChange::Use { what }],
+            node_bytes_per_s: None,
+        };
+        let changed = self.cluster.admin(0).call(PostLayoutChange { body }).await;
+        changed.map(drop).map_err(|error| error.to_string())
+    }
+
+    /// Does what `layout apply --use` does.
+    async fn bring_back(&self) -> Result<(), String> {
+        for _ in 0..300 {
+            sleep(Duration::from_secs(1)).await;
+            match self.ask_back().await {
+                Err(why) if is_pending(&why) => assert!(why.ends_with("(CheckPending)")),
+                outcome => return outcome,
+            }
+        }
+        panic!("the check never ends");
+    }
+
+    /// Deletes the four oldest objects, and returns their paths.
+    async fn delete_some(&mut self) -> Vec<String> {
+        let paths = Vec::from_iter(self.objects.drain(..4).map(|(path, _)| path));
+        for path in &paths {
+            self.client
+                .demand(0, Request::new(Method::DELETE, path))
+                .await
+                .unwrap();
+        }
+        paths
+    }
+
+    /// Checks all objects, the deleted ones too, while another node is down.
+    async fn rely_on_returned_disk(&mut self, deleted: &[String]) {
+        self.rest().await;
+        self.cluster.machines[0].lock().crash(true);
+        self.read_all().await;
+        for path in deleted {
+            let answer = self
+                .client
+                .ask(0, Request::new(Method::GET, path))
+                .await
+                .answer;
+            assert_eq!(answer.unwrap().status(), 404, "{path}");
+        }
+    }
+
+    fn partitions_of(&self, machine: usize) -> usize {
+        let layout = self.cluster.layout().unwrap();
+        let (at, _) = layout.disk(self.engine(machine).disk_id()).unwrap();
+        let members = layout.rows.iter().flat_map(|row| row.holders());
+        members.filter(|it| usize::from(it.disk) == at).count()
+    }
+}
+
+#[test]
+fn a_disk_that_is_still_a_member_returns_without_a_copy() {
+    on_both(3, async |mut store| {
+        let before = store.cluster.layout().unwrap();
+        store.pull_cable(AWAY).await;
+        store.until_out(AWAY).await;
+        let deleted = store.delete_some().await;
+        // The tombstones become old enough to be collected.
+        sleep(Duration::from_secs(60)).await;
+        let why = store.bring_back().await.unwrap_err();
+        assert!(
+            why.contains("stays out") && why.contains("restart"),
+            "{why}"
+        );
+
+        store.power_cycle(AWAY);
+        store.bring_back().await.unwrap();
+        store.rest().await;
+        assert_eq!(store.cluster.layout().unwrap().rows, before.rows);
+        store.rely_on_returned_disk(&deleted).await;
+    });
+}
+
+#[test]
+fn deleted_objects_do_not_return_with_a_disk_whose_partitions_have_moved() {
+    on_both(4, async |mut store| {
+        store.pull_cable(AWAY).await;
+        store
+            .until("all have moved", |it| it.partitions_of(AWAY) == 0)
+            .await;
+        let deleted = store.delete_some().await;
+        let rows = |it: &Store| {
+            [0, 1, 3]
+                .map(|at| it.engine(at).stats().rows)
+                .iter()
+                .sum::<u64>()
+        };
+        let with_tombstones = rows(&store);
+        store
+            .until("the tombstones are gone", |it| {
+                rows(it) <= with_tombstones - 3 * 4
+            })
+            .await;
+
+        store.power_cycle(AWAY);
+        store.bring_back().await.unwrap();
+        assert!(store.engine(AWAY).stats().rows > 0, "it has its old rows");
+        store
+            .until("it gets partitions", |it| it.partitions_of(AWAY) > 0)
+            .await;
+        store.rely_on_returned_disk(&deleted).await;
+    });
+}
+
+#[test]
+fn a_disk_returns_in_the_middle_of_its_rebuild() {
+    on_both(5, async |mut store| {
+        // The moves to this disk take long.
+        store.device(4).set_sync_max_ms(Some(2_000));
+        store.pull_cable(AWAY).await;
+        store.until_out(AWAY).await;
+        store.power_cycle(AWAY);
+        store.bring_back().await.unwrap();
+        assert!(
+            store
+                .cluster
+                .layout()
+                .unwrap()
+                .rows
+                .iter()
+                .any(ringfort_ring::layout::Row::is_joint)
+        );
+
+        store.device(4).set_sync_max_ms(None);
+        let deleted = store.delete_some().await;
+        store.rely_on_returned_disk(&deleted).await;
+    });
+}
+
+#[test]
+fn a_disk_that_keeps_hanging_is_checked_each_time_and_needs_no_restart() {
+    on_coded_cluster(1, 4, "2+1", async |cluster| {
+        let mut store = Store::new(&cluster, 4).await;
+        for _ in 0..2 {
+            store.device(AWAY).set_hung(true);
+            store.put(2).await;
+            store.until_out(AWAY).await;
+            assert!(store.bring_back().await.unwrap_err().contains("stays out"));
+
+            store.device(AWAY).set_hung(false);
+            store
+                .until("the disk answers", |it| {
+                    it.engine(AWAY).unavailable().is_none()
+                })
+                .await;
+            assert!(is_pending(&store.ask_back().await.unwrap_err()));
+            store.bring_back().await.unwrap();
+            store
+                .until("it gets partitions", |it| it.partitions_of(AWAY) > 0)
+                .await;
+            store.rest().await;
+        }
+        store.rely_on_returned_disk(&[]).await;
+    });
+}
+
+#[test]
+fn an_old_copy_of_the_disk_is_filled_again() {
+    on_both(3, async |mut store| {
+        let image = store.cluster.machines[AWAY].lock().image().unwrap();
+        let deleted = store.delete_some().await;
+        sleep(Duration::from_secs(60)).await;
+        store.pull_cable(AWAY).await;
+        store.until_out(AWAY).await;
+
+        store.cluster.machines[AWAY].lock().restore(image).unwrap();
+        store.bring_back().await.unwrap();
+        store.rely_on_returned_disk(&deleted).await;
+    });
+}
+
+/// A cable slips and is pushed back in. Then another disk dies, and the store depends on the disk that is out.
+#[test]
+fn the_report_brings_a_serving_disk_back_so_that_a_dead_one_can_be_replaced() {
+    on_both(3, async |mut store| {
+        store.pull_cable(AWAY).await;
+        store.until_out(AWAY).await;
+        store.power_cycle(AWAY);
+        store
+            .until("the disk serves", |it| {
+                it.nodes()
+                    .all(|node| node.disk_statuses()[0].writes_closed.is_none())
+            })
+            .await;
+        store.put(2).await;
+        store.pull_cable(1).await;
+        store.read_all().await;
+
+        let report = store.cluster.admin(0).call(GetDiagnosis {}).await.unwrap();
+        let said = format!("{:?}", report.findings);
+        let command = format!("--use {:.8}`", store.engine(AWAY).disk_id().to_string());
+        assert!(
+            said.contains(&command) && !said.contains("quorum") && !said.contains("unsafe-recover"),
+            "{said}"
+        );
+
+        store.bring_back().await.unwrap();
+        store.until_out(1).await;
+        store.wipe(1);
+        store.rely_on_returned_disk(&[]).await;
+    });
+}
