@@ -12,6 +12,8 @@ use ringfort_ring::id::{DiskId, NodeId, PartitionId, Shard};
 use ringfort_ring::layout::Layout;
 use ringfort_ring::pool::ChunkHome;
 use ringfort_ring::quorum::Replica;
+use ringfort_types::id::{ObjectKey, RowKey};
+use ringfort_types::manifest::KeyState;
 use ringfort_wire::error::CallError;
 use ringfort_wire::link::Pulse;
 use ringfort_wire::message::{ClusterHealth, ClusterHealthRequest, NodeCondition, PingReply};
@@ -309,12 +311,15 @@ impl Coordinator {
     ) -> Outage {
         let serves = replicas_on(&view.layout, |disk| serving.contains(disk));
         let catalog = view.place_shard(BucketRef::SYSTEM, Shard(0));
-        if !catalog.is_some_and(|place| place.rule.holds(&serves)) {
+        let Some(catalog) = catalog else {
+            return Outage::Catalog;
+        };
+        if !catalog.rule.holds(&serves) && !self.can_read_catalog(&catalog, silent).await {
             return Outage::Catalog;
         }
 
         // Ask the control nodes whether they can reach the nodes that we cannot. If they can, and those nodes would restore a
-        // quorum, the outage is local to this gateway.
+        // quorum, the outage is local to this gateway, unless the other gateways are cut off too.
         let mut cut_off = self.ask_control_set().await.unwrap_or_default().nodes;
         cut_off.retain(|it| it.condition == NodeCondition::Up && silent.contains(&it.node));
         let serves_others = |replica| {
@@ -328,10 +333,40 @@ impl Coordinator {
             && standard.any(|it| {
                 !layout.is_available(it, &serves) && layout.is_available(it, serves_others)
             })
+            && self.does_another_reach_more().await
         {
             Outage::Local
         } else {
             Outage::Shared
+        }
+    }
+
+    /// Whether the catalog can be read. Pings cannot tell, because they name only the disks that take writes.
+    #[boxed]
+    async fn can_read_catalog(&self, catalog: &Place, silent: &[NodeId]) -> bool {
+        let answers = |replica| {
+            catalog
+                .view
+                .node(replica)
+                .is_some_and(|it| !silent.contains(&it))
+        };
+        if !catalog.rule.holds(answers) {
+            return false;
+        }
+        // Nothing writes this key, so the replicas agree on it, and the read needs no repair.
+        let key = ObjectKey::parse("readiness").expect("the key is short");
+        let row = RowKey::object(BucketRef::SYSTEM.id, key);
+        let read = self.read::<KeyState>(BucketRef::SYSTEM, &row, false);
+        let read = tokio::time::timeout(Duration::from_secs(1), read).await;
+        read.is_ok_and(|read| read.is_ok())
+    }
+
+    /// Whether a working gateway reaches more nodes than this one. That cannot be true of all gateways at once.
+    async fn does_another_reach_more(&self) -> bool {
+        let unheard = self.process_report().unheard.len();
+        unheard > 0 && {
+            let others = self.passing_gateways().await;
+            others.iter().any(|it| it.unheard.len() < unheard)
         }
     }
 

@@ -37,6 +37,7 @@ pub mod metrics;
 mod outboxes;
 mod owners;
 mod parts;
+mod payload_probe;
 mod process;
 mod propose;
 mod raise;

@@ -1,11 +1,18 @@
 //! Reports the health of this process, and collects the reports of all other processes.
 
-use crate::Coordinator;
+use crate::{Coordinator, JOB_REPORT_EVERY};
+use futures_util::future::join_all;
 use parking_lot::RwLock;
 use ringfort_ring::id::{DiskId, NodeId};
-use ringfort_wire::message::{DiskFault, ListProcessesRequest, ProcessReport, ProcessState};
+use ringfort_wire::error::CallError;
+use ringfort_wire::message::{
+    DiskFault, ListProcessesReply, ListProcessesRequest, ProcessReport, ProcessState,
+};
 use ringfort_wire::task::boxed;
 use std::collections::BTreeMap;
+
+/// A process reports the nodes that have not answered it for this long.
+const UNHEARD_MS: u64 = 3_000;
 
 pub(super) type Reporters = RwLock<Vec<Box<dyn Fn(&mut ProcessReport) + Send + Sync>>>;
 
@@ -19,7 +26,10 @@ impl Coordinator {
     /// The health of this process.
     #[must_use]
     pub fn process_report(&self) -> ProcessReport {
-        let unheard = self.silences().into_iter().filter(|(_, ms)| *ms > 3_000);
+        let unheard = self
+            .silences()
+            .into_iter()
+            .filter(|(_, ms)| *ms > UNHEARD_MS);
         let mut report = ProcessReport {
             unheard: unheard.map(|(node, _)| node).collect(),
             clock_ahead_ms: self.clock_ahead_ms().unwrap_or(0),
@@ -38,6 +48,28 @@ impl Coordinator {
     pub async fn process_reports(
         &self,
     ) -> (Vec<ProcessState>, BTreeMap<(NodeId, DiskId), DiskFault>) {
+        self.merge_reports(self.ask_all_nodes(&ListProcessesRequest {}).await)
+    }
+
+    /// Returns the current reports of the gateways that pass their probes. It does not wait for silent nodes.
+    #[boxed]
+    pub async fn passing_gateways(&self) -> Vec<ProcessReport> {
+        let heard = self.silences().into_iter().filter(|it| it.1 <= UNHEARD_MS);
+        let asked = heard.map(|(node, _)| async move {
+            (node, self.ask_node(node, ListProcessesRequest {}).await)
+        });
+        let (all, _) = self.merge_reports(join_all(asked).await);
+        all.into_iter()
+            .filter(|it| it.age_s <= JOB_REPORT_EVERY.as_secs())
+            .map(|it| it.report)
+            .filter(|it| it.s3.as_ref().is_some_and(|s3| s3.has_passed))
+            .collect()
+    }
+
+    fn merge_reports(
+        &self,
+        replies: Vec<(NodeId, Result<ListProcessesReply, CallError>)>,
+    ) -> (Vec<ProcessState>, BTreeMap<(NodeId, DiskId), DiskFault>) {
         let state = |(id, name), report| ProcessState {
             id,
             name,
@@ -46,7 +78,6 @@ impl Coordinator {
         };
         let layout = self.layout();
         let mut faults = BTreeMap::new();
-        let replies = self.ask_all_nodes(&ListProcessesRequest {}).await;
 
         let own = self.inner.gateway.get().cloned();
         let mut all = Vec::from_iter(own.map(|it| state(it, self.process_report())));

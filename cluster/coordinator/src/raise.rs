@@ -3,16 +3,19 @@
 
 use super::list::{claims_by_disk, places_of};
 use super::retry_budget::RetryBudget;
-use super::{BucketRef, Coordinator, WriteError};
+use super::{BucketRef, Change, Coordinator, WriteError};
 use crate::congestion::round_deadline;
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use ringfort_ring::id::Generation;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::Reason;
+use ringfort_types::id::{ObjectKey, RowKey};
+use ringfort_types::manifest::KeyState;
 use ringfort_wire::message::RaiseRequest;
 use ringfort_wire::task::{boxed, spawn_boxed};
 use ringfort_wire::transport::Lane;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use tokio::time::{Instant, timeout_at};
 
 /// How many replicas of each partition must learn a bucket's new generation. The generation is the version number of the bucket's
@@ -24,6 +27,33 @@ pub(super) enum Reach {
 }
 
 impl Coordinator {
+    /// Checks that a majority in each of the bucket's partitions can write now, as [`Coordinator::raise`] requires.
+    ///
+    /// It asks for promises on an unused key, and stores no row. Pings would not do: a disk whose writes hang still answers
+    /// them, but it cannot promise without renewing its horizon.
+    ///
+    /// # Errors
+    /// If some partition lacks such a majority, or if the bucket has changed.
+    #[boxed]
+    pub async fn check_writable(&self, bucket: BucketRef) -> Result<(), WriteError> {
+        let view = self.view().ok_or_else(|| {
+            WriteError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
+        })?;
+        let places = places_of(bucket, &view);
+        let partitions: BTreeSet<_> = places.iter().map(|(_, it)| it.partition).collect();
+        let checks = partitions.into_iter().map(|partition| async move {
+            let key = format!("probe-{}", self.environment().random_below(u64::MAX));
+            let key = ObjectKey::parse(&key).expect("the key is short");
+            let row = RowKey::object(bucket.id, key);
+            let bucket = BucketRef::of_row(bucket.id, bucket.generation, partition);
+            let operation = self.operation(None);
+            self.propose::<KeyState, (), _>(bucket, &row, &operation, |_| Change::Refuse(()))
+                .await
+                .map(drop)
+        });
+        try_join_all(checks).await.map(drop)
+    }
+
     /// Tells the bucket's replicas about `generation`, the new version number of the bucket's settings. Returns once a majority
     /// in each partition has stored it durably. Sends one request per disk.
     ///

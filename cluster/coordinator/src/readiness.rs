@@ -35,11 +35,11 @@ impl Readiness {
 pub(super) enum Outage {
     /// Every partition for metadata or `STANDARD` chunks has a quorum.
     None,
-    /// Some partitions lack a quorum, for everyone.
+    /// Some partitions lack a quorum, and no other gateway does better.
     Shared,
-    /// Some partitions lack a quorum only because this gateway cannot reach nodes that are up.
+    /// Some partitions lack a quorum only because this gateway cannot reach nodes that are up. Another gateway reaches more.
     Local,
-    /// The partition that holds the buckets and access keys lacks a quorum, so no request can be authenticated.
+    /// The partition that holds the buckets and access keys cannot even be read, so no request can be authenticated.
     Catalog,
 }
 

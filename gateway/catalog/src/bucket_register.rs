@@ -6,7 +6,6 @@
 
 use super::Catalog;
 use super::error::CatalogError;
-use super::model::bucket::Bucket;
 use super::record::{BucketPhase, BucketRecord};
 use super::registers::{ATTEMPTS_MAX, Register};
 use ringfort_coordinator::{BucketRef, ReadError, WriteError};
@@ -122,12 +121,18 @@ impl Catalog {
         Err(CatalogError::Busy)
     }
 
-    /// Checks that each of the bucket's partitions has its majority. A change that begins without one stops all keys of the bucket.
-    #[boxed]
-    pub async fn check_partitions(&self, bucket: &Bucket) -> Result<(), CatalogError> {
-        let current = bucket.reference;
-        match self.coordinator.raise(current, current.generation).await {
+    /// Refuses a change that could not finish now. Call it before replacing the live `record` with one of the next generation:
+    /// from then on, the bucket serves no key until all of its partitions have stored that generation.
+    pub(super) async fn check_can_raise(&self, record: &BucketRecord) -> Result<(), CatalogError> {
+        match self.coordinator.check_writable(reference(record)).await {
+            // If another change has won, the caller's write of the register fails.
             Ok(()) | Err(WriteError::BucketChanged) => Ok(()),
+            Err(WriteError::NotEnoughReplicas(why)) => Err(WriteError::NotEnoughReplicas(format!(
+                "bucket {} is unchanged, because some of its partitions take no writes. Try again when \
+                 `ringfort status` shows a quorum for all of them ({why})",
+                record.name
+            ))
+            .into()),
             Err(error) => Err(error.into()),
         }
     }

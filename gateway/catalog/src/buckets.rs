@@ -172,6 +172,7 @@ impl Catalog {
                 Err(error) if bucket_register::is_changed(&error) => continue,
                 Err(error) => return Err(error),
             }
+            self.check_can_raise(record).await?;
             let deleting = bucket_register::deleting(record);
             if found.swap(Some(&deleting)).await? {
                 let finished = self.finish_delete(name, &deleting).await;

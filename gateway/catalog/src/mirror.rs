@@ -351,6 +351,9 @@ impl Catalog {
         expected: Option<BucketId>,
     ) -> Result<(PreparedWrite, Option<BucketRecord>), CatalogError> {
         let settled = self.settled_bucket(name).await?.record;
+        if let Some(record) = &settled {
+            self.check_can_raise(record).await?;
+        }
         let register = crate::bucket_register::register_name(name);
         let (write, stored) = self.registers.prepare(&register).await?;
         let is_same = stored.as_deref() == settled.as_ref().map(record::encode).as_deref();

@@ -75,8 +75,8 @@ impl Catalog {
     /// Replaces the stored bytes of a setting; `None` removes it.
     ///
     /// # Errors
-    /// `NoSuchBucket`; or if the register or the rows' nodes could not be reached, in which case the next lookup of the bucket
-    /// finishes the change.
+    /// `NoSuchBucket`; or if the register or the rows' nodes could not be reached. If the outcome is unknown, the next lookup of
+    /// the bucket finishes the change.
     #[boxed]
     pub async fn set_setting(
         &self,
@@ -193,8 +193,8 @@ impl Catalog {
     /// or `None` if nothing needs to change.
     ///
     /// # Errors
-    /// Those of `change`; `NoSuchBucket`; or if the register or the rows' nodes could not be reached, in which case the next
-    /// lookup of the bucket finishes the change.
+    /// Those of `change`; `NoSuchBucket`; or if the register or the rows' nodes could not be reached. If the outcome is
+    /// unknown, the next lookup of the bucket finishes the change.
     #[boxed]
     pub(super) async fn change_rules(
         &self,
@@ -216,6 +216,9 @@ impl Catalog {
                 return Err(CatalogError::InvalidState(TOO_MANY_SETTINGS));
             }
             let next = self.follow_settings(&bucket.name, next, false).await?;
+            if next.generation > record.generation {
+                self.check_can_raise(record).await?;
+            }
             if found.swap(Some(&next)).await? {
                 self.forget_bucket(&bucket.name);
                 let settled = self.settled_bucket(&bucket.name).await;

@@ -108,7 +108,12 @@ impl Series {
 
     /// Whether the most recent request failed, and did so at or after `since`.
     pub(crate) fn has_failed(&self, since: Instant) -> bool {
-        self.succeeded_at.is_none() && self.span.is_some_and(|it| it.1 >= since)
+        self.succeeded_at.is_none() && self.has_any_failed(since)
+    }
+
+    /// Whether any request has failed at or after `since`.
+    pub(crate) fn has_any_failed(&self, since: Instant) -> bool {
+        self.span.is_some_and(|it| it.1 >= since)
     }
 
     fn ongoing(&self) -> Option<(Instant, Instant)> {

@@ -6,6 +6,7 @@ use ringfort_catalog::CatalogError::{Busy, Write};
 use ringfort_coordinator::{JOB_REPORT_EVERY, WriteError};
 use ringfort_ring::hlc::CLIENT_SKEW_MAX_MS;
 use ringfort_wire::link::Pulse;
+use ringfort_wire::message::S3Report;
 use ringfort_wire::transport::BoxFuture;
 use std::io;
 use std::sync::Arc;
@@ -19,6 +20,17 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(6);
 /// The pause after a failed probe. It grows up to `RETRY_MAX` as the failures continue.
 const RETRY_MIN: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(2);
+
+/// The steps of the self-test, in order.
+#[derive(Clone, Copy)]
+enum ProbeStep {
+    /// Asks the gateway's own port, and reads a register.
+    Read,
+    /// Sends a large message to each node.
+    Send,
+    /// Writes a register.
+    Write,
+}
 
 /// Connects to the gateway's own port as a client does, and calls [`ask`].
 pub type PortCheck = Arc<dyn Fn() -> BoxFuture<io::Result<()>> + Send + Sync>;
@@ -42,14 +54,20 @@ pub async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<
 impl Gateway {
     /// Adds request outcomes to this process's health reports, and runs self-tests until `shutdown` turns true.
     pub fn start_probe(self: &Arc<Self>, port: PortCheck, shutdown: &watch::Receiver<bool>) {
-        let outcomes = Arc::clone(&self.outcomes);
-        let is_draining = self.is_draining.subscribe();
+        let reporting = Arc::downgrade(self);
         let coordinator = self.coordinator();
         let gateway = Arc::clone(self);
         coordinator
-            .add_reporter(move |it| it.s3 = (!*is_draining.borrow()).then(|| outcomes.report()));
+            .add_reporter(move |it| it.s3 = reporting.upgrade().and_then(|it| it.s3_report()));
         let job = move || Arc::clone(&gateway).keep_probing(Arc::clone(&port));
         coordinator.jobs().spawn("probe", shutdown, job);
+    }
+
+    fn s3_report(&self) -> Option<S3Report> {
+        let mut report = self.outcomes.report();
+        // Without the master key, this gateway gets no traffic. No other may leave in its favour.
+        report.has_passed &= self.catalog().kms().master_key_error().is_none();
+        (!self.is_draining()).then_some(report)
     }
 
     /// Whether this gateway should get traffic, and why.
@@ -70,21 +88,20 @@ impl Gateway {
         let pulse = Pulse::new(coordinator.environment().now_ms());
         let mut passed_at = Instant::now();
         let mut writes = false;
+        let mut sends = false;
         loop {
             let had_passed = outcomes.report().has_passed;
-            writes |= outcomes.writes.lock().has_failed(passed_at);
-            let read = self.probe_reads(&port).await;
-            let can_read = read.is_ok();
-            let result = match read {
-                Ok(()) if writes => self.probe_catalog(true).await,
-                read => read,
-            };
+            {
+                let requests = outcomes.writes.lock();
+                writes |= requests.has_failed(passed_at);
+                sends |= requests.has_any_failed(passed_at);
+            }
 
-            if let Err(why) = result {
+            if let Err((step, why)) = self.probe(&port, sends, writes).await {
                 outcomes.probes.lock().fail(&why, Duration::ZERO);
                 let leaves = outcomes.report().probes.is_some()
                     && self.requests.available_permits() > 0
-                    && self.can_another_serve(can_read).await;
+                    && self.can_another_serve(step).await;
                 let why = "this gateway fails its probe: run `ringfort doctor`";
                 *outcomes.unfit.lock() = leaves.then(|| why.to_owned());
                 sleep(passed_at.elapsed().clamp(RETRY_MIN, RETRY_MAX)).await;
@@ -96,11 +113,32 @@ impl Gateway {
             *outcomes.unfit.lock() = None;
             passed_at = Instant::now();
             writes = false;
+            sends = false;
             if !had_passed {
                 coordinator.send_report().await;
             }
             pulse.wait(JOB_REPORT_EVERY).await;
         }
+    }
+
+    /// Runs one self-test. It sends large messages and writes only if asked to, so that an idle store stays idle.
+    async fn probe(
+        &self,
+        port: &PortCheck,
+        sends: bool,
+        writes: bool,
+    ) -> Result<(), (ProbeStep, String)> {
+        let read = self.probe_reads(port).await;
+        read.map_err(|why| (ProbeStep::Read, why))?;
+        if sends && self.coordinator().loses_large_messages().await {
+            let why = "the nodes get its small messages but not its large ones, which suggests a wrong MTU";
+            return Err((ProbeStep::Send, why.to_owned()));
+        }
+        if writes {
+            let written = self.probe_catalog(true).await;
+            written.map_err(|why| (ProbeStep::Write, why))?;
+        }
+        Ok(())
     }
 
     async fn probe_reads(&self, port: &PortCheck) -> Result<(), String> {
@@ -133,16 +171,21 @@ impl Gateway {
     ///
     /// The other gateway must have passed its self-test. If this gateway cannot even read, that is enough.
     ///
+    /// If our large messages are lost, it is enough that the other gateway's writes do not keep failing. Should its network be
+    /// as bad, its next upload makes it fail its own self-test, and this gateway returns.
+    ///
     /// If only our writes fail, they may be failing everywhere, and an idle gateway would not notice because its self-test only
     /// reads. So the other gateway must then also have served writes recently, or have a correct clock while ours is ahead.
-    async fn can_another_serve(&self, can_read: bool) -> bool {
+    async fn can_another_serve(&self, failed: ProbeStep) -> bool {
         let is_ahead = self.coordinator().clock_ahead_ms() > Some(0);
-        let (mut all, _) = self.coordinator().process_reports().await;
-        all.retain(|it| it.age_s <= JOB_REPORT_EVERY.as_secs());
-        all.into_iter().any(|it| {
-            let is_better = !can_read || (is_ahead && it.report.clock_ahead_ms == 0);
-            let s3 = it.report.s3.unwrap_or_default();
-            s3.has_passed && (is_better || s3.has_written)
+        let others = self.coordinator().passing_gateways().await;
+        others.into_iter().any(|it| {
+            let s3 = it.s3.unwrap_or_default();
+            match failed {
+                ProbeStep::Read => true,
+                ProbeStep::Send => s3.writes.is_none(),
+                ProbeStep::Write => s3.has_written || (is_ahead && it.clock_ahead_ms == 0),
+            }
         })
     }
 }

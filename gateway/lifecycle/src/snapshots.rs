@@ -167,7 +167,6 @@ impl Worker {
                 && end_ms < self.now_ms()
                 && end_ms < self.catalog.nodes_now_ms().await
             {
-                self.catalog.check_partitions(&bucket).await?;
                 let Some(oldest) = self.catalog.prune_snapshot(&bucket, true).await? else {
                     break;
                 };
@@ -185,7 +184,6 @@ impl Worker {
         prunes: bool,
         progress: &mut ScheduleProgress,
     ) -> Result<(), SnapshotError> {
-        self.catalog.check_partitions(bucket).await?;
         let prefix = bucket.site_schedule().map_or("auto-", |_| "site-");
         let name = bucket.dated_snapshot_name(prefix, self.now_ms());
         let complete_ms = self.replicator.complete_before_ms(bucket).await;
