@@ -271,7 +271,7 @@ findings! {
     FeedFailing = "feed-failing", Events, [Failure], "Repair the receiver, until `ringfort target test` passes.";
     /// Events reach a target late.
     FeedBehind = "feed-behind", Events, [Any(QUORUM)], "Check that a gateway runs, and that the receiver keeps up.";
-    /// Events expired unsent, or were lost in a recovery.
+    /// Events expired unsent, were damaged, or were lost in a recovery.
     FeedGap = "feed-gap", Events, [], "Let the receiver catch up from a listing, and run `ringfort bucket feed accept-gaps`.";
 
     /// An import waits for its last pass.

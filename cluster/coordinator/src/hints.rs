@@ -4,7 +4,7 @@
 //! Hints are kept in memory, and their number is limited. Losing one only delays the repair. The next read, or the regular
 //! comparison of the replicas, finds a missed write. Garbage collection finds a chunk whose deletion was missed.
 
-use super::{BucketRef, Coordinator};
+use super::{BucketRef, Coordinator, ReadError};
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
 use parking_lot::Mutex;
@@ -200,7 +200,10 @@ impl Coordinator {
                     (row, bucket, mended)
                 })
                 .buffer_unordered(ROWS_AT_ONCE)
-                .filter(|(_, _, mended)| std::future::ready(mended.is_err()))
+                // Retrying cannot repair a damaged row. The sweep keeps reporting it.
+                .filter(|(_, _, mended)| {
+                    std::future::ready(!matches!(mended, Ok(_) | Err(ReadError::Corrupt(_))))
+                })
                 .collect::<Vec<_>>()
                 .await;
             let is_stuck = !failed.is_empty() || !are_chunks_noted || !are_deleted;

@@ -12,6 +12,7 @@
 use crate::model::feed::LogPosition;
 use crate::record::{Record, records};
 use crate::registers::{Register, Registers};
+use crate::skip::skip_damaged;
 use crate::{Catalog, CatalogError};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -223,7 +224,7 @@ impl FeedLog {
     #[boxed]
     pub async fn delete(&self, number: u64) -> Result<(), CatalogError> {
         let name = self.batch_name(number);
-        self.registers.remove(&name).await.map(drop)
+        skip_damaged(self.registers.remove(&name).await).map(drop)
     }
 
     /// Deletes some of the batches that are older than the retention. Returns when there will be more to do, in milliseconds since
@@ -288,8 +289,13 @@ impl FeedLog {
         Ok(())
     }
 
-    async fn holds(&self, number: u64) -> Result<bool, CatalogError> {
-        self.registers.exists(&self.batch_name(number)).await
+    /// Whether a batch has this number. A damaged one counts.
+    ///
+    /// # Errors
+    /// If its replicas do not answer.
+    pub async fn holds(&self, number: u64) -> Result<bool, CatalogError> {
+        let exists = self.registers.exists(&self.batch_name(number)).await;
+        Ok(skip_damaged(exists)?.unwrap_or(true))
     }
 
     async fn mark(&self) -> Result<Register<TrimMark>, CatalogError> {

@@ -52,6 +52,7 @@ mod shared_limit;
 mod sharing;
 mod sign_outs;
 mod site_key;
+pub mod skip;
 mod snapshot_finality;
 mod snapshot_notes;
 mod snapshot_schedule;

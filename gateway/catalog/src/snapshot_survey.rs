@@ -2,6 +2,7 @@
 
 use crate::bucket_register::{PREFIX, bucket_name};
 use crate::registers::READS_AT_ONCE;
+use crate::skip::skip_damaged;
 use crate::state::RegisterState;
 use crate::{Bucket, Catalog, CatalogError, Snapshots};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
@@ -38,7 +39,9 @@ impl Catalog {
         let Some(name) = bucket_name(&state.0) else {
             return Ok(None);
         };
-        let bucket = self.bucket_fresh(&name).await?;
+        let Some(bucket) = skip_damaged(self.bucket_fresh(&name).await)? else {
+            return Ok(None);
+        };
         let may_take = |it: &Bucket| it.snapshot_schedule.is_some() || it.follows_site();
         let bucket = bucket.filter(|it| may_take(it) || *it.snapshots != Snapshots::default());
         if bucket.is_none() {

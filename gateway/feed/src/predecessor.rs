@@ -3,6 +3,7 @@
 use crate::Feeds;
 use crate::search::is_reported;
 use crate::status::progress_of;
+use ringfort_catalog::skip::skip_damaged;
 use ringfort_catalog::{CatalogError, FeedOwner};
 use ringfort_types::id::BucketId;
 use ringfort_wire::task::boxed;
@@ -22,7 +23,7 @@ impl Feeds {
         }
         let age = |it: &FeedOwner| (it.removed_ms.unwrap_or(u64::MAX), it.bucket.reference.id);
         for log in self.logs_that_may_share_a_name(owner).await? {
-            let Some(other) = self.catalog().feed_owner(log).await? else {
+            let Some(other) = skip_damaged(self.catalog().feed_owner(log).await)?.flatten() else {
                 continue;
             };
             let bucket = &other.bucket;

@@ -8,6 +8,7 @@ use crate::{Shared, metrics};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use parking_lot::Mutex;
+use ringfort_catalog::skip::skip_damaged;
 use ringfort_catalog::{Batch, Bucket, CatalogError, FeedLog, LogPosition};
 use ringfort_coordinator::{BucketRef, ReadError, WriteError};
 use ringfort_types::event::{Event, EventId, KeyEvent};
@@ -283,13 +284,23 @@ impl Publisher {
     async fn catch_up(
         &self,
         log: &FeedLog,
-        from: u64,
+        mut from: u64,
         tail: &mut Option<LogPosition>,
     ) -> Result<(), CatalogError> {
         *tail = None;
         let mut batches = Vec::new();
-        while let Some(batch) = log.read(from + batches.len() as u64).await? {
-            batches.push(batch);
+        loop {
+            let number = from + batches.len() as u64;
+            match skip_damaged(log.read(number).await)? {
+                Some(Some(batch)) => batches.push(batch),
+                Some(None) => break,
+                None => {
+                    // Nobody knows which events that batch held, so every outbox must be read again.
+                    self.state.lock().recent.restart();
+                    batches.clear();
+                    from = number + 1;
+                }
+            }
             if batches.len() > CATCH_UP_MAX {
                 return Ok(());
             }

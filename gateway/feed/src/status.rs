@@ -1,6 +1,7 @@
 //! How far a feed and its subscriptions have got.
 
 use crate::Feeds;
+use ringfort_catalog::skip::skip_damaged;
 use ringfort_catalog::{
     Bucket, CatalogError, FeedLog, LogPosition, Progress, StuckEvent, Subscription,
 };
@@ -157,7 +158,9 @@ impl Feeds {
         if progress.next.era != log.era() {
             return Ok(status);
         }
-        let next = log.read(progress.next.batch).await?;
+        let Some(next) = skip_damaged(log.read(progress.next.batch).await)? else {
+            return Ok(status);
+        };
         if progress.next.batch < log.first().await? {
             return Ok(status);
         }

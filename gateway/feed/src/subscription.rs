@@ -210,10 +210,9 @@ impl HeldSubscription<'_> {
                 .map(|()| true));
         }
         let (answer, next) = match read_from(&current.in_era(next.era), next.batch).await? {
-            LogContents::Trimmed(batch) => (
-                self.accept(Gap::Expired).await?,
-                LogPosition { batch, ..next },
-            ),
+            LogContents::Missing { gap, next: batch } => {
+                (self.accept(gap).await?, LogPosition { batch, ..next })
+            }
             LogContents::Batches(batches) if !batches.is_empty() => {
                 let batch = next.batch + batches.len() as u64;
                 (self.deliver(batches).await?, LogPosition { batch, ..next })

@@ -179,7 +179,7 @@ impl Feeds {
         let log = self.catalog().feed_log(cursor.bucket);
         if let Some(last) = cursor.next.batch.checked_sub(1)
             && cursor.next.era == log.era()
-            && log.read(last).await?.is_none()
+            && !log.holds(last).await?
             && log.first().await? <= last
         {
             return Err(WatchError::ForeignCursor);
@@ -229,8 +229,9 @@ impl Watch {
         if cursor.next.era != log.era() {
             return Err(Gap::Recovered.into());
         }
-        let LogContents::Batches(batches) = read_from(&log, cursor.next.batch).await? else {
-            return Err(Gap::Expired.into());
+        let batches = match read_from(&log, cursor.next.batch).await? {
+            LogContents::Batches(batches) => batches,
+            LogContents::Missing { gap, .. } => return Err(gap.into()),
         };
         let mut events = Vec::new();
         for batch in batches {

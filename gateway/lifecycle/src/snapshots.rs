@@ -156,24 +156,36 @@ impl Worker {
         }
         self.last_search.lock().0 = began;
         for bucket in self.catalog.buckets_with_snapshots().await? {
-            if bucket.running_schedule().is_some() || (site.is_some() && bucket.follows_site()) {
-                self.catalog.add_schedule_job(&bucket.name).await?;
-            }
-            // The site's snapshots go once the bucket has led for as long as that schedule keeps them.
-            while let Some((site, role)) = site.zip(bucket.role.as_ref())
-                && bucket.accepts_writes()
-                && !bucket.snapshots.notes.of_site.is_empty()
-                && let end_ms = role.since_ms + site.every_seconds * u64::from(site.keep) * 1000
-                && end_ms < self.now_ms()
-                && end_ms < self.catalog.nodes_now_ms().await
-            {
-                let Some(oldest) = self.catalog.prune_snapshot(&bucket, true).await? else {
-                    break;
-                };
-                audit(&bucket, "DeleteSnapshot", &oldest);
+            if let Err(why) = self.visit_bucket(&bucket, site).await {
+                report::error(format_args!("bucket {}: {why}", bucket.name));
             }
         }
         self.last_search.lock().1 = began.elapsed();
+        Ok(())
+    }
+
+    /// Gives a bucket's schedule its job, and deletes the snapshots of a site's schedule that has ended.
+    async fn visit_bucket(
+        &self,
+        bucket: &Bucket,
+        site: Option<SnapshotSchedule>,
+    ) -> Result<(), SnapshotError> {
+        if bucket.running_schedule().is_some() || (site.is_some() && bucket.follows_site()) {
+            self.catalog.add_schedule_job(&bucket.name).await?;
+        }
+        // The site's snapshots go once the bucket has led for as long as that schedule keeps them.
+        while let Some((site, role)) = site.zip(bucket.role.as_ref())
+            && bucket.accepts_writes()
+            && !bucket.snapshots.notes.of_site.is_empty()
+            && let end_ms = role.since_ms + site.every_seconds * u64::from(site.keep) * 1000
+            && end_ms < self.now_ms()
+            && end_ms < self.catalog.nodes_now_ms().await
+        {
+            let Some(oldest) = self.catalog.prune_snapshot(bucket, true).await? else {
+                break;
+            };
+            audit(bucket, "DeleteSnapshot", &oldest);
+        }
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_catalog::Bucket;
+use ringfort_catalog::skip::skip_damaged;
 use ringfort_coordinator::{AfterVersion, Coordinator, ListQuery, Listed, ReadError};
 use ringfort_objects::walk::VersionWalk;
 use ringfort_ring::ballot::Ballot;
@@ -308,9 +309,11 @@ impl ExpiryScan<'_> {
                 // No older version follows, so the exact time is not worth a read.
                 Some(following) if following.is_latest => version.made_ms,
                 _ => {
-                    self.coordinator
-                        .noncurrent_since_ms(reference, &key, version)
-                        .await?
+                    let since = self
+                        .coordinator
+                        .noncurrent_since_ms(reference, &key, version);
+                    // The version's own date is never earlier, so nothing expires too soon.
+                    skip_damaged(since.await)?.unwrap_or(version.made_ms)
                 }
             };
             let next = match at {
@@ -375,6 +378,7 @@ impl ExpiryScan<'_> {
         let found: Vec<Vec<ExpiryCandidate>> = stream::iter(candidates)
             .map(|candidate| async move { self.evaluate(&candidate).await }.boxed())
             .buffered(READS_AT_ONCE)
+            .map(|found| skip_damaged(found).map(Option::unwrap_or_default))
             .try_collect()
             .await?;
         Ok(found.into_iter().flatten().collect())

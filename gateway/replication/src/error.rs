@@ -1,6 +1,7 @@
 //! Why replication, or a request about it, has failed.
 
 use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::skip::MaybeDamage;
 use ringfort_catalog::{CatalogError, DefinitionError};
 use ringfort_jobs::Interrupted;
 use ringfort_remote::RemoteError;
@@ -49,6 +50,15 @@ impl ReplicationError {
     /// Whether the remote has not answered, or has failed in a way that may pass.
     pub(crate) const fn is_unavailable(&self) -> bool {
         matches!(self, Self::Remote(RemoteError::Unavailable(_)))
+    }
+}
+
+impl MaybeDamage for ReplicationError {
+    fn damage(&self) -> Option<String> {
+        match self {
+            Self::Local(error) => error.damage(),
+            _ => None,
+        }
     }
 }
 

@@ -6,6 +6,7 @@ use crate::record::Pair;
 use crate::{SiteError, Sites, run_all};
 use futures_util::FutureExt as _;
 use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
+use ringfort_catalog::skip::MaybeDamage as _;
 use ringfort_catalog::{Bucket, BucketAccess, CatalogError};
 use ringfort_kms::{Fingerprint, SecretKey};
 use ringfort_replication::site_destination;
@@ -234,6 +235,7 @@ impl Sites {
         match read {
             Err(SiteError::Catalog(error))
                 if error.is_secret_lost()
+                    || error.damage().is_some()
                     || matches!(
                         error,
                         CatalogError::Record { .. } | CatalogError::Invalid(_)

@@ -14,6 +14,7 @@ use crate::work::{Change, Work};
 use crate::{SiteError, Sites, run_all};
 use futures_util::FutureExt as _;
 use ringfort_admin_api::site::{NEEDS_SCHEDULE, SiteOptions};
+use ringfort_catalog::skip::skip_damaged;
 use ringfort_wire::task::boxed;
 use std::collections::BTreeSet;
 
@@ -83,7 +84,7 @@ impl Sites {
         run_all(fences)
             .await
             .into_iter()
-            .collect::<Result<(), _>>()?;
+            .try_for_each(|fenced| skip_damaged(fenced).map(drop))?;
         Ok(self.catalog.settle_keys().await?)
     }
 

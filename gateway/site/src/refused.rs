@@ -106,8 +106,8 @@ impl Sites {
     }
 
     pub(crate) async fn tiers(&self) -> Result<BTreeSet<String>, SiteError> {
-        let heads = self.catalog.definitions::<TierDefinition>().list().await?;
-        Ok(heads.into_iter().map(|it| it.name).collect())
+        let names = self.catalog.definitions::<TierDefinition>().names().await?;
+        Ok(names.into_iter().collect())
     }
 
     /// What a follower still cannot do as the leader does. A class with its own place in the layout stands in for a tier.

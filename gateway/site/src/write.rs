@@ -7,6 +7,7 @@ use crate::{SiteError, Sites};
 use ringfort_admin_api::replication::LinkAction;
 use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
 use ringfort_catalog::audit::{AuditEvent, AuditLog};
+use ringfort_catalog::skip::MaybeDamage as _;
 use ringfort_catalog::{
     Bucket, BucketAccess, CatalogError, IdentityRecord, MirrorWrite, RoleState, SITE_KEY_ID,
 };
@@ -30,7 +31,17 @@ pub(crate) enum Step<'a> {
 }
 
 impl Sites {
+    /// Prepares a change, or refuses it if this site's record is damaged.
     pub(crate) async fn prepare<'a>(&self, change: Change<'a>) -> Result<Step<'a>, SiteError> {
+        match self.prepare_write(change).await {
+            Err(SiteError::Catalog(error)) if error.damage().is_some() => Ok(Step::Over(
+                Written::Partly(change.facts.agreed, error.to_string()),
+            )),
+            step => step,
+        }
+    }
+
+    async fn prepare_write<'a>(&self, change: Change<'a>) -> Result<Step<'a>, SiteError> {
         let (name, digest) = (change.name, change.facts.leader.map_or(0, |it| it.digest));
         let bucket = bucket_of(name).map(|_| bucket_name(name)).transpose()?;
         Ok(match (bucket, change.item) {

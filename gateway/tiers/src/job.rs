@@ -6,7 +6,7 @@ use super::worker::QueueJob;
 use crate::{Tiers, TransitionFn, metrics};
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
-use ringfort_catalog::CachedPoll;
+use ringfort_catalog::{CachedPoll, DefinitionKind as _};
 use ringfort_jobs::{report, schedule};
 use ringfort_s3::lifecycle::TRANSITION_CLASSES;
 use ringfort_wire::link::Pulse;
@@ -34,9 +34,12 @@ async fn follow_definitions(tiers: &Tiers, defined: &watch::Sender<Vec<String>>)
     let (pulse, listing) = (Pulse::new(tiers.now_ms()), CachedPoll::default());
     loop {
         pulse.wait(POLL_EVERY).await;
-        match listing.get(&tiers.catalog, tiers.list()).await {
+        match listing
+            .get(&tiers.catalog, tiers.definitions().names())
+            .await
+        {
             Ok(found) => {
-                defined.send_replace(found.into_iter().map(|it| it.name).collect());
+                defined.send_replace(found);
             }
             Err(error) => report::error(error),
         }

@@ -5,7 +5,9 @@
 
 use super::Tiers;
 use super::ledger::{bodies_prefix, parse_name};
+use crate::scan::Progress;
 use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::skip::skip_damaged;
 use ringfort_catalog::{CatalogError, LedgerRegister};
 use ringfort_coordinator::ReadError;
 use ringfort_objects::tier_store::{TierClient, id_in};
@@ -59,10 +61,10 @@ impl Tiers {
         let prefix = deletions_prefix(tier);
         let (mut names, has_more) = self.catalog.ledger_names(&prefix, after, PAGE).await?;
         for name in &names {
-            let register = self
-                .catalog
-                .ledger_register::<DeletionRecord>(name.clone())
-                .await?;
+            let register = self.catalog.ledger_register::<DeletionRecord>(name.clone());
+            let Some(register) = skip_damaged(register.await)? else {
+                continue;
+            };
             let age_ms = register
                 .value()
                 .map(|it| self.now_ms().abs_diff(it.time_ms));
@@ -78,6 +80,7 @@ impl Tiers {
         &self,
         client: &Arc<TierClient>,
         after: &str,
+        progress: &mut Progress,
     ) -> Result<(u64, Option<String>), OperationError> {
         let (cluster, era) = self.incarnation()?;
         let folder = client.folder(cluster, era);
@@ -90,8 +93,11 @@ impl Tiers {
             let Some(id) = id_in(&folder, key).filter(|id| unknown.contains(id)) else {
                 continue;
             };
-            if self.was_deleted(client.name(), id).await? {
-                client.delete(key).await?;
+            if skip_damaged(self.was_deleted(client.name(), id).await)? == Some(true) {
+                // The store may refuse this key alone, for example because of a lock.
+                if let Err(error) = client.delete(key).await {
+                    progress.note_failure(&error.into());
+                }
             } else if key.ends_with(".0") {
                 // It may have been deleted since it was listed.
                 match client.get(key.clone(), 0..1).await {

@@ -9,6 +9,7 @@ use super::queue::{POLL_EVERY, Queue, Task};
 use parking_lot::Mutex;
 use ringfort_admin_api::damage::CLOCK_TOLERANCE_MS;
 use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::skip::MaybeDamage as _;
 use ringfort_catalog::{
     CatalogError, DefinitionError, DefinitionKind as _, LedgerRegister, Stored, StoredValue,
 };
@@ -280,9 +281,16 @@ impl TierScan {
         }
         cursor.progress.phase = match cursor.progress.phase.clone() {
             Phase::Start => self.next_bucket(None).await?,
-            Phase::Bucket(name, after) => self.scan_bucket(&client, name, after).await?,
+            Phase::Bucket(name, after) => {
+                self.scan_bucket(&client, name, after, &mut cursor.progress)
+                    .await?
+            }
             Phase::Ledger(after) => self.scan_ledger(&client, after, cursor).await?,
-            Phase::Store(after) => match self.tiers.scan_store(&client, &after).await {
+            Phase::Store(after) => match self
+                .tiers
+                .scan_store(&client, &after, &mut cursor.progress)
+                .await
+            {
                 Ok((stranded, next)) => {
                     cursor.progress.stranded += stranded;
                     if next.is_none() {
@@ -352,7 +360,21 @@ impl BucketPass for TierScan {
 }
 
 impl Progress {
-    fn note_failure(&mut self, error: &OperationError) {
+    /// Counts damage as a failure of this scan, and lets the scan go on.
+    fn pass_damage<T>(
+        &mut self,
+        result: Result<T, OperationError>,
+    ) -> Result<Option<T>, OperationError> {
+        match result {
+            Err(error) if error.damage().is_some() => {
+                self.note_failure(&error);
+                Ok(None)
+            }
+            result => result.map(Some),
+        }
+    }
+
+    pub(super) fn note_failure(&mut self, error: &OperationError) {
         self.failed += 1;
         report::error(self.last_error.insert(error.describe()));
     }

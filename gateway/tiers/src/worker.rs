@@ -7,6 +7,7 @@ use super::queue::{POLL_EVERY, Queue, Task, TaskKind, WRITER_ALIVE_MS};
 use super::{Tiers, TransitionFn};
 use parking_lot::Mutex;
 use ringfort_catalog::failure::{OperationError, RetryScope};
+use ringfort_catalog::skip::MaybeDamage as _;
 use ringfort_catalog::{CatalogError, LedgerRegister};
 use ringfort_coordinator::WriteError;
 use ringfort_jobs::{
@@ -198,7 +199,8 @@ impl QueueJob {
                 CONFLICT_PAUSE_MS
             }
             Err(error) => {
-                let is_damage = error.retry_scope() == RetryScope::Never;
+                let is_damage =
+                    error.retry_scope() == RetryScope::Never || error.damage().is_some();
                 self.has_outage.store(!is_damage, Relaxed);
                 let why = error.describe();
                 let KeyAddress { bucket, key, .. } = &held.task.address;

@@ -50,7 +50,7 @@ fn judge(subscription: &SubscriptionInfo) -> Vec<Finding> {
     let (about, argument) = (format!("{bucket} {name}"), quoted(bucket));
     let gap = subscription.last_gap_ms.map(|at_ms| {
         let what = format!(
-            "Events of bucket {bucket} never reached {name}: they expired unsent or were lost in a recovery, last noticed at {}.",
+            "Events of bucket {bucket} never reached {name}: they expired unsent, were damaged, or were lost in a recovery, last noticed at {}.",
             moment(at_ms)
         );
         let remedy = format!(

@@ -91,3 +91,52 @@ async fn a_large_body_avoids_partitions_without_a_quorum() {
         assert_eq!(read.concat(), data);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_gateway_takes_traffic_while_disks_only_read() {
+    let rig = rig();
+    stop(&rig, None);
+    rig.coordinator.watch_nodes(watch::channel(true).1).await;
+    for can_read in [true, false] {
+        rig.cluster.script(move |_, request| match request {
+            Request::Ping(_) => Some(Ok((Response::Ping(no_disk_writes()), Bytes::new()))),
+            Request::Read(_) if can_read => None,
+            _ => Some(gone()),
+        });
+        rig.coordinator.watch_nodes(watch::channel(true).1).await;
+        let readiness = rig.coordinator.readiness();
+        assert_eq!(
+            (readiness.is_ready, readiness.takes_traffic),
+            (false, can_read)
+        );
+    }
+}
+
+fn no_disk_writes() -> PingReply {
+    PingReply {
+        clock_ms: 0,
+        layout_version: 0,
+        horizon_wait_ms: 0,
+        serving: Vec::new(),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn busy_and_dead_nodes_are_not_taken_for_lost_messages() {
+    let rig = rig();
+    for (timeouts, is_lost) in [(0, false), (1, false), (2, true)] {
+        let calls = parking_lot::Mutex::new([0; 3]);
+        rig.cluster.script(move |node, _| {
+            let mut calls = calls.lock();
+            calls[node] += 1;
+            Some(match calls[node] > timeouts {
+                true => Ok((Response::Ping(no_disk_writes()), Bytes::new())),
+                false => Err(CallError::TimedOut),
+            })
+        });
+        assert_eq!(rig.coordinator.loses_large_messages().await, is_lost);
+    }
+    rig.cluster.script(|_, _| Some(gone()));
+    tokio::time::advance(Duration::from_secs(8)).await;
+    assert!(!rig.coordinator.loses_large_messages().await);
+}

@@ -53,18 +53,23 @@ impl<T: Definition> Definitions<'_, T> {
     /// All heads, by name.
     #[boxed]
     pub async fn list(&self) -> Result<Vec<DefinitionHead>, CatalogError> {
-        if !self.catalog.supports(ExtensionTag::DESTINATION) {
-            return Ok(Vec::new());
-        }
-        let prefix = Self::register("");
-        let registers = self.catalog.registers.all_names(&prefix).await?;
-        let skipped = prefix.len();
-        let found: Vec<Option<DefinitionHead>> = stream::iter(registers)
-            .map(|register| async move { self.get(&register[skipped..]).await }.boxed())
+        let found: Vec<Option<DefinitionHead>> = stream::iter(self.names().await?)
+            .map(|name| async move { self.get(&name).await }.boxed())
             .buffered(READS_AT_ONCE)
             .try_collect()
             .await?;
         Ok(found.into_iter().flatten().collect())
+    }
+
+    /// The names of all definitions, including damaged ones.
+    pub async fn names(&self) -> Result<Vec<String>, CatalogError> {
+        if !self.catalog.supports(ExtensionTag::DESTINATION) {
+            return Ok(Vec::new());
+        }
+        self.catalog
+            .registers
+            .names_below(&Self::register(""))
+            .await
     }
 
     /// A definition's head, if it exists.

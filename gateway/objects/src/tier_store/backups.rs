@@ -13,6 +13,7 @@
 //! Reminders are only informational: no data is deleted or kept because of them.
 
 use super::TierStores;
+use ringfort_catalog::skip::skip_damaged;
 use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_ring::level;
 use ringfort_s3::names::BucketName;
@@ -163,8 +164,10 @@ impl TierStores {
             let Some(bucket) = parse(&name).and_then(|it| BucketName::parse(it.0).ok()) else {
                 continue;
             };
-            let register = self.catalog.ledger_register::<RenameRecord>(name).await?;
-            if self.catalog.bucket_fresh(&bucket).await?.is_none() {
+            let register = self.catalog.ledger_register::<RenameRecord>(name).await;
+            if let Some(register) = skip_damaged(register)?
+                && skip_damaged(self.catalog.bucket_fresh(&bucket).await)? == Some(None)
+            {
                 register.remove().await?;
             }
         }

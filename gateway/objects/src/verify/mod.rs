@@ -16,6 +16,7 @@ use ringfort_admin_api::verify::{
     UncheckedBucket, UnreadableVersion, VerifyPage, VerifyReport, VerifyRequest,
 };
 use ringfort_catalog::CatalogError;
+use ringfort_catalog::skip::MaybeDamage as _;
 use ringfort_coordinator::ReadError;
 use ringfort_kms::KmsError;
 use ringfort_s3::names::VersionId;
@@ -135,6 +136,11 @@ async fn scan_page(
             false
         }
         Err(error @ CatalogError::NoSuchBucket) => return Err(error.into()),
+        // The schedule would wait at this bucket for ever. The damage log names its record instead.
+        Err(error) if depth == Depth::Local && error.damage().is_some() => {
+            ringfort_jobs::report::error(format_args!("bucket {}: {error}", scan.cursor.bucket));
+            false
+        }
         Err(error) => {
             scan.report.unchecked.push(UncheckedBucket {
                 bucket: scan.cursor.bucket.clone(),

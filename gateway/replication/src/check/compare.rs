@@ -10,6 +10,7 @@ use crate::state::check_record::CheckRecord;
 use crate::state::record::LinkName;
 use crate::{ReplicationError, Replicator};
 use ringfort_admin_api::replication::{ComparePage, CompareRequest, Difference, DifferenceKind};
+use ringfort_catalog::skip::skip_damaged;
 use ringfort_import::diff::{HistoryDiff, VersionSummary};
 use ringfort_objects::history::KeyHistory;
 use ringfort_remote::ListedVersion;
@@ -155,17 +156,9 @@ impl Link {
             let key = history.key.as_str().to_owned();
             let work = KeyWork::new(history.key.clone(), SyncReason::Check);
             let task = KeyTask::new(self, &work);
-            let mut kind = if self.is_exact() {
-                task.compare_histories(history, listed).await?
-            } else {
-                task.compare_current(history, listed.last()).await?
-            };
-            if kind.is_some_and(DifferenceKind::is_fault)
-                && (task.is_expired_there(history, listed).await?
-                    || task.is_given_up(history).await?)
-            {
-                kind = None;
-            }
+            // A key that cannot be read here counts as behind. Sending it fails too, which puts it into the retry queue.
+            let kind = skip_damaged(task.difference(history, listed).await)?;
+            let kind = kind.unwrap_or(Some(DifferenceKind::Current));
             page.keys += 1;
             page.differences
                 .extend(kind.map(|kind| Difference { key, kind }));
@@ -187,6 +180,24 @@ impl Link {
 }
 
 impl KeyTask<'_> {
+    async fn difference(
+        &self,
+        history: &KeyHistory,
+        listed: &[ListedVersion],
+    ) -> Result<Option<DifferenceKind>, ReplicationError> {
+        let mut kind = if self.link.is_exact() {
+            self.compare_histories(history, listed).await?
+        } else {
+            self.compare_current(history, listed.last()).await?
+        };
+        if kind.is_some_and(DifferenceKind::is_fault)
+            && (self.is_expired_there(history, listed).await? || self.is_given_up(history).await?)
+        {
+            kind = None;
+        }
+        Ok(kind)
+    }
+
     async fn compare_histories(
         &self,
         history: &KeyHistory,

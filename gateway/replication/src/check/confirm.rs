@@ -15,6 +15,7 @@ use crate::status::SurveyedLink;
 use crate::{ReplicationError, Replicator};
 use ringfort_admin_api::feed::FeedPosition;
 use ringfort_admin_api::replication::{CheckedCopies, CopyFaults, LinkState};
+use ringfort_catalog::skip::skip_damaged;
 use ringfort_jobs::Step;
 use ringfort_objects::history::KeyHistory;
 use ringfort_ring::level;
@@ -209,7 +210,8 @@ impl Replicator {
         let mut found = self.confirm_faults(link, &page, true).await?.findings();
         if link.is_pair() {
             let sample: Vec<_> = page.suspects().take(SUSPECTS_MAX).collect();
-            let differing = self.differing(link, &sample).await?.unwrap_or_default();
+            let differing = skip_damaged(self.differing(link, &sample).await)?;
+            let differing = differing.flatten().unwrap_or_default();
             found.extra_keys = found.extra_keys.max(differing.len() as u64);
         }
         // A page of which nothing was ever sent would not show that the destination is empty.

@@ -12,6 +12,7 @@ use crate::protocol::capability::Capability;
 use crate::protocol::message::{Message, VersionEntry};
 use crate::ringfort::plan::rename_null;
 use ringfort_admin_api::replication::DifferenceKind;
+use ringfort_catalog::skip::skip_damaged;
 use ringfort_objects::history::{HistoryEntry, KeyHistory, ReplicationState};
 use ringfort_remote::ListedVersion;
 use ringfort_ring::ballot::Ballot;
@@ -77,12 +78,12 @@ impl Link {
         for (history, listed) in &page.keys {
             let work = KeyWork::new(history.key.clone(), SyncReason::Check);
             let task = KeyTask::new(self, &work);
-            let faults = if self.is_exact() {
-                task.exact_faults(history, listed, &mut found).await?
-            } else {
-                task.plain_faults(history, listed).await?
-            };
-            if !faults.is_empty() && !task.is_expired_there(history, listed).await? {
+            let faults = skip_damaged(task.faults(history, listed, &mut found).await)?;
+            // Nothing shows that a key has arrived if it cannot be read here.
+            let unconfirmed = |newest| Fault::new(FaultKind::Unsent, newest, false);
+            let faults =
+                faults.unwrap_or_else(|| Vec::from_iter(history.versions.last().map(unconfirmed)));
+            if !faults.is_empty() {
                 found.keys.push((history, faults));
             }
         }
@@ -98,6 +99,23 @@ impl Link {
 }
 
 impl KeyTask<'_> {
+    async fn faults(
+        &self,
+        history: &KeyHistory,
+        listed: &[ListedVersion],
+        page: &mut PageFaults<'_>,
+    ) -> Result<Vec<Fault>, ReplicationError> {
+        let mut faults = if self.link.is_exact() {
+            self.exact_faults(history, listed, page).await?
+        } else {
+            self.plain_faults(history, listed).await?
+        };
+        if !faults.is_empty() && self.is_expired_there(history, listed).await? {
+            faults.clear();
+        }
+        Ok(faults)
+    }
+
     /// Whether the destination's own lifecycle rules have expired the copy of the newest object here.
     #[boxed]
     pub(crate) async fn is_expired_there(

@@ -6,6 +6,7 @@ use crate::tasks::run_all;
 use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;
 use ringfort_catalog::{Bucket, CachedPoll, RoleState};
+use ringfort_jobs::report;
 use ringfort_s3::names::BucketName;
 use ringfort_wire::link::Pulse;
 use ringfort_wire::task::boxed;
@@ -88,8 +89,10 @@ impl Replicator {
                         .get(&bucket.name)
                         .filter(|it| it.0 == since_ms);
                     let seen = known.map_or_else(Instant::now, |it| it.1);
-                    if seen.elapsed() >= FENCE_MAX {
-                        self.lift_fence(&bucket).await?;
+                    if seen.elapsed() >= FENCE_MAX
+                        && let Err(error) = self.lift_fence(&bucket).await
+                    {
+                        report::error(format_args!("bucket {}: {error}", bucket.name));
                     }
                     fences.insert(bucket.name.clone(), (since_ms, seen));
                 }

@@ -11,6 +11,7 @@ use futures_util::FutureExt as _;
 use ringfort_admin_api::failover::UnsentKind;
 use ringfort_admin_api::replication::LinkState;
 use ringfort_catalog::Bucket;
+use ringfort_catalog::skip::skip_damaged;
 use ringfort_objects::history::{HistoryEntry, KeyHistory};
 use ringfort_remote::{ListedVersion, RemoteError};
 use ringfort_ring::ballot::Ballot;
@@ -116,7 +117,10 @@ impl Replicator {
             };
             questions.push(question.boxed());
         }
-        run_all(questions).await.into_iter().collect()
+        let answers = run_all(questions).await.into_iter();
+        answers
+            .filter_map(|it| skip_damaged(it).transpose())
+            .collect()
     }
 }
 

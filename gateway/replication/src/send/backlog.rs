@@ -11,6 +11,7 @@ use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_admin_api::replication::Backlog;
+use ringfort_catalog::skip::skip_damaged;
 use ringfort_catalog::{Batch, Bucket};
 use ringfort_feed::SubscriptionStatus;
 use ringfort_objects::history::WHOLE_BYTES;
@@ -115,6 +116,7 @@ impl Replicator {
             .map(|number| log.read(number).boxed())
             .collect();
         let reads = stream::iter(reads).buffered(READS_AT_ONCE).boxed();
+        let reads = reads.map(|read| skip_damaged(read).map(Option::flatten));
         let read: Vec<Option<Batch>> = reads.try_collect().await?;
         let mut tallies = self.tallies.lock();
         let tally = tallies.entry(name.clone()).or_default();

@@ -22,6 +22,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_catalog::Bucket;
+use ringfort_catalog::skip::skip_damaged;
 use ringfort_jobs::{Backoff, Interrupted, Lease, LeaseHolder, LeaseTerms, Renew, Step};
 use ringfort_objects::history::KeyHistory;
 use ringfort_types::event::{Cause, EventKind, KeyEvent};
@@ -374,7 +375,8 @@ impl LinkRun<'_> {
                     stale => Ok(self.retry_queue.remove(&hash, stale.as_ref()).await?),
                 }
             };
-            (name, task.boxed())
+            // A damaged entry stays in the queue, so the link still counts it as failing.
+            (name, task.map(|done| skip_damaged(done).map(drop)).boxed())
         });
         let tasks = tasks.collect();
         if step(tasks, &mut progress.retry_after, &mut 0).await? {

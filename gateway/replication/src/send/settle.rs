@@ -17,6 +17,7 @@ use ::metrics::counter;
 use parking_lot::Mutex;
 use ringfort_admin_api::feed::FeedPosition;
 use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::skip::skip_damaged;
 use ringfort_remote::RemoteError;
 use ringfort_ring::ballot::Ballot;
 use ringfort_wire::task::boxed;
@@ -122,7 +123,9 @@ impl LinkRun<'_> {
     pub(crate) async fn park_failed_transfers(&self) -> Result<(), ReplicationError> {
         for tickets in self.transfers.failed() {
             let bucket = self.link_incarnation.bucket;
-            let mut claim = self.transfers.read(&tickets, bucket).await?;
+            let Some(mut claim) = skip_damaged(self.transfers.read(&tickets, bucket).await)? else {
+                continue;
+            };
             if let Some(mut work) = claim.work.take() {
                 let has_arrived = work.has_only_deletions();
                 self.add_earlier(&mut work).await?;
@@ -175,7 +178,7 @@ impl LinkRun<'_> {
             let versions = match task.window(false).await {
                 // The transfer fails for the same reason, and reports it.
                 Err(ReplicationError::Invalid(_)) => Vec::new(),
-                window => window?.0,
+                window => skip_damaged(window)?.map_or_else(Vec::new, |it| it.0),
             };
             let unsent = versions
                 .iter()

@@ -19,6 +19,7 @@ use futures_util::stream::{self, FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::skip::MaybeDamage as _;
 use ringfort_jobs::{Interrupted, Lease, LeaseHolder, Renew, Step};
 use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
@@ -284,20 +285,33 @@ impl Transfers<'_> {
         })
         .boxed();
         let mut sending = FuturesUnordered::new();
+        // The keys whose tickets cannot be read. They fail the run only after all others have been sent.
+        let mut damaged = BTreeMap::new();
         loop {
             waiting.retain(|(hash, tickets)| {
                 let meter = self.start(hash, tickets);
                 let is_waiting = meter.is_none();
-                sending.extend(meter.map(|it| self.send_key(hash.clone(), tickets.clone(), it)));
+                sending.extend(meter.map(|it| {
+                    let sent = self.send_key(hash.clone(), tickets.clone(), it);
+                    let hash = hash.clone();
+                    async move { (hash, sent.await) }
+                }));
                 is_waiting
             });
             tokio::select! {
                 biased;
-                Some(sent) = sending.next() => sent?,
+                Some((hash, sent)) = sending.next() => match sent {
+                    Err(error) if error.damage().is_some() => {
+                        self.running.lock().remove(&hash);
+                        damaged.insert(hash, error);
+                    }
+                    sent => sent?,
+                },
                 Some(listed) = listings.next() => {
                     waiting = oldest_first(listed?);
+                    waiting.retain(|it| !damaged.contains_key(&it.0));
                     if waiting.is_empty() && sending.is_empty() {
-                        return Ok(());
+                        return damaged.into_values().next().map_or(Ok(()), Err);
                     }
                     // Their tickets may be gone, or have failed, by the time that they end.
                     waiting.retain(|it| !self.running.lock().contains_key(&it.0));

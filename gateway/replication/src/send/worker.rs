@@ -61,7 +61,7 @@ impl Consumer for Replicator {
             let Some(link_incarnation) = LinkIncarnation::of(bucket, &name.destination) else {
                 return Ok(());
             };
-            if gap == Gap::Expired && may_lose_deletions(bucket, &name.destination) {
+            if gap != Gap::Recovered && may_lose_deletions(bucket, &name.destination) {
                 let note = |record: &mut CheckRecord| record.gap_ms = Some(self.now_ms());
                 let noted = self.update_check(&name, link_incarnation, note).await;
                 noted.map_err(|error| error.to_string())?;

@@ -1,11 +1,11 @@
 //! What a scan does with one page of a bucket or of the ledger.
 
-use super::{AT_ONCE, PAGE, Phase, ScanCursor, TierScan};
+use super::{AT_ONCE, PAGE, Phase, Progress, ScanCursor, TierScan};
 use crate::TaskKind;
 use crate::abandoned::BusyReason;
 use crate::compare::NeededBody;
 use crate::ledger::{EntryVerdict, LedgerEntry, NamedVersion, bodies_prefix, parse_name};
-use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use futures_util::{FutureExt as _, StreamExt as _, stream};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{ReadError, WriteError};
@@ -35,8 +35,10 @@ impl TierScan {
         client: &TierClient,
         name: String,
         after: Option<Position>,
+        progress: &mut Progress,
     ) -> Result<Phase, OperationError> {
-        let bucket = self.tiers.catalog.bucket_named(&name).await?;
+        let bucket = self.tiers.catalog.bucket_named(&name).await;
+        let bucket = progress.pass_damage(bucket.map_err(Into::into))?.flatten();
         let era = self.tiers.era()?;
         let takes = |bucket: &Bucket| {
             let is_open = !client.definition.is_draining && !bucket.is_closed();
@@ -60,8 +62,10 @@ impl TierScan {
                 })
                 .map(|it| self.check_version(&bucket, it, takes).boxed())
                 .collect();
-            let checked = stream::iter(checks).buffer_unordered(AT_ONCE);
-            checked.try_collect::<()>().await?;
+            let mut checked = stream::iter(checks).buffer_unordered(AT_ONCE);
+            while let Some(result) = checked.next().await {
+                progress.pass_damage(result)?;
+            }
             if next.is_some() {
                 return Ok(Phase::Bucket(name, next));
             }

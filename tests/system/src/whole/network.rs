@@ -69,6 +69,8 @@ struct State {
     delays: BTreeMap<&'static str, Duration>,
     /// Requests to these nodes take this much longer.
     slow_nodes: BTreeMap<NodeId, Duration>,
+    /// The requests of these processes are lost if their payload has more bytes.
+    payload_limits: BTreeMap<NodeId, usize>,
     /// For keys whose writes straggle, how many more Accepts come before the one that is on time.
     straggling: BTreeMap<String, Option<usize>>,
     /// Whether listings take long, and see little.
@@ -100,6 +102,7 @@ impl Network {
             unanswered: BTreeSet::new(),
             delays: BTreeMap::new(),
             slow_nodes: BTreeMap::new(),
+            payload_limits: BTreeMap::new(),
             straggling: BTreeMap::new(),
             is_list_slow: false,
             rows_per_page: None,
@@ -138,6 +141,11 @@ impl Network {
     /// Nothing gets from one process to the other any more; the way back stays.
     pub fn cut(&self, from: NodeId, to: NodeId) {
         self.state.lock().cuts.insert((from, to));
+    }
+
+    /// Loses the requests of a process that have a larger payload, as a switch port with the wrong MTU does.
+    pub fn limit_payloads(&self, from: NodeId, bytes: usize) {
+        self.state.lock().payload_limits.insert(from, bytes);
     }
 
     /// The answers to requests of this name are lost from now on.
@@ -198,6 +206,7 @@ impl Network {
         state.unanswered.clear();
         state.delays.clear();
         state.slow_nodes.clear();
+        state.payload_limits.clear();
         state.is_list_slow = false;
     }
 

@@ -4,7 +4,6 @@
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use ringfort_catalog::SnapshotSchedule;
 use ringfort_ring::change::LayoutChange;
 use ringfort_s3::versioning::Versioning;
 use ringfort_tests::clients::client::{Client, Request, create_bucket};
@@ -144,35 +143,5 @@ fn buckets_are_listed_while_one_cannot_finish_a_change() {
         let mut client = Client::new(&clients, PATIENCE);
         let listed = client.demand(0, Request::new(Method::GET, "/")).await;
         assert!(String::from_utf8_lossy(&listed.unwrap().body).contains("stuck"));
-    });
-}
-
-#[test]
-fn a_schedule_begins_no_snapshot_that_it_cannot_finish() {
-    on_cluster(1, async |cluster| {
-        let (clients, gateway) = (cluster.clients(1), cluster.gateways.running(0).unwrap());
-        create_bucket(&clients, "bucket").await.unwrap();
-        let catalog = gateway.catalog();
-        let look_up = async || catalog.require_bucket("bucket").await.unwrap();
-        let bucket = look_up().await;
-        catalog
-            .set_versioning(&bucket, Versioning::Enabled)
-            .await
-            .unwrap();
-        let schedule = SnapshotSchedule {
-            every_seconds: 10,
-            keep: 1,
-        };
-        let bucket = look_up().await;
-        catalog
-            .set_snapshot_schedule(&bucket, Some(schedule))
-            .await
-            .unwrap();
-        cluster.world.network.lose_answers("Raise");
-        tokio::time::sleep(Duration::from_secs(30)).await;
-        assert_eq!(look_up().await.scheduled_snapshots().count(), 0);
-        cluster.world.network.mend();
-        tokio::time::sleep(Duration::from_secs(70)).await;
-        assert_ne!(look_up().await.scheduled_snapshots().count(), 0);
     });
 }

@@ -49,6 +49,8 @@ const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_
 /// The number of consecutive passes that may scan the source disks without completing a partition. After that, the disk's scans
 /// no longer count as progress, so that the cluster can see that its move is stuck.
 const FRUITLESS_PASSES_MAX: u32 = 3;
+/// The pause between attempts at a failing rebuild, while the disk rebalances.
+const STUCK_REBUILD_PAUSE: Duration = Duration::from_secs(10);
 /// The maximum number of partitions copied in one pass. Each pass reads across the source disks' whole logs, so it covers as
 /// many partitions as fit in one request.
 const BATCH: usize = SyncFactsRequest::MAX;
@@ -150,6 +152,33 @@ impl Joiner {
     /// Also makes the disk a voting member of newly assigned partitions, both before and during the transfer. A disk must vote in
     /// a partition before it may copy that partition.
     pub(crate) async fn join(&self, disk: &DiskReplica, layout: &Layout) -> BatchOutcome {
+        let outcome = Box::pin(self.join_except(disk, layout, &[])).await;
+        if outcome != BatchOutcome::Stuck {
+            return outcome;
+        }
+
+        // Rebuilds come first, but those that cannot finish must not hold up the rebalancing.
+        let ready = disk
+            .learning(layout)
+            .into_iter()
+            .filter(|one| !disk.must_adopt(one));
+        let (stuck, others): (Vec<_>, Vec<_>) = ready.partition(|one| is_repair(layout, one));
+        if stuck.is_empty() || others.is_empty() {
+            return outcome;
+        }
+        match Box::pin(self.join_except(disk, layout, &stuck)).await {
+            BatchOutcome::More => BatchOutcome::More,
+            BatchOutcome::Idle | BatchOutcome::Stuck => BatchOutcome::Stuck,
+        }
+    }
+
+    /// Copies one batch without the rebuilds that are `stuck`. Those are retried beside it.
+    async fn join_except(
+        &self,
+        disk: &DiskReplica,
+        layout: &Layout,
+        stuck: &[Learning],
+    ) -> BatchOutcome {
         if let Err(error) = self
             .activate_memberships(disk, layout, &BTreeSet::new())
             .await
@@ -166,7 +195,8 @@ impl Joiner {
         }
         disk.engine().want_room();
 
-        let (new, all): (Vec<_>, Vec<_>) = all.into_iter().partition(|one| disk.must_adopt(one));
+        let all = all.into_iter().filter(|one| !is_among(stuck, one));
+        let (new, all): (Vec<_>, Vec<_>) = all.partition(|one| disk.must_adopt(one));
         let Some(is_repair) = all.iter().map(|one| is_repair(layout, one)).max() else {
             return BatchOutcome::Stuck;
         };
@@ -191,7 +221,7 @@ impl Joiner {
             .map(<[_]>::to_vec)
             .collect();
 
-        let copying = some.iter().map(|one| one.partition).collect();
+        let copying = some.iter().chain(stuck).map(|one| one.partition).collect();
         let (finish, finished) = oneshot::channel();
         let mut has_copied = false;
         let mut has_yielded = false;
@@ -201,7 +231,11 @@ impl Joiner {
                 tokio::select! {
                     biased;
                     done = self.copy_group(disk, layout, group, is_repair) => has_copied |= done,
-                    () = self.until_rebuild_waits(disk), if !is_repair => has_yielded = true,
+                    () = self.until_rebuild_waits(disk, stuck), if !is_repair => has_yielded = true,
+                    () = self.retry_rebuilds(disk, layout, stuck), if !stuck.is_empty() => has_yielded = true,
+                }
+                if has_yielded {
+                    break;
                 }
             }
             // Sending cannot fail, because the receiver runs in the same `join!`.
@@ -231,14 +265,32 @@ impl Joiner {
 
     /// Resolves when the disk is ready to rebuild a lost replica. The caller then interrupts rebalancing, which could take
     /// days.
-    async fn until_rebuild_waits(&self, disk: &DiskReplica) {
+    async fn until_rebuild_waits(&self, disk: &DiskReplica, stuck: &[Learning]) {
         loop {
             sleep(Duration::from_secs(2)).await;
             let layout = self.layouts.borrow().clone();
             let Some(layout) = layout else { continue };
-            let is_ready = |one: &Learning| is_repair(&layout, one) && !disk.must_adopt(one);
+            let is_ready = |one: &Learning| {
+                is_repair(&layout, one) && !disk.must_adopt(one) && !is_among(stuck, one)
+            };
             if disk.learning(&layout).iter().any(is_ready) {
                 return;
+            }
+        }
+    }
+
+    /// Retries rebuilds that have failed, until one of them finishes.
+    async fn retry_rebuilds(&self, disk: &DiskReplica, layout: &Layout, stuck: &[Learning]) {
+        let is_coded = |one: &Learning| layout.code_of(one.partition).is_some();
+        loop {
+            sleep(STUCK_REBUILD_PAUSE).await;
+            let kinds: Vec<_> = stuck.chunk_by(|a, b| is_coded(a) == is_coded(b)).collect();
+            for kind in kinds {
+                for group in kind.chunks(BATCH) {
+                    if Box::pin(self.copy_group(disk, layout, group.to_vec(), true)).await {
+                        return;
+                    }
+                }
             }
         }
     }
@@ -511,4 +563,11 @@ fn is_out(layout: &Layout, disk: DiskId) -> bool {
         entry.standing == DiskStanding::Out
             || node.is_none_or(|node| node.standing == NodeStanding::Out)
     })
+}
+
+/// Whether `moves` holds the same move: that of the same partition, in the same epoch.
+fn is_among(moves: &[Learning], one: &Learning) -> bool {
+    moves
+        .iter()
+        .any(|it| it.partition == one.partition && it.epoch == one.epoch)
 }

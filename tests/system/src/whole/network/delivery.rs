@@ -122,7 +122,9 @@ impl Network {
         }
         let slowness = self.state.lock().slow_nodes.get(&to).copied();
         sleep(fate.there + slowness.unwrap_or_default()).await;
-        if fate.is_request_lost || self.is_cut(from, to) {
+        let limit = self.state.lock().payload_limits.get(&from).copied();
+        let is_too_large = limit.is_some_and(|bytes| payload.len() > bytes);
+        if fate.is_request_lost || is_too_large || self.is_cut(from, to) {
             return self.silence(fate).await;
         }
         self.shorten_page(&mut request).await;

@@ -3,6 +3,7 @@
 use super::*;
 use crate::leases::{LongStep, skew_clocks};
 use crate::lifecycle::set_day;
+use crate::queues::lose_row;
 use ringfort_control::recover::RecoveryOptions;
 use ringfort_feed::{Consumer, Delivery, Gap, SubscriptionStatus, WatchError};
 use ringfort_objects::swap::RewriteOutcome;
@@ -412,5 +413,35 @@ fn a_long_step_ends_despite_clocks_and_a_kill() {
         };
 
         step.check(async || named(&sink.events()) == expected).await;
+    });
+}
+
+#[test]
+fn a_lost_batch_is_a_gap_that_holds_up_no_other_event() {
+    on_store(Versioning::Enabled, async |store| {
+        let sink = store.subscribe("sink").await;
+        sink.set_down(true);
+        let before = store.send(0, Method::PUT, "before").await;
+        pass_ms(1_000).await;
+        store.send(0, Method::PUT, "lost").await;
+        let log = store.bucket().await.reference.id.feed_log();
+        lose_row(&store.cluster, log, &format!("batch/0/{:020}", 1)).await;
+
+        // This gateway has to find the end of the log first.
+        let after = store.send(1, Method::PUT, "after").await;
+        sink.set_down(false);
+        pass_ms(20_000).await;
+        assert_eq!(named(&sink.events()), [before, after]);
+        assert_eq!(sink.gaps(), [Gap::Damaged]);
+        assert_eq!(store.status().await.gaps, 1);
+
+        store.change_feed(|feed| feed.retention_s = Some(10)).await;
+        store.stop_gateways();
+        store.start_gateways();
+        pass_ms(20_000).await;
+        assert_eq!(
+            store.observer.catalog.feed_log(log).holds(2).await,
+            Ok(false)
+        );
     });
 }

@@ -1,6 +1,7 @@
 //! What the destination loses, or never got, shows in the status.
 
 use super::*;
+use crate::queues::lose_row;
 use ringfort_admin_api::replication::{Arrival, LinkProblem, LinkState};
 
 const PERIOD_S: u64 = 20;
@@ -199,4 +200,27 @@ fn deletions_that_the_remote_no_longer_allows_are_a_problem() {
         here.define_remote("root", false).await;
         assert_eq!(here.link().await.problems(), [LinkProblem::WithheldDeletes]);
     });
+}
+
+#[test]
+fn a_lost_row_holds_up_neither_the_copy_nor_the_comparison() {
+    for is_plain in [false, true] {
+        on_sites(is_plain, async |here, there| {
+            for key in ["a", "b"] {
+                here.send(&format!("PUT /bucket/{key}"), "body").await;
+            }
+            let bucket = here.gateway().catalog().require_bucket("bucket").await;
+            lose_row(&here.cluster, bucket.unwrap().reference.id, "a").await;
+            here.replicator().add_rule("bucket", &rule()).await.unwrap();
+            // A comparison follows the copy.
+            pass_seconds(90).await;
+            here.send("PUT /bucket/c", "body").await;
+            pass_seconds(10).await;
+
+            assert_eq!([there.read("b").await, there.read("c").await], ["body"; 2]);
+            assert_eq!(here.retry_queue().await[0].0, "a");
+            assert_eq!(here.differences().await[0].0, "a");
+            assert!(!here.wait().await);
+        });
+    }
 }

@@ -3,12 +3,14 @@
 mod switch;
 
 use super::*;
+use crate::queues::lose_row;
 use ringfort_admin_api::failover::RoleChange;
 use ringfort_admin_api::setup::{ApplySetup, PostSetup};
 use ringfort_admin_api::site::{self, AddSite, InviteSite, SiteInfo, SiteOptions, SiteRole};
 use ringfort_admin_api::snapshot::{GetSnapshots, PutSnapshotSchedule, SnapshotSchedule};
 use ringfort_catalog::{NewKey, Role};
 use ringfort_s3::versioning::Versioning;
+use ringfort_types::id::BucketId;
 
 const ROUTE: &str = "/_ringfort/site";
 const PUBLIC: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::bucket/*"}}"#;
@@ -501,5 +503,31 @@ fn a_full_mirror_can_require_the_followers_schedule() {
                 assert_eq!(status.site.map(|it| it.role), role);
             }
         }
+    });
+}
+
+#[test]
+fn a_lost_record_at_either_site_holds_up_no_other_item() {
+    on_pair(async |here, there| {
+        let keys = [here.new_key().await, here.new_key().await];
+        for line in ["PUT /one", "PUT /two"] {
+            here.send(line, "").await;
+        }
+        here.sync().await;
+        let mut lost = Vec::new();
+        for (site, key, bucket) in [(&here, &keys[0], "one"), (&there, &keys[1], "two")] {
+            for name in [format!("key/{key}"), format!("bucket/{bucket}")] {
+                lose_row(&site.cluster, BucketId::SYSTEM, &name).await;
+                lost.push((site::SiteDifferenceKind::Refused, name));
+            }
+        }
+
+        let later = here.new_key().await;
+        here.send("PUT /bucket/key", "body").await;
+        eventually("the copy", async || there.read("key").await == "body").await;
+        assert!(there.accepts_key(&later).await);
+        assert!(there.accepts_key(&keys[0]).await, "a loss is no deletion");
+        let problems = here.problems().await;
+        assert!(lost.iter().all(|it| problems.contains(it)), "{problems:?}");
     });
 }

@@ -5,11 +5,13 @@
 
 use super::*;
 use crate::leases::{LongStep, skew_clocks};
+use crate::queues::lose_row;
 use futures_util::future::join_all;
 use ringfort_tests::clients::document::Element;
 use ringfort_tests::random::{Random, mix};
 use ringfort_tests::whole::fault::Fault;
 use ringfort_tests::whole::faults::Faults;
+use ringfort_types::id::BucketId;
 use tokio::time::{Instant, sleep, timeout};
 
 const LASTS: Duration = Duration::from_secs(40);
@@ -198,5 +200,30 @@ fn a_long_scan_ends_despite_clocks_and_a_kill() {
 
         step.check(async || !store.status().await.is_scanning).await;
         assert_eq!(store.status().await.last_error, None);
+    });
+}
+
+#[test]
+fn a_lost_bucket_and_a_lost_tier_hold_up_no_other() {
+    on_store(LONG_DAY_S, async |store| {
+        store.send("PUT /another", &[], "").await;
+        let other = TierDefinition {
+            prefix: "other/".to_owned(),
+            ..definition()
+        };
+        store.define("DEEP_ARCHIVE", other).await.unwrap();
+        let names = store.gateway().catalog().registers().names_below("").await;
+        let tier = names
+            .unwrap()
+            .into_iter()
+            .find(|it| it.ends_with("DEEP_ARCHIVE"));
+        for name in ["bucket/another", &tier.unwrap()] {
+            lose_row(&store.cluster, BucketId::SYSTEM, name).await;
+        }
+        store.restart_gateways().await;
+
+        store.put_in_tier("k", CHUNKED).await;
+        store.scan().await;
+        store.await_error("no intact copy").await;
     });
 }

@@ -105,3 +105,31 @@ fn move_some(cluster: &Cluster, version: u64, moves: impl Fn(PartitionId) -> boo
     }
     Arc::new(layout)
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rebuild_that_cannot_finish_holds_up_no_other_move() {
+    let cluster = Cluster::new().await;
+    let mut layout = Layout::clone(&cluster.layout(2, joint_at(2)));
+    layout.disks[2].standing = ringfort_ring::layout::DiskStanding::Out;
+    for row in &mut layout.rows[1..] {
+        row.members = moving_from(&[(0, 1)], &[(3, 2)]);
+    }
+    let layout = Arc::new(layout);
+    cluster.take_in_all(&layout).await;
+    let joiner = cluster.joiner();
+    let disk = cluster.disk(3);
+    joiner
+        .activate_memberships(disk, &layout, &Default::default())
+        .await
+        .unwrap();
+
+    // Only the first partition, which has lost a replica, needs these nodes.
+    cluster.transport.remove(node_id(1));
+    cluster.transport.remove(node_id(2));
+    assert_eq!(joiner.join(disk, &layout).await, BatchOutcome::Stuck);
+    assert_eq!(disk.learning(&layout).len(), 1);
+
+    cluster.wake(1);
+    assert_eq!(joiner.join(disk, &layout).await, BatchOutcome::Idle);
+    assert!(cluster.is_synced(3, &layout));
+}
