@@ -13,6 +13,10 @@ const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(100);
 const RESERVE_TURN: Duration = Duration::from_secs(1);
 
 pub(crate) fn build() -> io::Result<Runtime> {
+    // For tests of real processes. A violated invariant panics.
+    if std::env::var_os("RINGFORT_CHECK_INVARIANTS").is_some_and(|it| it == "1") {
+        ringfort_ring::invariant::enable();
+    }
     let runtime = Builder::new_multi_thread()
         .enable_all()
         .max_blocking_threads(BLOCKING_THREADS_MAX)

@@ -21,7 +21,6 @@ use crate::file::{self, FileError, Secrecy};
 use crate::layout_store::{LayoutError, LayoutStore};
 use crate::token::JoinToken;
 use checks::check_plan;
-use parking_lot::Mutex;
 use ringfort_ring::assign::first_layout;
 use ringfort_ring::code::Code;
 use ringfort_ring::id::{ClusterId, DiskId, NodeId};
@@ -31,6 +30,7 @@ use ringfort_wire::authority::{Authority as CertificateAuthority, request_key_di
 use ringfort_wire::environment::Environment;
 use ringfort_wire::identity::IdentityError;
 use ringfort_wire::join::SecretDigest;
+use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::{JoinReply, JoinRequest, Role};
 use serde::{Deserialize, Serialize};
 use state::State;
@@ -115,6 +115,8 @@ pub struct Authority {
     layouts: Arc<LayoutStore>,
     environment: Environment,
     state: Mutex<State>,
+    /// The hashes of the tokens in `state`, which is locked during writes.
+    token_hashes: Mutex<Vec<[u8; 32]>>,
 }
 
 impl std::fmt::Debug for Authority {
@@ -215,6 +217,7 @@ impl Authority {
             certificates,
             layouts,
             environment,
+            token_hashes: Mutex::new(state.tokens.iter().map(|it| it.hash).collect()),
             state: Mutex::new(state),
         }))
     }
@@ -263,7 +266,7 @@ impl Authority {
         self.form_layout(&state)
     }
 
-    /// A node that has joined but is not in the existing layout yet.
+    /// A node that has joined but is not in the existing layout yet. May wait for a write to the disk.
     #[must_use]
     pub fn owed_to_layout(&self, id: NodeId) -> Option<NewNode> {
         let layout = self.layouts.current()?;
@@ -278,9 +281,8 @@ impl Authority {
     /// Whether a token's secret was issued here before there was a layout. No other node knows such a token.
     #[must_use]
     pub fn knows_token(&self, secret: &[u8; 32]) -> bool {
-        let state = self.state.lock();
-        let mut tokens = state.tokens.iter();
-        tokens.any(|token| SecretDigest(token.hash).is_of(secret))
+        let hashes = self.token_hashes.lock();
+        hashes.iter().any(|hash| SecretDigest(*hash).is_of(secret))
     }
 
     /// Issues one more token, valid only here.
@@ -299,6 +301,7 @@ impl Authority {
         let mut next = state.clone();
         let token = next.draw_token(role, &self.certificates, &self.environment, valid_for);
         next.write(&self.path)?;
+        *self.token_hashes.lock() = next.tokens.iter().map(|it| it.hash).collect();
         *state = next;
         Ok(token)
     }

@@ -1,8 +1,8 @@
 //! The members that call this node over the network, and the releases that they report. This finds processes that are in no
 //! layout, such as gateways. They are forgotten a few minutes after they disconnect.
 
-use parking_lot::Mutex;
 use ringfort_ring::id::NodeId;
+use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::Caller;
 use ringfort_wire::transport::ConnectedMember;
 use std::collections::HashMap;

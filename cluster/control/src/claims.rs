@@ -8,13 +8,13 @@ use crate::boots::judge;
 use crate::horizons::Horizons;
 use crate::layout_store::LayoutStore;
 use crate::plane::ControlPlane;
-use parking_lot::Mutex;
 use ringfort_ring::control::place;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{DiskId, Era, NodeId};
 use ringfort_ring::quorum::majority;
 use ringfort_types::id::Payload;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
+use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::{
     ClaimAnswer, ClaimDisksReply, DiskClaim, SeenHorizonsReply, SeenHorizonsRequest,
 };

@@ -17,6 +17,7 @@
 pub use ringfort_os::lock::FolderLock;
 
 use ringfort_os::owner;
+use ringfort_wire::disk_waits::note_wait;
 use serde::de::DeserializeOwned;
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -139,6 +140,7 @@ pub(crate) fn beside(path: &Path, ending: &str) -> PathBuf {
 
 /// Creates a fresh file. Its content is durable; its name is not yet.
 fn write_fresh(fresh: &Path, bytes: &[u8], secrecy: Secrecy) -> Result<(), FileError> {
+    note_wait();
     let mode = match secrecy {
         Secrecy::Secret => 0o600,
         Secrecy::Plain => 0o644,
@@ -164,6 +166,7 @@ fn rename(from: &Path, to: &Path) -> Result<(), FileError> {
 /// # Errors
 /// I/O errors, or a file of absurd size.
 pub fn read(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
+    note_wait();
     let file = match File::open(path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -184,6 +187,7 @@ pub fn read(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
 /// # Errors
 /// I/O errors.
 pub fn create_folder(path: &Path) -> Result<(), FileError> {
+    note_wait();
     if fs::metadata(path).is_ok_and(|found| found.is_dir()) {
         return Ok(());
     }
@@ -205,6 +209,7 @@ pub fn create_folder(path: &Path) -> Result<(), FileError> {
 /// # Errors
 /// I/O errors.
 pub fn names_in(folder: &Path) -> Result<Option<Vec<OsString>>, FileError> {
+    note_wait();
     let names = match fs::read_dir(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         listed => listed.and_then(|names| names.map(|entry| Ok(entry?.file_name())).collect()),
@@ -217,6 +222,7 @@ pub fn names_in(folder: &Path) -> Result<Option<Vec<OsString>>, FileError> {
 /// # Errors
 /// I/O errors.
 pub fn remove(path: &Path) -> Result<bool, FileError> {
+    note_wait();
     match fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
         removed => removed.map_err(io_error("remove", path))?,
@@ -230,6 +236,7 @@ pub fn remove(path: &Path) -> Result<bool, FileError> {
 /// # Errors
 /// I/O errors.
 pub fn is_readable_by_others(path: &Path) -> Result<bool, FileError> {
+    note_wait();
     let found = fs::metadata(path).map_err(io_error("inspect", path))?;
     Ok(found.permissions().mode() & 0o077 != 0)
 }
@@ -239,6 +246,7 @@ pub fn is_readable_by_others(path: &Path) -> Result<bool, FileError> {
 /// # Errors
 /// `None` inside: another process has it.
 pub fn lock_folder(folder: &Path) -> Result<Option<FolderLock>, FileError> {
+    note_wait();
     FolderLock::try_lock(folder).map_err(io_error("lock", folder))
 }
 

@@ -228,8 +228,8 @@ pub(crate) async fn take(store: &Arc<LayoutStore>, address: &str, layout: Option
 mod tests {
     use super::*;
     use crate::layout_store::tests::layout;
-    use parking_lot::Mutex;
     use ringfort_ring::id::ClusterId;
+    use ringfort_wire::locks::Mutex;
 
     #[tokio::test]
     async fn the_layout_is_learnt_from_whoever_has_it_and_newer_ones_from_its_members() {

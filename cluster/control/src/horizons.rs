@@ -7,11 +7,11 @@
 
 use crate::checksummed;
 use crate::file::{self, FileError, Kind, Secrecy};
-use parking_lot::Mutex;
 use ringfort_jobs::report;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::DiskId;
 use ringfort_wire::blocking::spawn_blocking;
+use ringfort_wire::locks::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

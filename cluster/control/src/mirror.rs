@@ -13,9 +13,10 @@ pub use copy::{LayoutCopy, Vote};
 
 use crate::file::{self, FileError, FolderLock};
 use copy::Term;
-use parking_lot::{Condvar, Mutex};
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::Layout;
+use ringfort_wire::disk_waits::note_wait;
+use ringfort_wire::locks::{Condvar, Mutex};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -135,6 +136,7 @@ impl Mirror {
     }
 
     fn await_majority(&self) -> Result<(), FileError> {
+        note_wait();
         let (mut state, changed) = (self.shared.state.lock(), &self.shared.changed);
         let round = state.round;
         let is_pending = |it: &mut State| {

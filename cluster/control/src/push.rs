@@ -7,11 +7,11 @@
 use crate::plane::Introduce;
 use futures_util::StreamExt as _;
 use futures_util::stream;
-use parking_lot::Mutex;
 use ringfort_ring::control::place;
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::Layout;
 use ringfort_types::id::Payload;
+use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::OfferLayoutRequest;
 use ringfort_wire::transport::{Lane, Transport, call};
 use std::collections::BTreeMap;

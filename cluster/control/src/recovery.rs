@@ -8,10 +8,10 @@
 use crate::checksummed;
 use crate::file::{self, FileError, Kind, Secrecy};
 use crate::layout_store::LayoutStore;
-use parking_lot::Mutex;
 use ringfort_ring::control::place;
 use ringfort_ring::id::Era;
 use ringfort_ring::layout::Layout;
+use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::{RecoveryAccount, TakeRecoveryRequest};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -27,6 +27,8 @@ pub struct RecoveryStore {
     path: PathBuf,
     layouts: Arc<LayoutStore>,
     state: Mutex<State>,
+    /// A copy of the accounts in `state`, which is locked during writes.
+    accounts: Mutex<Vec<RecoveryAccount>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,10 +57,12 @@ impl RecoveryStore {
     pub fn open(folder: &Path, layouts: Arc<LayoutStore>) -> Result<Self, FileError> {
         let path = folder.join(FILE_NAME);
         let state = checksummed::read(&path, Secrecy::Plain, |bytes| decode(&path, bytes))?;
+        let state = state.unwrap_or_default();
         Ok(Self {
             path,
             layouts,
-            state: Mutex::new(state.unwrap_or_default()),
+            accounts: Mutex::new(state.accounts.clone()),
+            state: Mutex::new(state),
         })
     }
 
@@ -133,6 +137,7 @@ impl RecoveryStore {
         let over = next.accounts.len().saturating_sub(ACCOUNTS_MAX);
         next.accounts.drain(..over);
         self.write(&next)?;
+        self.accounts.lock().clone_from(&next.accounts);
         *state = next;
         tracing::warn!(
             era = account.era,
@@ -146,7 +151,7 @@ impl RecoveryStore {
     /// The recoveries that this node has heard of, oldest first.
     #[must_use]
     pub fn accounts(&self) -> Vec<RecoveryAccount> {
-        self.state.lock().accounts.clone()
+        self.accounts.lock().clone()
     }
 
     fn write(&self, state: &State) -> Result<(), FileError> {

@@ -1,5 +1,6 @@
 //! Work that would hold up other tasks: long hashes, and whatever reads or syncs a disk.
 
+use crate::disk_waits::{allowing_waits, count_wait, is_async_worker};
 use std::any::Any;
 use std::marker::PhantomData;
 use std::pin::Pin;
@@ -28,6 +29,7 @@ type AnyResult = Box<dyn Any + Send>;
     reason = "the one place that hands work to other threads"
 )]
 fn spawn_untyped(work: Box<dyn FnOnce() -> AnyResult + Send>) -> JoinHandle<AnyResult> {
+    let work = || allowing_waits(work);
     if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
         return tokio::spawn(async move { work() });
     }
@@ -79,6 +81,8 @@ pub(crate) fn with_notice_of_waits<F: Future>(
 
 /// Runs work that may wait for a disk on the current thread. If that is a runtime worker, its other tasks move to another thread.
 pub fn wait_in_place<T>(work: impl FnOnce() -> T) -> T {
+    count_wait();
+    let work = || allowing_waits(work);
     match Handle::try_current().map(|handle| handle.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => {
             // An error means that this task has not asked for notice.
@@ -86,6 +90,21 @@ pub fn wait_in_place<T>(work: impl FnOnce() -> T) -> T {
             tokio::task::block_in_place(work)
         }
         _ => work(),
+    }
+}
+
+/// Drops the last handle of a file, which may wait for its disk. An async worker leaves that to another thread.
+pub fn close_file(file: impl Send + 'static) {
+    if !is_async_worker() {
+        count_wait();
+    } else if Handle::try_current()
+        .is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::MultiThread)
+    {
+        // This is rare, and may happen while the runtime shuts down its pool. If no thread starts, the file is closed here.
+        let thread = std::thread::Builder::new().name("close-file".to_owned());
+        if let Err(error) = thread.spawn(move || drop(file)) {
+            tracing::debug!(%error, "cannot start a thread to close a file");
+        }
     }
 }
 
@@ -120,6 +139,21 @@ mod tests {
             wait_in_place(|| receiver.recv())
         });
         waits.await.unwrap().unwrap();
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn a_worker_leaves_closing_a_file_to_another_thread() {
+        struct File(mpsc::Sender<bool>);
+
+        impl Drop for File {
+            fn drop(&mut self) {
+                self.0.send(is_async_worker()).unwrap();
+            }
+        }
+
+        let (sender, is_closed_by_worker) = mpsc::channel();
+        tokio::spawn(async { close_file(File(sender)) });
+        assert!(!is_closed_by_worker.recv().unwrap());
     }
 
     #[tokio::test]

@@ -1,6 +1,6 @@
 //! A payload that the kernel sends straight from the page cache, with `sendfile`.
 
-use crate::blocking::wait_in_place;
+use crate::blocking::{close_file, wait_in_place};
 use rustix::fs::{Mode, OFlags};
 use std::fmt::Debug;
 use std::fs::File;
@@ -24,7 +24,8 @@ static DEV_NULL: LazyLock<Option<OwnedFd>> = LazyLock::new(|| {
 /// Bytes of a file that never change, and that were just loaded into the page cache.
 #[derive(Clone, Debug)]
 pub struct FileRange {
-    file: Arc<File>,
+    /// Is `None` only while the range is dropped.
+    file: Option<Arc<File>>,
     /// Dropped after `file`.
     _owner: Option<Arc<dyn Debug + Send + Sync>>,
     offset: u64,
@@ -37,7 +38,7 @@ impl FileRange {
     #[must_use]
     pub fn load(file: &Arc<File>, offset: u64, len: usize) -> Option<Self> {
         let mut range = Self {
-            file: Arc::clone(file),
+            file: Some(Arc::clone(file)),
             _owner: None,
             offset,
             left: len,
@@ -84,7 +85,8 @@ impl FileRange {
     }
 
     fn send_some(&mut self, to: &impl AsFd) -> io::Result<()> {
-        let count = ringfort_os::send_file(to.as_fd(), &self.file, &mut self.offset, self.left)?;
+        let file = self.file.as_ref().ok_or(io::ErrorKind::NotFound)?;
+        let count = ringfort_os::send_file(to.as_fd(), file, &mut self.offset, self.left)?;
         if count == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
@@ -93,9 +95,18 @@ impl FileRange {
     }
 }
 
+impl Drop for FileRange {
+    fn drop(&mut self) {
+        // The owner may have evicted its own handle meanwhile.
+        if let Some(last) = self.file.take().and_then(Arc::into_inner) {
+            close_file(last);
+        }
+    }
+}
+
 impl PartialEq for FileRange {
     fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.file, &other.file)
+        self.file.as_ref().map(Arc::as_ptr) == other.file.as_ref().map(Arc::as_ptr)
             && (self.offset, self.left) == (other.offset, other.left)
     }
 }

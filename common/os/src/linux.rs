@@ -24,6 +24,12 @@ pub fn read_cached_at(file: &File, offset: u64, into: &mut [u8]) -> bool {
     rustix::io::preadv2(file, &mut parts, offset, ReadWriteFlags::NOWAIT) == Ok(len)
 }
 
+/// Stops reads from updating the file's access time. That update can wait for the journal, even in [`read_cached_at`].
+pub fn keep_access_time(file: &File) -> io::Result<()> {
+    let flags = rustix::fs::fcntl_getfl(file)?;
+    Ok(rustix::fs::fcntl_setfl(file, flags | OFlags::NOATIME)?)
+}
+
 /// Starts to read a range into the page cache.
 pub fn prefetch(file: &File, offset: u64, len: u64) -> io::Result<()> {
     // The kernel cuts each call down to the device's largest request.

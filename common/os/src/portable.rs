@@ -16,6 +16,11 @@ pub fn read_cached_at(_file: &File, _offset: u64, _into: &mut [u8]) -> bool {
     false
 }
 
+/// Always fails: reads may update the access time.
+pub fn keep_access_time(_file: &File) -> io::Result<()> {
+    Err(Unsupported.into())
+}
+
 /// Always fails: each read waits for its own bytes.
 pub fn prefetch(_file: &File, _offset: u64, _len: u64) -> io::Result<()> {
     Err(Unsupported.into())

@@ -17,7 +17,6 @@ use ringfort_ring::recover::Fate;
 use ringfort_ring::restore::is_restored;
 use ringfort_types::catalog::set_aside;
 use ringfort_types::id::BucketId;
-use ringfort_wire::blocking::wait_in_place;
 use ringfort_wire::message::{RecoveryAccount, RestoreMark};
 use ringfort_wire::task::spawn_boxed;
 use ringfort_wire::transport::BoxFuture;
@@ -71,7 +70,7 @@ impl Recover for NodeRecovery {
     }
 
     fn history(&self) -> RecoveryHistory {
-        let accounts = wait_in_place(|| self.store.accounts());
+        let accounts = self.store.accounts();
         let recoveries = accounts.iter().map(entry).collect();
         RecoveryHistory { recoveries }
     }

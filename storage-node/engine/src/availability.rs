@@ -13,7 +13,22 @@ use crate::disk::{is_transient, sync_failed};
 use std::io::{self, IoSlice};
 use std::sync::atomic::Ordering::Relaxed;
 
+/// After this many ticks without progress, the first requests that wait for the disk have timed out.
+const STALLED_TICKS: u64 = 5;
+
 impl Engine {
+    /// Whether a new read would probably wait until its deadline. The disk counts as hung only much later.
+    #[must_use]
+    pub fn are_reads_stalled(&self) -> bool {
+        self.inner.store.watchdog.read_ticks() >= STALLED_TICKS
+    }
+
+    /// Like [`Engine::are_reads_stalled`], for a write. A write reads the index first.
+    #[must_use]
+    pub fn are_writes_stalled(&self) -> bool {
+        self.inner.store.watchdog.stalled_ticks() >= STALLED_TICKS || self.are_reads_stalled()
+    }
+
     /// Returns why the disk is unavailable (it hangs, or its files cannot be reached), or `None` if it responds.
     #[must_use]
     pub fn unavailable(&self) -> Option<String> {

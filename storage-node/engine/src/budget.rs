@@ -4,7 +4,7 @@
 //! in its class. For example, with a share of 10 %, a read of 8 ms postpones that work by 80 ms. A job sleeps only between two
 //! steps of its work, so never while it holds a lock.
 
-use parking_lot::Mutex;
+use ringfort_wire::locks::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;

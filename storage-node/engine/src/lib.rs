@@ -47,13 +47,14 @@ mod write_gate;
 
 use checkpoint::Checkpointer;
 use index::LISTED_AT_ONCE;
-use parking_lot::Mutex;
 use queue::{QueuedRecord, RecordSource, WriteQueue};
 use reclaim::Compactor;
 use recovery::partition_facts;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{ClusterId, DiskId, Epoch, Generation, PartitionId};
 use ringfort_types::id::BucketId;
+use ringfort_wire::blocking::wait_in_place;
+use ringfort_wire::locks::Mutex;
 use segment::record_format::{FactKey, split};
 use segment::writer::Writer;
 use std::future::Future;
@@ -310,7 +311,7 @@ impl Engine {
     }
 
     /// Returns the promise horizon that is stored now: an upper bound on the timestamps of all Paxos ballots that this disk has
-    /// promised.
+    /// promised. Blocks while the anchor file is written.
     #[must_use]
     pub fn horizon_recorded(&self) -> Timestamp {
         self.inner.store.anchor.lock().facts.horizon
@@ -429,7 +430,7 @@ impl Engine {
     pub async fn checkpoint(&self) -> Result<(), EngineError> {
         let checkpointer = &self.inner.checkpointer;
         if self.inner.store.options.is_driven_by_caller {
-            return checkpointer.run_one();
+            return wait_in_place(|| checkpointer.run_one());
         }
         let (waiter, done) = oneshot::channel();
         checkpointer.order(waiter);
@@ -494,7 +495,7 @@ impl Engine {
 
     /// Runs one group commit on this thread, for a caller-driven engine. Returns whether there was any work.
     pub fn step(&self) -> bool {
-        self.inner.step()
+        wait_in_place(|| self.inner.step())
     }
 
     /// Resolves when [`Engine::step`] has work to do. For a caller-driven engine.
@@ -505,9 +506,7 @@ impl Engine {
     /// Durably notes in the anchor file how far the log is synced. The writer thread does this whenever it is idle; an engine
     /// without threads needs this call instead.
     pub fn quiet(&self) {
-        if let Some(writer) = &*self.inner.writer.lock() {
-            writer.on_quiet();
-        }
+        wait_in_place(|| self.inner.writer.lock().as_ref().map(Writer::on_quiet));
     }
 }
 
@@ -538,11 +537,14 @@ impl Drop for Inner {
             return;
         }
         let me = std::thread::current().id();
-        for thread in self.threads.lock().drain(..) {
-            if thread.thread().id() != me {
-                // A panic in the thread has already been printed, and there is no caller to pass it to.
-                drop(thread.join());
+        wait_in_place(|| {
+            for thread in self.threads.lock().drain(..) {
+                if thread.thread().id() != me {
+                    // A panic in the thread has already been printed, and there is no caller to pass it to.
+                    drop(thread.join());
+                }
             }
-        }
+            self.store.files.close_all();
+        });
     }
 }

@@ -7,8 +7,9 @@
 use super::types::EngineError;
 use super::{Engine, Inner, stopped};
 use crate::budget::inherit;
-use crate::disk::watchdog::{DiskCondition, in_task};
+use crate::disk::watchdog::{DiskCondition, IoKind, in_task};
 use ringfort_wire::blocking::spawn_blocking;
+use ringfort_wire::disk_waits::allowing_waits;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -153,13 +154,36 @@ impl Engine {
     ) -> Result<T, EngineError> {
         let inner = Arc::clone(&self.inner);
         if inner.store.options.is_driven_by_caller {
-            return run(&inner);
+            return allowing_waits(|| run(&inner));
         }
         let task = tokio::task::spawn_blocking(inherit(move || {
             let _permit = permit;
-            run(&inner)
+            allowing_waits(|| run(&inner))
         }));
         task.await.map_err(interrupted)?
+    }
+
+    /// Makes a caller-driven engine behave as if calls of this kind hung, until the future is dropped. Never resolves.
+    ///
+    /// A simulation's only thread cannot block, so this takes the permits that the hung calls would hold. The caller stops
+    /// calling [`Engine::step`] meanwhile.
+    pub async fn hang(&self, kind: IoKind) {
+        async fn exhaust(limit: &Semaphore, is_hung: bool) {
+            let mut held = Vec::new();
+            while is_hung && let Ok(permit) = limit.acquire().await {
+                held.push(permit);
+            }
+        }
+
+        let _call = self.inner.store.watchdog.begin(kind);
+        let limits = &self.inner.limits;
+        tokio::join!(
+            exhaust(&limits.horizon, true),
+            exhaust(&limits.upkeep, true),
+            exhaust(&limits.lookups, kind == IoKind::Read),
+            exhaust(&limits.scans, kind == IoKind::Read),
+            exhaust(&limits.reads, kind == IoKind::Read),
+        );
     }
 
     fn check_reads(&self) -> Result<(), EngineError> {

@@ -11,10 +11,10 @@ use crate::disk::Disk;
 use crate::recovery::io_failure;
 use crate::store::Store;
 use crate::types::EngineError;
-use parking_lot::{Mutex, MutexGuard};
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_types::extensions::encode;
+use ringfort_wire::locks::{Mutex, MutexGuard};
 use ringfort_wire::message::{PinState, PinStatus};
 use std::io::{self, IoSlice};
 

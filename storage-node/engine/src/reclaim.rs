@@ -30,8 +30,8 @@ use super::types::{
 use crate::disk::Disk;
 use crate::time_slice::now;
 use bytes::Bytes;
-use parking_lot::Mutex;
 use ringfort_ring::invariant;
+use ringfort_wire::locks::Mutex;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;

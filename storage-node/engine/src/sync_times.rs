@@ -3,7 +3,7 @@
 //! Uses the median of the last few seconds, so one long sync among quick ones has no effect. Older syncs are forgotten, so an
 //! idle disk reports nothing.
 
-use parking_lot::Mutex;
+use ringfort_wire::locks::Mutex;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;

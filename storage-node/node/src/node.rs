@@ -20,7 +20,6 @@ use crate::repair::{
 use crate::replica::DiskReplica;
 use crate::service::GatewayReports;
 use disks::{Disks, OnOpen, Slot};
-use parking_lot::Mutex;
 use ringfort_control::arrival::Arrival;
 use ringfort_control::conductor::ConductorView;
 use ringfort_coordinator::{CallTimer, Coordinator};
@@ -32,6 +31,7 @@ use ringfort_ring::layout::Layout;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::link::Pulse;
+use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::{
     DiskFault, DiskScrub, DiskStatus, JobStatus, ProcessReport, ReportTrafficRequest, Request,
     StartScrubReply, StartScrubRequest, TrafficHistory,

@@ -4,9 +4,9 @@
 
 use super::*;
 use crate::plane::tests::cluster::Cluster;
-use parking_lot::Mutex;
 use ringfort_ring::id::{ClusterId, DiskId};
 use ringfort_wire::identity::NodeKey;
+use ringfort_wire::locks::Mutex;
 use std::collections::HashMap;
 
 /// A holder of the authority in a cluster of one node, whose id is 1.

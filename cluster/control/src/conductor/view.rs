@@ -1,7 +1,7 @@
 //! What a conductor saw at its last check, for others to read.
 
-use parking_lot::Mutex;
 use ringfort_ring::id::DiskId;
+use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::ClusterHealth;
 use std::collections::BTreeSet;
 

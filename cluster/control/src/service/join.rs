@@ -43,7 +43,8 @@ pub(super) async fn admit(
         NodeError::new(NodeErrorCode::Io, error.to_string())
     })?;
     let is_joined = matches!(reply, JoinReply::Joined { .. });
-    let Some(new) = authority.owed_to_layout(id).filter(|_| is_joined) else {
+    let owed = off_thread(threads, move || authority.owed_to_layout(id)).await?;
+    let Some(new) = owed.filter(|_| is_joined) else {
         return Ok(reply);
     };
     let Some(control) = control else {

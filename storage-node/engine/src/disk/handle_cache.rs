@@ -6,8 +6,8 @@
 //! Eviction uses the clock algorithm: it visits the files in turn, and spares those that were read since the last visit.
 
 use super::{Disk, DiskFile, is_transient};
-use parking_lot::Mutex;
 use ringfort_wire::file_range::FileRange;
+use ringfort_wire::locks::Mutex;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::sync::{Arc, Weak};

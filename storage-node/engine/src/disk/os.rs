@@ -234,6 +234,8 @@ impl OsFile {
         // The shared lock marks the file as in use. Dropping a handle of a deleted file truncates that file, unless another
         // handle holds this lock (see `free_in_steps`).
         flock(&file, FlockOperation::NonBlockingLockShared)?;
+        // Only the file's owner may ask for this. Reads work without it.
+        drop(ringfort_os::keep_access_time(&file));
         Ok(Self {
             is_removed: removals.watch(&file)?,
             file: Arc::new(file),

@@ -4,7 +4,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "a disk on the file system")]
 
-use parking_lot::Mutex;
+use ringfort_wire::locks::Mutex;
 use std::collections::HashMap;
 use std::fs::File;
 use std::io;

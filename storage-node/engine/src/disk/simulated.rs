@@ -18,7 +18,7 @@
 mod arm;
 mod calls;
 
-use parking_lot::Mutex;
+use ringfort_wire::locks::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;

@@ -5,13 +5,14 @@
 //! again.
 
 use crate::budget::Budget;
-use parking_lot::Mutex;
 use ringfort_wire::blocking::{spawn_blocking, wait_in_place};
+use ringfort_wire::disk_waits::note_wait;
+use ringfort_wire::locks::Mutex;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -69,6 +70,10 @@ pub struct Watchdog {
     state: Mutex<State>,
     condition: watch::Sender<DiskCondition>,
     offloaded: AtomicUsize,
+    /// How many ticks the oldest read in progress has seen.
+    read_ticks: AtomicU64,
+    /// For how many ticks the write queue has not moved.
+    stalled_ticks: AtomicU64,
     pub(crate) budget: Budget,
 }
 
@@ -77,8 +82,6 @@ struct State {
     now: u64,
     /// The number of calls in progress, by their deadline (a tick) and their kind.
     calls: BTreeMap<(u64, IoKind), usize>,
-    /// For how many ticks the write queue has not moved.
-    stalled_ticks: u64,
     missing: Option<String>,
 }
 
@@ -98,12 +101,21 @@ impl Watchdog {
             state: Mutex::default(),
             condition: watch::Sender::new(DiskCondition::Responsive),
             offloaded: AtomicUsize::new(0),
+            read_ticks: AtomicU64::new(0),
+            stalled_ticks: AtomicU64::new(0),
             budget: Budget::default(),
         })
     }
 
     /// Runs a disk call on this thread, and tracks it so that a tick notices if it takes too long.
     pub fn watch<T>(&self, kind: IoKind, call: impl FnOnce() -> T) -> T {
+        note_wait();
+        let _finished = self.begin(kind);
+        call()
+    }
+
+    /// Tracks a call until the returned value is dropped.
+    pub(crate) fn begin(&self, kind: IoKind) -> impl Sized {
         let allowed = match kind {
             IoKind::Read | IoKind::Other => self.limit_ticks,
             IoKind::Bulk => self.limit_ticks.saturating_mul(BULK_FACTOR),
@@ -112,12 +124,11 @@ impl Watchdog {
         let key = (state.now.saturating_add(allowed), kind);
         *state.calls.entry(key).or_default() += 1;
         drop(state);
-        let _finished = OnDrop(|| {
+        OnDrop(move || {
             if let Some(count) = self.state.lock().calls.get_mut(&key) {
                 *count -= 1;
             }
-        });
-        call()
+        })
     }
 
     /// Advances the watchdog by one tick, and checks for overdue calls. Returns the disk's new condition, or `None` if it is
@@ -126,16 +137,21 @@ impl Watchdog {
         let mut state = self.state.lock();
         state.now += 1;
         state.calls.retain(|_, count| *count > 0);
-        state.stalled_ticks = if is_queue_stalled {
-            state.stalled_ticks + 1
+        let stalled_ticks = if is_queue_stalled {
+            self.stalled_ticks() + 1
         } else {
             0
         };
+        self.stalled_ticks.store(stalled_ticks, Ordering::Relaxed);
+        let oldest_read = state.calls.keys().find(|(_, kind)| *kind == IoKind::Read);
+        let began = oldest_read.map_or(state.now, |(due, _)| due - self.limit_ticks);
+        self.read_ticks.store(state.now - began, Ordering::Relaxed);
+
         let overdue = state.calls.keys().filter(|(due, _)| *due < state.now);
         let next = match overdue.map(|(_, kind)| *kind).min() {
             Some(IoKind::Read) => DiskCondition::ReadsHang,
             Some(IoKind::Other | IoKind::Bulk) => DiskCondition::WritesHang,
-            None if state.stalled_ticks > self.limit_ticks => DiskCondition::WritesHang,
+            None if stalled_ticks > self.limit_ticks => DiskCondition::WritesHang,
             None => state
                 .missing
                 .clone()
@@ -144,6 +160,16 @@ impl Watchdog {
         let replace =
             |current: &mut DiskCondition| std::mem::replace(current, next.clone()) != next;
         self.condition.send_if_modified(replace).then_some(next)
+    }
+
+    /// For how many ticks the oldest read in progress has waited, as of the last tick.
+    pub(crate) fn read_ticks(&self) -> u64 {
+        self.read_ticks.load(Ordering::Relaxed)
+    }
+
+    /// For how many ticks the write queue has not moved, as of the last tick.
+    pub(crate) fn stalled_ticks(&self) -> u64 {
+        self.stalled_ticks.load(Ordering::Relaxed)
     }
 
     /// Records whether the disk's files can be reached. Takes effect at the next tick.
@@ -256,6 +282,17 @@ mod tests {
             first_change(&watchdog, true),
             Some((31, DiskCondition::WritesHang))
         );
+    }
+
+    #[test]
+    fn only_a_read_in_progress_counts_as_waiting() {
+        let watchdog = Watchdog::new(30 * TICK);
+        let tick = || {
+            watchdog.tick(false);
+            watchdog.read_ticks()
+        };
+        assert_eq!(watchdog.watch(IoKind::Read, || [tick(), tick()]), [1, 2]);
+        assert_eq!(watchdog.watch(IoKind::Other, tick), 0);
     }
 
     #[test]

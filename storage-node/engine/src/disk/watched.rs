@@ -4,8 +4,10 @@ use super::watchdog::{IoKind, Watchdog, is_in_task};
 use super::{Disk, DiskFile};
 use crate::budget::{Account, note_queued};
 use crate::time_slice::now;
+use ringfort_wire::blocking::close_file;
 use ringfort_wire::file_range::FileRange;
 use std::io::{self, IoSlice};
+use std::ops::Deref;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -19,11 +21,29 @@ pub(crate) struct WatchedDisk {
 
 #[derive(Debug)]
 struct WatchedFile {
-    file: Arc<dyn DiskFile>,
+    file: OpenFile,
     watchdog: Arc<Watchdog>,
     sync: IoKind,
     /// Weak, because an open file must not keep its folder locked.
     disk: Weak<dyn Disk>,
+}
+
+/// A file that any thread may drop. A request can end up with the last handle, for example after the handle cache has evicted it.
+#[derive(Debug)]
+struct OpenFile(Option<Arc<dyn DiskFile>>);
+
+impl Deref for OpenFile {
+    type Target = Arc<dyn DiskFile>;
+
+    fn deref(&self) -> &Self::Target {
+        self.0.as_ref().expect("only `drop` takes the file")
+    }
+}
+
+impl Drop for OpenFile {
+    fn drop(&mut self) {
+        close_file(self.0.take());
+    }
 }
 
 impl WatchedDisk {
@@ -34,7 +54,7 @@ impl WatchedDisk {
     fn file(&self, name: &str, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
         let is_bulk = self.bulk_files.contains(&name);
         Arc::new(WatchedFile {
-            file,
+            file: OpenFile(Some(file)),
             disk: Arc::downgrade(&self.disk),
             watchdog: Arc::clone(&self.watchdog),
             sync: if is_bulk { IoKind::Bulk } else { IoKind::Other },
@@ -129,7 +149,9 @@ impl DiskFile for WatchedFile {
     }
 
     fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> bool {
-        self.file.read_cached_at(offset, into)
+        // A miss starts the kernel's read-ahead, which waits once the queue of a hung device is full.
+        let is_read_stuck = self.watchdog.read_ticks() > 1;
+        !is_read_stuck && self.file.read_cached_at(offset, into)
     }
 
     fn write_all_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {

@@ -15,7 +15,7 @@
 
 use super::redb_file::{BLOCK_LEN, DATA_LEN, damage, to_usize, trailer};
 use crate::disk::DiskFile;
-use parking_lot::Mutex;
+use ringfort_wire::locks::Mutex;
 use std::collections::BTreeSet;
 use std::io::{self, IoSlice};
 use std::sync::Arc;

@@ -24,6 +24,8 @@ pub(crate) mod table;
 mod tables;
 
 #[cfg(test)]
+mod hang_tests;
+#[cfg(test)]
 mod model;
 #[cfg(test)]
 mod pin_tests;
@@ -197,7 +199,7 @@ pub(crate) fn inspect(disk: &dyn Disk) -> Result<Box<dyn Snapshot>, IndexError> 
         &file,
         CACHE_BYTES,
     )?);
-    Ok(Box::new(handle.begin_read()?))
+    Ok(Box::new(handle.snapshot()))
 }
 
 const LOCATION_LEN: usize = 24;

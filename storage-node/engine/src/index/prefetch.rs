@@ -38,7 +38,7 @@ impl DatabaseHandle {
             return Ok(());
         }
 
-        let snapshot = &self.begin_read()?;
+        let snapshot = &self.snapshot();
         let share = entries.len().div_ceil(AT_ONCE);
         let is_cold = |skipped| {
             let before = self.slow_reads();

@@ -19,10 +19,10 @@
 use super::aligned::AlignedFile;
 use crate::disk::DiskFile;
 use crate::disk::watchdog::is_abandoned;
-use parking_lot::{Condvar, Mutex};
 use redb::StorageBackend;
 use ringfort_wire::blocking::wait_in_place;
 use ringfort_wire::crc;
+use ringfort_wire::locks::{Condvar, Mutex};
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::sync::Arc;

@@ -11,7 +11,7 @@ use super::digest;
 use super::facts::encode_fact_key;
 use super::links;
 use super::lists::ListWriter;
-use super::open_tables::OpenTables;
+use super::open_tables::{OpenTables, SharedReads};
 use super::redb_file::{
     AccessMode, FileLease, RedbFile, RedbFileReread, is_damage, is_header_whole,
 };
@@ -20,12 +20,15 @@ use super::rows::{RowTable, glance};
 use super::tables::{self, CHECKPOINT, Definition};
 use super::{IndexBatch, IndexError, LISTED_AT_ONCE, doubt};
 use crate::disk::DiskFile;
-use parking_lot::RwLock;
-use redb::{Database, DatabaseError, ReadableDatabase, StorageBackend, WriteTransaction};
+use redb::{Database, DatabaseError, StorageBackend, WriteTransaction};
+use ringfort_wire::disk_waits::is_async_worker;
 use ringfort_wire::glance::has_outbox;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+
+/// A checkpoint with fewer changes needs so few pages that freeing some first is not worth two syncs, unless the disk is full.
+const MANY_CHANGES: usize = 128;
 
 /// Runs a redb call, and turns a panic into [`IndexError::Doubt`].
 pub(super) fn fenced<T>(
@@ -57,10 +60,8 @@ pub(super) fn failed<E: Into<redb::Error>>(what: &str) -> impl Fn(E) -> IndexErr
 }
 
 pub(super) struct DatabaseHandle {
-    /// The tables that are kept open for lookups. A commit sets this to `None`, and installs new tables when it ends.
-    ///
     /// This field is declared first so that it is dropped before `database`.
-    open_tables: RwLock<Option<Arc<OpenTables>>>,
+    reads: SharedReads,
     database: Database,
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) aligned: Option<Arc<AlignedFile>>,
@@ -85,7 +86,7 @@ impl DatabaseHandle {
             open(backend, cache_bytes).map_err(|error| judge(&hold, "open", error))
         })?;
         Ok(Self {
-            open_tables: RwLock::new(Some(Arc::default())),
+            reads: SharedReads::new(&database)?,
             database,
             file,
             hold,
@@ -116,7 +117,7 @@ impl DatabaseHandle {
             open(backend, cache_bytes).map_err(failed("open"))
         })?;
         Ok(Self {
-            open_tables: RwLock::new(None),
+            reads: SharedReads::new(&database)?,
             database,
             file: Arc::clone(file),
             hold,
@@ -125,22 +126,20 @@ impl DatabaseHandle {
         })
     }
 
-    pub(super) fn begin_read(self: &Arc<Self>) -> Result<RedbSnapshot, IndexError> {
-        fenced("begin a read", || {
-            let transaction = self.database.begin_read();
-            let transaction = transaction.map_err(failed("begin a read"))?;
-            Ok(RedbSnapshot::new(transaction, Arc::clone(self)))
-        })
+    pub(super) fn snapshot(self: &Arc<Self>) -> RedbSnapshot {
+        RedbSnapshot::new(Arc::clone(self))
     }
 
-    /// Returns tables that reflect every finished commit. Use them for one lookup only, because they do not show later commits.
+    /// Returns tables that reflect every finished commit. They do not show later commits.
     pub(super) fn open_tables(&self) -> Arc<OpenTables> {
-        let shared = self.open_tables.read().clone();
-        shared.unwrap_or_default()
+        self.reads.newest()
     }
 
     /// Writes a checkpoint atomically.
     pub(super) fn write(&self, changes: &IndexBatch<'_>) -> Result<(), IndexError> {
+        if changes.table.len() >= MANY_CHANGES || !changes.with_lists {
+            self.free_replaced_pages()?;
+        }
         self.commit("checkpoint", |transaction| {
             let lists = match changes.with_lists {
                 true => ListWriter::open(transaction)?,
@@ -166,6 +165,7 @@ impl DatabaseHandle {
 
     /// See [`ListWriter::go_on`].
     pub(super) fn list_on(&self, entries: usize, has_room: bool) -> Result<bool, IndexError> {
+        self.free_replaced_pages()?;
         self.commit("list its entries", |transaction| {
             ListWriter::go_on(transaction, entries, has_room)
         })
@@ -198,13 +198,18 @@ impl DatabaseHandle {
             transaction.commit()?;
             Ok(written)
         };
-        // An open table would keep redb from freeing the pages that this commit replaces.
-        *self.open_tables.write() = None;
         let written = fenced(what, || {
+            self.reads.end_unused();
             run().map_err(|error| judge(&self.hold, what, error))
-        });
-        *self.open_tables.write() = Some(Arc::default());
-        written
+        })?;
+        self.reads.advance(&self.database)?;
+        Ok(written)
+    }
+
+    /// Frees the pages that the last commit replaced, so that the next commit can reuse them. Readers needed those pages until
+    /// that commit had ended, and redb frees pages only at the end of a commit.
+    fn free_replaced_pages(&self) -> Result<(), IndexError> {
+        self.commit("free pages", |_| Ok(()))
     }
 
     /// Closes this handle for all its users, so that the file can be reopened.
@@ -238,9 +243,9 @@ impl DatabaseHandle {
 
 impl Drop for DatabaseHandle {
     fn drop(&mut self) {
-        if self.leaves_no_trace || self.hold.access() < AccessMode::Writes {
+        if self.leaves_no_trace || self.hold.access() < AccessMode::Writes || is_async_worker() {
             // Revoke access to the file, so that redb skips its cleanup on drop. Those writes would be discarded or refused
-            // anyway.
+            // anyway, or would make an async worker wait. Every commit is durable without them.
             self.end();
         }
     }

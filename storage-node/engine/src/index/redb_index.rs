@@ -11,8 +11,8 @@ use super::rows::{RowEntry, RowTable};
 use super::{Index, IndexBatch, IndexError, Snapshot};
 use crate::disk::Disk;
 use crate::pin::remove_if_there;
-use parking_lot::{Mutex, MutexGuard, RwLock};
 use ringfort_types::id::ChunkId;
+use ringfort_wire::locks::{Mutex, MutexGuard, RwLock};
 use std::io;
 use std::sync::Arc;
 
@@ -88,7 +88,7 @@ impl RedbIndex {
     }
 
     fn read(&self) -> Result<RedbSnapshot, IndexError> {
-        self.handle_to_read()?.begin_read()
+        Ok(self.handle_to_read()?.snapshot())
     }
 
     fn begin_renewal(&self) -> Result<IndexRewrite, IndexError> {
@@ -175,12 +175,12 @@ impl Index for RedbIndex {
 
     fn row(&self, table: RowTable, key: &[u8]) -> Result<Option<RowEntry>, IndexError> {
         let handle = self.handle_to_read()?;
-        handle.open_tables().row(&handle, table, key)
+        handle.open_tables().row(table, key)
     }
 
     fn chunk(&self, id: ChunkId) -> Result<Option<ChunkEntry>, IndexError> {
         let handle = self.handle_to_read()?;
-        handle.open_tables().chunk(&handle, id)
+        handle.open_tables().chunk(id)
     }
 
     fn reopen_if_failed(&self) -> Result<(), IndexError> {
@@ -204,9 +204,9 @@ impl Index for RedbIndex {
     fn reread(&self) -> Result<Box<dyn Snapshot>, IndexError> {
         let _writing = self.writing.lock();
         let handle = self.handle_to_write()?;
-        let held = handle.begin_read()?;
+        let held = handle.snapshot();
         let reread = Arc::new(handle.reread(self.cache_bytes)?);
-        Ok(Box::new(reread.begin_read()?.holding(held)))
+        Ok(Box::new(reread.snapshot().holding(held)))
     }
 
     fn write(&self, changes: &IndexBatch<'_>) -> Result<(), IndexError> {

@@ -6,13 +6,13 @@ use super::digest::Digest;
 use super::facts::{CheckpointFacts, FactEntry, SegmentEntry, decode_fact_key};
 use super::links::LinkKey;
 use super::lists::{self, BuildProgress, Leaf, LeafEntry, PROGRESS};
+use super::open_tables::OpenTables;
 use super::redb_handle::{DatabaseHandle, failed, fenced};
 use super::rows::{RowEntry, RowTable};
 use super::sums::{self, StoredSums};
 use super::tables::{self, CHECKPOINT, Definition};
 use super::{IndexError, RowList, RowRange, Snapshot, doubt, strip_checksum};
 use crate::segment::record_format::FactKey;
-use redb::{ReadTransaction, TableError};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
 use ringfort_types::id::ChunkId;
@@ -20,9 +20,9 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// A redb read transaction. It keeps its handle alive, because dropping a database ends all its reads.
+/// A share in a redb read transaction. It keeps its handle alive, because dropping a database ends all its reads.
 pub(super) struct RedbSnapshot {
-    transaction: ReadTransaction,
+    tables: Arc<OpenTables>,
     handle: Arc<DatabaseHandle>,
     /// A matching snapshot in the main redb instance, held so that the main instance does not overwrite the pages being read.
     ///
@@ -54,9 +54,9 @@ pub(super) fn look_up<T>(
 }
 
 impl RedbSnapshot {
-    pub(super) fn new(transaction: ReadTransaction, handle: Arc<DatabaseHandle>) -> Self {
+    pub(super) fn new(handle: Arc<DatabaseHandle>) -> Self {
         Self {
-            transaction,
+            tables: handle.open_tables(),
             handle,
             held: None,
         }
@@ -67,15 +67,6 @@ impl RedbSnapshot {
         self
     }
 
-    /// Opens a table. Returns `None` if no checkpoint has created the table yet.
-    pub(super) fn table(&self, definition: Definition) -> Result<Option<ReadTable>, IndexError> {
-        match self.transaction.open_table(definition) {
-            Ok(table) => Ok(Some(table)),
-            Err(TableError::TableDoesNotExist(_)) => Ok(None),
-            Err(error) => Err(failed("open a table")(error)),
-        }
-    }
-
     pub(super) fn get<T>(
         &self,
         definition: Definition,
@@ -83,7 +74,7 @@ impl RedbSnapshot {
         decode: impl Fn(&[u8], &[u8]) -> Result<T, IndexError>,
     ) -> Result<Option<T>, IndexError> {
         fenced("read", || {
-            look_up(self.table(definition)?.as_ref(), key, decode)
+            look_up(self.tables.table(definition)?.as_ref(), key, decode)
         })
     }
 
@@ -96,7 +87,7 @@ impl RedbSnapshot {
     ) -> Result<Vec<(K, T)>, IndexError> {
         fenced("read a range", || {
             let mut found = Vec::new();
-            let Some(table) = self.table(definition)? else {
+            let Some(table) = self.tables.table(definition)? else {
                 return Ok(found);
             };
             for item in table
@@ -121,7 +112,7 @@ impl RedbSnapshot {
         fenced("read a page", || {
             let mut entries = Vec::new();
             let mut bytes = 0;
-            let Some(table) = self.table(definition)? else {
+            let Some(table) = self.tables.table(definition)? else {
                 return Ok(Page {
                     entries,
                     is_last: true,

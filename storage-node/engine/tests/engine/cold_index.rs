@@ -1,10 +1,10 @@
 //! Tests that log replay, checkpoints and compaction prefetch an uncached index, instead of waiting for one seek per page.
 
 use crate::support::*;
-use parking_lot::Mutex;
 use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_engine::disk::{Disk, DiskFile};
 use ringfort_engine::{Engine, EngineOptions, testing};
+use ringfort_wire::locks::Mutex;
 use std::collections::{HashMap, HashSet};
 use std::io::{self, IoSlice};
 use std::sync::Arc;

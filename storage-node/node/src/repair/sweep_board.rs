@@ -1,8 +1,8 @@
 //! The status of sweeps: the current one and its progress, what the last ones found, and whether one is requested.
 
 use super::sweep::SweepReport;
-use parking_lot::Mutex;
 use ringfort_jobs::report;
+use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::{Compared, RepairStatusReply};
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::Notify;

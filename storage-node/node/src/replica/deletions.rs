@@ -4,10 +4,10 @@
 //! Pending deletions and holds are only in memory, so a crash loses both. Garbage collection later finds the undeleted chunks,
 //! because each chunk records its owner. Gateways renew their holds within seconds.
 
-use parking_lot::Mutex;
 use ringfort_engine::{Engine, Mutation};
 use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::BodyOwner;
+use ringfort_wire::locks::Mutex;
 use ringfort_wire::task::{boxed, spawn_boxed};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

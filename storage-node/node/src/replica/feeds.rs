@@ -2,13 +2,13 @@
 //! changed (docs/internals/design/feed.md).
 
 use super::{DiskReplica, node_error};
-use parking_lot::Mutex;
 use ringfort_engine::{Engine, EngineError};
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::Layout;
 use ringfort_types::id::{BucketId, RowKey};
 use ringfort_wire::error::NodeError;
 use ringfort_wire::glance::outbox;
+use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::{
     ChangeMark, DiskFeeds, ListOutboxesReply, ListOutboxesRequest, PendingEvents,
 };

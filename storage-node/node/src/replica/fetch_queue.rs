@@ -2,9 +2,9 @@
 //! queue and does the fetching.
 
 use super::backlog::{QueueBacklog, owed_from};
-use parking_lot::Mutex;
 use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
+use ringfort_wire::locks::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use tokio::time::Instant;

@@ -6,7 +6,6 @@
 
 use super::slots::Shard;
 use super::{DiskReplica, check_epoch, node_error, stale_epoch};
-use parking_lot::MutexGuard;
 use ringfort_engine::compare::ScanBatch;
 use ringfort_engine::walk::{ScanCursor, WalkedRow};
 use ringfort_engine::{Commit, Mutation, StoredRow};
@@ -20,6 +19,7 @@ use ringfort_ring::register::collect::Holding;
 use ringfort_types::id::{BucketId, ChunkId, RowKey};
 use ringfort_types::manifest::{BodyOwner, ChunkOwner, ChunkRef, KeyState};
 use ringfort_wire::error::{NodeError, NodeErrorCode};
+use ringfort_wire::locks::MutexGuard;
 use ringfort_wire::message::{
     DropRowsReply, DropRowsRequest, PrepareBoundRequest, PrepareReply, RaiseFloorReply,
     RaiseFloorRequest, SurveyTombstonesReply, SurveyTombstonesRequest, TOMBSTONES_MAX,

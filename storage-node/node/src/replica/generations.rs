@@ -4,10 +4,10 @@
 //! When a request brings a higher generation, the disk at once starts refusing lower ones. It writes the new generation to its
 //! log, and only then answers the request. The log is written in order, so by then all earlier writes are durable or have failed.
 
-use parking_lot::{RwLock, RwLockReadGuard};
 use ringfort_engine::{Commit, Engine, EngineError, Mutation};
 use ringfort_ring::id::Generation;
 use ringfort_types::id::BucketId;
+use ringfort_wire::locks::{RwLock, RwLockReadGuard};
 use std::collections::HashMap;
 
 #[derive(Default)]

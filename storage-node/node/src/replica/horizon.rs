@@ -3,10 +3,10 @@
 //! Promises are kept only in memory, so a restart forgets them. To keep them even so, a restarted disk refuses all ballots up to
 //! the horizon. The horizon is recorded a second in advance, so that one fsync covers many promises.
 
-use parking_lot::Mutex;
 use ringfort_engine::{Engine, EngineError};
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::register::horizon::Horizon;
+use ringfort_wire::locks::Mutex;
 use ringfort_wire::task::spawn_boxed;
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,9 +2,9 @@
 //! all lower ones must be refused (docs/internals/design/register.md). The queue only delays replies, so correctness does not
 //! depend on it.
 
-use parking_lot::Mutex;
 use ringfort_ring::ballot::Ballot;
 use ringfort_types::id::RowKey;
+use ringfort_wire::locks::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use tokio::sync::Notify;

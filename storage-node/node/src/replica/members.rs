@@ -8,7 +8,6 @@
 //! new member could copy the partition, and miss a write that was still queued.
 
 use super::PoolSlot;
-use parking_lot::{RwLock, RwLockReadGuard};
 use ringfort_engine::partition_map::PartitionMap;
 use ringfort_engine::{Commit, Engine, EngineError, Mutation, PartitionFacts};
 use ringfort_ring::class::ChunkPlacement;
@@ -20,6 +19,7 @@ use ringfort_ring::recover::may_begin_alone;
 use ringfort_ring::restore::merges;
 use ringfort_types::id::ChunkId;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
+use ringfort_wire::locks::{RwLock, RwLockReadGuard};
 use ringfort_wire::message::SyncStatusReply;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -41,7 +41,7 @@ pub(super) struct Members {
     /// How many layouts have been applied.
     adopted: watch::Sender<u64>,
     /// Caches this disk's progress in copying partitions. The cache is valid as long as the [`Basis`] is unchanged.
-    progress: parking_lot::Mutex<Option<(Basis, Progress)>>,
+    progress: ringfort_wire::locks::Mutex<Option<(Basis, Progress)>>,
 }
 
 /// This disk's membership in one partition.

@@ -2,7 +2,6 @@
 //! as a chunk with its own id.
 
 use super::{DiskReplica, PoolSlot, RebuildQueue, check_epoch, node_error};
-use parking_lot::MutexGuard;
 use ringfort_engine::{EngineError, Mutation};
 use ringfort_ring::id::{Epoch, PartitionId};
 use ringfort_ring::piece::{Piece, PieceId};
@@ -10,6 +9,7 @@ use ringfort_ring::quorum::Replica;
 use ringfort_types::id::{BucketId, ChunkId};
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_wire::error::{NodeError, NodeErrorCode};
+use ringfort_wire::locks::MutexGuard;
 use ringfort_wire::message::{FindPiecesReply, FindPiecesRequest};
 use tokio::time::Instant;
 

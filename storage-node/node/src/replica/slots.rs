@@ -3,12 +3,12 @@
 //! Old promises are evicted to bound memory. The highest evicted ballot then counts as promised for every key without an entry.
 //! So eviction can only raise a promise, which at worst makes a writer retry.
 
-use parking_lot::{Mutex, MutexGuard};
 use ringfort_engine::EngineError;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::invariant;
 use ringfort_ring::register::acceptor::Slot;
 use ringfort_types::id::RowKey;
+use ringfort_wire::locks::{Mutex, MutexGuard};
 use std::cell::OnceCell;
 use std::collections::HashMap;
 use std::collections::hash_map::DefaultHasher;

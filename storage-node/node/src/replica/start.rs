@@ -10,10 +10,10 @@
 //! A crash between the steps is harmless. The id is still in the list, so the disk knows it at the next start.
 
 use super::live_copy::{is_live_copy, note_running};
-use parking_lot::Mutex;
 use ringfort_control::file::{self, FileError, Kind, Secrecy};
 use ringfort_control::{checksummed, disk_layout};
 use ringfort_ring::id::{BootId, Era};
+use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::{DiskFault, RestoreMark};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};

@@ -1,9 +1,9 @@
 //! Lists the background jobs and the health of a node's process, and keeps the reports of gateways in memory.
 
 use crate::node::Node;
-use parking_lot::Mutex;
 use ringfort_ring::id::NodeId;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
+use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::{
     GatewayJobs, ListJobsReply, ListProcessesReply, ProcessReport, ProcessState, ReportJobsReply,
     ReportJobsRequest,

@@ -9,6 +9,7 @@ mod health;
 mod jobs;
 mod repairs;
 mod sizes;
+mod stalls;
 mod usage;
 
 pub(crate) use jobs::GatewayReports;
@@ -51,6 +52,9 @@ impl Service for Node {
     fn handle(&self, peer: Peer, request: Request, payload: Payload) -> BoxFuture<Answer> {
         if peer == Peer::Stranger {
             let refused = NodeError::new(NodeErrorCode::Unauthorised, "only members may ask this");
+            return Box::pin(std::future::ready(Err(refused)));
+        }
+        if let Err(refused) = stalls::admit(self, &peer, &request) {
             return Box::pin(std::future::ready(Err(refused)));
         }
 

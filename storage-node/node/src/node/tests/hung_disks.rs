@@ -247,6 +247,56 @@ fn a_hung_disk_holds_few_threads_is_reported_and_returns() {
     }
 }
 
+#[test]
+fn a_stalled_disk_refuses_other_processes_long_before_it_counts_as_hung() {
+    let mut run = Run::new(0);
+    run.rig.gate.hang(WRITES, 0);
+    let engine = run.node.engines().remove(0);
+    drop(engine.submit(row(0, KEYS)));
+    run.until("the hang", || run.rig.gate.state.lock().held > 0);
+    drop(engine.submit(row(0, KEYS + 1)));
+    (0..6).for_each(|_| engine.tick());
+    assert_eq!(engine.unavailable(), None);
+
+    let gateway = || Peer::Gateway(NodeId::from_u128(9));
+    for partition in [0, 1].repeat(20) {
+        let request = draw(&mut run.random, &run.node, partition);
+        let writes = matches!(request, Request::Prepare(_) | Request::Accept(_));
+        let answer = run.node.handle(gateway(), request, Payload::new());
+        if writes && partition == 0 {
+            let _runtime = run.runtime.enter();
+            assert!(matches!(answer.now_or_never(), Some(Err(_))));
+        } else {
+            run.finish("an answer", answer).unwrap();
+        }
+    }
+}
+
+#[test]
+fn the_other_disks_are_pinned_while_one_hangs() {
+    let run = Run::new(0);
+    run.rig.gate.set_closed(true);
+    let request = Request::Pin(PinRequest::Take {
+        at_ms: 1,
+        for_ms: 60_000,
+    });
+    let answer = run
+        .node
+        .handle(Peer::Node(run.node.id()), request, Payload::new());
+    let answer = run.runtime.spawn(answer);
+    run.tick_until_reported([true, false]);
+    let (Response::Pin(reply), _) = run.finish("an answer", answer).unwrap().unwrap() else {
+        panic!("the response is of another kind");
+    };
+    assert!(
+        reply
+            .disks
+            .iter()
+            .map(|(_, pin)| pin.is_ok())
+            .eq([false, true])
+    );
+}
+
 /// A blocking lookup on a hung disk must time out by itself. An async timeout could not fire while the lookup blocks its task,
 /// and that task also runs the jobs of all other disks.
 #[test]

@@ -23,7 +23,6 @@ pub(super) mod window;
 
 use super::pools::{RebuildTotals, Rebuilder};
 use crate::replica::{DiskReplica, Learning};
-use parking_lot::Mutex;
 use ringfort_coordinator::Coordinator;
 use ringfort_jobs::{RateLimiter, report};
 use ringfort_ring::code::Code;
@@ -32,6 +31,7 @@ use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
 use ringfort_ring::quorum::{Replica, majority};
 use ringfort_types::id::Payload;
 use ringfort_wire::error::CallError;
+use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::{Call, LeafSet, SyncFactsRequest};
 use ringfort_wire::task::boxed;
 use ringfort_wire::transport::{Lane, Transport, call};

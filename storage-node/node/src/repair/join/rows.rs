@@ -9,12 +9,12 @@ use super::window::{Holder, Stretch, Wanted, Window};
 use super::{Batch, Joiner, PIECE, is_silence};
 use futures_util::future::{FutureExt as _, join_all};
 use futures_util::stream::{self, StreamExt};
-use parking_lot::Mutex;
 use ringfort_coordinator::BucketRef;
 use ringfort_engine::compare::row_order_key;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_types::id::{Payload, RowKey};
+use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::{FetchRowsRequest, FetchedRow, RecordName, ScanRowsRequest};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

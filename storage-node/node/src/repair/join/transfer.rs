@@ -4,10 +4,10 @@
 use super::window::{Holder, Stretch, Wanted, Window};
 use super::{Joiner, LISTING_COST_BYTES, PIECE};
 use futures_util::future::{BoxFuture, join_all};
-use parking_lot::Mutex;
 use ringfort_jobs::RateLimiter;
 use ringfort_ring::id::DiskId;
 use ringfort_ring::level;
+use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::LocateRequest;
 use tokio::sync::Semaphore;
 

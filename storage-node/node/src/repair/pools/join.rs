@@ -8,13 +8,13 @@ use super::rebuilder::{Inventory, PoolPartition, REBUILT_AT_ONCE, RebuildError, 
 use crate::repair::join::window::{Holder, Stretch, Wanted, Window};
 use crate::replica::Learning;
 use futures_util::future::{FutureExt as _, join_all};
-use parking_lot::Mutex;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::Layout;
 use ringfort_ring::piece::{PieceId, chunk_of};
 use ringfort_ring::quorum::Replica;
 use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
+use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::{FindPiecesReply, LeafSet, RecordName, ScanChunksRequest};
 use std::collections::BTreeMap;
 use tokio::time::Instant;

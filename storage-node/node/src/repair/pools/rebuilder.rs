@@ -5,7 +5,6 @@ use super::plan::{Source, Step, Survey};
 use crate::repair::Joiner;
 use crate::replica::DiskReplica;
 use futures_util::future::join_all;
-use parking_lot::Mutex;
 use ringfort_erasure::{CodingError, Fragment, encode, rebuild};
 use ringfort_jobs::RateLimiter;
 use ringfort_ring::code::Code;
@@ -18,6 +17,7 @@ use ringfort_types::id::{ChunkId, Payload};
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_wire::blocking::process_bytes;
 use ringfort_wire::error::{CallError, NodeErrorCode};
+use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::{
     Call, FetchChunkReply, FetchChunkRequest, FindPiecesReply, FindPiecesRequest,
 };

@@ -5,13 +5,13 @@
 use super::*;
 use crate::repair::SweepBoard;
 use crate::repair::testing::Cluster;
-use parking_lot::Mutex;
 use ringfort_coordinator::CoordinatorOptions;
 use ringfort_engine::{Mutation, testing::chunk, testing::row};
 use ringfort_ring::id::{BootId, Epoch};
 use ringfort_ring::layout::{Member, Members, Row};
 use ringfort_ring::merkle::chunk_term;
 use ringfort_wire::error::NodeError;
+use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::{Request, Response, STRIPES};
 use ringfort_wire::transport::BoxFuture;
 
