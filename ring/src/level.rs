@@ -132,6 +132,9 @@ pub const WIDE_POLICY_NAMES: Level = Level(5);
 
 /// A disk that is out can come back in (`Change::DiskIn`, `CheckDiskRequest`).
 pub const DISK_RETURNS: Level = Level(6);
+/// A recovery can merge the copies of damaged disks. An older node would misread the join epochs that ask for this, and vote
+/// without merging.
+pub const SALVAGE: Level = Level(6);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -29,6 +29,7 @@ pub mod recover;
 pub mod register;
 pub mod restore;
 pub mod revocation;
+pub mod salvage;
 pub mod section;
 pub mod slots;
 pub mod space;

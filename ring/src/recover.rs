@@ -4,7 +4,7 @@
 //! Only an operator decides that something is lost; this module never does. Partitions that still have a majority stay as they
 //! are, and ordinary moves replace their lost members. A partition without a majority continues with at most two survivors, so
 //! that every quorum includes all of them. Reads then see what either one holds, and settle differences as usual. A partition
-//! with no survivors starts empty.
+//! with no survivors starts empty. If some members are merely damaged, all copies are merged instead ([`crate::salvage`]).
 //!
 //! An erasure-coded partition keeps all its surviving disks in their positions, however few there are. Ordinary moves replace the
 //! others.
@@ -14,12 +14,13 @@
 
 use crate::assign::desired_rows;
 use crate::control::ControlSets;
-use crate::id::{Epoch, Era, NodeId, PartitionId};
+use crate::id::{DiskId, Epoch, Era, NodeId, PartitionId};
 use crate::layout::{DiskStanding, Layout, LayoutError, Member, Members, NodeStanding, Row};
 use crate::pool::PoolState;
 use crate::quorum::{Replica, Verdict, majority};
 use crate::restore::merges;
-use alloc::collections::BTreeSet;
+use crate::{level, salvage};
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -99,16 +100,20 @@ pub(crate) fn is_given_up(layout: &Layout, member: &Member) -> bool {
     disk.is_some_and(crate::layout::DiskEntry::is_given_up)
 }
 
-/// The nodes and disks that an operator declares permanently lost in `unsafe-recover`.
+/// The nodes and disks that an operator declares permanently lost in `unsafe-recover`, and what the others report.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Loss {
     /// Nodes, with all their disks.
     pub nodes: BTreeSet<NodeId>,
     /// Single disks.
-    pub disks: BTreeSet<crate::id::DiskId>,
+    pub disks: BTreeSet<DiskId>,
     /// Replicas that may no longer vote because they lost state (docs/internals/design/moves.md). A recovery uses their data only
     /// if the partition cannot continue without them.
     pub unwell: BTreeSet<(PartitionId, Replica)>,
+    /// Disks that work. A recovery takes those that are out back in, unless an earlier recovery gave them up.
+    pub serving: BTreeSet<DiskId>,
+    /// When each disk last joined each partition, by its own account. Only a salvage needs this.
+    pub joined: BTreeMap<DiskId, Vec<Epoch>>,
 }
 
 /// What the surviving nodes report about their ability to vote on layout changes.
@@ -137,6 +142,9 @@ pub enum Fate {
     ///
     /// Any data that was not copied yet is lost. That may be the whole partition.
     Newcomers(usize),
+    /// Too few members are intact, so the partition continues with what the damaged members hold too. A write is lost if no
+    /// remaining member can read it.
+    Salvaged,
     /// No replica is left: the partition starts empty.
     Empty,
     /// The partition is erasure-coded, and only this number of members survives: too few to decode a chunk. A chunk is lost
@@ -165,9 +173,28 @@ impl Loss {
             return true;
         };
         let node = layout.nodes.get(usize::from(entry.node));
+        let may_return = self.serving.contains(&entry.id) && !begins_empty(entry.given_up);
         self.disks.contains(&entry.id)
-            || entry.standing == DiskStanding::Out
+            || (entry.standing == DiskStanding::Out && !may_return)
             || node.is_none_or(|node| self.nodes.contains(&node.id))
+    }
+
+    /// Whether a member may no longer vote: its node reports so, or the layout has given the replica up. The layout does that, for
+    /// example, after a disk is rolled back to a backup.
+    pub(crate) fn has_ended(
+        &self,
+        layout: &Layout,
+        partition: PartitionId,
+        member: &Member,
+    ) -> bool {
+        let entry = layout.disks.get(usize::from(member.disk));
+        entry.is_none_or(|entry| {
+            let replica = Replica {
+                disk: entry.id,
+                joined: member.joined,
+            };
+            member.joined <= entry.given_up || self.unwell.contains(&(partition, replica))
+        })
     }
 
     /// Whether the layout can still be changed by a normal vote after this loss.
@@ -269,6 +296,8 @@ pub fn recover(
             disk.standing = DiskStanding::Out;
             // Give up all of the disk's replicas, even in unchanged partitions, so that it cannot vote if it comes back.
             disk.given_up = Epoch(version);
+        } else {
+            disk.standing = DiskStanding::In;
         }
     }
     set_control(&mut next, loss, control)?;
@@ -294,7 +323,7 @@ pub fn recover(
                     }
                 }
             }
-            Fate::Untouched | Fate::TurnedBack => {}
+            Fate::Untouched | Fate::TurnedBack | Fate::Salvaged => {}
         }
         fates.push(fate);
     }
@@ -350,22 +379,8 @@ fn judge(
     members: &Members,
     version: u64,
 ) -> (Fate, Option<Members>) {
-    let is_unwell = |member: &Member| {
-        let (Ok(number), Some(entry)) = (
-            u32::try_from(at),
-            layout.disks.get(usize::from(member.disk)),
-        ) else {
-            return true;
-        };
-        let replica = Replica {
-            disk: entry.id,
-            joined: member.joined,
-        };
-        // A replica is unusable if its node reports so, or if the layout has given the replica up. The layout does that, for
-        // example, after a disk is rolled back to a backup.
-        let has_given_up = member.joined <= entry.given_up;
-        has_given_up || loss.unwell.contains(&(PartitionId(number), replica))
-    };
+    let partition = PartitionId(u32::try_from(at).unwrap_or(u32::MAX));
+    let is_unwell = |member: &Member| loss.has_ended(layout, partition, member);
     let is_there = |member: &&Member| !loss.takes_disk(layout, member.disk);
     let left = |set: &[Member]| -> Vec<Member> {
         let left = set.iter().filter(is_there).filter(|one| !is_unwell(one));
@@ -375,13 +390,22 @@ fn judge(
     let (old, new) = members.sets();
     let old_left = left(old);
     let new_left = left(new);
-    let partition = PartitionId(u32::try_from(at).unwrap_or(u32::MAX));
     if layout.pool_of(partition).is_some() {
         if old_left.len() >= layout.sources_min(partition, old) {
             return (Fate::Untouched, None);
         }
         let members = renewed(old, new, version, |it| is_there(&it) && is_unwell(it));
-        return (Fate::Fragments(old_left.len()), Some(members));
+        let readable = old
+            .iter()
+            .filter(|it| salvage::is_readable(layout, loss, it));
+        return match readable.count() >= layout.sources_min(partition, old) {
+            true => (Fate::Salvaged, Some(members)),
+            false => (Fate::Fragments(old_left.len()), Some(members)),
+        };
+    }
+    if layout.level >= level::SALVAGE && salvage::is_stranded(layout, loss, partition) {
+        let members = salvage::members(layout, loss, partition, version);
+        return (Fate::Salvaged, Some(Members::Stable(members)));
     }
 
     let has_old = old_left.len() >= majority(old.len());

@@ -4,6 +4,7 @@ use super::*;
 use crate::control::check_successor;
 use crate::id::{ClusterId, DiskId};
 use crate::layout::{DiskEntry, NodeEntry};
+use crate::salvage::CopyState::{self, Damaged, Intact, Partial};
 use alloc::collections::BTreeMap;
 use alloc::vec;
 
@@ -300,6 +301,7 @@ fn whatever_is_lost_each_row_can_decide_or_is_untouched() {
                 Fate::Survivors(_) => "survivors",
                 Fate::Newcomers(_) => "newcomers",
                 Fate::Empty => "empty",
+                Fate::Salvaged => unreachable!("no member is damaged"),
                 Fate::Fragments(_) => unreachable!("these layouts have no pool"),
             })
             .or_default() += 1;
@@ -347,4 +349,114 @@ fn only_a_full_later_copy_casts_doubt_and_only_until_a_member_has_merged() {
             "{copies:?}"
         );
     }
+}
+
+/// Recovers one partition whose first members on the `damaged` disks have ended their identities. Returns its merging members.
+fn salvaged(mut layout: Layout, damaged: &[u16], mut loss: Loss) -> Vec<(u16, CopyState)> {
+    layout.level = level::SALVAGE;
+    let ended = layout.replicas_of(stable(damaged).sets().0).into_iter();
+    loss.unwell = ended.map(|it| (PartitionId(0), it)).collect();
+    let recovery = recover(&layout, Era(1), &loss, None).unwrap();
+    let members = recovery.layout.rows[0].holders();
+    let merging =
+        Vec::from_iter(members.filter_map(|it| Some((it.disk, CopyState::of(it.joined)?))));
+    assert_eq!(recovery.fates == [Fate::Salvaged], !merging.is_empty());
+    merging
+}
+
+#[test]
+fn damaged_members_are_merged_unless_an_intact_majority_can_refill_them() {
+    let three = || layout(vec![stable(&[0, 1, 2])]);
+    assert_eq!(salvaged(three(), &[0], lost(&[])), []);
+    assert_eq!(salvaged(three(), &[], lost(&[0, 1])), []);
+    assert_eq!(
+        salvaged(three(), &[0, 1], lost(&[])),
+        [(0, Damaged), (1, Damaged), (2, Intact)]
+    );
+    assert_eq!(
+        salvaged(three(), &[0], lost(&[1])),
+        [(0, Damaged), (2, Intact)]
+    );
+    assert_eq!(
+        salvaged(layout(vec![stable(&[0])]), &[0], lost(&[])),
+        [(0, Damaged)]
+    );
+
+    let mut with_old_copy = three();
+    with_old_copy.disks[1].given_up = Epoch(6);
+    assert_eq!(
+        salvaged(with_old_copy, &[0, 1], lost(&[])),
+        [(0, Damaged), (2, Intact)]
+    );
+}
+
+#[test]
+fn a_new_member_is_merged_only_once_it_has_joined() {
+    let check = |new_disk: u16, joined: u64, wanted: &[(u16, CopyState)]| {
+        let old = vec![member(0), member(1), member(2)];
+        let mut new = old.clone();
+        new[0] = Member {
+            disk: new_disk,
+            joined: Epoch(5),
+        };
+        let mut loss = lost(&[]);
+        loss.joined.insert(disk(new_disk), vec![Epoch(joined)]);
+        let moving = layout(vec![Members::Joint { old, new }]);
+        assert_eq!(salvaged(moving, &[0, 1], loss), wanted);
+    };
+    check(3, 1, &[(0, Damaged), (1, Damaged), (2, Intact)]);
+    check(
+        3,
+        5,
+        &[(0, Damaged), (1, Damaged), (2, Intact), (3, Partial)],
+    );
+    // Disk 0 is being refilled in place.
+    check(0, 1, &[(0, Damaged), (1, Damaged), (2, Intact)]);
+    check(0, 5, &[(0, Partial), (1, Damaged), (2, Intact)]);
+}
+
+#[test]
+fn a_key_that_no_intact_member_holds_below_a_floor_is_suspect() {
+    let at = |ms| crate::ballot::Ballot::last_at(crate::hlc::Timestamp::from_ms(ms));
+    // The first disk holds a key of time 10, and the second lacks it.
+    for (states, floors, has_merged, is_suspect) in [
+        ([Damaged, Intact], [20, 20], false, true),
+        ([Damaged, Damaged], [5, 20], false, true),
+        ([Damaged, Intact], [20, 9], false, false),
+        ([Intact, Damaged], [5, 20], false, false),
+        ([Damaged, Partial], [5, 20], false, false),
+        ([Damaged, Intact], [5, 20], true, false),
+    ] {
+        let members = [0_u16, 1].map(|it| Replica {
+            disk: disk(it),
+            joined: Epoch(VERSIONS_OF_AN_ERA - states[usize::from(it)] as u64),
+        });
+        let copies = [0, 1].map(|it| crate::restore::PartitionCopy {
+            disk: members[it].disk,
+            joined: if has_merged && it == 1 {
+                members[it].joined
+            } else {
+                Epoch(1)
+            },
+            floor: at(floors[it]),
+            past: None,
+        });
+        let found = salvage::may_hide_deletion(&members, &copies, &[(at(10), disk(0))]);
+        assert_eq!(found, is_suspect, "{states:?} {floors:?}");
+    }
+}
+
+#[test]
+fn a_disk_that_is_out_but_serves_is_taken_back_unless_it_was_given_up() {
+    let mut layout = layout(vec![stable(&[0, 1, 2])]);
+    layout.disks[1].standing = DiskStanding::Out;
+    let mut loss = lost(&[2]);
+    let given_up = recover(&layout, Era(1), &loss, None).unwrap().layout;
+    loss.serving = [disk(0), disk(1)].into();
+
+    let kept = recover(&layout, Era(1), &loss, None).unwrap();
+    assert_eq!(kept.fates, [Fate::Untouched]);
+    assert!(kept.layout.takes_part(&member(1)));
+    let again = recover(&given_up, Era(2), &loss, None).unwrap();
+    assert_eq!(again.layout.disks[1].standing, DiskStanding::Out);
 }

@@ -6,6 +6,7 @@ use crate::layout::{Layout, LayoutError, Member, Members};
 use crate::level;
 use crate::quorum::{Replica, majority};
 use crate::recover::{Loss, Recovery, begins_empty, recover};
+use crate::salvage::CopyState;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
@@ -26,15 +27,15 @@ pub fn earliest_era(now_ms: u64) -> Era {
     Era(u32::try_from(minutes).unwrap_or(u32::MAX / 2))
 }
 
-/// Whether `joined` marks a member that was restored from a backup. Such a member must merge the partition's data from all
-/// restored disks before it votes.
+/// Whether `joined` marks a member that must merge the partition's copies before it votes, after a restore or a
+/// [salvage](crate::salvage).
 ///
 /// A restore that creates layout version `v` marks its members by setting `joined` to `v - 2`.
 pub fn merges(joined: Epoch) -> bool {
-    begins_empty(Epoch(joined.0.saturating_add(2)))
+    begins_empty(Epoch(joined.0.saturating_add(2))) || CopyState::of(joined).is_some()
 }
 
-/// Whether any partition has a member that was put there by a restore from backups.
+/// Whether any partition has a member that was put there by a restore from backups, or by a salvage.
 pub fn is_restored(layout: &Layout) -> bool {
     let mut members = layout.rows.iter().flat_map(|row| row.deciders());
     members.any(|member| merges(member.joined))

@@ -29,6 +29,7 @@ use crate::folder::{self, RootKey, admin_token, first_key, leading_slash};
 use crate::input::ranges;
 use crate::listen::s3::gateway_ready;
 use crate::listen::{ReadinessCheck, check_distinct, or_loopback};
+use crate::member::recovery::has_lost_replicas;
 use crate::member::removed;
 use crate::run_as;
 use crate::secrets::GivenKeys;
@@ -268,13 +269,10 @@ impl ProcessKind for ServerProcess {
             let disks = store.map_or_else(|| disks_of(data), |it| Ok(it.disks().to_vec()))?;
             spawn_boxed(restored::finish(recover, disks));
         }
-        match store {
-            Some(store) => {
-                parts.join_tokens.get_or_insert_with(network::no_tokens);
-                self.keep_copies(&store.disks()[1..], process, &parts, &layouts);
-            }
-            // Only a store can be joined or recovered.
-            None => parts.recovery = None,
+        // Only a store can be joined.
+        if let Some(store) = store {
+            parts.join_tokens.get_or_insert_with(network::no_tokens);
+            self.keep_copies(&store.disks()[1..], process, &parts, &layouts);
         }
         let ready = server_ready(&parts.gateway, &self.is_serving);
         parts.ready = removed::unless_revoked(&layouts, ids[0], ready);
@@ -327,7 +325,7 @@ impl ProcessKind for ServerProcess {
             key: unless_deleted(gateway, self.key.as_ref()).await.as_ref(),
             has_key_file: folder::root_key_path(data).exists(),
             full_below: full_below(&parts.nodes),
-            why_unready: master_key_wait(gateway).await,
+            why_unready: damage_notice(parts).or(master_key_wait(gateway).await),
             replicas: gateway
                 .coordinator()
                 .layout()
@@ -409,6 +407,14 @@ fn server_ready(gateway: &Arc<Gateway>, is_serving: &Arc<AtomicBool>) -> Readine
             Box::pin(std::future::ready((false, reason)))
         }
     })
+}
+
+/// What to say instead of "ready" if a disk has lost replicas.
+fn damage_notice(parts: &Parts) -> Option<String> {
+    let layout = parts.gateway.coordinator().layout()?;
+    let is_damaged = parts.nodes.iter().any(|it| has_lost_replicas(it, &layout));
+    let is_down = is_damaged && !parts.gateway.coordinator().readiness().is_ready;
+    is_down.then(|| "a disk is damaged: `ringfort doctor` says what to do".to_owned())
 }
 
 /// Why the gateway still waits for the master key, after a moment to load it.

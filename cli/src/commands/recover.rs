@@ -17,7 +17,7 @@ use std::io::IsTerminal;
 /// left (--admin-endpoint is its --admin-listen).
 #[derive(Args)]
 pub(crate) struct RecoverArgs {
-    /// A node with its disks, or a disk, that is lost for good (repeatable); none if only the control set or a storage class is stuck
+    /// A node with its disks, or a disk, that is lost for good (repeatable); none if disks are only damaged, or the control set or a storage class is stuck
     #[arg(long, value_name = "NODE|DISK")]
     give_up: Vec<String>,
     /// The new control set, if the old one has lost its majority: 1, 3 or 5 nodes, separated by commas [default: as many
@@ -141,6 +141,7 @@ fn print_restore(plan: &RecoveryPlan, report: &RestoreReport) {
     say("Later writes are LOST, and later deletions and revocations are undone. The original nodes must stay stopped.".into());
     (report.warnings.iter()).for_each(|it| say(format!("Warning: {it}.")));
     (plan.given_up.iter()).for_each(|it| say(format!("Given up for good: {it}")));
+    disk_lines(plan).into_iter().for_each(say);
     (plan.codes_retired.iter()).for_each(|it| say(format!("The code of {it} is turned off.")));
     (plan.obstacles.iter()).for_each(|it| say(format!("Problem: {it}")));
 }
@@ -148,7 +149,8 @@ fn print_restore(plan: &RecoveryPlan, report: &RestoreReport) {
 /// What an operator has to know first, line by line.
 fn warnings(plan: &RecoveryPlan) -> Vec<String> {
     let given_up = match plan.given_up.is_empty() {
-        true => "nothing".to_owned(),
+        true if plan.disks_given_up.is_empty() => "nothing".to_owned(),
+        true => "the disks below".to_owned(),
         false => plan.given_up.join(", "),
     };
     let mut lines = vec![
@@ -168,6 +170,7 @@ fn warnings(plan: &RecoveryPlan) -> Vec<String> {
             plan.control.join(", ")
         ),
     });
+    lines.extend(disk_lines(plan));
     if plan.resumes {
         lines.push("This finishes a recovery that was started before.".to_owned());
     }
@@ -181,6 +184,7 @@ fn warnings(plan: &RecoveryPlan) -> Vec<String> {
             ""
         }
     ));
+    lines.extend(salvage_lines(plan));
     for count in &plan.survivors {
         lines.push(format!(
             "{} partitions have {} of {} replicas left, and continue with what these have.",
@@ -247,6 +251,36 @@ fn warnings(plan: &RecoveryPlan) -> Vec<String> {
     for obstacle in &plan.obstacles {
         lines.push(format!("Problem: {obstacle}"));
     }
+    lines
+}
+
+fn disk_lines(plan: &RecoveryPlan) -> Vec<String> {
+    let given_up = plan.disks_given_up.iter();
+    let given_up = given_up.map(|it| format!("Disk {it} is given up for good."));
+    let back = plan.disks_taken_back.iter();
+    let back = back.map(|it| format!("Disk {it} is out but works, so it is taken back in."));
+    given_up.chain(back).collect()
+}
+
+fn salvage_lines(plan: &RecoveryPlan) -> Vec<String> {
+    let mut lines = Vec::new();
+    if plan.salvaged > 0 {
+        lines.push(format!(
+            "{} partitions have too few intact replicas, and are merged from all copies, damaged ones too:",
+            plan.salvaged
+        ));
+    }
+    lines.extend(plan.salvage_warnings.iter().map(|it| format!("  - {it}")));
+    if !plan.access_keys.is_empty() {
+        lines.push(
+            "These access keys may work afterwards. Delete any that you had revoked:".to_owned(),
+        );
+    }
+    lines.extend(
+        plan.access_keys
+            .iter()
+            .map(|it| format!("  {}", printable(it))),
+    );
     lines
 }
 

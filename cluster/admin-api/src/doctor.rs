@@ -27,6 +27,7 @@ mod roles;
 mod serving;
 mod site;
 mod snapshots;
+mod stranded;
 mod tiers;
 mod verdict;
 
@@ -34,6 +35,7 @@ pub(crate) use cluster::quorum_obstacle;
 pub use log::{AUDIT_JOB, LOG_JOB};
 pub(crate) use nodes::COMES_BACK_IN;
 pub use serving::with_own_clock;
+pub use stranded::Stranded;
 pub use verdict::{SECOND_LOOK, conclude, confirmed};
 
 use crate::claim::{Claim, ClaimKind};

@@ -59,6 +59,21 @@ pub struct RecoveryPlan {
     pub version: u64,
     /// Names of what is given up.
     pub given_up: Vec<String>,
+    /// Every disk that is given up, as `NODE/DISK`, whether or not the request names it.
+    #[serde(default)]
+    pub disks_given_up: Vec<String>,
+    /// The disks that are out but serve, and are taken back in.
+    #[serde(default)]
+    pub disks_taken_back: Vec<String>,
+    /// The partitions with too few intact members, which continue with what damaged disks hold too.
+    #[serde(default)]
+    pub salvaged: u64,
+    /// What the damage may have cost in those partitions, in words.
+    #[serde(default)]
+    pub salvage_warnings: Vec<String>,
+    /// If the partition of the access keys is among them: the ids of all keys that may work afterwards.
+    #[serde(default)]
+    pub access_keys: Vec<String>,
     /// Whether the control set decides; else every node that is left has to take it.
     pub is_by_control: bool,
     /// Who decides the layout afterwards.

@@ -7,12 +7,13 @@
 
 mod copies;
 mod outlook;
+mod salvage;
 
 use crate::layout_store::LayoutStore;
 use crate::plane::ControlPlane;
 use ringfort_ring::control::place;
 use ringfort_ring::id::{DiskId, Era, NodeId};
-use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
+use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeStanding};
 use ringfort_ring::recover::{Fate, Loss, Recovery, recover};
 use ringfort_types::id::Payload;
 use ringfort_wire::environment::Environment;
@@ -68,8 +69,33 @@ pub struct RecoveryForecast {
     pub resumes: bool,
     /// What the disks say of their restore.
     pub copies: copies::Copies,
+    /// If damaged copies of the catalog are merged: the ids of all access keys that may work afterwards.
+    pub access_keys: Vec<String>,
     /// Era and version of the layout that the recovery was made from.
     made_from: (Era, u64),
+}
+
+impl RecoveryForecast {
+    /// Every disk that the recovery gives up, as `NODE/DISK`. That includes disks that are out, although nobody has named them.
+    #[must_use]
+    pub fn disks_given_up(&self) -> Vec<String> {
+        self.disks_that_become(DiskEntry::is_given_up)
+    }
+
+    /// The disks that are out but serve, and that the recovery takes back in.
+    #[must_use]
+    pub fn disks_taken_back(&self) -> Vec<String> {
+        self.disks_that_become(|it| it.standing == DiskStanding::In)
+    }
+
+    fn disks_that_become(&self, is_so: impl Fn(&DiskEntry) -> bool) -> Vec<String> {
+        let changed = self.base.disks.iter().filter_map(|before| {
+            let (_, after) = self.recovery.layout.disk(before.id)?;
+            let node = &self.base.node_of(before.id)?.name;
+            (is_so(after) && !is_so(before)).then(|| format!("{node}/{}", before.id))
+        });
+        changed.collect()
+    }
 }
 
 /// A recovery that is in effect.
@@ -115,6 +141,15 @@ impl Recoverer {
             false => self.have_taken(&outlook, wanted).await?,
         };
         let mut what = vec![in_words(&outlook, wanted)];
+        for (disks, fate) in [
+            (outlook.disks_given_up(), "given up"),
+            (outlook.disks_taken_back(), "taken back in"),
+        ] {
+            if !disks.is_empty() {
+                what.push(format!("disks {fate}: {}", disks.join(", ")));
+            }
+        }
+        what.extend(outlook.salvage_warnings());
         if wanted.is_restore {
             what.extend(crate::restored::warnings(&outlook.base, &outlook.marks()));
         }
@@ -270,7 +305,15 @@ fn in_words(outlook: &RecoveryForecast, wanted: &RecoveryOptions) -> String {
     let disks = wanted.disks.iter().map(|disk| format!("disk {disk}"));
     let mut given_up: Vec<String> = nodes.chain(disks).collect();
     if given_up.is_empty() {
-        given_up.push("nothing".to_owned());
+        let has_any = !outlook.disks_given_up().is_empty();
+        given_up.push(
+            if has_any {
+                "only disks that were out"
+            } else {
+                "nothing"
+            }
+            .to_owned(),
+        );
     }
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for fate in &outlook.recovery.fates {
@@ -282,6 +325,7 @@ fn in_words(outlook: &RecoveryForecast, wanted: &RecoveryOptions) -> String {
             Fate::Survivors(_) => "continue with two survivors",
             Fate::Newcomers(_) => "continue with what had been copied",
             Fate::Fragments(_) => "have too few fragments left",
+            Fate::Salvaged => "are merged from all copies, damaged ones too",
             Fate::Empty => "had no survivor and start empty",
         };
         *counts.entry(kind).or_default() += 1;

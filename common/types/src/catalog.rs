@@ -7,6 +7,9 @@ use ringfort_ring::id::{Era, Generation};
 /// The prefix of the keys of bucket registers in the system bucket.
 pub const BUCKET_PREFIX: &str = "bucket/";
 
+/// The prefix of the registers of access keys.
+pub const KEY_PREFIX: &str = "key/";
+
 /// The prefix of the keys of feed registers. Each register begins like the record of its bucket.
 pub const FEED_PREFIX: &str = "feed/";
 
@@ -18,7 +21,7 @@ pub const UNCONFIRMED_PREFIX: &str = "unconfirmed/";
 pub fn set_aside(row: &RowKey) -> Option<RowKey> {
     let name = row.key.as_str();
     let is_role = name.starts_with("identity/") && name.split('/').nth(2) == Some("role");
-    let is_credential = is_role || name.starts_with("key/") || name == "secret/site";
+    let is_credential = is_role || name.starts_with(KEY_PREFIX) || name == "secret/site";
     let key = ObjectKey::parse(format!("{UNCONFIRMED_PREFIX}{name}"))?;
     (is_credential && row.bucket == BucketId::SYSTEM).then(|| RowKey::object(row.bucket, key))
 }

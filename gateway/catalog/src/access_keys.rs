@@ -11,7 +11,7 @@ use ringfort_kms::KmsError;
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
 
-pub(super) const PREFIX: &str = "key/";
+pub(super) const PREFIX: &str = ringfort_types::catalog::KEY_PREFIX;
 
 impl Catalog {
     /// Creates an access key. Repeating the call with the same id and secret returns the same key, so a retry is safe.

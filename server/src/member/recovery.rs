@@ -1,20 +1,23 @@
 //! The node's side of `ringfort unsafe-recover`.
 
+use ringfort_admin_api::doctor::Stranded;
 use ringfort_admin_api::recovery::{
     RecoveryDone, RecoveryEntry, RecoveryHistory, RecoveryPlan, RecoveryRequest, RestoreReport,
     SurvivorCount,
 };
-use ringfort_admin_server::Recover;
+use ringfort_admin_server::{Recover, find_stranded};
 use ringfort_catalog::{Catalog, CatalogError};
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_control::recover::{Recoverer, RecoveryForecast, RecoveryOptions, name};
 use ringfort_control::recovery::RecoveryStore;
 use ringfort_control::restored::{short_partitions, warnings};
+use ringfort_coordinator::Coordinator;
 use ringfort_ring::id::{NodeId, PartitionId, Shard};
 use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_ring::placement::partition_of_shard;
 use ringfort_ring::recover::Fate;
 use ringfort_ring::restore::is_restored;
+use ringfort_storage_node::node::Node;
 use ringfort_types::catalog::set_aside;
 use ringfort_types::id::BucketId;
 use ringfort_wire::message::{RecoveryAccount, RestoreMark};
@@ -98,6 +101,45 @@ pub(crate) async fn raise_after_restores(catalog: Catalog, layouts: Arc<LayoutSt
     }
 }
 
+/// Logs the command that helps if a damaged disk of these nodes leaves partitions without a majority. Each start of a disk changes
+/// the layout, so this sleeps until then unless a disk is damaged.
+pub(crate) async fn report_stranded(
+    coordinator: Arc<Coordinator>,
+    nodes: Vec<Arc<Node>>,
+    layouts: Arc<LayoutStore>,
+) {
+    let mut changes = layouts.subscribe();
+    loop {
+        while let Some(layout) = layouts.current()
+            && nodes.iter().any(|it| has_lost_replicas(it, &layout))
+        {
+            let stranded = find_stranded(&coordinator, &layout).await;
+            // A missing disk may only be slow to start.
+            if let Some(Stranded { finding, .. }) = stranded.filter(|it| it.missing.is_empty()) {
+                return tracing::error!("{} {}", finding.what, finding.remedy);
+            }
+            tokio::time::sleep(Duration::from_secs(2)).await;
+        }
+        if changes.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Whether the layout still wants a replica that a disk of this node has lost.
+pub(crate) fn has_lost_replicas(node: &Node, layout: &Layout) -> bool {
+    node.engines().iter().any(|engine| {
+        let own = layout.disk(engine.disk_id()).map(|(at, _)| at);
+        (0..).map(PartitionId).zip(&layout.rows).any(|(id, row)| {
+            let member = row
+                .wanted()
+                .iter()
+                .find(|it| Some(usize::from(it.disk)) == own);
+            member.is_some_and(|it| engine.lost_up_to(id) >= Some(it.joined))
+        })
+    })
+}
+
 async fn restore_report(
     outlook: &RecoveryForecast,
     catalog: &Catalog,
@@ -173,11 +215,12 @@ fn plan_of(outlook: &RecoveryForecast, wanted: &RecoveryRequest) -> RecoveryPlan
             Fate::Newcomers(_) => newcomers += 1,
             Fate::Fragments(_) => too_few_fragments += 1,
             Fate::Empty => empty.push(number),
-            Fate::Untouched | Fate::TurnedBack => {}
+            Fate::Untouched | Fate::TurnedBack | Fate::Salvaged => {}
         }
     }
     let short = (0..).map(PartitionId).zip(fates);
-    let short = short.filter(|(_, fate)| !matches!(fate, Fate::Untouched | Fate::TurnedBack));
+    let short = short
+        .filter(|(_, fate)| !matches!(fate, Fate::Untouched | Fate::TurnedBack | Fate::Salvaged));
     // `None` stands for the standard partitions.
     let class_name = |at| {
         let of_pool = base.pool_of(at).map(|pool| pool.class_name());
@@ -191,7 +234,13 @@ fn plan_of(outlook: &RecoveryForecast, wanted: &RecoveryRequest) -> RecoveryPlan
         .filter(|(was, is)| was.state != is.state);
     RecoveryPlan {
         classes: classes.iter().flatten().map(ToString::to_string).collect(),
-        are_keys_kept: !classes.contains(&None),
+        are_keys_kept: !classes.contains(&None)
+            && outlook.salvaged().all(|it| class_name(it).is_some()),
+        disks_given_up: outlook.disks_given_up(),
+        disks_taken_back: outlook.disks_taken_back(),
+        salvaged: count(Fate::Salvaged),
+        salvage_warnings: outlook.salvage_warnings(),
+        access_keys: outlook.access_keys.clone(),
         too_few_fragments,
         codes_retired: retired
             .map(|(pool, _)| pool.class_name().to_owned())
@@ -233,6 +282,7 @@ fn describe_system_bucket(base: &Layout, fates: &[Fate]) -> String {
         Some(Fate::Survivors(_)) => {
             "kept as the remaining replicas have them; the newest changes may be lost".to_owned()
         }
+        Some(Fate::Salvaged) => "kept, except for what only damaged records held".to_owned(),
         Some(Fate::Newcomers(_)) => {
             "only what had been copied is left, and much may be LOST: check them, and restore them from a backup (`ringfort \
              backup restore`)"

@@ -6,7 +6,7 @@ use crate::folder::admin_token;
 use crate::listen::ReservedListener;
 use crate::machine::MACHINE;
 use crate::member::join_tokens::{claim_token, is_claimed, join_tokens};
-use crate::member::recovery::{NodeRecovery, raise_after_restores};
+use crate::member::recovery::{NodeRecovery, raise_after_restores, report_stranded};
 use crate::member::{self, Connections};
 use crate::settings::storage::StorageSettings;
 use ringfort_catalog::Catalog;
@@ -103,6 +103,12 @@ pub(crate) async fn start(
             .connections
             .follow_addresses(runner, layouts, &network.peers);
     }
+    let coordinator = Arc::clone(assembly.coordinator());
+    spawn_boxed(report_stranded(
+        coordinator,
+        parts.nodes.clone(),
+        Arc::clone(layouts),
+    ));
     for job in jobs.into_iter().chain(assembly.jobs(stops)) {
         spawn_boxed(job);
     }

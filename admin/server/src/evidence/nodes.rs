@@ -1,6 +1,7 @@
 //! The cluster's health: what the conductor sees, what nodes measure, and the conclusions drawn from both.
 
 use super::bad_disks::bad_disks;
+use ringfort_admin_api::doctor::Stranded;
 use ringfort_admin_api::figures::moment;
 use ringfort_admin_api::health::{ControlState, DiskHealthState, FeatureState, ReplicationState};
 use ringfort_admin_api::layout::standing_name;
@@ -17,6 +18,7 @@ use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
     ClusterHealth, ClusterHealthRequest, ControlStandingReply, ControlStandingRequest, DiskFault,
     NodeCondition, NodeHealthReply, NodeHealthRequest, PingRequest, ProcessState, ReleasesRequest,
+    SyncStatusRequest,
 };
 use ringfort_wire::release::obstacles;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +36,7 @@ pub(crate) struct Gathered {
     faults: BTreeMap<(NodeId, DiskId), DiskFault>,
     answering: Vec<NodeId>,
     standings: BTreeMap<NodeId, ControlStandingReply>,
+    stranded: Option<Stranded>,
 }
 
 struct Measured {
@@ -77,10 +80,11 @@ pub(crate) async fn gather(coordinator: &Coordinator, layout: &Layout) -> Gather
             .await;
         Some((node.id, reply.ok()?))
     });
-    let (measured, seen, standings, (processes, faults)) = tokio::join!(
+    let (measured, seen, standings, stranded, (processes, faults)) = tokio::join!(
         futures_util::future::join_all(measured),
         futures_util::future::join_all(seen),
         futures_util::future::join_all(standings),
+        find_stranded(coordinator, layout),
         coordinator.process_reports()
     );
     let standings: BTreeMap<_, _> = standings.into_iter().flatten().collect();
@@ -114,7 +118,16 @@ pub(crate) async fn gather(coordinator: &Coordinator, layout: &Layout) -> Gather
         faults,
         answering,
         standings,
+        stranded,
     }
+}
+
+/// Asks all nodes whether damaged disks have left partitions without a majority.
+pub async fn find_stranded(coordinator: &Coordinator, layout: &Layout) -> Option<Stranded> {
+    let nodes = layout.nodes.iter();
+    let asked = Vec::from_iter(nodes.map(|it| coordinator.ask_node(it.id, SyncStatusRequest {})));
+    let answers = futures_util::future::join_all(asked).await;
+    Stranded::find(layout, &Vec::from_iter(answers.into_iter().flatten()))
 }
 
 /// Whether that holds for most of the nodes that are not out.
@@ -182,6 +195,7 @@ impl Gathered {
             recovering: self.standing_so(layout, |standing| standing.taken.is_some()),
         };
         status.processes.clone_from(&self.processes);
+        status.stranded.clone_from(&self.stranded);
         status.cut_off = self.cut_off.iter().map(name).collect();
         status.bad_disks = bad_disks(&status.nodes);
         let is_new = status.is_new();
@@ -458,6 +472,7 @@ mod tests {
             faults: BTreeMap::new(),
             answering: Vec::new(),
             standings: BTreeMap::new(),
+            stranded: None,
         };
         gathered.waits_for(&layout).unwrap_or_default()
     }

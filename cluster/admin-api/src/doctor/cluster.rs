@@ -6,6 +6,7 @@ use crate::figures::quoted;
 use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::{ClusterStatus, DiskState, NodeState};
+use ringfort_wire::message::DiskFault;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A node of the control set that has run for so long should have looked at the replicas.
@@ -24,7 +25,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         findings.push(finding.risking("Every request gets 503."));
         return;
     }
-    findings.extend(quorum(status));
+    findings.extend(stranded(status).or_else(|| quorum(status)));
     findings.extend(room(status));
     findings.extend(replicas(status));
     places(status, findings);
@@ -78,6 +79,17 @@ pub(crate) fn quorum_obstacle(status: &ClusterStatus) -> Option<String> {
     let finding = quorum(status).filter(|_| is_missed)?;
     let remedy = finding.remedy.trim_end_matches('.');
     Some(format!("{} {remedy}", finding.what))
+}
+
+/// A quorum that damage has cost. Nodes that are down and disks that are still opening come first, because they may restore it.
+fn stranded(status: &ClusterStatus) -> Option<Finding> {
+    let stranded = status.stranded.as_ref()?;
+    let is_awaited = status.disks().any(|(node, disk)| {
+        let is_missing = stranded.missing.iter().any(|it| it.to_string() == disk.id);
+        let is_unheard = !node.is_reachable || (!disk.is_absent && disk.writes_closed.is_none());
+        is_missing && (is_unheard || disk.fault == Some(DiskFault::Opening))
+    });
+    (!is_awaited).then(|| stranded.finding.clone())
 }
 
 /// A lost quorum is one problem, which names all nodes that are down.

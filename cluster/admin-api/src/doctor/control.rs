@@ -185,15 +185,25 @@ pub(super) fn restored(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     const STUCK: [FindingCode; 3] = [ControlLost, ControlWithoutMajority, PartitionsWithoutQuorum];
     let begin = "Run `ringfort unsafe-recover --restored`, once every node has had its `cluster restore` and runs again.";
     let wait = "Keep all nodes running. If it lasts, `ringfort jobs --errors` names the disk that the merge waits for.";
-    let pending = (DiskFault::Restored, RestorePending, "are waiting", begin);
-    let merging = (DiskFault::Merging, RestoreMerging, "are being merged", wait);
+    let pending = (
+        DiskFault::Restored,
+        RestorePending,
+        "Restored copies are waiting",
+        begin,
+    );
+    let merging = (
+        DiskFault::Merging,
+        RestoreMerging,
+        "Copies are being merged",
+        wait,
+    );
     for (fault, code, state, remedy) in [pending, merging] {
         let disks = Vec::from_iter(status.disks().filter(|(_, it)| it.fault == Some(fault)));
         if !disks.is_empty() {
             findings.retain(|it| it.code != DiskClosed || disks.iter().all(|d| d.1.id != it.about));
             findings.retain(|it| STUCK.iter().all(|code| it.code != *code));
             findings.retain(|it| it.code != RemovedNodeRunning);
-            let what = format!("Restored copies {state}, on {} of the disks.", disks.len());
+            let what = format!("{state}, on {} of the disks.", disks.len());
             let finding = problem(code, "", what, remedy).risking("Requests get 503 meanwhile.");
             findings.push(finding.passing());
         }
@@ -207,7 +217,7 @@ pub(super) fn restored(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         findings.push(finding.risking("Objects of any age may be missing or unreadable."));
     }
     if disk_with(DiskNote::PerhapsDeleted).is_some() {
-        let what = "The restore has found objects, access keys or roles that were perhaps deleted.";
+        let what = "The merge has found objects, access keys or roles that were perhaps deleted.";
         let remedy = "`ringfort unsafe-recover --restored` lists them.";
         findings.push(note(PerhapsDeleted, "", what.to_owned(), remedy));
     }

@@ -120,6 +120,9 @@ pub struct ClusterStatus {
     /// The jobs of all processes. Gathered only for the health report; `None`: they are unknown.
     #[serde(skip)]
     pub jobs: Option<crate::jobs::JobList>,
+    /// The partitions that damaged disks have left without a majority.
+    #[serde(skip)]
+    pub stranded: Option<crate::doctor::Stranded>,
     /// The nodes that miss most nodes, although this process reaches most.
     #[serde(skip)]
     pub cut_off: Vec<String>,

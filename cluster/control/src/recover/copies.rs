@@ -38,7 +38,10 @@ impl Recoverer {
                 let request = SurveyCopyRequest { disk, partitions };
                 let mut reply = self.ask(node.id, request).await.ok()?;
                 let rows = std::mem::take(&mut reply.mark.rows);
-                whole.get_or_insert(reply).mark.rows.extend(rows);
+                let joined = std::mem::take(&mut reply.joined);
+                let whole = whole.get_or_insert(reply);
+                whole.mark.rows.extend(rows);
+                whole.joined.extend(joined);
             }
             Some((disk, whole?))
         });

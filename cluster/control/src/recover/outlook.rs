@@ -4,12 +4,13 @@ use super::copies::unready;
 use super::{Recoverer, RecoveryForecast, RecoveryOptions, is_done, left_of, name};
 use crate::recovery::AcceptedRecovery;
 use ringfort_ring::control::place;
-use ringfort_ring::id::{DiskId, Era, NodeId};
+use ringfort_ring::id::{DiskId, Era, NodeId, PartitionId};
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
 use ringfort_ring::level;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::recover::{Deciders, Fate, Loss, recover, suggest_control};
 use ringfort_ring::restore::{earliest_era, is_restored, restore};
+use ringfort_ring::salvage::{needs_restore, stranded};
 use ringfort_wire::message::{
     ControlStandingReply, ControlStandingRequest, SurveyRecoveryReply, SurveyRecoveryRequest,
     SyncStatusRequest,
@@ -32,11 +33,9 @@ impl Recoverer {
     #[boxed]
     pub async fn look(&self, wanted: &RecoveryOptions) -> Result<RecoveryForecast, String> {
         let (base, survey) = self.survey().await?;
-        let loss = Loss {
-            nodes: wanted.nodes.clone(),
-            disks: wanted.disks.clone(),
-            unwell: self.ended_replicas(&survey, wanted).await,
-        };
+        let (mut loss, confirmed) = self.assess_loss(&survey, wanted).await;
+        let stranded = stranded(&base, &loss);
+        let merges = wanted.is_restore || (base.level >= level::SALVAGE && !stranded.is_empty());
         let left = left_of(&base, wanted);
         let mut silent = left.clone();
         silent.retain(|node| !survey.contains_key(node));
@@ -60,8 +59,10 @@ impl Recoverer {
                 )
             }));
         }
-        let asked: &[NodeId] = if wanted.is_restore { &left } else { &[] };
+        let asked: &[NodeId] = if merges { &left } else { &[] };
         let copies = self.copies(&base, asked).await;
+        loss.joined
+            .extend(copies.iter().map(|(disk, it)| (*disk, it.joined.clone())));
         let has_lost_control = !is_by_control && standings.values().any(|it| it.is_lost);
         if wanted.is_restore && !is_by_control {
             obstacles.extend(unready(&base, &loss, &copies));
@@ -95,7 +96,7 @@ impl Recoverer {
         let newest = begun.iter().map(|taken| taken.layout.era);
         let newest = newest.chain(accepted).max();
         let era = Era(newest.unwrap_or_default().max(base.era).0.saturating_add(1));
-        let earliest = Some(earliest_era(self.environment.now_ms())).filter(|_| wanted.is_restore);
+        let earliest = Some(earliest_era(self.environment.now_ms())).filter(|_| merges);
         let era = era.max(earliest.unwrap_or(era));
         let control = match wanted.control.is_empty() {
             _ if is_by_control => None,
@@ -115,29 +116,20 @@ impl Recoverer {
             compute(&base, era, &loss, control.as_deref()).map_err(|why| why.to_string())?;
         let revoked = copies.values().flat_map(|it| &it.mark.revoked);
         (recovery.layout.revoked).extend(revoked.filter(|it| base.node(**it).is_none()));
-        // A storage class with one replica is left behind by disks that the cluster has replaced or refilled by itself.
-        let mut fates = (0..).zip(&recovery.fates);
-        let mends_class =
-            fates.any(|(at, fate)| at >= base.standard_partitions() && *fate != Fate::Untouched);
-        let is_idle = wanted.nodes.is_empty() && wanted.disks.is_empty() && !mends_class;
         if is_by_control && wanted.is_restore {
             recovery.fates.clear();
             if !is_restored(&base) || !is_done(&base, wanted, &recovery) {
                 return Err("no restore is waiting: run `ringfort cluster restore` on every stopped node first, or leave out --restored".to_owned());
             }
-        } else if is_by_control && is_idle {
-            return Err(
-                "there is nothing to do: the control set can decide, and nothing is to be given up. Name what is lost for \
-                 good with --give-up"
-                    .to_owned(),
-            );
+        } else if is_by_control && wanted.nodes.is_empty() && wanted.disks.is_empty() {
+            check_has_work(&base, &recovery.fates, &stranded)?;
         }
         if let Some(taken) = resumed {
             recovery.layout = taken.layout.clone();
         }
         let made_from = resumed.map_or(place(&base), |taken| taken.base);
         let is_done = is_by_control && is_done(&base, wanted, &recovery);
-        Ok(RecoveryForecast {
+        let mut forecast = RecoveryForecast {
             is_by_control,
             resumes: resumed.is_some(),
             made_from,
@@ -148,7 +140,12 @@ impl Recoverer {
             silent,
             obstacles,
             is_done,
-        })
+            access_keys: Vec::new(),
+        };
+        if !wanted.is_restore {
+            self.preview_salvage(&mut forecast, &confirmed).await;
+        }
+        Ok(forecast)
     }
 
     /// Asks all nodes what they know, until nobody knows a newer layout.
@@ -187,19 +184,59 @@ impl Recoverer {
         answers.into_iter().flatten().collect()
     }
 
-    /// The replicas whose identity has ended, according to the remaining nodes.
-    async fn ended_replicas(
+    /// Asks the remaining nodes which replicas have ended their identity. Also returns the disks that could tell, because their
+    /// start is confirmed.
+    async fn assess_loss(
         &self,
         survey: &Survey,
         wanted: &RecoveryOptions,
-    ) -> BTreeSet<(ringfort_ring::id::PartitionId, Replica)> {
+    ) -> (Loss, BTreeSet<DiskId>) {
+        let mut loss = Loss {
+            nodes: wanted.nodes.clone(),
+            disks: wanted.disks.clone(),
+            ..Loss::default()
+        };
+        // A restore takes no disk back in: a copy that works says nothing about the disk that it was made from.
+        if !wanted.is_restore {
+            loss.serving
+                .extend(survey.values().flat_map(|it| &it.serving));
+        }
+
         let left = survey.keys().filter(|node| !wanted.nodes.contains(node));
         let asked = left.map(|node| self.ask(*node, SyncStatusRequest {}));
         let answers = futures_util::future::join_all(asked).await;
-        let lost = answers.into_iter().flatten().flat_map(|reply| reply.lost);
-        lost.map(|(disk, partition, joined)| (partition, Replica { disk, joined }))
-            .collect()
+        let mut confirmed = BTreeSet::new();
+        for reply in answers.into_iter().flatten() {
+            confirmed.extend(reply.horizons.iter().map(|(disk, _)| *disk));
+            for (disk, partition, joined) in reply.lost {
+                loss.unwell.insert((partition, Replica { disk, joined }));
+            }
+        }
+        (loss, confirmed)
     }
+}
+
+/// Refuses a recovery that gives up nothing although the control set can decide, unless it helps some partition.
+fn check_has_work(base: &Layout, fates: &[Fate], stranded: &[PartitionId]) -> Result<(), String> {
+    if needs_restore(base, stranded) {
+        return Err(format!(
+            "below feature level {}, this command cannot merge damaged disks: stop every server or node, run `ringfort cluster \
+             restore` with the --data of each, and do what it prints",
+            level::SALVAGE
+        ));
+    }
+    // A storage class with one replica is left behind by disks that the cluster has replaced or refilled by itself.
+    let mut fates = (0..).zip(fates);
+    let mends_class =
+        fates.any(|(at, fate)| at >= base.standard_partitions() && *fate != Fate::Untouched);
+    if mends_class || !stranded.is_empty() {
+        return Ok(());
+    }
+    Err(
+        "there is nothing to do: the control set can decide, and nothing is to be given up. Name what is lost for good with \
+         --give-up"
+            .to_owned(),
+    )
 }
 
 /// Nodes and disks that are named as lost but still answer.
@@ -279,7 +316,8 @@ fn is_of(base: &Layout, taken: &Layout, wanted: &RecoveryOptions) -> bool {
         let is_out = taken
             .disk(disk.id)
             .is_some_and(|(_, disk)| disk.standing == DiskStanding::Out);
-        is_out == (was_out || is_wanted)
+        // A disk that was out may have been taken back in.
+        is_out == is_wanted || (is_out && was_out)
     });
     let control: BTreeSet<NodeId> = taken.control_ids().0.into_iter().collect();
     let is_same_control =

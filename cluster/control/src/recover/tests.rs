@@ -373,6 +373,28 @@ async fn a_recovery_that_was_accepted_and_not_chosen_does_not_stop_the_next() {
     assert!(cluster.plane(1).read().await.is_ok());
 }
 
+#[tokio::test(start_paused = true)]
+async fn disks_that_are_out_are_taken_back_if_they_serve_and_named_if_not() {
+    let cluster = five_nodes();
+    let marking = cluster.plane(1).update(|layout| {
+        let mut next = layout.clone();
+        next.version += 1;
+        next.disks[1].standing = DiskStanding::Out;
+        next.disks[3].standing = DiskStanding::Out;
+        Ok::<_, Infallible>(Some(next))
+    });
+    marking.await.unwrap();
+    cluster.silence(&[2, 5]);
+    let what = cluster.give_up(1, &[5], false).await.unwrap().account.what;
+    let wanted = format!(
+        "2 kept a majority; disks given up: n2/{}, n5/{}; disks taken back in: n4/{}",
+        disk(2),
+        disk(5),
+        disk(4)
+    );
+    assert!(what.ends_with(&wanted), "{what}");
+}
+
 /// What giving these up would have everybody take.
 async fn take(cluster: &Cluster, lost: &[u16]) -> TakeRecoveryRequest {
     let wanted = RecoveryOptions {

@@ -61,12 +61,12 @@ impl Request {
             | Self::ListOutboxes(_)
             | Self::StartRepair(_)
             | Self::RepairStatus(_)
+            | Self::SyncStatus(_)
             | Self::Usage(_) => true,
             Self::ChangeCounts(_)
             | Self::CheckDisk(_)
             | Self::ScanChunks(_)
             | Self::FetchRows(_)
-            | Self::SyncStatus(_)
             | Self::SyncFacts(_)
             | Self::SurveyTombstones(_)
             | Self::RaiseFloor(_)

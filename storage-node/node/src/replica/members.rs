@@ -17,6 +17,7 @@ use ringfort_ring::layout::{DiskStanding, Layout, Members as RowMembers};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::recover::may_begin_alone;
 use ringfort_ring::restore::merges;
+use ringfort_ring::salvage::CopyState;
 use ringfort_types::id::ChunkId;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::locks::{RwLock, RwLockReadGuard};
@@ -287,8 +288,18 @@ impl Members {
         Some(placement.as_ref()?.partition_of(chunk.0))
     }
 
-    pub(super) fn is_member(&self) -> bool {
-        !self.memberships.read().is_empty()
+    /// Whether this disk has a partition that it has not lost, and need not merge first. A restored disk must merge all first.
+    pub(super) fn has_any_to_serve(&self, engine: &Engine) -> bool {
+        let memberships = self.memberships.read();
+        let unmerged = self.unmerged.read();
+        let is_restoring = unmerged
+            .values()
+            .any(|it| CopyState::of(it.joined).is_none());
+        !is_restoring
+            && memberships.iter().any(|(partition, it)| {
+                !unmerged.contains_key(partition)
+                    && engine.lost_up_to(*partition) < Some(it.replica.joined)
+            })
     }
 
     /// The partitions in which this disk votes, and their epochs.

@@ -205,7 +205,7 @@ impl DiskReplica {
     /// Returns why this disk accepts no writes now, with a message for the operator. Returns `None` if it accepts them.
     pub(crate) fn fault(&self) -> Option<(DiskFault, String)> {
         const RESTORED: &str = "this restored copy waits for `ringfort unsafe-recover --restored`";
-        const MERGING: &str = "merging the restored copies";
+        const MERGING: &str = "merging the copies of its partitions";
         const ASKING: &str =
             "waiting for the control set to confirm that this is the newest copy of the disk";
         let engine = &self.inner.engine;
@@ -317,11 +317,9 @@ impl DiskReplica {
         self.inner.horizon.wait_ms(now_ms, self.inner.max_skew_ms)
     }
 
-    /// Whether this disk is a member of any partition and accepts writes.
+    /// Whether this disk can serve any partition and accepts writes.
     pub(crate) fn is_serving(&self) -> bool {
-        self.inner.members.is_member()
-            && self.inner.engine.takes_writes()
-            && self.unmerged().is_empty()
+        self.inner.members.has_any_to_serve(self.engine()) && self.inner.engine.takes_writes()
     }
 
     pub(crate) async fn checkpoint(&self) -> Result<(), EngineError> {
@@ -393,7 +391,7 @@ impl DiskReplica {
                     .to_owned(),
             );
         }
-        if self.start().was_restored && !self.start().mark.lock().perhaps_deleted.is_empty() {
+        if self.start().has_doubts() {
             words.push(DiskNote::PerhapsDeleted.line().to_owned());
         }
         if self.start().is_live_copy() {

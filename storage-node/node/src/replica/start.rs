@@ -40,6 +40,7 @@ pub(crate) struct Start {
     /// normal.
     confirmed_at: Mutex<(Era, u64)>,
     was_old_copy: AtomicBool,
+    has_doubts: AtomicBool,
     was_live_copy: bool,
     pub(crate) mark: Mutex<RestoreMark>,
     /// Whether, at this start, the disk had been restored from a backup and had applied no layout since.
@@ -96,6 +97,7 @@ impl Start {
         let mark = disk_layout::read_mark(folder)?;
         Ok(Self {
             was_restored: mark.is_pending,
+            has_doubts: AtomicBool::new(false),
             was_live_copy: !mark.is_pending && is_live_copy(folder),
             mark: Mutex::new(mark),
             path,
@@ -114,6 +116,7 @@ impl Start {
             path: PathBuf::new(),
             mark: Mutex::default(),
             was_restored: false,
+            has_doubts: AtomicBool::new(false),
             was_live_copy: false,
             own: BootId::default(),
             known: Vec::new(),
@@ -192,6 +195,15 @@ impl Start {
     /// Whether the disk turned out at this start to be an outdated copy, such as a rolled-back snapshot.
     pub(crate) fn was_old_copy(&self) -> bool {
         self.was_old_copy.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn note_doubts(&self) {
+        self.has_doubts.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a merge has listed keys as perhaps deleted since this start.
+    pub(crate) fn has_doubts(&self) -> bool {
+        self.has_doubts.load(Ordering::Relaxed)
     }
 
     /// The status of this start.

@@ -75,6 +75,7 @@ pub mod rest;
 pub mod restore;
 mod rewrites;
 pub mod run;
+pub mod salvage;
 pub mod settings;
 pub mod shrink;
 mod snapshots;

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
+mod salvage;
+
 use crate::extract::fill;
 use http::Method;
 use ringfort_admin_api::backup_pin::{DeleteBackupPin, PinRequest, PostBackupPin};

@@ -1,6 +1,8 @@
 //! Merges a partition's replicas after the disks were restored from backups of different ages
 //! (docs/internals/design/restores.md). Each member collects the rows and chunks from all restored disks, and only then starts
 //! voting. Every step is safe to repeat.
+//!
+//! A salvage of damaged disks uses the same merge, but reads only the partition's members (docs/internals/design/salvage.md).
 
 mod rows;
 
@@ -16,12 +18,13 @@ use ringfort_ring::piece::{Piece, PieceId};
 use ringfort_ring::placement::partition_of_shard;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::restore::{ANY_EPOCH, PartitionCopy, choose_copies, merges};
+use ringfort_ring::salvage::CopyState;
 use ringfort_types::id::{BucketId, Payload};
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_wire::error::{CallError, NodeErrorCode};
 use ringfort_wire::message::{
     Call, DigestsRequest, FetchChunkReply, FetchChunkRequest, LeafSet, ScanChunksRequest,
-    SurveyCopyRequest,
+    SurveyCopyReply, SurveyCopyRequest,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -79,7 +82,7 @@ impl Joiner {
                 partitions,
             };
             if let Err(error) = Box::pin(merge.run()).await {
-                tracing::warn!(%error, disk = %disk.id(), "cannot merge the restored copies yet; trying again");
+                tracing::warn!(%error, disk = %disk.id(), "cannot merge the copies yet; trying again");
                 report::error(error);
             }
         }
@@ -130,23 +133,37 @@ impl Merge<'_> {
         Ok(self.disk.adopt_as_new(&adoptions, &generations).await?)
     }
 
+    /// Returns a partition's members if it is being salvaged, and `None` if it is being restored from backups.
+    fn salvaging_members(&self, partition: PartitionId) -> Option<&[Replica]> {
+        let learning = self.partitions.get(&partition)?;
+        CopyState::of(learning.own.joined).map(|_| learning.old.as_slice())
+    }
+
     /// Asks all disks what they hold of the partitions. Fails if a disk in service does not answer.
     ///
     /// A disk that is marked as out of service need not answer, and is not even asked if its node is out too. If it does answer
-    /// and was restored from a backup, its data is used, because that backup may date from before the disk failed.
+    /// and was restored from a backup, its data is used, because that backup may date from before the disk failed. A salvage
+    /// reads such a disk too, unless a recovery has given it up.
     async fn survey(&self) -> MergeResult<Survey> {
-        let ids = Vec::from_iter(self.partitions.keys().copied());
         let mut survey = Survey::default();
         for entry in &self.layout.disks {
             let disk = entry.id;
             let node = &self.layout.nodes[usize::from(entry.node)];
             let is_out = entry.standing == DiskStanding::Out;
-            if is_out && node.standing == NodeStanding::Out {
+            let mut ids = Vec::from_iter(self.partitions.keys().copied());
+            ids.retain(|id| {
+                let members = self.salvaging_members(*id);
+                members.is_none_or(|all| all.iter().any(|it| it.disk == disk))
+            });
+            if ids.is_empty() || (is_out && node.standing == NodeStanding::Out) {
                 continue;
             }
             let partitions = ids.clone();
             let answer = self.ask(disk, SurveyCopyRequest { disk, partitions }).await;
-            if is_out && !answer.as_ref().is_ok_and(|it| !it.0.mark.rows.is_empty()) {
+            let is_member = ids.iter().any(|id| self.salvaging_members(*id).is_some());
+            let is_salvaged = is_member && !entry.is_given_up();
+            let is_wanted = |it: &SurveyCopyReply| is_salvaged || !it.mark.rows.is_empty();
+            if is_out && !answer.as_ref().is_ok_and(|it| is_wanted(&it.0)) {
                 continue;
             }
             let (mut reply, _) = answer?;
@@ -169,15 +186,17 @@ impl Merge<'_> {
                 highest.bound = highest.bound.max(bound);
 
                 let own = self.disk.engine().digest(id);
-                let past = reply.mark.rows.remove(&id);
+                // In a salvage, the mark's rows are left over from an earlier restore.
+                let is_salvage = self.salvaging_members(id).is_some();
+                let past = reply.mark.rows.remove(&id).filter(|_| !is_salvage);
                 let sums = Leaves::from_sums(&sums.rows).zip(Leaves::from_sums(&sums.chunks));
                 let (rows, chunks) = sums.ok_or("a disk's sums are malformed")?;
                 // Choose the leaves (subdivisions of the partition) in which to compare rows. `past` is set if the other disk was
                 // a voting member when it was backed up. Such a disk should have every row, so a missing row hints at a deletion,
-                // and even its empty leaves matter. Any other disk's empty leaves can be ignored.
-                let relevant = match past {
-                    Some(_) => u32::MAX,
-                    None => rows.occupied(),
+                // and even its empty leaves matter, as do all in a salvage. Any other disk's empty leaves can be ignored.
+                let relevant = match past.is_some() || is_salvage {
+                    true => u32::MAX,
+                    false => rows.occupied(),
                 };
                 let rows = own.rows.differing(&rows) & relevant;
                 let chunks = own.chunks.differing(&chunks) & chunks.occupied();

@@ -7,6 +7,7 @@ use ringfort_engine::compare::row_order_key;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_ring::restore::{ANY_EPOCH, is_perhaps_deleted};
+use ringfort_ring::salvage::may_hide_deletion;
 use ringfort_types::catalog::{UNCONFIRMED_PREFIX as ASIDE, set_aside};
 use ringfort_types::id::{BucketId, Payload, RowKey};
 use ringfort_types::manifest::KeyState;
@@ -64,7 +65,7 @@ impl Merge<'_> {
             // A row is doubted if it may have been deleted between one disk's backup and another's. The evidence is that a disk
             // lacks the row. But once members have finished merging, former members start to discard their rows, and every row
             // would look deleted. So confirm any doubt with a fresh survey, which doubts nothing if a member has finished.
-            let fresh = match passed.iter().any(|row| is_doubted(survey, row)) {
+            let fresh = match passed.iter().any(|row| self.is_doubted(survey, row)) {
                 true => self.survey().await?,
                 false => Survey::default(),
             };
@@ -76,7 +77,7 @@ impl Merge<'_> {
     }
 
     async fn take_rows(&self, rows: &[Listed], surveys: [&Survey; 2]) -> MergeResult<()> {
-        let is_doubted = |row: &Listed| surveys.iter().all(|it| is_doubted(it, row));
+        let is_doubted = |row: &Listed| surveys.iter().all(|it| self.is_doubted(it, row));
         let fetches = rows.iter().map(|it| self.fetch(it, is_doubted(it)));
         let fetched = try_join_all(Vec::from_iter(fetches)).await?;
 
@@ -111,6 +112,7 @@ impl Merge<'_> {
         if !doubted.is_empty() && listed < RestoreMark::LISTED_MAX {
             let list = |mark: &mut RestoreMark| mark.perhaps_deleted.extend(doubted);
             self.disk.change_mark(list).await?;
+            self.disk.start().note_doubts();
         }
         Ok(try_join_all(stores).await.map(drop)?)
     }
@@ -139,12 +141,17 @@ impl Merge<'_> {
         }
         Ok(None)
     }
-}
 
-fn is_doubted(survey: &Survey, listed: &Listed) -> bool {
-    let Listed { key, held, .. } = listed;
-    let is_aside = key.bucket == BucketId::SYSTEM && key.key.as_str().starts_with(ASIDE);
-    let is_internal = is_aside || key.bucket.is_feed_log() || key.bucket == BucketId::TIER_LEDGER;
-    let copies = survey.copies.get(&listed.partition);
-    !is_internal && copies.is_some_and(|it| is_perhaps_deleted(it, held))
+    fn is_doubted(&self, survey: &Survey, listed: &Listed) -> bool {
+        let Listed { key, held, .. } = listed;
+        let is_aside = key.bucket == BucketId::SYSTEM && key.key.as_str().starts_with(ASIDE);
+        let is_internal =
+            is_aside || key.bucket.is_feed_log() || key.bucket == BucketId::TIER_LEDGER;
+        let copies = survey.copies.get(&listed.partition);
+        !is_internal
+            && copies.is_some_and(|copies| match self.salvaging_members(listed.partition) {
+                Some(members) => may_hide_deletion(members, copies, held),
+                None => is_perhaps_deleted(copies, held),
+            })
+    }
 }

@@ -331,3 +331,44 @@ async fn a_recovered_member_that_has_not_begun_keeps_its_rows() {
     let learning = disk.learning(&growing);
     assert!(learning.iter().any(|one| disk.must_adopt(one)));
 }
+
+/// Two disks acknowledge writes, and both are damaged later. The intact disk has missed those writes. The merge must not wait for
+/// the fourth disk, which is down but no member.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_salvage_keeps_what_only_damaged_members_hold() {
+    let cluster = Cluster::new().await;
+    cluster.transport.remove(node_id(2));
+    fill(&cluster, 0..20).await;
+    cluster.wake(2);
+    cluster.transport.remove(node_id(3));
+
+    let mut loss = Loss::default();
+    let joined = Epoch(1);
+    for damaged in [cluster.disk(0), cluster.disk(1)] {
+        for partition in (0..PARTITIONS).map(PartitionId) {
+            damaged
+                .submit_for_test(Mutation::Lost { partition, joined })
+                .await;
+            let disk = damaged.id();
+            loss.unwell.insert((partition, Replica { disk, joined }));
+        }
+        assert!(!damaged.is_serving());
+    }
+    let mut base = Layout::clone(cluster.layouts.borrow().as_ref().unwrap());
+    base.level = ringfort_ring::level::SALVAGE;
+    let layout = Arc::new(recover(&base, Era(1), &loss, None).unwrap().layout);
+    cluster.take_in_all(&layout).await;
+    for index in [2, 1, 0] {
+        assert_eq!(cluster.begin(index, &layout).await, 0);
+        assert!(cluster.joiner().merge(cluster.disk(index), &layout).await);
+    }
+    assert!(
+        cluster
+            .disk(2)
+            .engine()
+            .row(&row("k001"))
+            .unwrap()
+            .is_some()
+    );
+    check(&cluster, 0..20).await;
+}

@@ -1,0 +1,154 @@
+//! Damaged disks leave no majority, and the operator runs the command that `doctor` prints.
+
+use super::*;
+use ringfort_ring::id::Epoch;
+use ringfort_tests::whole::salvage::{obey, printed_command};
+use ringfort_types::id::{ObjectKey, RowKey};
+
+/// Ends all identities of these machines' disks at once, as a start does after damage that nothing names.
+async fn damage(cluster: &Cluster, machines: &[usize]) {
+    let layout = cluster.layout().unwrap();
+    let joined = Epoch(layout.version);
+    let mut commits = Vec::new();
+    for machine in machines {
+        for partition in (0..layout.partition_count()).map(PartitionId) {
+            commits.push(engine(cluster, *machine).submit(Mutation::Lost { partition, joined }));
+        }
+    }
+    for commit in commits {
+        commit.await.unwrap();
+    }
+}
+
+async fn create_key(cluster: &Cluster, name: &str) -> String {
+    let key = NewKey {
+        id: None,
+        secret: None,
+        name: name.into(),
+        role: Role::Admin,
+        buckets: None,
+        owner: None,
+    };
+    catalog(cluster).create_key(key).await.unwrap().id.clone()
+}
+
+#[test]
+fn an_intact_majority_refills_a_damaged_disk_without_a_command() {
+    on_cluster_with(1, of(3, "2+1"), async |cluster| {
+        fill(&cluster).await;
+        let before = served(&cluster).await;
+        damage(&cluster, &[0]).await;
+        assert_eq!(printed_command(&cluster).await.unwrap(), None);
+        assert_eq!(served(&cluster).await, before);
+        sleep(Duration::from_secs(5)).await;
+        await_rest(&cluster, false).await.unwrap();
+        cluster.machines[1].lock().crash(true);
+        assert_eq!(served(&cluster).await, before);
+    });
+}
+
+#[test]
+fn the_printed_command_brings_everything_back() {
+    for (nodes, code, damaged) in [(3, "2+1", &[0, 1, 2][..]), (4, "", &[0, 1])] {
+        on_cluster_with(2, of(nodes, code), async move |cluster| {
+            fill(&cluster).await;
+            let before = served(&cluster).await;
+            // The second round damages members that the first has placed.
+            for _ in 0..2 {
+                damage(&cluster, damaged).await;
+                sleep(Duration::from_secs(10)).await;
+                let preview = obey(&cluster).await.unwrap().unwrap();
+                let warnings = preview.salvage_warnings().join("; ");
+                assert!(warnings.contains("roll back") && warnings.contains("locks"));
+                assert_eq!(served(&cluster).await, before);
+                await_rest(&cluster, false).await.unwrap();
+            }
+        });
+    }
+}
+
+/// The damaged disk is needed for every fragment, so it must keep its data although a refill has been planned.
+#[test]
+fn a_damaged_disk_keeps_its_data_while_another_is_down() {
+    on_cluster_with(3, of(3, "2+1"), async |cluster| {
+        fill(&cluster).await;
+        let before = served(&cluster).await;
+        await_rest(&cluster, false).await.unwrap();
+        let held = engine(&cluster, 0).stats();
+        cluster.machines[2].lock().crash(true);
+        damage(&cluster, &[0]).await;
+        sleep(Duration::from_secs(20)).await;
+        let kept = engine(&cluster, 0).stats();
+        assert!(kept.rows >= held.rows && kept.chunks > 0);
+        assert_eq!(printed_command(&cluster).await.unwrap(), None);
+
+        damage(&cluster, &[1]).await;
+        let mut wanted = RecoveryOptions::default();
+        let why = recover(&cluster, wanted.clone()).await.unwrap_err();
+        assert!(why.contains("bring it back, or add --give-up"), "{why}");
+        wanted.nodes.insert(cluster.machines[2].lock().id);
+        recover(&cluster, wanted).await.unwrap();
+        await_service(&cluster).await.unwrap();
+        assert_eq!(served(&cluster).await, before);
+    });
+}
+
+#[test]
+fn a_hidden_revocation_does_not_make_a_key_work_again() {
+    on_cluster(4, async |cluster| {
+        fill(&cluster).await;
+        let kept = create_key(&cluster, "kept").await;
+        let revoked = create_key(&cluster, "revoked").await;
+        await_rest(&cluster, false).await.unwrap();
+        let name = format!("key/{revoked}");
+        let key = RowKey::object(BucketId::SYSTEM, ObjectKey::parse(name.clone()).unwrap());
+        let disk = engine(&cluster, 0);
+        let row = disk.row(&key).unwrap().unwrap();
+        let revived = Mutation::Row {
+            body: disk.body(&row).await.unwrap(),
+            partition: row.partition,
+            epoch: disk.partition(row.partition).epoch,
+            key,
+            ballot: row.ballot,
+            state: row.state,
+        };
+        catalog(&cluster).delete_key(&revoked).await.unwrap();
+        drop_tombstones(&cluster).await;
+        let deleted = create_key(&cluster, "deleted").await;
+        catalog(&cluster).delete_key(&deleted).await.unwrap();
+        damage(&cluster, &[0, 1]).await;
+        disk.submit(revived).await.unwrap();
+
+        let listed = obey(&cluster).await.unwrap().unwrap().access_keys;
+        assert!(listed.contains(&kept) && listed.contains(&revoked) && !listed.contains(&deleted));
+        let catalog = catalog(&cluster);
+        assert_eq!(catalog.unconfirmed().await.unwrap(), [name.as_str()]);
+        assert!(catalog.access_key(&revoked).await.unwrap().is_none());
+        assert!(catalog.access_key(&kept).await.unwrap().is_some());
+        let report = cluster.admin(0).call(GetDiagnosis {}).await.unwrap();
+        assert!(
+            report
+                .findings
+                .iter()
+                .any(|it| it.code == "perhaps-deleted")
+        );
+        // The finding's remedy lists the key.
+        let recoverer = recoverer(&cluster, 0).unwrap();
+        assert!(recoverer.look(&options()).await.unwrap().is_done);
+    });
+}
+
+#[test]
+fn below_its_level_the_command_is_a_cluster_restore() {
+    on_cluster_with(5, Settings::calm_at(5), async |cluster| {
+        fill(&cluster).await;
+        let before = served(&cluster).await;
+        damage(&cluster, &[0, 1]).await;
+        let command = printed_command(&cluster).await.unwrap().unwrap();
+        assert_eq!(command, "ringfort cluster restore");
+        let refused = recover(&cluster, RecoveryOptions::default()).await;
+        assert!(refused.unwrap_err().contains(&command));
+        restore_from(&cluster, &snapshots(&cluster, 0..3)).await;
+        assert_eq!(served(&cluster).await, before);
+    });
+}
