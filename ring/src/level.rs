@@ -135,6 +135,8 @@ pub const DISK_RETURNS: Level = Level(6);
 /// A recovery can merge the copies of damaged disks. An older node would misread the join epochs that ask for this, and vote
 /// without merging.
 pub const SALVAGE: Level = Level(6);
+/// A disk lists the holes in its log for which it has ended its identities, in the file `holes`.
+pub const HOLE_LISTS: Level = Level(6);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

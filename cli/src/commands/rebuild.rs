@@ -1,14 +1,14 @@
 //! `ringfort node rebuild-index`: the index of every disk of a folder, rebuilt from its segments alone.
 //!
-//! A node does this itself if it doubts its index; this command is for an operator who does. Nothing is lost
-//! by it: the index says nothing that the segments do not. If a segment file is gone, the disk gives up its identity, and
-//! its partitions are copied to it again when the node runs.
+//! A node does this itself if it doubts its index; this command is for an operator who does. If the log is damaged, the old index
+//! may be the only record of what was lost. The disk then keeps that index, and the command fails.
 
 use crate::commands::output::{Column, print_columns, print_json};
 use crate::failure::Failure;
 use crate::folder;
 use crate::settings::{data_folder, whole_folders};
 use clap::Args;
+use ringfort_control::{disk_layout, layout_store};
 use ringfort_engine::disk::os::OsDisk;
 use ringfort_engine::{Engine, EngineOptions, RecoveryReport};
 use ringfort_server::node;
@@ -40,6 +40,7 @@ struct RebuiltDisk {
     rotten: usize,
     missing_segments: usize,
     lost_partitions: usize,
+    index_kept: bool,
 }
 
 /// Runs the command.
@@ -56,7 +57,8 @@ pub(crate) async fn run(args: RebuildArgs) -> Result<ExitCode, Failure> {
     let mut rebuilt = Vec::new();
     for folder in disks {
         let at = folder.clone();
-        let (engine, report) = spawn_blocking(move || rebuild(&at))
+        let data = data.clone();
+        let (engine, report) = spawn_blocking(move || rebuild(&data, &at))
             .await
             .map_err(Failure::failed)??;
         // So that the next start has nothing to replay.
@@ -66,7 +68,7 @@ pub(crate) async fn run(args: RebuildArgs) -> Result<ExitCode, Failure> {
     drop(lock);
     if args.json {
         print_json(&rebuilt)?;
-        return Ok(ExitCode::SUCCESS);
+        return conclude(&rebuilt);
     }
     let columns: &[Column<RebuiltDisk>] = &[
         ("DISK", |it| it.disk.clone()),
@@ -79,14 +81,34 @@ pub(crate) async fn run(args: RebuildArgs) -> Result<ExitCode, Failure> {
         ("LOST PARTITIONS", |it| it.lost_partitions.to_string()),
     ];
     print_columns(columns, &rebuilt);
-    Ok(ExitCode::SUCCESS)
+    conclude(&rebuilt)
 }
 
-fn rebuild(folder: &Path) -> Result<(Engine, RecoveryReport), Failure> {
+fn conclude(disks: &[RebuiltDisk]) -> Result<ExitCode, Failure> {
+    let kept = disks.iter().filter(|it| it.index_kept);
+    let kept = Vec::from_iter(kept.map(|it| it.folder.display().to_string()));
+    if kept.is_empty() {
+        return Ok(ExitCode::SUCCESS);
+    }
+    Err(Failure::failed(format!(
+        "kept the old index of {}: the log is damaged, and a new index would know less. Start Ringfort, and run `ringfort scrub \
+         --wait` and `ringfort doctor`. Rebuild the index once the damage is gone",
+        kept.join(", ")
+    )))
+}
+
+fn rebuild(data: &Path, folder: &Path) -> Result<(Engine, RecoveryReport), Failure> {
     let named = |why: &dyn std::fmt::Display| format!("disk {}: {why}", folder.display());
     let disk = OsDisk::open(folder).map_err(|error| Failure::failed(named(&error)))?;
-    Engine::rebuild_index(Arc::new(disk), EngineOptions::default())
-        .map_err(|error| Failure::failed(named(&error)))
+    let layout = match disk_layout::read(folder) {
+        Ok(Some(layout)) => Some(layout),
+        _ => layout_store::look_at_layout(data).map_err(Failure::failed)?,
+    };
+    let options = EngineOptions {
+        layout: layout.as_ref().map(Into::into).unwrap_or_default(),
+        ..EngineOptions::default()
+    };
+    Engine::rebuild_index(Arc::new(disk), options).map_err(|error| Failure::failed(named(&error)))
 }
 
 fn in_figures(engine: &Engine, folder: PathBuf, report: &RecoveryReport) -> RebuiltDisk {
@@ -97,7 +119,8 @@ fn in_figures(engine: &Engine, folder: PathBuf, report: &RecoveryReport) -> Rebu
         rows: stats.rows + stats.parts,
         chunks: stats.chunks,
         records_read: report.records_replayed,
-        rotten: report.rot.len(),
+        index_kept: report.is_index_kept,
+        rotten: report.rot.len() + report.holes.iter().filter(|it| it.from > 0).count(),
         missing_segments: report.missing_segments.len(),
         lost_partitions: report.lost_partitions.len(),
     }

@@ -61,6 +61,17 @@ pub(crate) fn mismatch(
         .then_some("the index is outdated, or belongs to a copy of this disk")
 }
 
+/// Reads a small file. Returns `None` if it is missing or has a bad sector.
+pub(crate) fn read_file(disk: &dyn Disk, name: &str) -> io::Result<Option<Vec<u8>>> {
+    let file = match disk.open(name) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        opened => opened?,
+    };
+    let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
+    file.read_exact_at(0, &mut bytes)?;
+    Ok(Some(bytes))
+}
+
 impl Inventory {
     /// Reads the inventory from either of its two identical files. Returns `None` if both are missing or damaged.
     pub(crate) fn read(disk: &dyn Disk) -> Result<Option<Self>, EngineError> {
@@ -71,13 +82,7 @@ impl Inventory {
     }
 
     fn read_copy(disk: &dyn Disk, name: &str) -> io::Result<Option<Self>> {
-        let file = match disk.open(name) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            opened => opened?,
-        };
-        let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
-        file.read_exact_at(0, &mut bytes)?;
-        Ok(Self::decode(&bytes))
+        Ok(read_file(disk, name)?.and_then(|bytes| Self::decode(&bytes)))
     }
 
     pub(crate) fn write(&self, disk: &dyn Disk) -> Result<(), EngineError> {

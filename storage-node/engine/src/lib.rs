@@ -13,6 +13,7 @@ pub mod budget;
 mod checkpoint;
 pub mod compare;
 pub mod disk;
+mod hole_list;
 mod index;
 mod inventory;
 mod leaves;
@@ -76,7 +77,7 @@ pub use time_slice::TimeSlice;
 pub use types::CachePolicy;
 pub use types::{
     ChunkFacts, ChunkOwner, Ciphertext, CompactReport, CorruptContent, CorruptRange, EngineError,
-    EngineOptions, EngineStats, Mutation, PartitionFacts, RecoveryReport, StoredRow,
+    EngineOptions, EngineStats, KnownLayout, Mutation, PartitionFacts, RecoveryReport, StoredRow,
 };
 
 /// The engine of one disk. Cheap to clone. Dropping the last clone writes what is queued and releases the folder, which blocks

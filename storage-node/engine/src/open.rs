@@ -182,6 +182,8 @@ impl Engine {
 
     /// Opens a disk and rebuilds its index from the segments alone. Blocks while it reads the whole disk.
     ///
+    /// If the log is damaged, the disk [keeps a trusted index](RecoveryReport::is_index_kept) instead.
+    ///
     /// # Errors
     /// As [`Engine::open`].
     pub fn rebuild_index(

@@ -19,7 +19,6 @@ use ringfort_wire::message::{PinState, PinStatus};
 use std::io::{self, IoSlice};
 
 const PIN_NAME: &str = "pin";
-const NEXT_NAME: &str = "pin-next";
 const MAGIC: &[u8] = b"RFPIN001";
 
 /// The contents of the file `pin`, which lists the segments that are kept unchanged for a backup.
@@ -55,17 +54,23 @@ impl PinFile {
     pub(crate) fn write(&self, disk: &dyn Disk) -> io::Result<()> {
         let body = encode(&(self.status, self.horizon, &self.segments, &self.layout));
         let crc = crc32c::crc32c(&body).to_le_bytes();
-        remove_if_there(disk, NEXT_NAME)?;
-        let file = disk.create(NEXT_NAME, 0)?;
-        file.write_all_at(0, &[MAGIC, &crc[..], &body[..]].map(IoSlice::new))?;
-        file.sync()?;
-        disk.rename(NEXT_NAME, PIN_NAME)?;
-        disk.sync_directory()
+        replace_file(disk, PIN_NAME, &[MAGIC, &crc, &body].concat())
     }
 
     fn remove(disk: &dyn Disk) -> io::Result<()> {
         remove_if_there(disk, PIN_NAME).and_then(|()| disk.sync_directory())
     }
+}
+
+/// Replaces a small file, atomically and durably.
+pub(crate) fn replace_file(disk: &dyn Disk, name: &str, bytes: &[u8]) -> io::Result<()> {
+    let next = format!("{name}-next");
+    remove_if_there(disk, &next)?;
+    let file = disk.create(&next, 0)?;
+    file.write_all_at(0, &[IoSlice::new(bytes)])?;
+    file.sync()?;
+    disk.rename(&next, name)?;
+    disk.sync_directory()
 }
 
 pub(crate) fn remove_if_there(disk: &dyn Disk, name: &str) -> io::Result<()> {

@@ -18,13 +18,16 @@
 //! instead (`tail.rs`).
 //!
 //! Finally, recovery works out what each rotten record held, from the record's own fields or from the index. If that fails for
-//! any record, the disk must not vote as the same replica again.
+//! any record, the disk must not vote as the same replica again (`holes.rs`).
 //!
 //! These steps can be repeated after a crash at any point. A rebuild of the index takes the same steps, starting at the first
-//! segment. At its end, it corrects for removal records that compaction has reordered (`removals.rs`).
+//! segment. At its end, it corrects for removal records that compaction has reordered (`removals.rs`), and replaces the old
+//! index (`rebuild.rs`).
 
+mod holes;
 mod load;
 pub(crate) mod missing;
+mod rebuild;
 mod removals;
 mod rot;
 mod survey;
@@ -42,7 +45,11 @@ use super::store::{ApplyOutcome, DOUBT_NAME, DurableRecord, Store};
 use super::types::{EngineError, EngineOptions, PartitionFacts, RecoveryReport};
 use crate::disk::Disk;
 use crate::disk::watchdog::Watchdog;
+use crate::index::redb_index::RENEWED_NAME;
+use crate::pin::remove_if_there;
+use crate::scrub::CorruptLocation;
 use crate::store::prefetch::PrefetchingScanner;
+use rebuild::{OldIndex, Rebuild};
 use removals::{ContestedKeys, Log, Removals};
 use ringfort_ring::id::PartitionId;
 use rot::lost_partitions;
@@ -73,7 +80,9 @@ pub(crate) fn io_failure(what: &str) -> impl Fn(io::Error) -> EngineError {
 fn lost(what: String, place: String) -> EngineError {
     EngineError::Corrupt {
         what: format!("{what}: the identity of this disk is lost"),
-        place,
+        place: format!(
+            "{place}. Put the file back if you can. If no other replica has the data, stop every node, and run `ringfort cluster restore` on each"
+        ),
     }
 }
 
@@ -85,36 +94,48 @@ pub(crate) fn open(
     rebuild: Option<String>,
 ) -> Result<RecoveredEngine, EngineError> {
     let names = disk.list().map_err(io_failure("list the data folder"))?;
-    let mut rebuild = rebuild;
-    if names.iter().any(|name| name == DOUBT_NAME) {
-        rebuild.get_or_insert_with(|| "an earlier run noted that it may be damaged".to_owned());
-    }
+    let is_in_doubt = names.iter().any(|name| name == DOUBT_NAME);
+    let noted = is_in_doubt.then(|| "an earlier run noted that it may be damaged".to_owned());
+    let mut rebuild = rebuild.or(noted).map(|why| Rebuild { why, is_in_doubt });
+    let mut is_index_kept = false;
 
-    let is_first = rebuild.is_none();
-    let missing = match is_first {
-        true => Vec::new(),
-        false => missing::give_up_what_is_gone(disk, watchdog, options, &names)?,
-    };
-
-    let names = disk.list().map_err(io_failure("list the data folder"))?;
-    let reopen = |doubt: String| {
-        tracing::warn!(doubt, "rebuilding the index from the segments");
-        open(disk, watchdog, options, Some(doubt))
-    };
-    match Recovery::begin(disk, watchdog, options, &names, rebuild)? {
-        Ok(opening) => match opening.finish() {
-            Err((_, Some(doubt))) if is_first => reopen(doubt),
-            Err((error, _)) => Err(error),
+    // At worst, a requested rebuild gives way to the old index, which then turns out to be damaged too.
+    loop {
+        let begun = Recovery::begin(disk, watchdog, options, rebuild.as_ref());
+        rebuild = match begun.and_then(Recovery::finish) {
             Ok(mut opened) => {
-                opened.report.missing_segments.extend(missing);
-                Ok(opened)
+                opened.report.is_index_kept = is_index_kept && rebuild.is_none();
+                return Ok(opened);
             }
-        },
-        Err(doubt) if is_first => reopen(doubt),
-        Err(doubt) => Err(EngineError::Io {
-            what: "rebuild the index".to_owned(),
-            message: doubt,
-        }),
+            Err(Stop::Failed(error)) => return Err(error),
+            Err(Stop::KeepIndex) => {
+                is_index_kept = true;
+                None
+            }
+            Err(Stop::Doubt(why)) if rebuild.is_none() => {
+                tracing::warn!(doubt = why, "rebuilding the index from the segments");
+                let is_in_doubt = true;
+                Some(Rebuild { why, is_in_doubt })
+            }
+            Err(Stop::Doubt(why)) => {
+                return Err(io_failure("rebuild the index")(io::Error::other(why)));
+            }
+        };
+    }
+}
+
+/// Why one attempt to open a disk has stopped.
+enum Stop {
+    /// The index cannot be trusted, for this reason.
+    Doubt(String),
+    /// A rebuild has found damage, about which the old index knows more than the log.
+    KeepIndex,
+    Failed(EngineError),
+}
+
+impl From<EngineError> for Stop {
+    fn from(error: EngineError) -> Self {
+        Self::Failed(error)
     }
 }
 
@@ -125,6 +146,11 @@ struct Recovery {
     /// Where replay begins.
     from: Position,
     is_rebuild: bool,
+    old_index: OldIndex,
+    /// Whether a requested rebuild cannot see the old index, because that has moved to another folder.
+    is_index_away: bool,
+    /// The holes that earlier starts have handled.
+    listed_holes: Vec<CorruptLocation>,
     /// Segments that the index lists but whose files are missing.
     missing: Vec<(u64, SegmentEntry)>,
     /// Tracks which corrupt records hold a row or chunk that was deleted later, and therefore need no repair.
@@ -148,11 +174,8 @@ struct Recovery {
 }
 
 impl Recovery {
-    /// Replays the log after the last checkpoint, and returns the parts of the opened engine. On failure, returns the error
-    /// together with the reason to distrust the index, if there is one.
-    fn finish(mut self) -> Result<RecoveredEngine, (EngineError, Option<String>)> {
-        let store = Arc::clone(&self.store);
-        let doubted = |error| (error, store.index_doubt.lock().clone());
+    /// Replays the log after the last checkpoint, and returns the parts of the opened engine.
+    fn finish(mut self) -> Result<RecoveredEngine, Stop> {
         match self.run() {
             Ok(writer) => Ok(RecoveredEngine {
                 store: self.store,
@@ -161,11 +184,19 @@ impl Recovery {
                 writer,
                 report: self.report,
             }),
-            Err(error) => Err(doubted(error)),
+            Err(stop) => {
+                let doubt = self.store.index_doubt.lock().clone();
+                let folder = self.store.index.place().folder;
+                drop(self);
+                if let Err(error) = remove_if_there(&*folder, RENEWED_NAME) {
+                    tracing::warn!(%error, "cannot remove an unfinished index; the next start does");
+                }
+                Err(doubt.map_or(stop, Stop::Doubt))
+            }
         }
     }
 
-    fn run(&mut self) -> Result<Writer, EngineError> {
+    fn run(&mut self) -> Result<Writer, Stop> {
         let segments: Vec<Arc<SegmentFile>> = {
             let state = self.store.state.read();
             let above = state.segments.range(self.from.segment..);
@@ -174,16 +205,35 @@ impl Recovery {
                 .collect()
         };
 
-        let survey = self.survey(&segments)?;
-        let cut = self.judge(&segments, &survey)?;
+        let mut survey = self.survey(&segments)?;
+        let cut = self.judge(&segments, &mut survey)?;
+        self.report_new_holes(&survey);
+        if self.must_keep_index(&survey) {
+            return Err(Stop::KeepIndex);
+        }
         *self.store.synced.lock() = survey.known;
-        self.close_segments(&segments, &survey, cut)?;
+        self.has_unrecorded_damage =
+            !survey.bad_payloads.is_empty() || !self.missing.is_empty() || self.gives_up_all;
 
+        // An ordinary replay may write checkpoints, which rely on the run id and on closed segments. A rebuild changes neither
+        // until it has replayed the log, so that an interruption leaves the disk as it was.
+        if !self.is_rebuild {
+            self.record_run()?;
+            self.close_segments(&segments, &survey, cut)?;
+            self.recount_returned()?;
+            self.repeat_missing_removals();
+        }
         let tail = self.replay(&segments, &survey, cut)?;
         self.name_rot(&survey)?;
+        if self.is_rebuild {
+            self.check_index_not_needed()?;
+            self.record_run()?;
+            self.close_segments(&segments, &survey, cut)?;
+        }
+
         let mut facts = self.name_missing()?;
         if self.gives_up_all {
-            self.name_all_partitions();
+            facts.extend(self.end_all_identities(&survey));
         }
         facts.extend(self.identities_ended());
 
@@ -194,17 +244,31 @@ impl Recovery {
         );
         self.settle(&tail, facts, &mut writer)?;
         self.name_rotten_links(&survey)?;
+        self.name_links_into(&survey.holes)?;
+        self.conclude(&survey)?;
+        Ok(writer)
+    }
 
+    /// Updates the files beside the log. That erases the evidence of damage, so the log must have recorded its consequences.
+    fn conclude(&mut self, survey: &LogSummary) -> Result<(), EngineError> {
         let horizon = self.store.anchor.lock().facts.horizon;
         self.store.write_anchor(horizon)?;
-        if self.is_inventory_outdated {
-            self.store.update_inventory()?;
-        }
+        self.list_holes(&[])?;
         if self.report.index_rebuilt.is_some() {
             self.end_rebuild()?;
+        } else if !survey.holes.is_empty() {
+            // Later starts then skip the holes, even in a release that would refuse them.
+            self.checkpoint_unless_full()?;
         }
+        if !survey.healed.is_empty() {
+            self.list_holes(&survey.healed)?;
+        }
+        if self.is_inventory_outdated || self.report.index_rebuilt.is_some() {
+            self.store.update_inventory()?;
+        }
+        self.protect_holes();
         self.report.lost_partitions = lost_partitions(&self.store);
-        Ok(writer)
+        Ok(())
     }
 
     /// Durably truncates and closes the segments that a crash left open, before anything new is appended.
@@ -243,7 +307,9 @@ impl Recovery {
                 }
             }
 
-            if !is_closed {
+            // An end marker would make a segment that has lost its end look whole.
+            let is_rest = |it: &CorruptLocation| *it == holes::rest_of(segment.number, it.from);
+            if !is_closed && !survey.holes.iter().any(is_rest) {
                 let offset = end.next_multiple_of(COMMIT_ALIGN);
                 let sequence = self.store.state.read().next_sequence;
                 let close_segment = || {
@@ -278,8 +344,6 @@ impl Recovery {
             .iter()
             .map(|record| record.location.position)
             .collect();
-        self.has_unrecorded_damage =
-            !bad.is_empty() || !self.missing.is_empty() || self.gives_up_all;
         self.removals = Removals::of(&survey.bad_payloads);
 
         let mut tail = Vec::new();
@@ -287,6 +351,13 @@ impl Recovery {
             self.log_progress("replaying its segments", done, segments.len());
             let mut scanner = PrefetchingScanner::new(self.scanner(segment, false)?, u64::MAX);
             while let Some(found) = scanner.next(&self.store)? {
+                if let ScanItem::Bad { from, .. } = found
+                    && segment.at(from) < survey.known
+                    && !survey.unparsed.contains(&segment.at(from))
+                {
+                    let why = "a part of it has just become unreadable: start again";
+                    return Err(io_failure("replay the log")(io::Error::other(why)));
+                }
                 let ScanItem::Record(record) = found else {
                     continue;
                 };
@@ -310,8 +381,7 @@ impl Recovery {
             cut,
             bad: &bad,
         })?;
-        // The synced position may lie beyond the last record, at the start of a new and still empty segment. `judge` has checked
-        // that this segment exists.
+        // The synced position may lie beyond the last record, at the start of a new and still empty segment.
         self.store.set_applied(survey.known);
         Ok(tail)
     }
@@ -348,6 +418,10 @@ impl Recovery {
         if self.has_unrecorded_damage || !self.checkpointer.is_overrun() {
             return Ok(());
         }
+        self.checkpoint_unless_full()
+    }
+
+    fn checkpoint_unless_full(&self) -> Result<(), EngineError> {
         match self.checkpointer.run_one() {
             // The disk has no room for a checkpoint. Keep the changes in memory and continue, because deletes can free space only
             // once the disk is open.
@@ -361,20 +435,6 @@ impl Recovery {
         const TIMES: usize = 50;
         if self.is_rebuild && done > 0 && done.is_multiple_of(of.div_ceil(TIMES).max(16)) {
             tracing::info!(disk = %self.store.disk_id, segments = done, of, "rebuilding a disk's index: {what}");
-        }
-    }
-
-    fn end_rebuild(&self) -> Result<(), EngineError> {
-        match self.checkpointer.run_one() {
-            // No space for the index on disk: keep it in memory, and let the next start try again.
-            Err(EngineError::Full) => return Ok(()),
-            result => result?,
-        }
-        match self.store.disk.remove(DOUBT_NAME) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => removed
-                .and_then(|()| self.store.disk.sync_directory())
-                .map_err(io_failure("remove the note that the index may be damaged")),
         }
     }
 }

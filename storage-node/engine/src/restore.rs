@@ -15,6 +15,7 @@ mod superseded;
 
 use crate::anchor::{ANCHOR_NAME, Anchor, AnchorFacts};
 use crate::disk::Disk;
+use crate::hole_list::HOLES_NAME;
 use crate::index::place::forget_index;
 use crate::index::redb_index::INDEX_NAME;
 use crate::pin::{PinFile, remove_if_there};
@@ -314,6 +315,7 @@ impl DiskCopy {
         let anchor = Anchor::open(disk).ok().flatten();
         let mut horizon = anchor.map_or(self.newest_row, |it| it.facts.horizon);
         remove_if_there(disk, ANCHOR_NAME)?;
+        remove_if_there(disk, HOLES_NAME)?;
         disk.sync_directory()?;
         forget_index(disk)?;
 

@@ -1,8 +1,7 @@
 //! Reads whatever a disk's log still holds, without an engine and without writing.
 //!
-//! A normal start refuses a disk whose log has a *hole* (unreadable bytes that may have held acknowledged records), because such
-//! a disk must not vote. This reader reports the hole and goes on. It also shows superseded and removed records: its caller
-//! decides which ones count.
+//! This reader reports each *hole* (unreadable bytes that may have held acknowledged records), and goes on. It also shows
+//! superseded and removed records: its caller decides which ones count.
 
 use crate::anchor::Anchor;
 use crate::disk::Disk;

@@ -51,7 +51,7 @@ pub struct CorruptLocation {
 }
 
 impl CorruptLocation {
-    fn holds(&self, position: Position) -> bool {
+    pub(crate) fn holds(&self, position: Position) -> bool {
         position.segment == self.segment && (self.from..self.to).contains(&position.offset)
     }
 }

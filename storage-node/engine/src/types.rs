@@ -1,11 +1,14 @@
 //! The engine's public types: inputs, outputs and errors.
 
 use crate::disk::Disk;
+use crate::scrub::CorruptLocation;
 use crate::segment::location::BodyLocation;
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, Generation, PartitionId};
+use ringfort_ring::layout::Layout;
+use ringfort_ring::level::Level;
 use ringfort_types::id::{BucketId, ChunkId, RowKey};
 pub use ringfort_types::manifest::ChunkOwner;
 use ringfort_wire::file_range::FileRange;
@@ -211,6 +214,27 @@ impl PartitionFacts {
     }
 }
 
+/// What recovery needs to know of the last layout that a disk has applied.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct KnownLayout {
+    /// The layout's version. The disk has joined no partition in a later epoch.
+    pub version: u64,
+    /// The number of partitions.
+    pub partitions: u32,
+    /// The cluster's feature level.
+    pub level: Level,
+}
+
+impl From<&Layout> for KnownLayout {
+    fn from(layout: &Layout) -> Self {
+        Self {
+            version: layout.version,
+            partitions: layout.partition_count(),
+            level: layout.level,
+        }
+    }
+}
+
 /// Size limits and behaviour of one engine.
 #[derive(Clone, Debug)]
 pub struct EngineOptions {
@@ -244,6 +268,8 @@ pub struct EngineOptions {
     /// A value that is drawn at random for each start. The id that marks this start's checkpoints is derived from it, so a disk
     /// can recognise an index that was written by a clone of that disk.
     pub boot: [u8; 16],
+    /// Tells recovery which identities to end if damage may hide some of them.
+    pub layout: KnownLayout,
     /// The capacity of the write queue: how many bytes callers of [`Engine::reserve`](crate::Engine::reserve) may hold in total
     /// (default 32 MiB).
     pub queue_bytes: u32,
@@ -350,6 +376,7 @@ impl Default for EngineOptions {
             index_cache_bytes: 8 << 20,
             index_folder: None,
             boot: [0; 16],
+            layout: KnownLayout::default(),
             queue_bytes: 32 << 20,
             reads_at_once: 32,
             segments_open: 256,
@@ -459,6 +486,10 @@ pub struct RecoveryReport {
     pub bytes_cut: u64,
     /// Why the index was rebuilt from the segments, if it was.
     pub index_rebuilt: Option<String>,
+    /// Whether a requested rebuild found damage in the log, and therefore kept the old index.
+    pub is_index_kept: bool,
+    /// Newly found damage whose records nothing can name. It has ended the disk's identity in every partition.
+    pub holes: Vec<CorruptLocation>,
     /// Whether one of the anchor file's two slots was unreadable, after a torn write or corruption.
     ///
     /// Each slot stores the promise horizon: an upper bound on the timestamps of the ballots that the disk has promised. Earlier

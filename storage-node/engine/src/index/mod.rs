@@ -175,6 +175,8 @@ pub trait Index: Send + Sync + Debug {
     /// Sets the folder and format of the new file into which [`Self::renew_on`] copies the index. Any copy in progress is
     /// abandoned.
     fn renew_into(&self, place: IndexPlace);
+    /// Durably gives a rebuilt index its final name, which replaces the old index.
+    fn install(&self) -> Result<(), IndexError>;
     fn place(&self) -> IndexPlace;
     /// Returns whether every block in one piece of the index file matches its checksum. Unused blocks are checked too.
     ///

@@ -28,6 +28,8 @@ pub(crate) struct RedbIndex {
     place: RwLock<IndexPlace>,
     /// The folder and format for the next copy of the index. It does not change while a copy is in progress.
     target: RwLock<IndexPlace>,
+    /// The file's name, which is temporary until a rebuild has finished.
+    name: Mutex<&'static str>,
     cache_bytes: usize,
     /// Held while writing or opening the file.
     writing: Mutex<()>,
@@ -45,9 +47,19 @@ impl std::fmt::Debug for RedbIndex {
 impl RedbIndex {
     /// Opens the file, or creates an empty one.
     pub(crate) fn open(place: IndexPlace, cache_bytes: usize) -> Result<Self, IndexError> {
+        Self::open_as(INDEX_NAME, place, cache_bytes)
+    }
+
+    /// Like [`Self::open`], for a file that has another name until [`Index::install`].
+    pub(crate) fn open_as(
+        name: &'static str,
+        place: IndexPlace,
+        cache_bytes: usize,
+    ) -> Result<Self, IndexError> {
         // Create the file only here, never when reopening: a file that vanishes later must not be taken for an empty index.
-        create_if_missing(&*place.folder).map_err(failed("open its file"))?;
+        create_if_missing(&*place.folder, name).map_err(failed("open its file"))?;
         let index = Self {
+            name: Mutex::new(name),
             target: RwLock::new(place.clone()),
             place: RwLock::new(place),
             cache_bytes,
@@ -65,10 +77,8 @@ impl RedbIndex {
             return Ok(Arc::clone(handle));
         }
         let place = self.place();
-        let file = place
-            .folder
-            .open(INDEX_NAME)
-            .map_err(failed("open its file"))?;
+        let name = *self.name.lock();
+        let file = place.folder.open(name).map_err(failed("open its file"))?;
         let handle = DatabaseHandle::open(file, self.cache_bytes, place.is_aligned)?;
         let handle = Arc::new(handle);
         *self.handle.write() = Some(Arc::clone(&handle));
@@ -158,10 +168,10 @@ impl RedbIndex {
     }
 }
 
-fn create_if_missing(folder: &dyn Disk) -> io::Result<()> {
-    match folder.open(INDEX_NAME) {
+fn create_if_missing(folder: &dyn Disk, name: &str) -> io::Result<()> {
+    match folder.open(name) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            folder.create(INDEX_NAME, 0)?;
+            folder.create(name, 0)?;
             folder.sync_directory()
         }
         opened => opened.map(drop),
@@ -277,6 +287,16 @@ impl Index for RedbIndex {
         let mut renewal = self.renewal.lock();
         self.abandon(&mut renewal);
         *self.target.write() = place;
+    }
+
+    fn install(&self) -> Result<(), IndexError> {
+        let name = std::mem::replace(&mut *self.name.lock(), INDEX_NAME);
+        if name == INDEX_NAME {
+            return Ok(());
+        }
+        let folder = self.place().folder;
+        let renamed = folder.rename(name, INDEX_NAME);
+        (renamed.and_then(|()| folder.sync_directory())).map_err(failed("put its file in place"))
     }
 
     fn place(&self) -> IndexPlace {

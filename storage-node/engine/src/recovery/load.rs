@@ -3,13 +3,15 @@
 //! This phase reads two more files. The anchor holds the disk's ids and the log's synced position. The inventory lists the
 //! segments that must exist.
 
+use super::rebuild::{OldIndex, Rebuild};
 use super::removals::{ContestedKeys, Removals};
-use super::{Recovery, io_failure, lost, missing};
+use super::{Recovery, Stop, io_failure, lost};
 use crate::anchor::{ANCHOR_NAME, Anchor, AnchorFacts};
 use crate::checkpoint::Checkpointer;
 use crate::disk::Disk;
 use crate::disk::handle_cache::FileHandleCache;
 use crate::disk::watchdog::Watchdog;
+use crate::hole_list;
 use crate::index::digest::{Digest, Digests};
 use crate::index::facts::{CheckpointFacts, FactEntry, SegmentEntry, Stamp};
 use crate::index::place::IndexPlace;
@@ -33,37 +35,41 @@ use std::io;
 use std::sync::Arc;
 
 impl Recovery {
-    /// Loads the state of the last checkpoint. Returns `Ok(Err(reason))` if the index cannot be trusted and must be rebuilt.
+    /// Loads the state of the last checkpoint. A rebuild starts from an empty index instead.
     pub(super) fn begin(
         disk: &Arc<dyn Disk>,
         watchdog: &Arc<Watchdog>,
         options: &EngineOptions,
-        names: &[String],
-        rebuild: Option<String>,
-    ) -> Result<Result<Self, String>, EngineError> {
+        rebuild: Option<&Rebuild>,
+    ) -> Result<Self, Stop> {
+        let names = &disk.list().map_err(io_failure("list the data folder"))?;
         let anchor = open_anchor(&**disk)?;
         let AnchorFacts {
             disk_id, cluster, ..
         } = anchor.facts;
         let numbers: BTreeSet<u64> = names.iter().filter_map(|it| segment_number(it)).collect();
-        let mut inventory = Inventory::read(&**disk)?;
+        let inventory = Inventory::read(&**disk)?;
+        let listed_holes =
+            hole_list::read(&**disk).map_err(io_failure("read the list of holes"))?;
 
         let (place, has_index) = IndexPlace::find(disk, options, inventory.as_ref())?;
         remove_if_there(&*place.folder, RENEWED_NAME)
             .map_err(io_failure("remove an unfinished index"))?;
-        if rebuild.is_some() && has_index {
-            missing::check_inventory(inventory.as_ref(), &numbers)?;
-            remove_index(&*place.folder)?;
+        let mut old_index = OldIndex::default();
+        if let Some(rebuild) = rebuild.filter(|_| has_index) {
+            let read = OldIndex::read(&place, options, disk_id, inventory.as_ref(), &numbers);
+            old_index = rebuild.set_aside(read, &place)?;
         }
-        let (index, stored) = match open_index(place, options) {
-            Ok(opened) => opened,
-            Err(IndexError::Doubt(why)) => return Ok(Err(why)),
-            Err(error) => return Err(cannot_open_index(&error)),
-        };
+        let is_index_away = rebuild.is_some_and(|it| !it.is_in_doubt)
+            && !(has_index || place.is_moved)
+            && inventory.as_ref().is_some_and(|it| it.is_index_moved);
+        let name = rebuild.map_or(INDEX_NAME, |_| RENEWED_NAME);
+        let index = RedbIndex::open_as(name, place, options.index_cache_bytes)?;
+        let stored = StoredState::read(&index)?;
 
         let mut report = RecoveryReport {
             is_anchor_slot_bad: anchor.is_slot_bad,
-            index_rebuilt: rebuild,
+            index_rebuilt: rebuild.map(|it| it.why.clone()),
             ..RecoveryReport::default()
         };
         let stamp = new_run(options.boot, &anchor, inventory.as_ref());
@@ -73,24 +79,24 @@ impl Recovery {
         let is_rebuild = stored.is_none();
         if let Some(stored) = stored {
             if let Some(why) = stored.reason_to_distrust(disk_id, inventory.as_ref()) {
-                return Ok(Err(why.to_owned()));
+                return Err(Stop::Doubt(why.to_owned()));
+            }
+            if (listed_holes.iter()).any(|it| it.from == 0 && numbers.contains(&it.segment)) {
+                return Err(Stop::Doubt("a missing segment has returned".to_owned()));
             }
             segments.load_listed(&stored, &mut state)?;
             stored.load_into(&mut state);
         } else {
-            missing::check_inventory(inventory.as_ref(), &numbers)?;
+            // Continue the old index's numbers, so that the inventory can trust both indexes until the new one is in place.
+            state.stored_stamp = old_index.stamp.unwrap_or(stamp);
+            state.stamp.number = state.stored_stamp.number;
             if !has_index && report.index_rebuilt.is_none() && !numbers.is_empty() {
                 report.index_rebuilt = Some("there is no index file".to_owned());
             }
         }
 
-        let mut is_inventory_outdated = false;
-        if let Some(inventory) = &mut inventory {
-            record_run(&**disk, inventory, &state, &index)?;
-            is_inventory_outdated =
-                inventory.segments.is_empty() || !inventory.missing(&numbers).is_empty();
-        }
-
+        let is_inventory_outdated = (inventory.as_ref())
+            .is_some_and(|it| it.segments.is_empty() || !it.missing(&numbers).is_empty());
         segments.load_unlisted(&mut state)?;
         skip_used_sequences(&mut state);
         let SegmentLoader { missing, gone, .. } = segments;
@@ -120,12 +126,35 @@ impl Recovery {
             syncs: Default::default(),
             gone,
         });
-        Ok(Ok(Self {
+        Ok(Self {
+            old_index,
+            is_index_away,
+            listed_holes,
             is_rebuild,
             missing,
             is_inventory_outdated,
             ..Self::new(store, from, report)
-        }))
+        })
+    }
+
+    /// Stores the current run id in the disk's inventory file.
+    ///
+    /// The run id changes each time the disk is opened, and every checkpoint of the index carries it. The next start compares the
+    /// two, to detect an index that belongs to a clone of this disk.
+    ///
+    /// Call this before changing the log or writing a checkpoint. Until then the inventory holds the previous run id, which a clone
+    /// may share. After a crash, the disk could accept that clone's index although their logs now differ.
+    pub(super) fn record_run(&self) -> Result<(), EngineError> {
+        let mut inventory = self.store.inventory.lock();
+        let Some(inventory) = &mut *inventory else {
+            return Ok(());
+        };
+        let state = self.store.state.read();
+        inventory.oldest = self.old_index.stamp.unwrap_or(state.stored_stamp);
+        inventory.run = state.stamp.run;
+        drop(state);
+        inventory.is_index_moved = self.store.index.place().is_moved;
+        inventory.write(&*self.store.disk)
     }
 
     /// Prepares an ordinary replay of the log, starting at `from`.
@@ -136,6 +165,9 @@ impl Recovery {
             store,
             from,
             is_rebuild: false,
+            old_index: OldIndex::default(),
+            is_index_away: false,
+            listed_holes: Vec::new(),
             missing: Vec::new(),
             removals: Removals::default(),
             contested: ContestedKeys::default(),
@@ -159,27 +191,15 @@ fn open_anchor(disk: &dyn Disk) -> Result<Anchor, EngineError> {
     Err(lost(what.to_owned(), ANCHOR_NAME.to_owned()))
 }
 
-fn remove_index(folder: &dyn Disk) -> Result<(), EngineError> {
-    folder
-        .remove(INDEX_NAME)
-        .and_then(|()| folder.sync_directory())
-        .map_err(io_failure("remove the index"))
-}
-
-/// Opens or creates the index file, and reads its last checkpoint if it has one.
-fn open_index(
-    place: IndexPlace,
-    options: &EngineOptions,
-) -> Result<(RedbIndex, Option<StoredState>), IndexError> {
-    let index = RedbIndex::open(place, options.index_cache_bytes)?;
-    let stored = StoredState::read(&index)?;
-    Ok((index, stored))
-}
-
-fn cannot_open_index(error: &IndexError) -> EngineError {
-    EngineError::Io {
-        what: "open the index".to_owned(),
-        message: format!("{error:?}"),
+impl From<IndexError> for Stop {
+    fn from(error: IndexError) -> Self {
+        match error {
+            IndexError::Doubt(why) => Self::Doubt(why),
+            error => Self::Failed(EngineError::Io {
+                what: "open the index".to_owned(),
+                message: format!("{error:?}"),
+            }),
+        }
     }
 }
 
@@ -219,25 +239,6 @@ fn empty_state(stamp: Stamp, first_segment: u64) -> State {
     }
 }
 
-/// Stores the current run id in the disk's inventory file.
-///
-/// The run id changes each time the disk is opened, and every checkpoint of the index carries it. The next start compares the
-/// two, to detect an index that belongs to a clone of this disk.
-///
-/// Call this before changing the log or writing a checkpoint. Until then the inventory holds the previous run id, which a clone
-/// may share. After a crash, the disk could accept that clone's index although their logs now differ.
-fn record_run(
-    disk: &dyn Disk,
-    inventory: &mut Inventory,
-    state: &State,
-    index: &RedbIndex,
-) -> Result<(), EngineError> {
-    inventory.oldest = state.stored_stamp;
-    inventory.run = state.stamp.run;
-    inventory.is_index_moved = index.place().is_moved;
-    inventory.write(disk)
-}
-
 /// Raises `next_sequence` above the sequence numbers in all segment headers. The records alone do not show which numbers were
 /// used, because compaction may have deleted the newest records.
 ///
@@ -252,17 +253,17 @@ fn skip_used_sequences(state: &mut State) {
 }
 
 /// The parts of the last checkpoint that an open engine keeps in memory.
-struct StoredState {
-    checkpoint: CheckpointFacts,
+pub(super) struct StoredState {
+    pub(super) checkpoint: CheckpointFacts,
     facts: Vec<(FactKey, FactEntry)>,
-    segments: BTreeMap<u64, SegmentEntry>,
+    pub(super) segments: BTreeMap<u64, SegmentEntry>,
     digests: Vec<(PartitionId, Digest)>,
     sums: Sums,
 }
 
 impl StoredState {
     /// Reads the last checkpoint. Returns `None` if the index has none.
-    fn read(index: &RedbIndex) -> Result<Option<Self>, IndexError> {
+    pub(super) fn read(index: &RedbIndex) -> Result<Option<Self>, IndexError> {
         let snapshot = index.snapshot()?;
         let Some(checkpoint) = snapshot.checkpoint()? else {
             return Ok(None);
@@ -278,7 +279,7 @@ impl StoredState {
     }
 
     /// Returns why the index must be rebuilt, or `None` if the disk can use it.
-    fn reason_to_distrust(
+    pub(super) fn reason_to_distrust(
         &self,
         disk_id: DiskId,
         inventory: Option<&Inventory>,

@@ -1,98 +1,93 @@
-//! Checks that no segment file is missing before the index is rebuilt.
+//! Segment files that go missing, and that return.
 //!
-//! A rebuild without a segment would lose that segment's rows. It would also lose the segment's removal records, so deleted data
-//! could come back. A gap in the segment numbers proves nothing, because compaction deletes segments too. So the check uses the
-//! old index's list of segments.
+//! A gap in the segment numbers proves nothing, because compaction deletes segments too. The index and the inventory list the
+//! segments that must exist. With neither of them, the loss of an old segment goes unnoticed.
 //!
-//! If a segment is missing, the disk takes two steps before it deletes the old index. It durably records that it must not vote in
-//! any partition. It also logs any metadata, such as epochs, that now exists only in the index. Later the disk joins each
-//! partition as a new replica, and copies the data that it lacks.
-//!
-//! If the old index is unreadable, the check uses the list in the inventory file instead. That list does not say what a missing
-//! segment held, so a disk that lacks a segment refuses to open.
-//!
-//! With neither a readable index nor an inventory, a loss goes unnoticed and the rebuild proceeds.
+//! If the index covers a missing segment, it names the lost records (`rot.rs`). Any other missing segment is a hole (`holes.rs`).
 
-use super::super::index::facts::{CheckpointFacts, SegmentEntry};
-use super::super::index::place::IndexPlace;
-use super::super::index::redb_index::RedbIndex;
-use super::super::index::{Index, IndexError};
-use super::super::segment::file::segment_number;
-use super::super::types::{EngineError, EngineOptions};
-use super::{Recovery, lost};
-use crate::Engine;
-use crate::disk::Disk;
-use crate::disk::watchdog::Watchdog;
-use crate::inventory::{Inventory, mismatch};
+use super::{Recovery, io_failure, lost};
+use crate::index::facts::{CheckpointFacts, SegmentEntry};
+use crate::scrub::live_records;
+use crate::segment::record_format::Entry;
+use crate::segment::scan::ScanItem;
+use crate::types::EngineError;
+use ringfort_ring::level;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
-/// Returns the segments that are missing. If there are any, first records that the disk has lost data and must stop voting in
-/// every partition.
-pub(super) fn give_up_what_is_gone(
-    disk: &Arc<dyn Disk>,
-    watchdog: &Arc<Watchdog>,
-    options: &EngineOptions,
-    names: &[String],
-) -> Result<Vec<u64>, EngineError> {
-    let missing = find(disk, options, names)?;
-    let Some(first) = missing.first() else {
-        return Ok(missing);
-    };
-    tracing::error!(segments = ?missing, "segment files are missing: this disk gives up its partitions and copies them again");
-    let doubt = match Recovery::begin(disk, watchdog, options, names, None)? {
-        Ok(mut opening) => {
-            opening.gives_up_all = true;
-            match opening.finish() {
-                Ok(_) => return Ok(missing),
-                Err((error, None)) => return Err(error),
-                Err((_, Some(doubt))) => doubt,
-            }
+impl Recovery {
+    /// Returns the segments that replay needs, but that have no file. The log is known to reach the segment `synced`.
+    pub(super) fn missing_from_replay(&self, synced: u64) -> Result<BTreeSet<u64>, EngineError> {
+        let there: BTreeSet<u64> = self.store.state.read().segments.keys().copied().collect();
+        // Compaction deletes a segment only after both the checkpoint and the anchor have passed it.
+        let first = match self.is_rebuild {
+            true => self.store.anchor.lock().facts.synced.segment,
+            false => self.from.segment,
+        };
+        let last = there.last().map_or(synced, |it| synced.max(*it));
+        let mut missing = BTreeSet::from_iter((first..=last).filter(|it| !there.contains(it)));
+        if self.is_rebuild {
+            let inventory = self.store.inventory.lock();
+            missing.extend(inventory.iter().flat_map(|it| it.missing(&there)));
         }
-        Err(doubt) => doubt,
-    };
-    Err(unknown_loss(*first, &doubt))
-}
 
-fn unknown_loss(segment: u64, doubt: &str) -> EngineError {
-    lost(
-        format!("a segment is missing, and the index cannot tell what it held ({doubt})"),
-        format!("segment {segment:016x}"),
-    )
-}
-
-/// Fails if the inventory (the disk's list of needed segments) names a segment that is not in `there`. An index that was rebuilt
-/// without that segment would silently lack data.
-pub(super) fn check_inventory(
-    inventory: Option<&Inventory>,
-    there: &BTreeSet<u64>,
-) -> Result<(), EngineError> {
-    match inventory.and_then(|it| it.missing(there).pop()) {
-        Some(segment) => Err(unknown_loss(segment, "it is lost or outdated")),
-        None => Ok(()),
+        // Without a list of holes, the disk would take a file that returns for garbage. So wait for the operator.
+        let witnessed = &self.old_index.missing;
+        if self.store.options.layout.level < level::HOLE_LISTS
+            && let Some(segment) = missing.iter().find(|it| !witnessed.contains(it))
+        {
+            let what = "a segment is missing, and no index can tell what it held";
+            return Err(lost(what.to_owned(), format!("segment {segment:016x}")));
+        }
+        missing.extend(witnessed);
+        Ok(missing)
     }
-}
 
-/// The missing segments, as far as the index can tell.
-fn find(
-    disk: &Arc<dyn Disk>,
-    options: &EngineOptions,
-    names: &[String],
-) -> Result<Vec<u64>, EngineError> {
-    let inventory = Inventory::read(&**disk)?;
-    let ids = Engine::ids_of(&**disk)?;
-    let (place, exists) = IndexPlace::find(disk, options, inventory.as_ref())?;
-    let Some(Ok((listed, Some(checkpoint)))) = exists.then(|| read(place, options)) else {
-        return Ok(Vec::new());
-    };
-    if ids.is_some_and(|(id, _)| mismatch(&checkpoint, id, inventory.as_ref()).is_some()) {
-        return Ok(Vec::new());
+    /// Makes compaction write the removals again that the missing segments held, so that a rebuild brings no deleted row back.
+    /// Compaction does that for all older segments when it leaves a damaged one.
+    pub(super) fn repeat_missing_removals(&self) {
+        let mut state = self.store.state.write();
+        if let Some((number, _)) = self.missing.iter().rfind(|(_, it)| it.removal_bytes > 0)
+            && let Some((&next, _)) = state.segments.range(number..).next()
+        {
+            state.segments.change(next, |it| it.is_to_be_left = true);
+        }
     }
-    let there: BTreeSet<u64> = names
-        .iter()
-        .filter_map(|name| segment_number(name))
-        .collect();
-    Ok(missing_segments(listed, &checkpoint, &there))
+
+    /// Takes back the segments that were missing at an earlier start. The index lists them as empty, and has forgotten their
+    /// chunks, but may still point at their rows.
+    pub(super) fn recount_returned(&mut self) -> Result<(), EngineError> {
+        let returned = {
+            let state = self.store.state.read();
+            let below = state.segments.range(..self.from.segment);
+            let returned = below.filter(|(_, it)| it.end == 0);
+            Vec::from_iter(returned.map(|(_, it)| it.file.clone()))
+        };
+        for file in returned {
+            let live = live_records(&self.store, &|at| at.position.segment == file.number)?;
+            let len = file.file.len().map_err(io_failure("measure a segment"))?;
+            self.store.state.write().segments.change(file.number, |it| {
+                it.end = len;
+                it.live_bytes = live.iter().map(|it| it.as_rot().len_bytes).sum();
+            });
+
+            let mut scanner = self.scanner(&file, true)?;
+            while let Some(found) = scanner.next().map_err(io_failure("scan a segment"))? {
+                // Chunks never change, so one that comes back is either wanted or garbage.
+                if let ScanItem::Record(record) = found
+                    && let Entry::Chunk { id, .. } = record.entry
+                    && record.is_payload_good
+                    && self.store.chunk(id)?.is_none()
+                {
+                    self.apply(&record)?;
+                }
+            }
+
+            // The removals of the segment's dead rows may be gone by now, so a rebuild must not see those rows.
+            let mut state = self.store.state.write();
+            (state.segments).change(file.number, |it| it.is_to_be_left = true);
+        }
+        Ok(())
+    }
 }
 
 /// Returns the segments that a checkpoint needs but that are absent from `there`, the set of existing files.
@@ -111,12 +106,4 @@ pub(crate) fn missing_segments(
     let above = (checkpoint.position.segment..=newest).filter(|_| !checkpoint.is_rebuilding);
     let expected: BTreeSet<u64> = listed.map(|(number, _)| number).chain(above).collect();
     expected.difference(there).copied().collect()
-}
-
-type ListedSegments = (BTreeMap<u64, SegmentEntry>, Option<CheckpointFacts>);
-
-fn read(place: IndexPlace, options: &EngineOptions) -> Result<ListedSegments, IndexError> {
-    let index = RedbIndex::open(place, options.index_cache_bytes)?;
-    let snapshot = index.snapshot()?;
-    Ok((snapshot.segments()?, snapshot.checkpoint()?))
 }

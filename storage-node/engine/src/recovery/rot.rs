@@ -163,17 +163,6 @@ impl Recovery {
         Ok(anew.chain(links).collect())
     }
 
-    /// Reports every partition for which this disk stores anything as lost, so that the disk stops voting in all of them.
-    pub(super) fn name_all_partitions(&mut self) {
-        let state = self.store.state.read();
-        let joined = state.facts.keys().filter_map(|key| match key {
-            FactKey::Joined(partition) => Some(*partition),
-            _ => None,
-        });
-        let all = joined.chain(state.digests.partitions());
-        self.report.lost_partitions.extend(all);
-    }
-
     /// Returns a `Lost` record for each partition in which this disk has lost data. The record ends the disk's right to vote in
     /// that partition.
     pub(super) fn identities_ended(&self) -> Vec<QueuedRecord> {
@@ -193,7 +182,7 @@ fn lost_value(joined: u64) -> ringfort_ring::ballot::Ballot {
     number(joined.saturating_add(1))
 }
 
-fn fact_item(
+pub(super) fn fact_item(
     key: FactKey,
     value: ringfort_ring::ballot::Ballot,
     origin: RecordSource,

@@ -3,11 +3,13 @@
 
 use super::super::segment::file::{HEADER_LEN, SegmentFile};
 use super::super::segment::location::Position;
-use super::super::segment::record_format::COMMIT_ALIGN;
+use super::super::segment::record_format::{COMMIT_ALIGN, Entry, HEAD_LEN, MAGIC, RecordHeader};
 use super::super::segment::scan::{Record, ScanItem, Scanner};
 use super::super::types::EngineError;
-use super::{Recovery, io_failure, lost};
-use std::collections::BTreeMap;
+use super::holes::rest_of;
+use super::{Recovery, io_failure};
+use crate::scrub::CorruptLocation;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 /// What recovery found in its first pass over the log, before applying any record.
@@ -20,6 +22,12 @@ pub(super) struct LogSummary {
     pub(super) bad: Vec<(u64, u64, u64)>,
     /// Records with valid fields but a corrupt payload.
     pub(super) bad_payloads: Vec<Record>,
+    /// Where each range begins that did not parse, even if it is harmless.
+    pub(super) unparsed: HashSet<Position>,
+    /// The parts of the synced log whose records cannot be identified.
+    pub(super) holes: Vec<CorruptLocation>,
+    /// The holes of earlier starts that have become readable again.
+    pub(super) healed: Vec<CorruptLocation>,
 }
 
 impl Recovery {
@@ -30,16 +38,27 @@ impl Recovery {
         };
         for (done, segment) in segments.iter().enumerate() {
             self.log_progress("checking its segments", done, segments.len());
+            let mut listed = self.listed_holes.clone();
+            listed.retain(|hole| hole.segment == segment.number);
+            let files = listed.extract_if(.., |hole| hole.from == 0);
+            survey.healed.extend(files);
+
             let mut scanner = self.scanner(segment, true)?;
             while let Some(found) = scanner.next().map_err(io_failure("scan a segment"))? {
                 match found {
                     ScanItem::Record(record) => {
                         survey.known = survey.known.max(record.head.synced);
+                        let at = record.location.position;
+                        let healed = listed.extract_if(.., |hole| hole.holds(at));
+                        survey.healed.extend(healed);
                         if !record.is_payload_good {
                             survey.bad_payloads.push(*record);
                         }
                     }
-                    ScanItem::Bad { from, to } => survey.bad.push((segment.number, from, to)),
+                    ScanItem::Bad { from, to } => {
+                        survey.bad.push((segment.number, from, to));
+                        survey.unparsed.insert(segment.at(from));
+                    }
                     ScanItem::End { at, is_closed } => {
                         survey.ends.insert(segment.number, (at, is_closed));
                     }
@@ -88,56 +107,68 @@ impl Recovery {
         Ok(end < self.from.offset)
     }
 
-    /// Returns where to truncate the log to remove a torn write, or `None` if nothing is torn. Fails with `Corrupt` if synced
-    /// data is missing, or so damaged that its records cannot be identified.
+    /// Notes the holes that reach to the end of a segment: missing files, and segments that break off too early.
+    fn find_lost_ends(
+        &self,
+        segments: &[Arc<SegmentFile>],
+        survey: &mut LogSummary,
+    ) -> Result<(), EngineError> {
+        for segment in self.missing_from_replay(survey.known.segment)? {
+            survey.holes.push(rest_of(segment, 0));
+            let offset = HEADER_LEN;
+            survey.known = survey.known.max(Position { segment, offset });
+        }
+
+        let known = survey.known;
+        for segment in segments {
+            let number = segment.number;
+            let Some(&(end, is_closed)) = survey.ends.get(&number) else {
+                continue;
+            };
+            let next = end.next_multiple_of(COMMIT_ALIGN);
+            let lacks_marker = number < known.segment && !is_closed;
+            if lacks_marker && is_end_marker_at(segment, next) {
+                survey.ends.insert(number, (next + HEAD_LEN as u64, true));
+                survey.bad.retain(|it| it.0 != number || it.1 < end);
+                continue;
+            }
+            let is_short = number == known.segment && next < known.offset;
+            let has_checkpoint = !self.is_rebuild && number == self.from.segment;
+            if lacks_marker
+                || is_short
+                || (has_checkpoint && self.ends_before_checkpoint(segment, survey)?)
+            {
+                survey.holes.push(rest_of(number, end));
+                survey.bad.retain(|it| it.0 != number || it.1 < end);
+            }
+        }
+        Ok(())
+    }
+
+    /// Tells holes from torn writes. Notes the holes in `survey`, and returns where to truncate the log, or `None` if nothing is
+    /// torn.
     pub(super) fn judge(
         &mut self,
         segments: &[Arc<SegmentFile>],
-        survey: &LogSummary,
+        survey: &mut LogSummary,
     ) -> Result<Option<Position>, EngineError> {
+        self.find_lost_ends(segments, survey)?;
         let known = survey.known;
-        let place = |segment: u64, offset: u64| format!("segment {segment:016x} offset {offset}");
-
-        // The log is known to have been synced up to `known`, so nothing before that position may be missing.
-        let is_there = segments.iter().any(|it| it.number == known.segment);
-        if !is_there {
-            let what = "a segment with acknowledged records is missing".to_owned();
-            return Err(lost(what, place(known.segment, 0)));
-        }
-        if !self.is_rebuild {
-            if self.ends_before_checkpoint(&segments[0], survey)? {
-                let what = "the log ends before its index does".to_owned();
-                return Err(lost(what, place(self.from.segment, self.from.offset)));
-            }
-            for pair in segments.windows(2) {
-                if pair[1].previous > pair[0].number {
-                    let what = "a segment above the checkpoint is missing".to_owned();
-                    return Err(lost(what, place(pair[1].previous, 0)));
-                }
-            }
-        }
-        for (segment, (end, is_closed)) in &survey.ends {
-            let is_short =
-                *segment == known.segment && end.next_multiple_of(COMMIT_ALIGN) < known.offset;
-            if is_short || (*segment < known.segment && !is_closed) {
-                let what = "the end of a segment with acknowledged records is missing".to_owned();
-                return Err(lost(what, place(*segment, *end)));
-            }
-        }
 
         // Bad bytes after the last position known to be synced are a torn write. Cut the log at the first of them.
         let mut cut: Option<Position> = None;
         let mut tear = |at: Position| cut = Some(cut.map_or(at, |cut| cut.min(at)));
-        for (segment, from, to) in &survey.bad {
-            let at = Position {
-                segment: *segment,
-                offset: *from,
-            };
-            if at < known {
-                let what = format!("{} bytes of the log that nothing refers to", to - from);
-                return Err(lost(what, place(*segment, *from)));
+        for &(segment, mut from, to) in &survey.bad {
+            let at = |offset| Position { segment, offset };
+            let file = self.store.segment(segment);
+            if at(from) < known && file.is_some_and(|it| is_padding_at(&it, from)) {
+                from = from.next_multiple_of(COMMIT_ALIGN);
             }
-            tear(at);
+            if from < to && at(from) < known {
+                survey.holes.push(CorruptLocation { segment, from, to });
+            } else if from < to {
+                tear(at(from));
+            }
         }
         for record in &survey.bad_payloads {
             if record.location.position >= known {
@@ -146,6 +177,12 @@ impl Recovery {
         }
 
         if let Some(cut) = cut {
+            // A hole that touches the tear will reach up to the segment's new end marker.
+            for hole in &mut survey.holes {
+                if hole.segment == cut.segment && hole.to == cut.offset {
+                    hole.to = hole.to.next_multiple_of(COMMIT_ALIGN);
+                }
+            }
             for (segment, _, to) in &survey.bad {
                 let from = if *segment == cut.segment {
                     cut.offset
@@ -157,4 +194,25 @@ impl Recovery {
         }
         Ok(cut)
     }
+}
+
+/// Whether the bytes from `offset` to the next commit are padding, although a few are not zero. A record has more non-zero bytes
+/// in its magic alone.
+fn is_padding_at(segment: &SegmentFile, offset: u64) -> bool {
+    let len = offset.next_multiple_of(COMMIT_ALIGN) - offset;
+    let mut bytes = vec![0; usize::try_from(len).unwrap_or(0)];
+    segment.file.read_exact_at(offset, &mut bytes).is_ok()
+        && bytes.iter().filter(|byte| **byte != 0).count() < MAGIC.len()
+}
+
+/// Whether the file ends with a damaged end marker at `offset`. No other record is as short, but a file may have been truncated
+/// just after another record's head.
+fn is_end_marker_at(segment: &SegmentFile, offset: u64) -> bool {
+    let mut head = [0; HEAD_LEN];
+    let file = &segment.file;
+    file.len().is_ok_and(|len| len == offset + HEAD_LEN as u64)
+        && file.read_exact_at(offset, &mut head).is_ok()
+        && RecordHeader::decode(&head).is_none_or(|head| {
+            head.fields_len == 0 || Entry::decode(head.kind, &[]) == Some(Entry::EndMarker)
+        })
 }

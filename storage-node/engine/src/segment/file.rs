@@ -33,9 +33,9 @@ const PREFIX: &str = "segment-";
 pub struct SegmentFile {
     pub number: u64,
     pub(crate) first_sequence: u64,
-    /// The number of the segment that was begun before this one. Recovery needs this only for the segments that it replays. For
-    /// segments older than the last checkpoint, the header is not read and this is 0.
-    pub(crate) previous: u64,
+    /// The number of the segment that was begun before this one. For segments older than the last checkpoint, the header is
+    /// not read and this is 0.
+    pub previous: u64,
     pub(crate) salt: [u8; 16],
     pub file: Arc<dyn DiskFile>,
 }
@@ -171,10 +171,12 @@ impl SegmentFile {
 
     /// Where records begin.
     pub fn begin(&self) -> Position {
-        Position {
-            segment: self.number,
-            offset: HEADER_LEN,
-        }
+        self.at(HEADER_LEN)
+    }
+
+    pub(crate) fn at(&self, offset: u64) -> Position {
+        let segment = self.number;
+        Position { segment, offset }
     }
 }
 

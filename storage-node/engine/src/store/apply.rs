@@ -60,13 +60,8 @@ impl State {
 
     fn take_live(&mut self, location: &Location) {
         self.segments.change(location.position.segment, |segment| {
-            // The record must have been counted in its segment's live bytes.
-            //
-            // The first condition allows one exception. A segment's file may have been missing at an earlier start, and have
-            // reappeared since. The index lists such a segment as empty, so its records lie past `segment.end`.
             invariant!(
-                location.position.offset >= segment.end
-                    || segment.live_bytes >= segment.removal_bytes + location.record_len(),
+                segment.live_bytes >= segment.removal_bytes + location.record_len(),
                 "the record at {location:?} was not counted in its segment's live bytes"
             );
             segment.live_bytes = segment.live_bytes.saturating_sub(location.record_len());

@@ -173,7 +173,7 @@ fn the_index_of_a_copy_is_rebuilt() {
 }
 
 #[test]
-fn a_disk_that_is_behind_its_index_does_not_open() {
+fn a_disk_that_is_behind_its_index_does_not_vote() {
     let (engine, disk, ssd) = moved();
     // Start a new segment with a large row, so that the row "later" fits into the same segment. The disk image `earlier` then has
     // every segment file, and lacks only the end of the last one.
@@ -183,8 +183,8 @@ fn a_disk_that_is_behind_its_index_does_not_open() {
     assert_eq!(segments(&earlier), segments(&disk));
     now(engine.checkpoint()).unwrap();
     drop(engine);
-    let opened = Engine::open(shared(&earlier), with_folder(&ssd));
-    assert!(matches!(opened, Err(EngineError::Corrupt { .. })));
+    let (_, report) = open(&earlier, with_folder(&ssd));
+    assert_eq!((report.holes.len(), report.lost_partitions.len()), (1, 1));
 }
 
 #[test]

@@ -5,6 +5,7 @@
 mod cold_index;
 mod faults;
 mod folder;
+mod holes;
 mod index;
 mod index_folder;
 mod large;

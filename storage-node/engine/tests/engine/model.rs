@@ -6,6 +6,8 @@
 //! that links to another chunk's bytes must stay readable whatever happens to the other chunk. Deleting everything must free all
 //! space.
 
+mod damage;
+
 use crate::index_folder::{INDEX, put_index};
 use crate::reclaim::compact_all;
 use crate::support::*;

@@ -158,15 +158,6 @@ fn a_rotten_superseded_row_means_nothing() {
 }
 
 #[test]
-fn rot_that_nothing_can_name_ends_the_disk() {
-    let disk = written();
-    // Damage the key in the first row's record, so that the record cannot be identified.
-    let needle = [&BUCKET.0[..], &[1, 0], b"a"].concat();
-    rot(&disk, &needle);
-    assert!(is_lost(Engine::open(shared(&disk), options())));
-}
-
-#[test]
 fn one_bad_anchor_slot_is_reported_and_two_end_the_disk() {
     let disk = written();
     assert!(disk.flip_bit("anchor", 30, 1));
@@ -302,8 +293,8 @@ fn a_partition_that_lost_a_row_with_its_segment_is_lost_as_what_it_was() {
 #[test]
 fn an_index_built_anew_without_a_segment_ends_what_the_disk_was_everywhere() {
     let disk = without_its_first_segment();
-    let rebuilt = Engine::rebuild_index(shared(&disk), options());
-    let (engine, report) = rebuilt.unwrap();
+    disk.create("index-doubt", 0).unwrap();
+    let (engine, report) = open(&disk, options());
     assert_eq!(report.missing_segments.len(), 1);
     let both = [PartitionId(5), PartitionId(6)];
     assert_eq!(report.lost_partitions, both.into());
@@ -363,7 +354,7 @@ fn the_chunks_of_a_missing_segment_are_in_no_sum() {
 }
 
 #[test]
-fn a_missing_newest_segment_ends_the_disk() {
+fn below_level_6_a_disk_waits_for_its_newest_segment() {
     let disk = written();
     let name = segments(&disk).pop().unwrap();
     disk.remove(&name).unwrap();
@@ -548,7 +539,7 @@ fn a_rebuild_that_runs_out_of_space_costs_nothing() {
     let mut failed = 0;
     for step in 0..=STEPS {
         let disk = original.copy_of_synced();
-        let room = index_bytes * step / STEPS;
+        let room = 3 * index_bytes * step / STEPS;
         disk.set_capacity(Some(log_bytes + room));
         failed += u32::from(Engine::rebuild_index(shared(&disk), early_checkpoints()).is_err());
         disk.kill();

@@ -9,7 +9,7 @@ use super::{NodeConfig, NodeStartError, OpenDisk};
 use crate::folders::{Held, forget_new_disk, look_into, says_new};
 use crate::replica::DiskReplica;
 use crate::replica::start::Start;
-use ringfort_control::disk_layout::is_pending;
+use ringfort_control::disk_layout::{self, is_pending};
 use ringfort_control::file::{self, Secrecy};
 use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::os::NEW_DISK;
@@ -451,6 +451,13 @@ impl Opener {
         let mut options = config.engine.clone().fitted_to(total_bytes);
         let boot = BootId(self.environment.random_id());
         options.boot = boot.0;
+        let applied = slot
+            .watchdog
+            .watch(IoKind::Read, || disk_layout::read(folder));
+        // If the disk's own copy is missing or damaged, the node's layout is at least as new.
+        let applied = applied.unwrap_or_default().map(Arc::new);
+        let layout = applied.or_else(|| self.layouts.borrow().clone());
+        options.layout = layout.as_deref().map(Into::into).unwrap_or_default();
 
         let (engine, report) = if Engine::exists(disk.as_ref()).map_err(fail)? {
             if let Some((id, cluster)) = Engine::ids_of(disk.as_ref()).map_err(fail)? {

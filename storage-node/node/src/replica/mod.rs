@@ -401,6 +401,9 @@ impl DiskReplica {
         if let Some(why) = &report.index_rebuilt {
             words.push(format!("the index was rebuilt: {why}"));
         }
+        if !report.holes.is_empty() {
+            words.push("the log was damaged, and nothing tells what it held there".to_owned());
+        }
         if !report.lost_partitions.is_empty() {
             words.push(format!(
                 "{} partitions have lost data; this disk does not vote there until they are copied again",

@@ -37,6 +37,8 @@ impl Writer {
         let wanted = most
             .min(free / 8)
             .min(EngineOptions::segment_bytes_beside(stored));
+        // The newest segment may be missing. Do not reuse its number, because its file may return.
+        let previous = previous.max(store.synced.lock().segment);
         let number = previous + 1;
         let wanted = with_jitter(wanted, salt(store.disk_id, store.cluster, number)[0]).max(least);
 

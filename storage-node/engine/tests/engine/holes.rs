@@ -1,0 +1,221 @@
+//! Tests of damage that nothing names, and of rebuilds that meet damage.
+
+use crate::index_folder::{INDEX, put_index};
+use crate::reclaim::compact_all;
+use crate::support::*;
+use ringfort_engine::disk::Disk;
+use ringfort_engine::disk::simulated::SimulatedDisk;
+use ringfort_engine::testing::miscounted_segments;
+use ringfort_engine::{Engine, EngineOptions, KnownLayout, Mutation};
+use ringfort_ring::id::{Epoch, PartitionId};
+use ringfort_ring::level::Level;
+
+pub(crate) const PARTITIONS: u32 = 12;
+const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
+
+/// Returns the options of a disk that has applied this version of the layout.
+pub(crate) fn in_layout(version: u64) -> EngineOptions {
+    let layout = KnownLayout {
+        version,
+        partitions: PARTITIONS,
+        level: Level::NEWEST,
+    };
+    EngineOptions {
+        layout,
+        ..options()
+    }
+}
+
+pub(crate) fn join(engine: &Engine, version: u64) {
+    let epoch = Epoch(version);
+    let partitions = (0..PARTITIONS).map(PartitionId);
+    let joins = partitions.map(|partition| Mutation::Joined { partition, epoch });
+    ringfort_engine::testing::write(engine, joins);
+}
+
+/// Whether the identities of this version have ended. They must all share one fate.
+pub(crate) fn have_ended(engine: &Engine, version: u64) -> bool {
+    let has_ended = |it| engine.lost_up_to(PartitionId(it)) >= Some(Epoch(version));
+    assert!((0..PARTITIONS).all(|it| has_ended(it) == has_ended(0)));
+    has_ended(0)
+}
+
+/// Returns a stopped disk with rows and chunks in several segments.
+fn filled(is_indexed: bool) -> SimulatedDisk {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, in_layout(1));
+    now(engine.upgrade_index(None)).unwrap();
+    join(&engine, 1);
+    now(engine.checkpoint()).unwrap();
+    for (number, name) in (0..).zip(NAMES) {
+        write(&engine, row(&object(name), 10, 4_000)).unwrap();
+        write(&engine, chunk(chunk_id(number), 50, 4_000)).unwrap();
+    }
+    if is_indexed {
+        now(engine.checkpoint()).unwrap();
+    }
+    engine.quiet();
+    disk
+}
+
+/// Returns the file and the offset of the key in a row's header.
+fn header_of(disk: &SimulatedDisk, name: &str) -> (String, u64) {
+    find(disk, &[&BUCKET.0[..], &[1, 0], name.as_bytes()].concat()).remove(0)
+}
+
+fn flip(disk: &SimulatedDisk, place: &(String, u64)) {
+    assert!(disk.flip_bit(&place.0, place.1, 0));
+}
+
+fn absent(engine: &Engine) -> Vec<&'static str> {
+    let is_absent = |name: &&str| read_row(engine, &object(name)).is_none();
+    NAMES.into_iter().filter(is_absent).collect()
+}
+
+#[test]
+fn a_hole_ends_every_identity_once_and_costs_no_other_record() {
+    let disk = filled(false);
+    let place = header_of(&disk, "c");
+    flip(&disk, &place);
+    // The log knows nothing of version 7, as if the hole had hidden it.
+    let (engine, report) = open(&disk, in_layout(7));
+    assert!(report.holes.len() == 1 && have_ended(&engine, 7));
+    assert_eq!(absent(&engine), ["c"]);
+    join(&engine, 8);
+    drop(engine);
+
+    put_index(&disk, None);
+    let (engine, report) = open(&disk, in_layout(8));
+    assert!(report.holes.is_empty() && !have_ended(&engine, 8));
+    drop(engine);
+
+    // The record reads again, but its key may have been deleted meanwhile.
+    flip(&disk, &place);
+    put_index(&disk, None);
+    let (engine, _) = open(&disk, in_layout(8));
+    assert!(absent(&engine).is_empty() && have_ended(&engine, 8));
+}
+
+#[test]
+fn below_level_6_a_checkpoint_passes_the_hole_and_no_list_is_written() {
+    let disk = filled(false);
+    flip(&disk, &header_of(&disk, "c"));
+    join(&open(&disk, options()).0, 2);
+    assert!(!have_ended(&open(&disk, options()).0, 2));
+    assert_eq!(disk.bytes("holes"), None);
+}
+
+#[test]
+fn no_power_loss_hides_a_lost_end() {
+    let original = filled(false);
+    let (name, at) = header_of(&original, "d");
+    let file = original.open(&name).unwrap();
+    file.set_len(at / 512 * 512).unwrap();
+    file.sync().unwrap();
+    for after in 1.. {
+        let disk = original.copy_of_synced();
+        disk.crash_after(after);
+        let is_done = Engine::open(shared(&disk), in_layout(1)).is_ok();
+        disk.crash();
+        assert!(have_ended(&open(&disk, in_layout(1)).0, 1), "{after}");
+        if is_done {
+            return;
+        }
+    }
+}
+
+#[test]
+fn compaction_leaves_a_hole_alone_while_the_disk_votes_nowhere() {
+    let disk = filled(false);
+    let (name, _) = header_of(&disk, "c");
+    disk.open(&name).unwrap().set_len(4_200).unwrap();
+    compact_all(&open(&disk, in_layout(1)).0);
+    assert!(segments(&disk).contains(&name));
+}
+
+#[test]
+fn a_bit_in_a_segments_header_padding_or_end_marker_costs_nothing() {
+    let original = filled(false);
+    let (name, _) = header_of(&original, "c");
+    let len = original.bytes(&name).unwrap().len() as u64;
+    for at in [0, 52, 60, len - 65, len - 64, len - 60, len - 48, len - 1] {
+        let disk = original.copy_of_synced();
+        assert!(disk.flip_bit(&name, at, 0));
+        let (engine, _) = open(&disk, in_layout(1));
+        assert!(
+            absent(&engine).is_empty() && !have_ended(&engine, 1),
+            "{at}"
+        );
+    }
+}
+
+#[test]
+fn a_rebuild_keeps_the_index_that_names_the_damage() {
+    for into in [0, 2_000] {
+        let disk = filled(true);
+        let (name, at) = header_of(&disk, "c");
+        flip(&disk, &(name, at + into));
+        let (engine, report) = Engine::rebuild_index(shared(&disk), in_layout(1)).unwrap();
+        assert!(report.is_index_kept && report.index_rebuilt.is_none());
+        assert!(!have_ended(&engine, 1) && disk.bytes("index-renewed").is_none());
+        let damaged = read_row(&engine, &object("c")).unwrap();
+        assert_eq!(damaged.state, pattern(10, 40));
+    }
+}
+
+#[test]
+fn an_interrupted_rebuild_leaves_a_trusted_index() {
+    let original = filled(true);
+    for after in 1.. {
+        let disk = original.copy_of_synced();
+        disk.crash_after(after);
+        let is_done = Engine::rebuild_index(shared(&disk), in_layout(1)).is_ok();
+        disk.crash();
+        flip(&disk, &header_of(&disk, "c"));
+        let (engine, report) = open(&disk, in_layout(1));
+        assert_eq!(report.index_rebuilt, None, "{after}");
+        assert!(absent(&engine).is_empty(), "{after}");
+        if is_done {
+            return;
+        }
+    }
+}
+
+#[test]
+fn a_rebuild_that_meets_damage_does_not_disown_a_moved_index() {
+    let disk = filled(true);
+    let apart = EngineOptions {
+        index_folder: Some(shared(&SimulatedDisk::new(2))),
+        ..in_layout(1)
+    };
+    now(open(&disk, apart.clone()).0.upgrade_index(None)).unwrap();
+    flip(&disk, &header_of(&disk, "c"));
+    let refusal = Engine::rebuild_index(shared(&disk), in_layout(1)).unwrap_err();
+    assert!(refusal.to_string().contains("--index-dir"), "{refusal}");
+    assert_eq!(disk.bytes(INDEX), None);
+    assert!(absent(&open(&disk, apart).0).is_empty());
+}
+
+#[test]
+fn a_segment_that_returns_is_counted_and_read_again() {
+    for (is_indexed, key) in [(true, "c"), (true, "f"), (false, "c"), (false, "f")] {
+        let disk = filled(is_indexed);
+        let (name, _) = header_of(&disk, key);
+        disk.rename(&name, "aside").unwrap();
+        let (engine, report) = open(&disk, in_layout(1));
+        assert_eq!(report.missing_segments.len(), 1);
+        now(engine.checkpoint()).unwrap();
+        drop(engine);
+
+        assert!(!segments(&disk).contains(&name), "its number was reused");
+        disk.rename("aside", &name).unwrap();
+        let (engine, _) = open(&disk, in_layout(1));
+        assert_eq!(miscounted_segments(&engine), [0; 0]);
+        compact_all(&engine);
+        for (number, name) in (0..).zip(NAMES) {
+            let stored = read_row(&engine, &object(name)).unwrap();
+            assert_eq!(now(engine.body(&stored)).unwrap(), pattern(11, 4_000));
+            assert!(read_chunk(&engine, chunk_id(number)).is_some());
+        }
+    }
+}
