@@ -6,7 +6,8 @@ use rustix::io::{Errno, ReadWriteFlags};
 use std::fs::File;
 use std::io::{self, IoSliceMut};
 use std::num::NonZeroU64;
-use std::os::fd::BorrowedFd;
+use std::os::fd::{AsRawFd as _, BorrowedFd};
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 /// Gives an empty file its length, and reserves its blocks if the file system can.
@@ -55,6 +56,44 @@ pub fn is_rotational(devices: &Path, device: u64) -> bool {
 pub fn open_direct(path: &Path) -> io::Result<File> {
     let flags = OFlags::WRONLY | OFlags::DIRECT | OFlags::CLOEXEC;
     Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
+}
+
+/// Opens a file again, for aligned reads that bypass the page cache. The file may have been renamed or unlinked.
+pub fn reopen_direct(file: &File) -> io::Result<File> {
+    let path = format!("/proc/self/fd/{}", file.as_raw_fd());
+    let flags = OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC;
+    Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
+}
+
+/// Drops a range from the page cache, and reads it without read-ahead, so that the kernel loads only the wanted pages.
+pub fn evict_and_read_at(file: &File, offset: u64, into: &mut [u8]) -> io::Result<()> {
+    use rustix::fs::{Advice, fadvise};
+    // The kernel drops only the folios that lie wholly inside the range.
+    const FOLIO_BYTES_MAX: u64 = 2 << 20;
+    let start = offset - offset % FOLIO_BYTES_MAX;
+    let end = (offset + into.len() as u64).next_multiple_of(FOLIO_BYTES_MAX);
+    fadvise(file, start, NonZeroU64::new(end - start), Advice::DontNeed)?;
+    fadvise(file, 0, None, Advice::Random)?;
+    let read = file.read_exact_at(into, offset);
+    fadvise(file, 0, None, Advice::Normal)?;
+    read
+}
+
+/// Whether damage to the stored bytes can cause this error. A failing device or cable can cause it too.
+pub fn may_be_medium_error(error: &io::Error) -> bool {
+    const ERRORS: [Errno; 7] = [
+        Errno::IO,
+        // Direct reads pass on the block layer's errors of the medium, of its integrity data, and of the target.
+        Errno::NODATA,
+        Errno::ILSEQ,
+        Errno::REMOTEIO,
+        // ext4, XFS and F2FS call these `EFSBADCRC` and `EFSCORRUPTED`.
+        Errno::BADMSG,
+        Errno::UCLEAN,
+        // ZFS calls this `ECKSUM`.
+        Errno::BADE,
+    ];
+    Errno::from_io_error(error).is_some_and(|it| ERRORS.contains(&it))
 }
 
 /// Sends up to `len` bytes of a file without copying them. Advances `offset` by the count that it returns.

@@ -4,6 +4,7 @@ use memmap2::MmapMut;
 use std::fs::File;
 use std::io::{self, ErrorKind::Unsupported};
 use std::os::fd::BorrowedFd;
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 /// Gives an empty file its length. It reserves no blocks.
@@ -34,6 +35,21 @@ pub fn is_rotational(_devices: &Path, _device: u64) -> bool {
 /// Always fails: all writes go through the page cache.
 pub fn open_direct(_path: &Path) -> io::Result<File> {
     Err(Unsupported.into())
+}
+
+/// Always fails: all reads go through the page cache.
+pub fn reopen_direct(_file: &File) -> io::Result<File> {
+    Err(Unsupported.into())
+}
+
+/// Reads a range. It cannot drop the range from the page cache first.
+pub fn evict_and_read_at(file: &File, offset: u64, into: &mut [u8]) -> io::Result<()> {
+    file.read_exact_at(into, offset)
+}
+
+/// Whether damage to the stored bytes can cause this error. A failing device or cable can cause it too.
+pub fn may_be_medium_error(error: &io::Error) -> bool {
+    rustix::io::Errno::from_io_error(error) == Some(rustix::io::Errno::IO)
 }
 
 /// Always fails: the caller reads the bytes and writes them.

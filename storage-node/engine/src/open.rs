@@ -10,6 +10,7 @@ use super::segment::scan::{ScanItem, Scanner};
 use super::types::{EngineError, EngineOptions, RecoveryReport};
 use super::{Engine, Inner};
 use crate::disk::Disk;
+use crate::disk::sectors::confirming;
 use crate::disk::watchdog::Watchdog;
 use crate::disk::watched::WatchedDisk;
 use ringfort_ring::hlc::Timestamp;
@@ -150,11 +151,12 @@ impl Engine {
         rebuild: Option<String>,
     ) -> Result<(Self, RecoveryReport), EngineError> {
         let watched = |disk| -> Arc<dyn Disk> {
-            Arc::new(WatchedDisk {
+            // The watchdog is the inner layer, so that it times each attempt to read a bad sector on its own.
+            confirming(Arc::new(WatchedDisk {
                 disk,
                 watchdog: Arc::clone(watchdog),
                 bulk_files: &[INDEX_NAME, RENEWED_NAME],
-            })
+            }))
         };
         let disk = watched(disk);
         let options = &EngineOptions {

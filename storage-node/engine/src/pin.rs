@@ -8,6 +8,7 @@
 
 use crate::Engine;
 use crate::disk::Disk;
+use crate::disk::sectors::read_unless_damaged;
 use crate::recovery::io_failure;
 use crate::store::Store;
 use crate::types::EngineError;
@@ -36,10 +37,17 @@ ringfort_pins::pin!("file-pin", types: [(PinStatus, Timestamp, Vec<u64>, Option<
 
 impl PinFile {
     /// Reads the disk's pin file. Returns `None` if the file is missing or damaged; the disk then counts as not pinned.
-    pub(crate) fn read(disk: &dyn Disk) -> Option<Self> {
-        let file = disk.open(PIN_NAME).ok()?;
-        let mut bytes = vec![0; usize::try_from(file.len().ok()?).ok()?];
-        file.read_exact_at(0, &mut bytes).ok()?;
+    pub(crate) fn read(disk: &dyn Disk) -> io::Result<Option<Self>> {
+        let file = match disk.open(PIN_NAME) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            opened => opened?,
+        };
+        let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
+        let is_read = read_unless_damaged(disk, &*file, 0, &mut bytes)?;
+        Ok(is_read.then(|| Self::decode(&bytes)).flatten())
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
         let (crc, body) = bytes.strip_prefix(MAGIC)?.split_first_chunk()?;
         let body = (*crc == crc32c::crc32c(body).to_le_bytes()).then_some(body)?;
         let (status, horizon, segments, layout) = postcard::from_bytes(body).ok()?;
@@ -91,7 +99,8 @@ pub(crate) struct PinSlot {
 impl PinSlot {
     pub(crate) fn load(disk: &dyn Disk, names: &[String]) -> Result<Self, EngineError> {
         let has_file = names.iter().any(|name| name == PIN_NAME);
-        let pin = has_file.then(|| PinFile::read(disk));
+        let pin = has_file.then(|| PinFile::read(disk)).transpose();
+        let pin = pin.map_err(io_failure("read a pin"))?;
         let status = pin.flatten().map(|it| it.status);
         // If the disk was just restored from a backup, delete the backup's pin file. Otherwise an operator could restore to that
         // pin a second time, which would undo all writes made from now on.

@@ -8,6 +8,7 @@
 //! data, or a rebuild of the index would bring that data back. An old segment that is never compacted would thus keep all later
 //! removals alive. So once removals pile up, the oldest segment is compacted, however little garbage it has.
 
+mod failing;
 mod links;
 mod removals;
 mod threshold;
@@ -30,6 +31,7 @@ use super::types::{
 use crate::disk::Disk;
 use crate::time_slice::now;
 use bytes::Bytes;
+use failing::SetAside;
 use ringfort_ring::invariant;
 use ringfort_wire::locks::Mutex;
 use std::collections::BTreeMap;
@@ -65,6 +67,16 @@ struct Cursor {
     work: CompactionStage,
 }
 
+impl Cursor {
+    fn start_of(segment: u64) -> Self {
+        Self {
+            segment,
+            links: Some(LinkKey::before(Position { segment, offset: 0 })),
+            work: CompactionStage::Copy(HEADER_LEN),
+        }
+    }
+}
+
 /// The stages that a segment goes through before it is deleted.
 #[derive(Clone, Copy, Debug)]
 enum CompactionStage {
@@ -85,6 +97,8 @@ pub(crate) struct Compactor {
     checkpointer: Arc<Checkpointer>,
     cursor: Mutex<Option<Cursor>>,
     level: Mutex<LiveLevel>,
+    /// No other lock may be taken while this one is held.
+    aside: Mutex<SetAside>,
     /// The segments that compaction has emptied but not yet deleted.
     ///
     /// The key is the segment's number. The value is the number of the last checkpoint that began before the segment was empty.
@@ -151,6 +165,7 @@ impl Compactor {
             queue,
             checkpointer,
             cursor: Mutex::new(None),
+            aside: Mutex::default(),
             emptied: Mutex::default(),
             unlinked: Mutex::default(),
         }
@@ -174,7 +189,14 @@ impl Compactor {
     ) -> Result<CompactReport, EngineError> {
         let mut cursor = self.cursor.lock();
         let began = now(&*self.store.disk);
-        let done = self.go_on(&mut cursor, max_bytes, drive);
+        self.review_damage();
+        let next = cursor.or_else(|| self.next_segment());
+        let done = self.go_on(next, &mut cursor, max_bytes, drive);
+        if matches!(done, Err(EngineError::Io { .. }))
+            && let Some(at) = cursor.take().or(next)
+        {
+            self.aside.lock().postpone(at);
+        }
         self.free_unlinked();
         // Charge the copying to compaction's share of disk time. This does not happen automatically, because the writer thread
         // does the writing, and that thread has no account.
@@ -199,18 +221,19 @@ impl Compactor {
 
     fn go_on(
         &self,
+        next: Option<Cursor>,
         cursor: &mut Option<Cursor>,
         max_bytes: u64,
         drive: &dyn Fn(),
     ) -> Result<CompactReport, EngineError> {
         let mut report = CompactReport::default();
-        let next = cursor.or_else(|| self.next_segment());
         let is_reclaiming = &self.store.counters.is_reclaiming;
         is_reclaiming.store(next.is_some(), Ordering::Relaxed);
         let Some(mut at) = next else {
             return Ok(report);
         };
         report.segment = Some(at.segment);
+        self.aside.lock().resume(at.segment);
         let Some(segment) = self.store.segment(at.segment) else {
             *cursor = None;
             return Ok(report);
@@ -261,11 +284,7 @@ impl Compactor {
                         report.bytes_freed = self.unlink(&segment, is_indexed)?;
                     }
                 } else {
-                    let mut state = self.store.state.write();
-                    state.segments.change(at.segment, |it| {
-                        it.is_damaged = true;
-                        it.has_rot = true;
-                    });
+                    self.keep_damaged(at.segment);
                 }
                 *cursor = None;
                 report.has_more = self.next_segment().is_some();
@@ -275,9 +294,15 @@ impl Compactor {
     }
 
     fn next_segment(&self) -> Option<Cursor> {
-        let first = self.emptied.lock().keys().next().copied();
-        let Some(segment) = first else {
-            return self.choose();
+        let emptied = Vec::from_iter(self.emptied.lock().keys().copied());
+        let Some(&segment) = emptied
+            .iter()
+            .find(|it| !self.aside.lock().is_postponed(**it))
+        else {
+            // If no file can be deleted, emptying ever more segments would only fill the disk.
+            let may_empty_more = (emptied.len() as u64) < EMPTIED_MAX;
+            let fresh = may_empty_more.then(|| self.choose()).flatten();
+            return fresh.or_else(|| self.aside.lock().first_postponed());
         };
         let other = self.choose_before_checkpoint();
         let other = other.filter(|_| !self.note_emptied(segment));
@@ -340,8 +365,11 @@ impl Compactor {
         let room = free.saturating_sub(options.left_by_compaction());
         let state = self.store.state.read();
         let emptied = self.emptied.lock();
-        let fits =
-            |it: &SegmentState| it.live_bytes <= room && !emptied.contains_key(&it.file.number);
+        let fits = |it: &SegmentState| {
+            it.live_bytes <= room
+                && !emptied.contains_key(&it.file.number)
+                && !self.aside.lock().is_postponed(it.file.number)
+        };
         let new_bytes = options.segment_bytes_max(free).min(free / 8);
 
         let totals = state.segments.totals();
@@ -369,11 +397,7 @@ impl Compactor {
 
         let oldest = || oldest_for_removals(&state, options);
         let segment = most.or_else(|| oldest().filter(|number| fits(&state.segments[number])))?;
-        Some(Cursor {
-            segment,
-            links: Some(LinkKey::before(Position { segment, offset: 0 })),
-            work: CompactionStage::Copy(HEADER_LEN),
-        })
+        Some(Cursor::start_of(segment))
     }
 
     fn is_to_be_left(&self, number: u64) -> bool {

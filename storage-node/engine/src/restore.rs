@@ -15,6 +15,7 @@ mod superseded;
 
 use crate::anchor::{ANCHOR_NAME, Anchor, AnchorFacts};
 use crate::disk::Disk;
+use crate::disk::sectors::confirming;
 use crate::hole_list::HOLES_NAME;
 use crate::index::place::forget_index;
 use crate::index::redb_index::INDEX_NAME;
@@ -105,9 +106,10 @@ impl DiskCopy {
     /// `InvalidData` if a pinned or atomic copy is incomplete or damaged; any system error.
     pub fn check(disk: Arc<dyn Disk>, kind: CopyKind) -> io::Result<Self> {
         let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why);
+        let disk = confirming(disk);
         let log = LogReader::open(Arc::clone(&disk))?
             .ok_or_else(|| io::Error::other("it holds no disk"))?;
-        let pin = PinFile::read(&*disk)
+        let pin = PinFile::read(&*disk)?
             .filter(|it| matches!(it.status.state, PinState::Held | PinState::Restored));
 
         let there = log.segments();
@@ -249,7 +251,7 @@ impl DiskCopy {
     /// Passes every record of one segment to `visit`, without verifying its payload.
     fn read_headers(&self, number: u64, visit: &mut dyn FnMut(&Record)) -> io::Result<()> {
         let segment = self.segment(number)?;
-        let mut scanner = Scanner::to_salvage(&segment)?;
+        let mut scanner = Scanner::new(&segment, 0, false)?;
         while let Some(found) = scanner.next()? {
             if let ScanItem::Record(record) = found {
                 visit(&record);

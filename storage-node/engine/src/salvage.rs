@@ -6,6 +6,7 @@
 use crate::anchor::Anchor;
 use crate::disk::Disk;
 use crate::disk::handle_cache::FileHandleCache;
+use crate::disk::sectors::confirming;
 use crate::index::rows::{RowTable, row_key};
 use crate::index::{self, IndexError, Snapshot};
 use crate::inventory::Inventory;
@@ -66,6 +67,7 @@ impl LogReader {
     /// # Errors
     /// If the folder cannot be listed, or permissions hide its files.
     pub fn open(disk: Arc<dyn Disk>) -> io::Result<Option<Self>> {
+        let disk = confirming(disk);
         let names = disk.list()?;
         let numbers = || names.iter().filter_map(|name| segment_number(name));
         let files = FileHandleCache::new(Arc::clone(&disk), SEGMENTS_OPEN);

@@ -1,7 +1,8 @@
 //! The scrub reads back everything on the disk in small steps, to find damage even in data that nobody requests.
 //!
-//! It reads the segments in order, up to the last indexed record. It verifies each record's checksums and each chunk's digest.
-//! The index file and the anchor file have separate checks. The scrub neither waits for writes nor blocks them.
+//! It reads the segments in order and past the page cache, up to the last indexed record. It verifies each record's checksums and
+//! each chunk's digest. The index file and the anchor file have separate checks. The scrub neither waits for writes nor blocks
+//! them.
 //!
 //! A damaged record is called *rotten* if the index still points at it. Damage in a superseded record is ignored. The caller
 //! decides how to repair a rotten record. [`Engine::restate`] makes the repairs that need no other replica.
@@ -14,8 +15,10 @@ mod index;
 mod live;
 mod mend;
 mod note;
+mod uncached;
 
 pub(crate) use live::{LiveRecord, live_records};
+pub use uncached::CacheBypass;
 
 use super::recovery::io_failure;
 use super::segment::file::{HEADER_LEN, SegmentFile};
@@ -109,7 +112,7 @@ pub struct ScrubBatch {
     pub bytes: u64,
     /// Live records that are corrupt.
     pub rotten: Vec<Corruption>,
-    /// Ranges that do not parse as records.
+    /// Ranges that do not parse as records, have bad sectors, or are intact only in the page cache.
     pub bad_places: Vec<CorruptLocation>,
     /// Where to resume. `None` once the last requested segment has been read.
     pub next: Option<ScrubCursor>,
@@ -138,6 +141,17 @@ impl Engine {
                 segment.end.saturating_sub(begin)
             })
             .sum()
+    }
+
+    /// Returns where a scrub resumes if it skips the segment that it would read at `from`, or `None` if there is no such segment.
+    #[must_use]
+    pub fn skip_segment(&self, from: ScrubCursor) -> Option<ScrubCursor> {
+        let state = self.inner.store.state.read();
+        let (number, _) = state.segments.range(from.segment..).next()?;
+        Some(ScrubCursor {
+            segment: number + 1,
+            offset: HEADER_LEN,
+        })
     }
 
     /// Reads about `max_bytes`, and at least one record, starting at `from`. Stops after segment `until`.
@@ -200,6 +214,7 @@ impl Inner {
             && !segment
                 .file
                 .is_header_good(self.store.disk_id, self.store.cluster)
+                .map_err(io_failure("scrub a segment"))?
         {
             piece.bad_places.push(CorruptLocation {
                 segment: number,
@@ -208,10 +223,6 @@ impl Inner {
             });
         }
 
-        if self.store.does_seek() {
-            let len = max_bytes.min(segment.end.saturating_sub(offset));
-            segment.file.file.prefetch(offset, len.max(1));
-        }
         let stopped_at = self.scan(&segment.file, offset, &segment, max_bytes, &mut piece)?;
         piece.next = match stopped_at {
             Some(offset) => Some(ScrubCursor {
@@ -236,7 +247,7 @@ impl Inner {
         piece: &mut ScrubBatch,
     ) -> Result<Option<u64>, EngineError> {
         let cannot = || io_failure("scrub a segment");
-        let mut scanner = Scanner::up_to(file, offset, segment.end).map_err(cannot())?;
+        let mut scanner = Scanner::up_to(file, offset, segment.end, max_bytes).map_err(cannot())?;
         let bad = |from, to| CorruptLocation {
             segment: file.number,
             from,
@@ -247,7 +258,21 @@ impl Inner {
             match found {
                 ScanItem::Record(record) => {
                     piece.records += 1;
-                    piece.rotten.extend(self.judge(file, &record)?);
+                    let from = record.location.position.offset;
+                    let to = scanner.offset();
+                    let rotten = self.live_if_damaged(&record)?;
+                    // Report the range if the segment has to go: its sectors are failing, or only the page cache has the record.
+                    if scanner.has_unreadable(from..to)
+                        || rotten
+                            .first()
+                            .map_or(Ok(false), |it| reads_back(file, it))?
+                    {
+                        piece.bad_places.push(bad(from, to));
+                    } else if !rotten.is_empty() {
+                        self.store.note_rot(file.number);
+                        piece.rotten.extend(rotten);
+                    }
+
                     let read = scanner.offset().saturating_sub(offset);
                     if read >= max_bytes {
                         piece.bytes += read;
@@ -271,9 +296,9 @@ impl Inner {
         Ok(None)
     }
 
-    /// Returns the damage to report for a scanned record. A record counts as damaged only if the index still points at it and a
-    /// second read fails too. If several chunks share the record's bytes, each is reported.
-    fn judge(&self, file: &SegmentFile, record: &Record) -> Result<Vec<Corruption>, EngineError> {
+    /// Returns what a scanned record held, if it is damaged and the index still points at it. If several chunks share the
+    /// record's bytes, returns each.
+    fn live_if_damaged(&self, record: &Record) -> Result<Vec<Corruption>, EngineError> {
         if record.is_payload_good && !record.has_wrong_digest {
             return Ok(Vec::new());
         }
@@ -310,11 +335,6 @@ impl Inner {
         let mut rotten = Vec::from_iter(links.map(|id| corruption(CorruptRecord::Chunk { id })));
         if self.location_now(&own)? == Some(at) && !rotten.contains(&own) {
             rotten.push(own);
-        }
-
-        match rotten.first() {
-            Some(first) if !reads_back(file, first)? => self.store.note_rot(file.number),
-            _ => rotten.clear(),
         }
         Ok(rotten)
     }

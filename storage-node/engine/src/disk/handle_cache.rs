@@ -133,6 +133,10 @@ impl DiskFile for CachedFile {
         self.file()?.read_exact_at(offset, into)
     }
 
+    fn read_uncached_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
+        self.file()?.read_uncached_at(offset, into)
+    }
+
     fn load_range(&self, offset: u64, len: usize) -> Option<FileRange> {
         self.file().ok()?.load_range(offset, len)
     }

@@ -14,11 +14,14 @@ pub(crate) mod handle_cache;
 pub mod os;
 pub mod read_only;
 mod removed;
+pub mod sectors;
 pub mod simulated;
+mod uncached;
 pub mod watchdog;
 pub(crate) mod watched;
 
 pub(crate) use direct::PAGE_BYTES;
+pub use sectors::is_bad_sector;
 
 /// One data folder, held by one process at a time. Names are flat: no separators.
 pub trait Disk: Send + Sync + Debug {
@@ -81,6 +84,11 @@ pub trait Disk: Send + Sync + Debug {
     fn simulated_time(&self) -> Duration {
         Duration::ZERO
     }
+
+    /// What is known about bad sectors, if this is a [confirming](sectors::confirming) disk. Does not block.
+    fn sector_memory(&self) -> Option<&Arc<sectors::SectorMemory>> {
+        None
+    }
 }
 
 /// One open file.
@@ -90,6 +98,14 @@ pub trait DiskFile: Send + Sync + Debug {
     /// # Errors
     /// `UnexpectedEof` if the file is too short, or any other system error.
     fn read_exact_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()>;
+
+    /// Like [`Self::read_exact_at`], but reads from the device instead of the page cache, and only the sectors that it needs.
+    ///
+    /// # Errors
+    /// As [`Self::read_exact_at`].
+    fn read_uncached_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
+        self.read_exact_at(offset, into)
+    }
 
     /// Fills the buffer from `offset` if that is possible without waiting for the disk, and returns whether it did. Also returns
     /// `false` on an error; the caller then uses [`Self::read_exact_at`], which reports it.

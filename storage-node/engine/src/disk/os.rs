@@ -275,6 +275,10 @@ impl DiskFile for OsFile {
         self.file.read_exact_at(into, offset)
     }
 
+    fn read_uncached_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
+        super::uncached::read_uncached_at(&self.file, offset, into)
+    }
+
     fn load_range(&self, offset: u64, len: usize) -> Option<FileRange> {
         FileRange::load(&self.file, offset, len)
     }

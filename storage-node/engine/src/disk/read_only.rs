@@ -78,6 +78,10 @@ impl DiskFile for ReadOnlyFile {
         self.0.read_exact_at(into, offset)
     }
 
+    fn read_uncached_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
+        super::uncached::read_uncached_at(&self.0, offset, into)
+    }
+
     fn write_all_at(&self, _: u64, _: &[IoSlice<'_>]) -> io::Result<()> {
         is_read_only()
     }

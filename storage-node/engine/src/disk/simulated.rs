@@ -11,12 +11,15 @@
 //! - a limit on open files ([`SimulatedDisk::set_files_max`]): the engine stays within it, however many files it has;
 //! - a write that runs out of memory ([`SimulatedDisk::refuse_next_write`]): only that change is refused;
 //! - a full disk ([`SimulatedDisk::set_capacity`]): refused changes leave no trace;
+//! - bad sectors ([`SimulatedDisk::spoil`]), which may fail whole folios or hide behind the cache: only their own records suffer;
+//! - a loose cable ([`SimulatedDisk::set_unplugged`]): nothing is declared damaged;
 //! - rot ([`SimulatedDisk::flip_bit`], [`SimulatedDisk::fail_reads`]): no reader ever gets wrong bytes.
 //!
 //! The same seed and the same calls give the same disk. Only synced bytes survive, whatever the page cache showed.
 
 mod arm;
 mod calls;
+mod sectors;
 
 use ringfort_wire::locks::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -157,6 +160,7 @@ struct SimulatedState {
     /// Reads so far.
     reads: u64,
     arm: arm::Arm,
+    surface: sectors::Surface,
     capacity: Option<u64>,
     /// The number of open handles in this process, and the limit.
     files_open: usize,
@@ -330,6 +334,7 @@ impl SimulatedDisk {
         for content in world.inodes.values_mut() {
             content.crash(&mut random);
         }
+        world.surface.drop_cache();
         world.drop_unnamed();
         world.end_life();
     }

@@ -137,6 +137,11 @@ impl DiskFile for WatchedFile {
         Ok(())
     }
 
+    fn read_uncached_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
+        let read = || self.charged(into.len(), || self.file.read_uncached_at(offset, into));
+        self.watchdog.watch(IoKind::Read, read)
+    }
+
     fn load_range(&self, offset: u64, len: usize) -> Option<FileRange> {
         let load = || self.file.load_range(offset, len);
         self.watchdog.watch(IoKind::Read, load)

@@ -13,7 +13,7 @@
 //! half new. That is harmless: redb never overwrites a data block that is in use, so such a block's checksum is the same in both
 //! versions of the page.
 
-use super::redb_file::{BLOCK_LEN, DATA_LEN, damage, to_usize, trailer};
+use super::redb_file::{BLOCK_LEN, DATA_LEN, to_usize, trailer};
 use crate::disk::DiskFile;
 use ringfort_wire::locks::Mutex;
 use std::collections::BTreeSet;
@@ -56,16 +56,6 @@ fn blocks_in(file: &dyn DiskFile) -> io::Result<usize> {
     Ok(pages / GROUP_PAGES * GROUP_BLOCKS + (pages % GROUP_PAGES).saturating_sub(SUM_PAGES))
 }
 
-/// Reads the index file's magic number or checksums. If the read fails, this tests the device by reading the file's last byte,
-/// and then retries once. A second failure on a working device is reported as damage to the file.
-fn read_metadata(file: &dyn DiskFile, offset: u64, into: &mut [u8]) -> io::Result<()> {
-    file.read_exact_at(offset, into).or_else(|_| {
-        file.read_exact_at(file.len()?.saturating_sub(1), &mut [0])?;
-        let again = file.read_exact_at(offset, into);
-        again.map_err(|error| damage(format!("offset {offset} of the index: {error}")))
-    })
-}
-
 impl AlignedFile {
     /// Reads one piece of the file, and returns whether all its blocks are intact. Returns `None` if the piece lies past the end
     /// of the file.
@@ -104,7 +94,7 @@ impl AlignedFile {
     pub(super) fn open(file: &Arc<dyn DiskFile>) -> io::Result<Option<Arc<Self>>> {
         let mut magic = [0; MAGIC.len()];
         if file.len()? >= MAGIC.len() as u64 {
-            read_metadata(&**file, 0, &mut magic)?;
+            file.read_exact_at(0, &mut magic)?;
         }
         if magic != MAGIC {
             return Ok(None);
@@ -112,7 +102,7 @@ impl AlignedFile {
         let mut all = vec![[0; 4]; blocks_in(&**file)?.next_multiple_of(SUMS_PER_PAGE)];
         for (group, sums) in all.chunks_mut(GROUP_BLOCKS).enumerate() {
             let offset = checksums_at(group * GROUP_BLOCKS);
-            read_metadata(&**file, offset, sums.as_flattened_mut())?;
+            file.read_exact_at(offset, sums.as_flattened_mut())?;
         }
         let unwritten = BTreeSet::new();
         Ok(Some(Arc::new(Self {

@@ -204,18 +204,10 @@ impl RedbFile {
 
     /// Reads and verifies whole blocks, and returns redb's bytes from them.
     fn read_blocks(&self, first: u64, count: usize) -> io::Result<Vec<u8>> {
-        let error = match self.read_blocks_once(first, count) {
-            Ok(bytes) => return Ok(bytes),
-            Err(error) if is_abandoned(&error) => return Err(error),
-            Err(error) => error,
-        };
-        let is_the_place = !is_damage(&error) && wait_in_place(|| self.reads_elsewhere(first));
-        self.read_blocks_once(first, count).map_err(|error| {
-            if is_the_place && !is_damage(&error) && !is_abandoned(&error) {
-                return damage(format!("block {first} of the index: {error}"));
-            }
-            error
-        })
+        match self.read_blocks_once(first, count) {
+            Err(error) if !is_abandoned(&error) => self.read_blocks_once(first, count),
+            read => read,
+        }
     }
 
     fn read_blocks_once(&self, first: u64, count: usize) -> io::Result<Vec<u8>> {
@@ -238,24 +230,6 @@ impl RedbFile {
             bytes.extend_from_slice(&block[..DATA_LEN]);
         }
         Ok(bytes)
-    }
-
-    /// Whether blocks other than `bad` can be read. If so, the device works, and that block is damaged.
-    fn reads_elsewhere(&self, bad: u64) -> bool {
-        const PLACES: u64 = 8;
-        let Ok(len) = self.file.len() else {
-            return false;
-        };
-        let blocks = len / BLOCK_LEN as u64;
-        let mut block = vec![0; BLOCK_LEN];
-        // Sample blocks across the file. Skip the bad block's neighbours, which may share its unreadable sector.
-        (1..=PLACES)
-            .map(|place| (bad + place * blocks / (PLACES + 1)) % blocks.max(1))
-            .filter(|number| number.abs_diff(bad) > 1)
-            .all(|number| {
-                let at = number * BLOCK_LEN as u64;
-                self.file.read_exact_at(at, &mut block).is_ok()
-            })
     }
 
     fn write_blocks(&self, first: u64, bytes: &[u8]) -> io::Result<()> {

@@ -18,12 +18,15 @@
 use super::location::Position;
 use super::record_format::FieldReader;
 use crate::disk::handle_cache::FileHandleCache;
+use crate::disk::sectors::proves_damage;
 use crate::disk::{Disk, DiskFile, sync_failed};
 use ringfort_ring::id::{ClusterId, DiskId};
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 
 pub(crate) const HEADER_LEN: u64 = 4096;
+/// The length of a header's fields and checksum.
+const USED_LEN: usize = 72;
 const MAGIC: [u8; 8] = *b"RFSEGMNT";
 const VERSION: u32 = 1;
 const PREFIX: &str = "segment-";
@@ -80,7 +83,7 @@ impl SegmentFile {
         let name = segment_name(number);
         let file = disk.create(&name, len_bytes.max(HEADER_LEN))?;
 
-        let mut header = Vec::with_capacity(72);
+        let mut header = Vec::with_capacity(USED_LEN);
         header.extend_from_slice(&MAGIC);
         header.extend_from_slice(&VERSION.to_le_bytes());
         header.extend_from_slice(&disk_id.0);
@@ -118,10 +121,9 @@ impl SegmentFile {
         cluster: ClusterId,
         number: u64,
     ) -> io::Result<Self> {
-        // Do not mistake a failure to open the file for a corrupt header.
-        file.len()?;
+        let header = read_header(|into| file.read_exact_at(0, into))?;
         let (first_sequence, previous) =
-            read_header(&*file, disk_id, cluster, number).unwrap_or((0, 0));
+            decode_header(&header, disk_id, cluster, number).unwrap_or((0, 0));
         Ok(Self {
             number,
             first_sequence,
@@ -164,9 +166,10 @@ impl SegmentFile {
     }
 
     /// Whether the segment's header can be read from the disk, and agrees with the values in `self`.
-    pub(crate) fn is_header_good(&self, disk_id: DiskId, cluster: ClusterId) -> bool {
-        let said = read_header(&*self.file, disk_id, cluster, self.number);
-        said.is_some_and(|(first_sequence, _)| first_sequence == self.first_sequence)
+    pub(crate) fn is_header_good(&self, disk_id: DiskId, cluster: ClusterId) -> io::Result<bool> {
+        let header = read_header(|into| self.file.read_uncached_at(0, into))?;
+        let said = decode_header(&header, disk_id, cluster, self.number);
+        Ok(said.is_some_and(|(first_sequence, _)| first_sequence == self.first_sequence))
     }
 
     /// Where records begin.
@@ -182,23 +185,29 @@ impl SegmentFile {
 
 /// Returns the ids of the disk and the cluster from a segment's header, or `None` if the header is damaged.
 pub(crate) fn ids_in_header(file: &dyn DiskFile, number: u64) -> Option<(DiskId, ClusterId)> {
-    const IDS_AT: u64 = (MAGIC.len() + size_of::<u32>()) as u64;
-    let mut ids = [0; 32];
-    file.read_exact_at(IDS_AT, &mut ids).ok()?;
-    let mut from = FieldReader(&ids);
+    const IDS_AT: usize = MAGIC.len() + size_of::<u32>();
+    let header = read_header(|into| file.read_exact_at(0, into)).ok()?;
+    let mut from = FieldReader(&header[IDS_AT..]);
     let disk_id = DiskId(from.array()?);
     let cluster = ClusterId(from.array()?);
-    read_header(file, disk_id, cluster, number).map(|_| (disk_id, cluster))
+    decode_header(&header, disk_id, cluster, number).map(|_| (disk_id, cluster))
 }
 
-fn read_header(
-    file: &dyn DiskFile,
+/// Returns the used part of a header, or zeros if it lies in a bad sector or the file is too short.
+fn read_header(read: impl FnOnce(&mut [u8]) -> io::Result<()>) -> io::Result<[u8; USED_LEN]> {
+    let mut header = [0; USED_LEN];
+    match read(&mut header) {
+        Err(error) if proves_damage(&error) => Ok([0; USED_LEN]),
+        read => read.map(|()| header),
+    }
+}
+
+fn decode_header(
+    header: &[u8; USED_LEN],
     disk_id: DiskId,
     cluster: ClusterId,
     number: u64,
 ) -> Option<(u64, u64)> {
-    let mut header = [0; 72];
-    file.read_exact_at(0, &mut header).ok()?;
     let (said, crc) = header.split_at(68);
     if crc != crc32c::crc32c(said).to_le_bytes() {
         return None;

@@ -6,6 +6,7 @@ use super::record_format::{
     Entry, FRAME_LEN, HEAD_LEN, RecordHeader, frame_count, frame_sum, head_crc, named_crc,
 };
 use crate::disk::DiskFile;
+use crate::disk::sectors::proves_damage;
 use crate::types::{Ciphertext, EngineError};
 use bytes::Bytes;
 use ringfort_ring::invariant;
@@ -29,8 +30,7 @@ pub(crate) fn corrupt(what: &str, location: &Location) -> EngineError {
 
 fn io_error(what: &str, location: &Location, error: &std::io::Error) -> EngineError {
     // The file is too short or a sector is unreadable: this copy is bad, but another replica's may be good.
-    if matches!(error.raw_os_error(), Some(5)) || error.kind() == std::io::ErrorKind::UnexpectedEof
-    {
+    if proves_damage(error) {
         return corrupt(what, location);
     }
     EngineError::Io {

@@ -6,6 +6,7 @@ use super::record_format::{
     COMMIT_ALIGN, Entry, FRAME_LEN, HEAD_LEN, MAGIC, RECORD_ALIGN, RecordHeader, frame_sum,
     head_crc, is_known_version, named_crc,
 };
+use super::window::{ReadMode, Window, to_usize};
 use bytes::Bytes;
 use ringfort_wire::seal::matches_digest;
 use std::io;
@@ -13,8 +14,8 @@ use std::io;
 const WINDOW_LEN: usize = 1 << 20;
 /// A smaller window for scans that skip payloads, where most read-ahead is wasted.
 const HEADS_WINDOW_LEN: usize = 64 << 10;
-/// Filler for unreadable bytes, chosen to look like neither zeros nor a record.
-const UNREADABLE: u8 = 0xee;
+/// The most that a scrub reads ahead.
+const EXPECTED_BYTES_MAX: u64 = 8 << 20;
 
 /// A record that was found.
 #[derive(Clone, Debug)]
@@ -54,11 +55,9 @@ pub struct Scanner<'a> {
     offset: u64,
     verifies: bool,
     hashes_chunks: bool,
-    /// Whether the scan continues after a read in which every sector failed. An ordinary scan takes such a read to mean that the
-    /// device is gone, and returns an error.
-    is_salvaging: bool,
-    window: Vec<u8>,
-    window_at: u64,
+    window: Window,
+    /// The offset at which the caller expects to stop, if it has said so. The first read goes that far, and later ones are short.
+    expected_end: Option<u64>,
     pending: Option<ScanItem>,
     is_done: bool,
 }
@@ -70,10 +69,6 @@ fn newer(kind: u8, version: u8) -> io::Error {
     )
 }
 
-fn to_usize(len: u64) -> usize {
-    usize::try_from(len).unwrap_or(usize::MAX)
-}
-
 impl<'a> Scanner<'a> {
     /// Scans from `offset` (0 for the first record). If `verifies` is set, also reads and verifies payloads.
     pub fn new(segment: &'a SegmentFile, offset: u64, verifies: bool) -> io::Result<Self> {
@@ -83,32 +78,44 @@ impl<'a> Scanner<'a> {
             offset: offset.max(HEADER_LEN),
             verifies,
             hashes_chunks: false,
-            is_salvaging: false,
-            window: Vec::new(),
-            window_at: 0,
+            window: Window::default(),
+            expected_end: None,
             pending: None,
             is_done: false,
         })
     }
 
-    /// Scans from `offset` to `end`, so that concurrent appends are not seen. Verifies payloads and hashes chunks.
-    pub fn up_to(segment: &'a SegmentFile, offset: u64, end: u64) -> io::Result<Self> {
+    /// Scans from `offset` to `end`, so that concurrent appends are not seen. Verifies payloads and hashes chunks, past the
+    /// page cache. The caller expects to stop after about `expected_bytes`.
+    pub fn up_to(
+        segment: &'a SegmentFile,
+        offset: u64,
+        end: u64,
+        expected_bytes: u64,
+    ) -> io::Result<Self> {
         let mut scanner = Self::new(segment, offset, true)?;
         scanner.file_len = scanner.file_len.min(end);
         scanner.hashes_chunks = true;
+        scanner.window.mode = ReadMode::Uncached;
+        scanner.expected_end = Some(offset + expected_bytes.min(EXPECTED_BYTES_MAX));
         Ok(scanner)
     }
 
     /// Scans a whole segment without its payloads, however much of it is unreadable.
     pub(crate) fn to_salvage(segment: &'a SegmentFile) -> io::Result<Self> {
         let mut scanner = Self::new(segment, 0, false)?;
-        scanner.is_salvaging = true;
+        scanner.window.mode = ReadMode::Salvaging;
         Ok(scanner)
     }
 
     /// The current offset. Everything before it has been scanned.
     pub fn offset(&self) -> u64 {
         self.offset
+    }
+
+    /// Whether the scan has met a bad sector in these bytes.
+    pub(crate) fn has_unreadable(&self, bytes: std::ops::Range<u64>) -> bool {
+        self.window.has_unreadable(bytes)
     }
 
     /// The next item, or `None` after the end.
@@ -281,58 +288,20 @@ impl<'a> Scanner<'a> {
             frame_at += frame as u64;
             rest -= frame;
         }
-        Ok(true)
+        // A payload may happen to equal the filler for bad sectors.
+        Ok(!self.has_unreadable(at..frame_at))
     }
 
     /// Returns `len` bytes at offset `at`, refilling the read-ahead window if necessary. The range must lie inside the file.
     fn bytes(&mut self, at: u64, len: usize) -> io::Result<&[u8]> {
-        let is_inside =
-            at >= self.window_at && at + len as u64 <= self.window_at + self.window.len() as u64;
-        if !is_inside {
-            let window = match self.verifies {
-                true => WINDOW_LEN,
-                false => HEADS_WINDOW_LEN,
-            };
-            let want = to_usize(self.file_len - at).min(window.max(len));
-            self.window.resize(want, 0);
-            self.window_at = at;
-            if let Err(error) = self.segment.file.read_exact_at(at, &mut self.window) {
-                if error.kind() == io::ErrorKind::UnexpectedEof {
-                    return Err(error);
-                }
-                self.read_around_bad_sectors(at)?;
-            }
-        }
-        let start = to_usize(at - self.window_at);
-        Ok(&self.window[start..start + len])
-    }
-
-    /// Fills the window sector by sector after a failed read. A disk returns EIO for an unreadable sector. Treat only that sector
-    /// as corrupt, not the whole file.
-    fn read_around_bad_sectors(&mut self, at: u64) -> io::Result<()> {
-        const SECTOR: usize = 4096;
-        let mut start = 0;
-        let mut good = 0;
-        let mut last = None;
-        while start < self.window.len() {
-            let absolute = at + start as u64;
-            let to_boundary = SECTOR - to_usize(absolute % SECTOR as u64);
-            let end = (start + to_boundary).min(self.window.len());
-            let sector = &mut self.window[start..end];
-            match self.segment.file.read_exact_at(absolute, sector) {
-                Ok(()) => good += 1,
-                Err(error) => {
-                    sector.fill(UNREADABLE);
-                    last = Some(error);
-                }
-            }
-            start = end;
-        }
-        match last {
-            // Nothing is readable, so the device is gone rather than corrupt.
-            Some(error) if good == 0 && !self.is_salvaging => Err(error),
-            _ => Ok(()),
-        }
+        let ahead_to = match self.expected_end {
+            Some(end) => end.max(at) + HEADS_WINDOW_LEN as u64,
+            None if self.verifies => at + WINDOW_LEN as u64,
+            None => at + HEADS_WINDOW_LEN as u64,
+        };
+        let wanted = at..at + len as u64;
+        self.window
+            .bytes(&*self.segment.file, wanted, ahead_to.min(self.file_len))
     }
 }
 

@@ -14,4 +14,5 @@ mod model;
 mod reclaim;
 mod recovery;
 mod scrub;
+mod sectors;
 mod support;

@@ -21,9 +21,15 @@ pub(super) async fn compact(disk: &DiskReplica, coordinator: &Coordinator) {
 /// Compacts at full speed for as long as the disk has more garbage than usable free space, and there is something to compact.
 pub(crate) async fn make_room(disk: &DiskReplica) -> Result<(), EngineError> {
     disk.engine().want_room();
-    while disk.engine().stats().garbage_bytes > room_of(disk)
-        && disk.compact(PIECE_BYTES as u64).await?.has_more
-    {}
+    let mut has_failed = false;
+    while disk.engine().stats().garbage_bytes > room_of(disk) {
+        match disk.compact(PIECE_BYTES as u64).await {
+            Ok(done) if !done.has_more => break,
+            Err(error) if has_failed => return Err(error),
+            // The engine turns to another segment after a failure, so give up only after two in a row.
+            step => has_failed = step.is_err(),
+        }
+    }
     Ok(())
 }
 

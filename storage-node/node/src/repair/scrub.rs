@@ -153,7 +153,7 @@ impl Scrubber<'_> {
         u64::try_from(self.pace.every.as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Starts or resumes a pass, and runs it until it ends or an operator requests a new one. If it finishes, returns the damaged
+    /// Starts or resumes a pass, and runs it until it ends or an operator requests a new one. If it ends, returns the damaged
     /// records that it could not repair.
     async fn scrub_disk(&self, disk: &DiskReplica, under_way: UnderWay) -> PendingRepairs {
         let _turn = match under_way.bytes_per_s {
@@ -183,13 +183,13 @@ impl Scrubber<'_> {
         };
         let ended = pass.run().await;
 
-        let is_finished = matches!(ended, Ok(PassEnd::Finished));
+        let is_superseded = matches!(ended, Ok(PassEnd::Superseded));
         if let Some(kept) = self.conclude(disk.id(), pass.under_way, ended) {
             self.keep(disk, &kept).await;
         }
-        match is_finished {
-            true => pass.mending,
-            false => PendingRepairs::default(),
+        match is_superseded {
+            true => PendingRepairs::default(),
+            false => pass.mending,
         }
     }
 
@@ -221,7 +221,7 @@ impl Scrubber<'_> {
             Err(error) => {
                 tracing::warn!(%error, disk = %id, "a scrub was interrupted; trying again");
                 board.end_check(id, &under_way.pass, Err(error.to_string()));
-                under_way.pass.trouble = Some(error.to_string());
+                under_way.note_failure(&error);
             }
         }
 

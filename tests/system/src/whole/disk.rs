@@ -194,6 +194,10 @@ impl DiskFile for WatchedFile {
         self.file.read_exact_at(offset, into)
     }
 
+    fn read_uncached_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
+        self.file.read_uncached_at(offset, into)
+    }
+
     fn prefetch(&self, offset: u64, len: u64) {
         self.file.prefetch(offset, len);
     }

@@ -170,20 +170,25 @@ fn content(world: &mut SimulatedState, inode: Inode) -> io::Result<&mut FileCont
     content.ok_or_else(|| io::ErrorKind::NotFound.into())
 }
 
-impl DiskFile for SimulatedFile {
-    fn read_exact_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
+impl SimulatedFile {
+    fn read(&self, offset: u64, into: &mut [u8], uses_cache: bool) -> io::Result<()> {
         self.with(|world, inode| {
             world.reads += 1;
-            if world.reads_to_fail > 0 {
-                world.reads_to_fail -= 1;
+            if world.reads_to_fail > 0 || world.surface.is_unplugged {
+                world.reads_to_fail = world.reads_to_fail.saturating_sub(1);
                 return Err(io_error());
             }
             let wanted = offset..offset + into.len() as u64;
             world.arm.read(inode, &wanted);
-            if let Some(bad) = world.failing_reads.get(&self.name)
-                && bad.start < wanted.end
-                && wanted.start < bad.end
+            let loaded = match uses_cache {
+                true => world.surface.folios_of(&wanted),
+                false => wanted,
+            };
+            let failing = world.failing_reads.get(&self.name);
+            if failing.is_some_and(|bad| bad.start < loaded.end && loaded.start < bad.end)
+                || world.surface.fails_read(inode, &loaded, uses_cache)
             {
+                world.surface.hits += 1;
                 return Err(io_error());
             }
             let start = to_usize(offset)?;
@@ -193,8 +198,21 @@ impl DiskFile for SimulatedFile {
                 .get(start..start + into.len())
                 .ok_or(io::ErrorKind::UnexpectedEof)?;
             into.copy_from_slice(bytes);
+            if !uses_cache {
+                content.show_device(start, into);
+            }
             Ok(())
         })
+    }
+}
+
+impl DiskFile for SimulatedFile {
+    fn read_exact_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
+        self.read(offset, into, true)
+    }
+
+    fn read_uncached_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
+        self.read(offset, into, false)
     }
 
     fn prefetch(&self, offset: u64, len: u64) {
@@ -207,6 +225,9 @@ impl DiskFile for SimulatedFile {
             let is_last = world.begin()?;
             let mut at = to_usize(offset)?;
             let end = at + parts.iter().map(|part| part.len()).sum::<usize>();
+            if !world.surface.write(inode, &(offset..end as u64)) {
+                return Err(io_error());
+            }
             let len = content(world, inode)?.current.len();
             let room = world.check_room(end.saturating_sub(len));
             let room = match world.fails() {
@@ -274,6 +295,7 @@ impl DiskFile for SimulatedFile {
                 return Err(io_error());
             }
             world.check_room(len.saturating_sub(now))?;
+            world.surface.truncate(inode, len_bytes);
             world.change(Some(inode), |it| super::resize(&mut it.current, len));
             let content = content(world, inode)?;
             // Mark the truncated blocks as dirty. If the file grows again, the next sync must store zeros there instead of

@@ -6,6 +6,7 @@
 mod check;
 
 use check::Check;
+use ringfort_engine::EngineError;
 use ringfort_engine::scrub::ScrubCursor;
 use ringfort_ring::id::DiskId;
 use ringfort_wire::message::{DiskScrub, ScrubCounts, ScrubPass};
@@ -14,6 +15,8 @@ use std::collections::BTreeMap;
 
 /// How soon a pass that ran into trouble is repeated, in milliseconds.
 const AGAIN_MS: u64 = 3_600_000;
+/// Ends the trouble of a pass that has skipped some of its work. Only another pass can clear such trouble.
+const INCOMPLETE: &str = "; the scrub is incomplete";
 
 /// A pass in progress, with its position.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +35,13 @@ pub(crate) struct UnderWay {
 }
 
 impl UnderWay {
+    /// Records that a step has failed, unless the pass already has trouble to report.
+    pub(crate) fn note_failure(&mut self, error: &EngineError) {
+        self.pass
+            .trouble
+            .get_or_insert_with(|| format!("{error}{INCOMPLETE}"));
+    }
+
     pub(crate) fn cursor(&self) -> ScrubCursor {
         ScrubCursor {
             segment: self.at.0,
@@ -94,12 +104,12 @@ impl ScrubBoard {
         // the restart has lost it.
         let has_left_rot = |last: &ScrubPass| {
             let counts = last.counts;
-            last.is_mending
-                && counts.unmended() > 0
-                && counts.rotten_rows + counts.rotten_chunks > 0
+            counts.unmended() > 0 && counts.rotten_rows + counts.rotten_chunks > 0
         };
-        let last = kept.last.as_ref().filter(|last| !has_left_rot(last));
-        entry.next_ms = last.map_or(0, |last| last.started_ms.saturating_add(every_ms));
+        // Also scrub at once after a check-only pass. It has replaced the record of the last repairing pass, which may be long ago.
+        let last = kept.last.as_ref();
+        let last = last.filter(|last| last.is_mending && !has_left_rot(last));
+        entry.next_ms = last.map_or(0, |last| due_after(last, every_ms));
         entry.current = kept.interrupted.as_ref().map(|it| it.pass.clone());
         entry.kept = kept;
     }
@@ -194,17 +204,9 @@ impl ScrubBoard {
         let entry = self.disks.entry(disk).or_default();
         entry.ended.add(&pass.counts);
         entry.current = None;
-        let until_next = match &pass.trouble {
-            None => every_ms,
-            Some(_) => every_ms.min(AGAIN_MS),
-        };
-        let from = match &pass.trouble {
-            None => pass.started_ms,
-            Some(_) => pass.ended_ms,
-        };
         // Only a pass that repairs damage resets the schedule. A check-only pass does not.
         if pass.is_mending {
-            entry.next_ms = from.saturating_add(until_next);
+            entry.next_ms = due_after(&pass, every_ms);
         }
         entry.kept.last = Some(pass);
         entry.kept.clone()
@@ -217,7 +219,7 @@ impl ScrubBoard {
         if let Some(last) = &mut entry.kept.last {
             last.counts.mended += mended;
             if last.counts.unmended() == 0 {
-                last.trouble = None;
+                last.trouble.take_if(|it| !it.ends_with(INCOMPLETE));
             }
         }
         entry.kept.clone()
@@ -239,6 +241,14 @@ impl ScrubBoard {
             }
         });
         disks.collect()
+    }
+}
+
+/// Returns when the pass after `last` is due.
+fn due_after(last: &ScrubPass, every_ms: u64) -> u64 {
+    match last.trouble {
+        None => last.started_ms.saturating_add(every_ms),
+        Some(_) => last.ended_ms.saturating_add(every_ms.min(AGAIN_MS)),
     }
 }
 
@@ -300,6 +310,28 @@ mod tests {
             board.status()[0].last.as_ref().map(|it| &it.trouble),
             Some(&None)
         );
+    }
+
+    #[test]
+    fn a_check_only_pass_postpones_no_repair_across_a_restart() {
+        let mut board = ScrubBoard::default();
+        board.order(ONE, 0, false);
+        let checked = run(board.next(ONE, 100));
+        let mut board = restarted(board.end(ONE, checked.pass, EVERY));
+        assert!(run(board.next(ONE, 200)).pass.is_mending);
+    }
+
+    #[test]
+    fn neither_a_repair_nor_a_restart_completes_an_incomplete_pass() {
+        let mut board = ScrubBoard::default();
+        let mut begun = run(board.next(ONE, 0));
+        begun.pass.counts.rotten_chunks = 1;
+        begun.note_failure(&EngineError::Full);
+        board.end(ONE, begun.pass, 100 * AGAIN_MS);
+        let kept = board.mend_last(ONE, 1);
+        let mut board = ScrubBoard::default();
+        board.load_saved(ONE, kept, 100 * AGAIN_MS);
+        assert_eq!(board.next(ONE, 0), NextAction::Wait(AGAIN_MS));
     }
 
     #[test]

@@ -60,6 +60,11 @@ impl PendingRepairs {
         self.open.len()
     }
 
+    /// Whether a record in this segment still awaits repair.
+    pub(super) fn has_any_in(&self, segment: u64) -> bool {
+        self.open.iter().any(|it| it.segment() == segment)
+    }
+
     /// The damaged chunks that no other replica has; waiting for them is pointless.
     pub(super) fn unrecoverable(&self, disk: &DiskReplica) -> Vec<&Corruption> {
         let is_hopeless = |rotten: &&Corruption| match &rotten.record {
@@ -100,7 +105,7 @@ impl PendingRepairs {
     /// Makes one attempt to repair each record that is still damaged.
     ///
     /// # Errors
-    /// If the disk does not accept writes, or its index is unreadable.
+    /// If the disk does not accept writes, or its index is unreadable. The other records are still tried.
     pub(super) async fn run(
         &mut self,
         disk: &DiskReplica,
@@ -108,12 +113,13 @@ impl PendingRepairs {
     ) -> Result<(), EngineError> {
         let mut rows = Vec::new();
         let mut commits = Vec::new();
+        let mut outcome = Ok(());
         for rotten in &self.open {
-            if !disk.engine().still_counts(rotten)? {
+            if disk.engine().still_counts(rotten) == Ok(false) {
                 continue;
             }
-            if let Some(commit) = disk.engine().restate(rotten)? {
-                commits.push(commit);
+            if let Some(restated) = disk.engine().restate(rotten).transpose() {
+                outcome = outcome.and(restated.map(|commit| commits.push(commit)));
                 continue;
             }
             match &rotten.record {
@@ -138,30 +144,32 @@ impl PendingRepairs {
             .await;
 
         for commit in commits {
-            commit.await?;
+            outcome = outcome.and(commit.await);
         }
-        Ok(())
+        outcome
     }
 
     /// Removes and counts the records that have been repaired.
     ///
     /// # Errors
-    /// If the index is unreadable.
+    /// If the index is unreadable. The records that could not be checked stay pending.
     pub(super) fn settle(
         &mut self,
         disk: &DiskReplica,
         counts: &mut ScrubCounts,
     ) -> Result<(), EngineError> {
-        let before = self.open.len();
+        let mut outcome = Ok(());
         let mut still = Vec::new();
-        for rotten in self.open.drain(..) {
-            if disk.engine().still_counts(&rotten)? {
-                still.push(rotten);
+        for rotten in &self.open {
+            let is_live = disk.engine().still_counts(rotten);
+            if is_live != Ok(false) {
+                still.push(rotten.clone());
             }
+            outcome = outcome.and(is_live.map(drop));
         }
+        counts.mended += (self.open.len() - still.len()) as u64;
         self.open = still;
-        counts.mended += (before - self.open.len()) as u64;
-        Ok(())
+        outcome
     }
 }
 

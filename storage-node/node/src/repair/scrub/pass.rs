@@ -4,7 +4,7 @@ use super::Scrubber;
 use super::board::UnderWay;
 use super::mend::{PendingRepairs, describe_unmended};
 use crate::replica::DiskReplica;
-use ringfort_engine::scrub::{CorruptLocation, Corruption, ScrubCursor};
+use ringfort_engine::scrub::{CorruptLocation, Corruption, ScrubBatch, ScrubCursor};
 use ringfort_engine::{Engine, EngineError};
 use ringfort_jobs::{RateLimiter, report};
 use std::collections::BTreeSet;
@@ -56,26 +56,31 @@ impl Pass<'_> {
             self.under_way.pass.bytes_expected = self.engine().bytes_from(ScrubCursor::default());
         }
         self.engine().check_writes()?;
+        if self.under_way.pass.is_ordered {
+            self.engine().retry_bad_sectors();
+        }
         self.disk.recheck_lost_pieces().await;
 
         if self.read_segments().await? == PassEnd::Superseded {
             return Ok(PassEnd::Superseded);
         }
 
-        let is_scanned = !is_check && self.engine().scan_index_file().await?;
+        let scanned = self.engine().scan_index_file().await;
+        let is_scanned = self.tolerate(scanned) && !is_check;
         if !is_scanned {
             // Find the live records whose segment file is missing, if there are any.
-            let lost = self.engine().live_in(Vec::new()).await?;
-            self.found(lost).await?;
+            self.judge(Vec::new()).await;
         }
-        self.check_anchor().await?;
-        let doubt = self.read_index(is_scanned).await?;
+        self.check_anchor().await;
+        let walked = self.read_index(is_scanned).await;
+        let doubt = self.tolerate(walked);
 
         let mut pinned = 0;
         if self.is_mending() {
-            self.await_mended().await?;
+            self.await_mended().await;
             self.mending.report_rows(&self.scrubber.coordinator);
-            pinned = self.leave_bad_segments().await?;
+            let left = self.leave_bad_segments().await;
+            pinned = self.tolerate(left);
         }
 
         if let Some(why) = doubt {
@@ -95,6 +100,18 @@ impl Pass<'_> {
             self.under_way.pass.trouble = Some(describe_unmended(left, unrecoverable, pinned));
         }
         Ok(PassEnd::Finished)
+    }
+
+    /// Returns the result of a step. If the step has failed, marks the pass as incomplete and returns an empty result, so that the
+    /// rest of the disk is still scrubbed.
+    fn tolerate<T: Default>(&mut self, step: Result<T, EngineError>) -> T {
+        step.unwrap_or_else(|error| {
+            if self.under_way.pass.trouble.is_none() {
+                tracing::warn!(%error, disk = %self.disk.id(), "a scrub skips a step; the next scrub tries it again");
+            }
+            self.under_way.note_failure(&error);
+            T::default()
+        })
     }
 
     fn show(&self) {
@@ -136,28 +153,20 @@ impl Pass<'_> {
                 true => self.scrubber.pace.piece_bytes,
                 false => self.piece_bytes(self.scrubber.pace.piece_bytes),
             };
-            let piece = self
-                .engine()
-                .scrub_piece(at, self.under_way.until, piece_bytes);
-            // Time out on a hung disk, because the node's other disks may be waiting for their turn to be scrubbed.
-            let piece = tokio::time::timeout(HANGS_AFTER, piece).await;
-            let piece = piece.unwrap_or_else(|_| Err(hung()))?;
+            let piece = self.read_piece(at, piece_bytes).await?;
 
             self.under_way.pass.counts.records += piece.records;
             self.under_way.pass.counts.bytes += piece.bytes;
             bad_places.extend(piece.bad_places);
-            self.found(piece.rotten).await?;
+            self.found(piece.rotten).await;
 
             cursor = piece.next;
             let is_segment_read = cursor.is_none_or(|next| next.segment != at.segment);
             // Handle a segment's damaged ranges together, once the whole segment has been read.
             if is_segment_read && !bad_places.is_empty() {
-                self.judge(std::mem::take(&mut bad_places)).await?;
+                self.judge(std::mem::take(&mut bad_places)).await;
             }
-            if self.mending.left() > 0 {
-                self.mending
-                    .settle(self.disk, &mut self.under_way.pass.counts)?;
-            }
+            self.settle();
 
             if let Some(next) = cursor {
                 self.under_way.at = (next.segment, next.offset);
@@ -182,6 +191,28 @@ impl Pass<'_> {
         Ok(PassEnd::Finished)
     }
 
+    /// Reads the next piece of the log, or skips the rest of its segment if that fails. Returns an error only if the disk hangs.
+    async fn read_piece(&mut self, at: ScrubCursor, bytes: u64) -> Result<ScrubBatch, EngineError> {
+        let engine = self.disk.engine();
+        let mut reading = std::pin::pin!(engine.scrub_piece(at, self.under_way.until, bytes));
+        let read = loop {
+            match tokio::time::timeout(HANGS_AFTER, &mut reading).await {
+                Ok(read) => break read,
+                // Give up on a hung disk, because the node's other disks may be waiting for their turn to be scrubbed.
+                Err(_) if engine.unavailable().is_some() => return Err(hung()),
+                // A long run of bad sectors is slow, but each read returns.
+                Err(_) => {}
+            }
+        };
+        let next = read
+            .as_ref()
+            .map_or_else(|_| engine.skip_segment(at), |piece| piece.next);
+        Ok(ScrubBatch {
+            next,
+            ..self.tolerate(read)
+        })
+    }
+
     /// Whether all damage found so far is repaired.
     ///
     /// The pass may save its position only if this is true. The list of damage is kept only in memory. After a restart, the pass
@@ -194,7 +225,7 @@ impl Pass<'_> {
     ///
     /// Any live records in such a range are treated as damaged. A range without live records is counted in `bad_places` instead.
     /// That range counts as repaired once its segment is removed.
-    async fn judge(&mut self, places: Vec<CorruptLocation>) -> Result<(), EngineError> {
+    async fn judge(&mut self, places: Vec<CorruptLocation>) {
         for place in &places {
             tracing::warn!(
                 disk = %self.disk.id(),
@@ -204,7 +235,8 @@ impl Pass<'_> {
                 "part of a segment is not a valid record"
             );
         }
-        let rotten = self.engine().live_in(places.clone()).await?;
+        let rotten = self.engine().live_in(places.clone()).await;
+        let rotten = self.tolerate(rotten);
         for place in &places {
             let held_nothing = !rotten.iter().any(|rotten| rotten.lies_in(place));
             self.under_way.pass.counts.bad_places += u64::from(held_nothing);
@@ -212,28 +244,40 @@ impl Pass<'_> {
                 .bad_segments
                 .push((place.segment, u64::from(held_nothing)));
         }
-        self.found(rotten).await
+        self.found(rotten).await;
     }
 
     /// Notes damaged records, and tries to repair them at once.
-    async fn found(&mut self, rotten: Vec<Corruption>) -> Result<(), EngineError> {
+    async fn found(&mut self, rotten: Vec<Corruption>) {
         let counts = &mut self.under_way.pass.counts;
         let is_news = self.mending.take_in(rotten, counts);
         if is_news && self.is_mending() {
-            self.mending
-                .run(self.disk, &self.scrubber.coordinator)
-                .await?;
+            self.mend().await;
         }
-        Ok(())
     }
 
-    async fn check_anchor(&mut self) -> Result<(), EngineError> {
-        if self.engine().check_anchor(self.is_mending()).await? {
+    async fn mend(&mut self) {
+        let tried = self
+            .mending
+            .run(self.disk, &self.scrubber.coordinator)
+            .await;
+        self.tolerate(tried);
+    }
+
+    fn settle(&mut self) {
+        let settled = self
+            .mending
+            .settle(self.disk, &mut self.under_way.pass.counts);
+        self.tolerate(settled);
+    }
+
+    async fn check_anchor(&mut self) {
+        let is_damaged = self.engine().check_anchor(self.is_mending()).await;
+        if self.tolerate(is_damaged) {
             tracing::warn!(disk = %self.disk.id(), "a slot of the anchor is damaged");
             self.under_way.pass.counts.bad_places += 1;
             self.under_way.pass.counts.mended += u64::from(self.is_mending());
         }
-        Ok(())
     }
 
     /// Walks the index to check it, and returns a description of any damage that was not repaired.
@@ -277,7 +321,7 @@ impl Pass<'_> {
     }
 
     /// Waits until everything found is repaired, or until there has been no progress for a long time.
-    async fn await_mended(&mut self) -> Result<(), EngineError> {
+    async fn await_mended(&mut self) {
         const LOOK: Duration = Duration::from_millis(250);
         const TRY_AGAIN: Duration = Duration::from_secs(5);
 
@@ -285,13 +329,12 @@ impl Pass<'_> {
         let mut progress = Instant::now();
         let mut tried = Instant::now();
         loop {
-            self.mending
-                .settle(self.disk, &mut self.under_way.pass.counts)?;
+            self.settle();
             self.show();
 
             let left = self.mending.left();
             if left == 0 {
-                return Ok(());
+                return;
             }
             if left < last {
                 last = left;
@@ -299,17 +342,15 @@ impl Pass<'_> {
             }
             if left == self.mending.unrecoverable(self.disk).len() {
                 tracing::error!(disk = %self.disk.id(), left, "no other disk has a copy of some damaged chunks");
-                return Ok(());
+                return;
             }
             if progress.elapsed() >= self.scrubber.pace.patience {
                 tracing::error!(disk = %self.disk.id(), left, "cannot repair damaged records yet; the next scrub tries again");
-                return Ok(());
+                return;
             }
 
             if tried.elapsed() >= TRY_AGAIN {
-                self.mending
-                    .run(self.disk, &self.scrubber.coordinator)
-                    .await?;
+                self.mend().await;
                 tried = Instant::now();
             }
             tokio::time::sleep(LOOK).await;
@@ -342,7 +383,8 @@ impl Pass<'_> {
             let report = self
                 .engine()
                 .compact_once(self.piece_bytes(PIECE_BYTES))
-                .await?;
+                .await;
+            let report = self.tolerate(report);
             // Check `has_more` too, because a step that only copies a segment's deletion records reports zero bytes despite
             // making progress.
             let is_busy = report.has_more || report.bytes_copied + report.bytes_freed > 0;
@@ -359,11 +401,11 @@ impl Pass<'_> {
                 self.under_way.pass.counts.mended += places;
             } else if unrecoverable.iter().any(|chunk| chunk.segment() == number) {
                 pinned += places;
-            } else {
+            } else if !self.mending.has_any_in(number) {
                 stuck.insert(number);
             }
         }
-        if !stuck.is_empty() {
+        if !stuck.is_empty() && self.under_way.pass.trouble.is_none() {
             let left = stuck.len();
             self.under_way.pass.trouble =
                 Some(format!("{left} damaged segments could not be emptied yet"));
