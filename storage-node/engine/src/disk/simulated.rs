@@ -156,7 +156,8 @@ struct SimulatedState {
     refused_calls: Vec<(DiskOperation, io::ErrorKind)>,
     failing_reads: BTreeMap<String, std::ops::Range<u64>>,
     fail_at: Option<u64>,
-    reads_to_fail: u64,
+    /// The numbers of the reads that fail.
+    reads_to_fail: std::ops::Range<u64>,
     /// Reads so far.
     reads: u64,
     arm: arm::Arm,
@@ -252,7 +253,7 @@ impl SimulatedState {
         self.crash_at = None;
         self.files_open = 0;
         self.fail_at = None;
-        self.reads_to_fail = 0;
+        self.reads_to_fail = 0..0;
         self.failing_syncs.clear();
         self.refused_calls.clear();
     }
@@ -388,7 +389,14 @@ impl SimulatedDisk {
 
     /// The next `reads` reads of any file fail with EIO.
     pub fn fail_next_reads(&self, reads: u64) {
-        self.world.lock().reads_to_fail = reads;
+        self.fail_later_reads(0, reads);
+    }
+
+    /// Lets `spared` reads pass, and fails the `reads` after them with EIO.
+    pub fn fail_later_reads(&self, spared: u64, reads: u64) {
+        let mut world = self.world.lock();
+        let first = world.reads + 1 + spared;
+        world.reads_to_fail = first..first.saturating_add(reads);
     }
 
     /// The number of reads so far, across all files.

@@ -121,25 +121,35 @@ impl WatchedFile {
     fn watch<T>(&self, call: impl FnOnce() -> T) -> T {
         self.watchdog.watch(IoKind::Other, call)
     }
-}
 
-impl DiskFile for WatchedFile {
-    fn read_exact_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
+    fn read_with(
+        &self,
+        offset: u64,
+        into: &mut [u8],
+        call: fn(&dyn DiskFile, u64, &mut [u8]) -> io::Result<()>,
+    ) -> io::Result<()> {
         let len = into.len();
         if !is_in_task() {
-            let read = || self.charged(len, || self.file.read_exact_at(offset, into));
+            let read = || self.charged(len, || call(&**self.file, offset, into));
             return self.watchdog.watch(IoKind::Read, read);
         }
         let file = Arc::clone(&self.file);
         let mut bytes = vec![0; len];
-        let read = move || file.read_exact_at(offset, &mut bytes).map(|()| bytes);
+        let read = move || call(&*file, offset, &mut bytes).map(|()| bytes);
         into.copy_from_slice(&self.charged(len, || self.watchdog.offload(read))??);
         Ok(())
     }
+}
+
+impl DiskFile for WatchedFile {
+    fn read_exact_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
+        self.read_with(offset, into, |file, at, into| file.read_exact_at(at, into))
+    }
 
     fn read_uncached_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
-        let read = || self.charged(into.len(), || self.file.read_uncached_at(offset, into));
-        self.watchdog.watch(IoKind::Read, read)
+        self.read_with(offset, into, |file, at, into| {
+            file.read_uncached_at(at, into)
+        })
     }
 
     fn load_range(&self, offset: u64, len: usize) -> Option<FileRange> {

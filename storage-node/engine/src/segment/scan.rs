@@ -220,7 +220,8 @@ impl<'a> Scanner<'a> {
         };
         let meta_len = head.meta_len();
         let payload_at = offset + HEAD_LEN as u64 + u64::from(meta_len);
-        if payload_at + u64::from(head.payload_len) > self.file_len {
+        let payload_end = payload_at + u64::from(head.payload_len);
+        if payload_end > self.file_len {
             return Ok(None);
         }
 
@@ -255,12 +256,17 @@ impl<'a> Scanner<'a> {
 
         if self.hashes_chunks
             && let Entry::Chunk { digest, .. } = &record.entry
+            && self
+                .window
+                .load(&*self.segment.file, payload_at..payload_end)?
         {
             let payload = self.bytes(payload_at, to_usize(u64::from(head.payload_len)))?;
             record.has_wrong_digest = !matches_digest(digest, payload);
         }
         if self.verifies {
-            record.is_payload_good = self.is_payload_good(payload_at, head.payload_len, sums)?;
+            // One bad sector settles the matter, and each further one would cost seconds.
+            record.is_payload_good = !self.has_unreadable(payload_at..payload_end)
+                && self.is_payload_good(payload_at, head.payload_len, sums)?;
         }
 
         if let Entry::Row { state_len, .. } = &record.entry {

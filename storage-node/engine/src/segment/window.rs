@@ -53,6 +53,15 @@ impl Window {
         Ok(self.part(wanted))
     }
 
+    /// Loads the `wanted` bytes, but stops at the first bad sector. Returns whether all are readable.
+    pub(super) fn load(&mut self, file: &dyn DiskFile, wanted: Range<u64>) -> io::Result<bool> {
+        if wanted.end > self.held.end && !self.has_unreadable(wanted.clone()) {
+            self.slide_to(wanted.clone());
+            self.held.end = self.read_on(file, wanted.end)?;
+        }
+        Ok(!self.has_unreadable(wanted))
+    }
+
     /// Whether any of these bytes were replaced with filler.
     pub(super) fn has_unreadable(&self, bytes: Range<u64>) -> bool {
         let next = self.unreadable.range(bytes.start + 1..).next();

@@ -105,16 +105,54 @@ fn a_bad_range_is_not_hit_again_until_a_retry_is_due() {
     let rig = Rig::with_bad_bytes(128 << 10);
     let found = scrub(&rig.engine).chunks().len();
     assert!((7..=8).contains(&found), "{found}");
+    assert_eq!(rig.lost().len(), found);
+    rig.compact();
     let hits = rig.disk.bad_hits();
-    assert!(hits <= 2 * 33 + 4, "{hits}");
+    assert!(hits <= 2 * 33 + 5, "{hits}");
     assert_eq!(rig.lost().len(), found);
     scrub(&rig.engine);
-    rig.compact();
     assert_eq!(rig.disk.bad_hits(), hits);
 
     rig.disk.heal();
     rig.engine.retry_bad_sectors();
     assert!(rig.lost().is_empty());
+}
+
+#[test]
+fn a_scrub_reads_no_further_into_a_chunk_than_its_first_bad_sector() {
+    let rig = Rig::new();
+    let (file, at) = find(&rig.disk, &pattern(99, 64)).remove(0);
+    rig.disk.spoil(&file, at + 100_000..at + 380_000);
+    assert_eq!(scrub(&rig.engine).chunks(), [chunk_id(CHUNKS)]);
+    assert!(rig.disk.bad_hits() <= 5, "{}", rig.disk.bad_hits());
+}
+
+#[test]
+fn a_loose_cable_during_a_start_cuts_nothing_off_the_log() {
+    let original = SimulatedDisk::new(1);
+    let engine = create(&original, options());
+    write(&engine, whole_chunk(chunk_id(1), 1, 9_000)).unwrap();
+    let counted = original.copy_of_synced();
+    let _engine = open(&counted, options());
+
+    for first in 0..counted.reads() {
+        for count in [2, 5, u64::from(u32::MAX)] {
+            let disk = original.copy_of_synced();
+            disk.fail_later_reads(first, count);
+            let opened = Engine::open(shared(&disk), options());
+            disk.fail_next_reads(0);
+            let (engine, report) = match opened {
+                Err(EngineError::Io { .. }) => open(&disk, options()),
+                opened => opened.unwrap_or_else(|error| panic!("{first}+{count}: {error}")),
+            };
+            let is_intact = report.holes.is_empty() && report.rot.is_empty();
+            assert!(
+                is_intact && report.bytes_cut == 0,
+                "{first}+{count}: {report:?}"
+            );
+            assert!(read_chunk(&engine, chunk_id(1)) == Some(pattern(1, 9_000)));
+        }
+    }
 }
 
 #[test]

@@ -207,7 +207,7 @@ impl Scrubber<'_> {
                 return None;
             }
             Ok(PassEnd::Finished) => {
-                board.end_check(id, &under_way.pass, Ok(()));
+                board.end_check(id, &under_way.pass, under_way.check_complete());
                 let counts = under_way.pass.counts;
                 tracing::info!(
                     disk = %id,

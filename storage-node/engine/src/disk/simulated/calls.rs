@@ -174,8 +174,7 @@ impl SimulatedFile {
     fn read(&self, offset: u64, into: &mut [u8], uses_cache: bool) -> io::Result<()> {
         self.with(|world, inode| {
             world.reads += 1;
-            if world.reads_to_fail > 0 || world.surface.is_unplugged {
-                world.reads_to_fail = world.reads_to_fail.saturating_sub(1);
+            if world.reads_to_fail.contains(&world.reads) || world.surface.is_unplugged {
                 return Err(io_error());
             }
             let wanted = offset..offset + into.len() as u64;

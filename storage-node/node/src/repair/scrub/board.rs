@@ -35,6 +35,16 @@ pub(crate) struct UnderWay {
 }
 
 impl UnderWay {
+    /// Fails, with the reason, if the pass has skipped some of its work.
+    pub(crate) fn check_complete(&self) -> Result<(), String> {
+        let failure = self
+            .pass
+            .trouble
+            .clone()
+            .filter(|it| it.ends_with(INCOMPLETE));
+        failure.map_or(Ok(()), Err)
+    }
+
     /// Records that a step has failed, unless the pass already has trouble to report.
     pub(crate) fn note_failure(&mut self, error: &EngineError) {
         self.pass
@@ -327,6 +337,7 @@ mod tests {
         let mut begun = run(board.next(ONE, 0));
         begun.pass.counts.rotten_chunks = 1;
         begun.note_failure(&EngineError::Full);
+        assert!(begun.check_complete().is_err());
         board.end(ONE, begun.pass, 100 * AGAIN_MS);
         let kept = board.mend_last(ONE, 1);
         let mut board = ScrubBoard::default();
