@@ -137,6 +137,8 @@ pub const DISK_RETURNS: Level = Level(6);
 pub const SALVAGE: Level = Level(6);
 /// A disk lists the holes in its log for which it has ended its identities, in the file `holes`.
 pub const HOLE_LISTS: Level = Level(6);
+/// A row that no replica can read can be written again without its state, or without its inline body.
+pub const LOST_ROWS: Level = Level(6);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -30,7 +30,8 @@ pub(crate) enum DamageCommand {
         #[command(flatten)]
         selection: Selection,
     },
-    /// Accept losses, so that they are no longer a problem. Deletes nothing: reads of these versions still fail
+    /// Accept losses, so that they are no longer a problem. Deletes no version, and reads of them still fail. Deletes a lost
+    /// catalog record if you name it with `--bucket .catalog --key`
     Accept {
         /// Accept every loss that is known now
         #[arg(long, required_unless_present = "bucket", conflicts_with = "bucket")]

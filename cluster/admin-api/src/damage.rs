@@ -25,6 +25,11 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(300);
 /// A date that lies further in the future is no evidence: its clock was wrong.
 pub const CLOCK_TOLERANCE_MS: u64 = 300_000;
 
+/// The bucket and the subject under which the damage log lists Ringfort's own records. No real bucket can have this name.
+pub const CATALOG: &str = ".catalog";
+/// The subject under which the damage log lists the versions whose metadata is lost.
+pub const METADATA: &str = "metadata";
+
 /// Which records of the damage log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -85,7 +90,7 @@ pub struct DamagedVersion {
     pub version_id: String,
     /// What is wrong.
     pub cause: DamageCause,
-    /// The tier, or the key as `NAME:GENERATION`; empty for other causes.
+    /// The tier, or the key as `NAME:GENERATION`. `metadata` or `.catalog` if more than a body is lost. Otherwise empty.
     pub subject: String,
     /// What the check has found.
     pub reason: String,
@@ -123,7 +128,7 @@ pub struct DamageState {
 pub struct DamageGroup {
     /// What is wrong.
     pub cause: DamageCause,
-    /// The tier, or the key as `NAME:GENERATION`; empty for other causes.
+    /// The tier, or the key as `NAME:GENERATION`. `metadata` or `.catalog` if more than a body is lost. Otherwise empty.
     pub subject: String,
     /// What the check of the first example has found. It names no object.
     pub reason: String,
@@ -171,6 +176,8 @@ impl DamageCause {
             ),
         };
         match self {
+            Self::BodyLost if subject == CATALOG => "No disk has the record: accept its loss, which deletes it, and create it again. Deleting a bucket's record gives up its objects, so save them first with `ringfort extract`. Deleting a policy or a group also ends what it denied.".to_owned(),
+            Self::BodyLost if subject == METADATA => format!("No disk has the metadata: {copy}. In a bucket with versioning, accept the loss first. That forgets the version's lock, and may undo the latest removals and lock changes of the key's older versions."),
             Self::BodyLost if disks.is_empty() => format!("No disk has the data: {copy}."),
             Self::BodyLost => format!(
                 "If you still have the old disk {}, mount it unchanged in a further folder, and restart its node with that folder added to --disk (a server: to --data); otherwise {copy}.",

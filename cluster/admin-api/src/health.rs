@@ -46,7 +46,7 @@ pub struct FeatureState {
 }
 
 /// What each feature level gives a store.
-const LEVEL_BENEFITS: [(u8, &str); 3] = [
+const LEVEL_BENEFITS: [(u8, &str); 4] = [
     (
         1,
         "adds versions, locks, lifecycle rules, policies and users",
@@ -55,6 +55,10 @@ const LEVEL_BENEFITS: [(u8, &str); 3] = [
     (
         3,
         "makes changes to the tags, holds and retention of older versions atomic, and adds `s3:TlsVersion` to policies",
+    ),
+    (
+        6,
+        "lets moves and compaction continue past an object that no disk can read",
     ),
 ];
 

@@ -144,7 +144,7 @@ impl Coordinator {
         // the caller would have to start over.
         let current = self.bucket_of_row(bucket.id, place.partition, bucket.generation, row);
         let current = current.await?;
-        if self.read::<KeyState>(current, row, false).await?.ballot < highest {
+        if self.read_with_placeholder(current, row).await?.ballot < highest {
             self.write_again_past::<KeyState>(current, row, highest)
                 .await?;
         }

@@ -30,7 +30,7 @@ impl Coordinator {
             }
             _ => Change::Refuse(()),
         };
-        let operation = self.operation(None);
+        let operation = self.replacing_operation();
         let done = self.propose(bucket, row, &operation, decide).await?;
         Ok(!matches!(done, Proposed::Refused(())))
     }
@@ -55,7 +55,7 @@ impl Coordinator {
             }
             _ => Change::Refuse(()),
         };
-        let operation = self.operation(None);
+        let operation = self.replacing_operation();
         let done = self.propose(bucket, row, &operation, decide).await?;
         Ok(!matches!(done, Proposed::Refused(())))
     }

@@ -25,12 +25,12 @@ mod health;
 mod hedge;
 mod hints;
 mod indexed;
-mod inline_check;
 mod jobs;
 mod key_queue;
 mod latency;
 mod link;
 mod list;
+mod lost;
 mod md5_pool;
 mod memory;
 pub mod metrics;
@@ -71,6 +71,7 @@ pub use health::{is_standard, replicas_on};
 pub use jobs::JOB_REPORT_EVERY;
 pub use latency::CallTimer;
 pub use list::found_or_done;
+pub use lost::Loss;
 pub use md5_pool::PooledMd5;
 pub use memory::Reservation;
 pub use outboxes::FeedSurvey;
@@ -367,6 +368,7 @@ impl Coordinator {
             bypasses_governance: false,
             snapshots: Vec::new(),
             is_recorded: true,
+            replaces_lost: false,
             deadline: Instant::now() + self.inner.options.operation_timeout,
         }
     }

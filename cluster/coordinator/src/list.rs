@@ -34,7 +34,6 @@ use ringfort_ring::placement;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::reader::{Reader, Reading};
 use ringfort_types::id::{ObjectKey, RowKey};
-use ringfort_types::manifest::KeyState;
 use ringfort_wire::message::{
     After, ListWhat, ObjectSummary, UploadSummary, VersionsSummary, common_prefix,
 };
@@ -274,7 +273,7 @@ impl Coordinator {
         key: ObjectKey,
     ) -> Result<Option<LiveRow>, ReadError> {
         let row = RowKey::object(bucket.id, key);
-        let read = self.read::<KeyState>(bucket, &row, false).await?;
+        let read = self.read_with_placeholder(bucket, &row).await?;
         Ok(read.state.map(|state| LiveRow {
             object: state.head.as_deref().map(ObjectSummary::from),
             uploads: match what {

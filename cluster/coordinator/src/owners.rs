@@ -25,7 +25,8 @@ pub enum Owned {
     /// The object exists, and these are its chunks; any other chunk of this owner is garbage.
     Chunks(HashSet<ChunkId>),
     /// Any of the owner's chunks may be in use. Either the owner is an open multipart upload, or its body is part of an
-    /// unfinished rewrite. A rewrite changes how an object is stored.
+    /// unfinished rewrite. A rewrite changes how an object is stored. This also applies if the metadata of one of the key's
+    /// versions is lost.
     OpenUpload,
     /// Nothing refers to the owner: its object was replaced or removed, or has not been written (yet).
     Nothing,
@@ -70,7 +71,7 @@ impl Coordinator {
         let bucket = self
             .bucket_of_row(owner.bucket, owner.partition, held, &row)
             .await?;
-        let read = self.read::<KeyState>(bucket, &row, false).await?;
+        let read = self.read_with_placeholder(bucket, &row).await?;
         let owners = HashSet::from([owner.owner]);
         let named = self.named_by(bucket, &owner.key, read.state.as_ref(), &owners);
         Ok(named.await?.remove(&owner.owner).unwrap_or(Owned::Nothing))
@@ -175,7 +176,7 @@ impl Coordinator {
         owner: &BodyOwner,
     ) -> Result<Owned, ReadError> {
         let row = RowKey::object(bucket.id, row);
-        let read = self.read::<KeyState>(bucket, &row, false).await?;
+        let read = self.read_with_placeholder(bucket, &row).await?;
         let state = read.state.unwrap_or_default();
         self.named_by_value(&state, owner).await
     }
@@ -201,6 +202,7 @@ impl Coordinator {
         }
 
         Ok(match owner {
+            _ if state.head.as_ref().is_some_and(|it| it.is_placeholder()) => Owned::OpenUpload,
             _ if state.rewrites().protects(*owner) => Owned::OpenUpload,
             BodyOwner::Upload(id) if state.has_open(*id) => Owned::OpenUpload,
             BodyOwner::Upload(_) | BodyOwner::Operation(_) => Owned::Nothing,

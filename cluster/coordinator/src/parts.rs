@@ -9,6 +9,7 @@ use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::Reason;
 use ringfort_ring::register::reader::{Reader, Reading};
 use ringfort_types::id::RowKey;
+use ringfort_types::lost::is_lost;
 use ringfort_types::manifest::PartState;
 use ringfort_wire::message::{ReadPartsReply, ReadPartsRequest};
 use ringfort_wire::task::boxed;
@@ -89,8 +90,10 @@ impl Coordinator {
             reader.on_answer(page.from, ballot);
         }
 
+        let mut rows = pages.iter().filter_map(|page| page.rows.get(&number));
+        let is_intact = !rows.any(|(_, state)| is_lost(state));
         let state = match reader.reading() {
-            Reading::Agreed(agreed) => pages
+            Reading::Agreed(agreed) if is_intact => pages
                 .iter()
                 .filter_map(|page| page.rows.get(&number))
                 .find(|(ballot, _)| *ballot == agreed)

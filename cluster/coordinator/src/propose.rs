@@ -5,6 +5,7 @@
 //! replies.
 
 mod accept;
+mod damaged;
 mod decide;
 mod identity;
 mod lookup;
@@ -23,9 +24,11 @@ use super::{
     BucketFollower, BucketRef, Change, ClockBounds, Coordinator, OperationContext, Proposed,
     RegisterState, RowRead, RowWrite, Seen, WriteError,
 };
+use crate::lost::BestCopy;
 use bytes::Bytes;
 use lookup::Lookups;
 use outcome::{AttemptError, Reachability, SentValue};
+use parking_lot::Mutex;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::invariant;
@@ -227,6 +230,10 @@ struct Proposal<'a, S> {
     /// The new values that earlier attempts have sent. A later attempt may find that one of them was applied after all.
     sent: Vec<SentValue<S>>,
     shown: Option<PromisedValue>,
+    /// The ballot of the last value whose inline body an attempt has failed to fetch.
+    missed_body: Mutex<Option<Ballot>>,
+    /// What the replicas have of the current value, if this attempt has found it damaged.
+    best_copy: Option<BestCopy>,
     /// The time of this attempt, by the replicas' clocks.
     clocks: ClockBounds,
     /// The next ballot must exceed this, as well as every ballot from this process's clock.
@@ -289,6 +296,8 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
             pending: PendingOutcome::Nothing,
             sent: Vec::new(),
             shown: None,
+            missed_body: Mutex::default(),
+            best_copy: None,
             clocks: ClockBounds::UNKNOWN,
             past: Ballot::ZERO,
             full: Vec::new(),
@@ -366,6 +375,10 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
             }
         }
         self.await_lower_floor().await;
+        self.best_copy = None;
+        if self.may_be_damaged() {
+            self.find_best_copy().await;
+        }
         self.read_clocks(&reached).await?;
 
         // Decide and Accept. The loop repeats if late promises change what is known about the current value.

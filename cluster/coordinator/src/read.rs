@@ -10,7 +10,9 @@ use super::{BodyNeed, BucketRef, Coordinator, ReadError, ReadRow, RegisterState}
 use crate::congestion::round_deadline;
 use crate::fanout::Answers;
 use crate::hedge::PATIENCE_MIN;
+use crate::lost::Loss;
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::NodeId;
 use ringfort_ring::invariant;
@@ -19,6 +21,8 @@ use ringfort_ring::register::acceptor::{Reason, Refusal};
 use ringfort_ring::register::reader::{Reader, Reading};
 use ringfort_types::damage::{FoundBy, Suspicion};
 use ringfort_types::id::RowKey;
+use ringfort_types::lost::is_lost;
+use ringfort_types::manifest::KeyState;
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{ReadReply, ReadRequest};
 use ringfort_wire::task::boxed;
@@ -29,6 +33,9 @@ use tokio::time::{Instant, timeout_at};
 
 /// How long to wait for a straggler once a majority has answered but disagrees.
 const STRAGGLER: Duration = Duration::from_millis(250);
+
+/// How often a read tries a value that is damaged on all replicas that answer. Each try may hit a bad sector.
+const DAMAGED_TRIES_MAX: u32 = 3;
 
 /// Which replicas a round asks for the inline body.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -58,6 +65,17 @@ struct AgreedValue {
     state: Option<Bytes>,
     body: Option<Bytes>,
     holders: Vec<Replica>,
+    /// Whether one of the holders has lost the value.
+    is_damaged: bool,
+}
+
+/// The result of fetching what the majority's replies lacked.
+enum Completed<S> {
+    Row(ReadRow<S>),
+    /// The row has changed meanwhile, or its holders have stopped answering.
+    Missed,
+    /// The replicas that answer cannot read the value, but another one may.
+    Damaged,
 }
 
 /// The replicas that one round has asked for the inline body.
@@ -169,7 +187,13 @@ impl AgreedValue {
             ballot,
             holders: rows.iter().map(|row| row.from).collect(),
             body: rows.iter_mut().find_map(|row| row.body.take()),
-            state: rows.into_iter().next().and_then(|row| row.state),
+            is_damaged: rows
+                .iter()
+                .any(|row| row.state.as_deref().is_some_and(is_lost)),
+            state: rows
+                .into_iter()
+                .filter_map(|row| row.state)
+                .max_by_key(Bytes::len),
         }
     }
 }
@@ -194,7 +218,34 @@ impl Coordinator {
 
     /// Implements [`Coordinator::read`]. With [`BodyNeed::IfIntact`], returns an empty body if no replica can supply the real
     /// one.
-    pub(crate) async fn read_until_agreed<S: RegisterState>(
+    pub(crate) fn read_until_agreed<S: RegisterState>(
+        &self,
+        bucket: BucketRef,
+        row: &RowKey,
+        need: BodyNeed,
+    ) -> impl Future<Output = Result<ReadRow<S>, ReadError>> {
+        self.read_or_placeholder(bucket, row, need)
+            .map(|read| match read {
+                Ok(ReadRow { is_lost: true, .. }) => Err(Loss::Value.into()),
+                read => read,
+            })
+    }
+
+    /// Reads a key's row without its body. Unlike [`Coordinator::read`], returns a placeholder for a lost row.
+    ///
+    /// # Errors
+    /// As [`Coordinator::read`].
+    #[boxed]
+    pub async fn read_with_placeholder(
+        &self,
+        bucket: BucketRef,
+        row: &RowKey,
+    ) -> Result<ReadRow<KeyState>, ReadError> {
+        self.read_or_placeholder(bucket, row, BodyNeed::None).await
+    }
+
+    /// Repeats rounds until a majority agrees. A lost row yields its placeholder.
+    pub(crate) async fn read_or_placeholder<S: RegisterState>(
         &self,
         bucket: BucketRef,
         row: &RowKey,
@@ -206,6 +257,8 @@ impl Coordinator {
         let mut budget = RetryBudget::until(deadline);
         let mut has_split = false;
         let mut is_retry = false;
+        let mut damaged_tries = 0;
+        let mut missed = None;
         let mut last_error = Cow::from("no majority answered in time");
         let mut body_from = if wants_body {
             BodyFrom::Nearest
@@ -228,21 +281,29 @@ impl Coordinator {
             let is_answered = !matches!(round, ReadOutcome::Impossible(_));
             match round {
                 ReadOutcome::Agreed(agreed) => {
+                    let is_missed_again = missed.replace(agreed.ballot) == Some(agreed.ballot);
                     let whole = self.with_body::<S>(bucket, row, &place, agreed, wants_body);
-                    if let Some(row) = whole.await? {
-                        return Ok(row);
+                    let may_omit_body = wants_body && need == BodyNeed::IfIntact;
+                    match whole.await {
+                        Ok(Completed::Row(row)) => return Ok(row),
+                        Ok(Completed::Damaged) => damaged_tries += 1,
+                        Err(error) if !may_omit_body => return Err(error),
+                        Ok(Completed::Missed) | Err(_) => {}
                     }
-                    if need == BodyNeed::IfIntact {
+                    if may_omit_body {
                         wants_body = false;
                         body_from = BodyFrom::Nobody;
                         continue;
                     }
                     // The row changed while we fetched the body, or the reachable replicas cannot read it. Read again.
                     last_error = "no reachable replica has the body".into();
-                    if self.is_behind_slow_link(bucket, row) {
+                    if damaged_tries == DAMAGED_TRIES_MAX {
+                        break;
+                    }
+                    if wants_body && (is_missed_again || self.is_behind_slow_link(bucket, row)) {
                         body_from = BodyFrom::All;
                     }
-                    self.pause(20).await;
+                    self.pause(20 << (2 * damaged_tries)).await;
                 }
                 // Replicas usually disagree because a write is in flight. Let it finish, because forcing agreement with a write
                 // of our own would only delay it.
@@ -422,8 +483,7 @@ impl Coordinator {
         })
     }
 
-    /// Decodes the agreed value, and adds its inline body if that is wanted. Returns `None` if no replica can supply the body,
-    /// for example because the row has changed meanwhile.
+    /// Decodes the agreed value, and adds its inline body if that is wanted.
     async fn with_body<S: RegisterState>(
         &self,
         bucket: BucketRef,
@@ -431,48 +491,68 @@ impl Coordinator {
         place: &Place,
         agreed: AgreedValue,
         wants_body: bool,
-    ) -> Result<Option<ReadRow<S>>, ReadError> {
-        let mut state = agreed
-            .state
-            .map(|bytes| S::decode_state(&bytes))
-            .transpose()
-            .map_err(|error| ReadError::Corrupt(error.to_string()))?;
-        if let Some(state) = &mut state {
-            state.end_wait();
+    ) -> Result<Completed<S>, ReadError> {
+        let ballot = agreed.ballot;
+        if agreed.state.as_deref().is_some_and(is_lost) {
+            return self
+                .read_damaged(bucket, row, place, ballot, wants_body)
+                .await;
         }
 
-        let len = state.as_ref().map_or(0, RegisterState::inline_len);
-        let is_whole = |body: &Bytes| u64::try_from(body.len()).is_ok_and(|got| got == len);
-        let mut body = Bytes::new();
+        let mut read = decode_row::<S>(ballot, agreed.state.as_deref())?;
+        let len = read.state.as_ref().map_or(0, RegisterState::inline_len);
         if wants_body && len > 0 {
-            match agreed.body {
-                Some(found) if is_whole(&found) => body = found,
-                damaged => {
-                    if damaged.is_some() {
-                        self.rewrite_later(bucket, row);
-                    }
-                    let fetch =
-                        self.fetch_inline(bucket, row, place, agreed.ballot, len, &agreed.holders);
-                    match Box::pin(fetch).await {
-                        Some(found) => body = found,
-                        None => {
-                            // Report the damage, unless the row is in one of Ringfort's internal buckets. The damage log lists
-                            // only clients' object versions.
-                            if damaged.is_some() && !row.bucket.may_use_reserve() {
-                                self.suspect_damage(Suspicion::of_row(row, FoundBy::Read));
-                            }
-                            return Ok(None);
-                        }
-                    }
-                }
-            }
+            read.body = match agreed.body {
+                Some(found) if found.len() as u64 == len => found,
+                Some(_) => return self.read_damaged(bucket, row, place, ballot, true).await,
+                None => match self
+                    .fetch_inline(bucket, row, place, ballot, len, &agreed.holders)
+                    .await
+                {
+                    Some(found) => found,
+                    None => return Ok(Completed::Missed),
+                },
+            };
+        }
+        if agreed.is_damaged && read.body.len() as u64 == len {
+            self.rewrite_later(bucket, row);
+        }
+        Ok(Completed::Row(read))
+    }
+
+    /// Reads the value at `ballot` after a replica has sent it damaged. If another replica has the value, starts a repair.
+    #[boxed]
+    async fn read_damaged<S: RegisterState>(
+        &self,
+        bucket: BucketRef,
+        row: &RowKey,
+        place: &Place,
+        ballot: Ballot,
+        wants_body: bool,
+    ) -> Result<Completed<S>, ReadError> {
+        let best = self.best_copy::<S>(bucket, row, place, ballot).await;
+        let loss = best.loss();
+        if best.body.is_some() {
+            self.rewrite_later(bucket, row);
+        } else if wants_body {
+            self.suspect_damage(Suspicion::of_row(row, FoundBy::Read));
         }
 
-        Ok(Some(ReadRow {
-            ballot: agreed.ballot,
-            state,
-            body,
-        }))
+        if best.body.is_some() || !(wants_body || is_lost(&best.state)) {
+            let mut read = decode_row(ballot, Some(&best.state))?;
+            read.body = best.body.filter(|_| wants_body).unwrap_or_default();
+            return Ok(Completed::Row(read));
+        }
+        match loss {
+            None => Ok(Completed::Damaged),
+            Some(Loss::Body) => Err(Loss::Body.into()),
+            Some(Loss::Value) => Ok(Completed::Row(ReadRow {
+                ballot,
+                state: Some(S::placeholder(&row.key, ballot)),
+                body: Bytes::new(),
+                is_lost: true,
+            })),
+        }
     }
 
     /// Fetches a row's inline body with exactly this ballot and length, from the first of `holders` that has it intact.
@@ -515,4 +595,22 @@ impl Coordinator {
             .await
             .ok()
     }
+}
+
+/// Decodes a chosen state into a row without its body.
+fn decode_row<S: RegisterState>(
+    ballot: Ballot,
+    state: Option<&[u8]>,
+) -> Result<ReadRow<S>, ReadError> {
+    let decoded = state.map(S::decode_state).transpose();
+    let mut state = decoded.map_err(|error| ReadError::Corrupt(error.to_string()))?;
+    if let Some(state) = &mut state {
+        state.end_wait();
+    }
+    Ok(ReadRow {
+        ballot,
+        state,
+        body: Bytes::new(),
+        is_lost: false,
+    })
 }

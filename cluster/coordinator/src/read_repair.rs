@@ -8,10 +8,11 @@
 use super::fanout::Answers;
 use super::view::Place;
 use super::{BucketRef, Coordinator, ReadError, RegisterState, RepairOutcome, WriteError};
+use crate::Loss;
 use parking_lot::Mutex;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::{Clock, Timestamp};
-use ringfort_ring::id::{Generation, PartitionId};
+use ringfort_ring::id::Generation;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::{Claim, Reason};
 use ringfort_ring::register::reader::{Reader, Reading};
@@ -300,20 +301,35 @@ impl Coordinator {
     /// Repairs a replica that cannot read a row's inline body, by writing the row to all replicas at a new ballot. Resending the
     /// original Accept would not help, because the damaged replica already has that ballot.
     ///
-    /// `held` is the caller's best guess at the bucket's generation (the version of its settings).
+    /// If no replica can read the value, writes nothing, and returns the loss. The damaged records stay, because a bad sector may
+    /// recover.
     ///
     /// # Errors
-    /// If no majority answers, or no reachable replica can read the body. Try again later.
+    /// If no majority answers, or a replica that may have the value does not. Try again later.
     #[boxed]
     pub async fn rewrite_row(
         &self,
-        bucket: BucketId,
-        partition: PartitionId,
-        held: Generation,
+        bucket: BucketRef,
         row: &RowKey,
-    ) -> Result<(), ReadError> {
-        let bucket = self.bucket_of_row(bucket, partition, held, row).await?;
-        Ok(self.rewrite(bucket, row, true).await?)
+    ) -> Result<Option<Loss>, ReadError> {
+        let loss = self.find_loss(bucket, row).await?;
+        if loss.is_none() {
+            self.rewrite(bucket, row, true).await?;
+        }
+        Ok(loss)
+    }
+
+    /// Writes a row again without what no replica can read, so that compaction can free its damaged records. Does nothing below
+    /// feature level 6.
+    ///
+    /// # Errors
+    /// As [`Coordinator::rewrite_row`].
+    #[boxed]
+    pub async fn record_loss(&self, bucket: BucketRef, row: &RowKey) -> Result<(), ReadError> {
+        if self.may_record_losses() {
+            self.rewrite(bucket, row, true).await?;
+        }
+        Ok(())
     }
 
     /// Asks the row's replicas for the bucket's generation (the version of its settings). Returns it only if it is newer than

@@ -8,6 +8,7 @@ mod full_disks;
 mod layout_changes;
 mod listings;
 mod locks;
+mod lost;
 mod memory;
 mod moves;
 mod overload;

@@ -5,6 +5,7 @@ use ringfort_ring::register::operations::RecentOperations;
 use ringfort_ring::register::versions::Versions;
 use ringfort_types::event::Event;
 use ringfort_types::form::{ExtensionTag, check_version, level_of};
+use ringfort_types::lost::is_lost;
 use ringfort_types::manifest::{BodyPlace, ChecksumKind, DecodeError, EndedUpload, OpenUpload};
 use serde::Deserialize;
 
@@ -14,10 +15,11 @@ const ID: usize = 16;
 /// Whether an encoded [`ringfort_types::manifest::KeyState`] has an open upload or remembers an ended one. `false` if it is malformed.
 ///
 /// Ended uploads count because the end may have reached only one replica. If that replica omitted the row, it would seem to agree
-/// with one that has missed the upload altogether, and a listing would hide an upload that is still open.
+/// with one that has missed the upload altogether, and a listing would hide an upload that is still open. A lost row
+/// counts for the same reason.
 #[must_use]
 pub fn mentions_uploads(state: &[u8]) -> bool {
-    count_of_uploads(state).is_ok_and(|count| count > 0)
+    is_lost(state) || count_of_uploads(state).is_ok_and(|count| count > 0)
 }
 
 /// The number of open uploads or, if there are none, of ended ones.

@@ -14,6 +14,7 @@ pub mod history_gaps;
 pub mod id;
 pub mod labels;
 pub mod locks;
+pub mod lost;
 pub mod manifest;
 pub mod merge;
 mod overrides;

@@ -245,7 +245,7 @@ pub struct PartState {
 }
 
 /// A part of an open upload.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 pub struct PartHead {
     /// When it was uploaded, milliseconds since 1970.
     pub modified_ms: u64,

@@ -7,7 +7,7 @@
 use super::Catalog;
 use super::error::CatalogError;
 use super::record::{BucketPhase, BucketRecord};
-use super::registers::{ATTEMPTS_MAX, Register};
+use super::registers::{ATTEMPTS_MAX, Register, unless_lost};
 use ringfort_coordinator::{BucketRef, ReadError, WriteError};
 use ringfort_ring::id::{Era, Generation};
 use ringfort_s3::names::BucketName;
@@ -147,7 +147,7 @@ impl Catalog {
     pub async fn raise_generations(&self, is_restore: bool) -> Result<usize, CatalogError> {
         let mut count = 0;
         for register in self.registers.all_names(PREFIX).await? {
-            count += usize::from(self.overtake(&register, is_restore).await?);
+            count += usize::from(unless_lost(self.overtake(&register, is_restore).await)?);
         }
         Ok(count)
     }

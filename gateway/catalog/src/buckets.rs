@@ -5,7 +5,7 @@ use super::bucket_register::{self, StepOutcome};
 use super::error::CatalogError;
 use super::model::bucket::{Bucket, Sharing};
 use super::record::{BucketPhase, BucketRecord, RecordError};
-use super::registers::{ATTEMPTS_MAX, READS_AT_ONCE, Register};
+use super::registers::{ATTEMPTS_MAX, READS_AT_ONCE, Register, unless_lost};
 use super::state::Lookup;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -317,13 +317,13 @@ impl Catalog {
     }
 }
 
-/// The buckets that these lookups find, in order. A few lookups run at once.
+/// The buckets that these lookups find, in order. A few lookups run at once. Omits buckets whose record is lost.
 fn existing<'a>(
     lookups: impl Stream<Item = BoxFuture<'a, Lookup>> + Send + 'a,
 ) -> BoxStream<'a, Result<Arc<Bucket>, CatalogError>> {
     lookups
         .buffered(READS_AT_ONCE)
-        .filter_map(|found| std::future::ready(found.transpose()))
+        .filter_map(|found| std::future::ready(unless_lost(found).transpose()))
         .boxed()
 }
 

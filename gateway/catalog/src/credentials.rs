@@ -7,7 +7,7 @@ use super::Catalog;
 use super::access_keys;
 use super::error::CatalogError;
 use super::record::{self, KeyRecord, Record, SecretRecord, read_extension};
-use super::registers::{ATTEMPTS_MAX, READS_AT_ONCE};
+use super::registers::{ATTEMPTS_MAX, READS_AT_ONCE, unless_lost};
 use super::token_key::is_token_key;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
@@ -124,7 +124,7 @@ impl Catalog {
                     tracing::error!(%error, register, "cannot open a credential");
                     unreadable.push(register);
                 }
-                other => other?,
+                other => unless_lost(other)?,
             }
         }
         Ok(unreadable)
@@ -178,7 +178,7 @@ impl Catalog {
         let mut found = stream::iter(registers).map(read).buffered(READS_AT_ONCE);
         let mut counts = BTreeMap::new();
         while let Some(credential) = found.next().await {
-            if let Some(sealed) = credential? {
+            if let Some(sealed) = unless_lost(credential)? {
                 *counts
                     .entry(sealed.map(|it| it.key.fingerprint))
                     .or_default() += 1;

@@ -132,16 +132,20 @@ impl Catalog {
     /// The current log of a bucket, by the bucket's id or the log's.
     #[must_use]
     pub fn feed_log(&self, id: BucketId) -> FeedLog {
-        let bucket = BucketRef {
-            id: id.feed_log(),
-            generation: Generation(0),
-            shard_count: SHARD_COUNT,
-            ..BucketRef::SYSTEM
-        };
         FeedLog {
-            registers: self.registers.in_bucket(bucket),
+            registers: self.registers.in_bucket(log_bucket(id.feed_log())),
             era: self.era(),
         }
+    }
+}
+
+/// Returns the hidden bucket of the log with this id.
+pub(crate) const fn log_bucket(id: BucketId) -> BucketRef {
+    BucketRef {
+        id,
+        generation: Generation(0),
+        shard_count: SHARD_COUNT,
+        ..BucketRef::SYSTEM
     }
 }
 

@@ -155,10 +155,7 @@ impl Catalog {
 
     async fn raise_epoch(&self, name: &str) -> Result<(), CatalogError> {
         let raise = |found: Option<EpochRecord>| {
-            let mut record = found.unwrap_or(EpochRecord {
-                epoch: 0,
-                extensions: Default::default(),
-            });
+            let mut record = found.unwrap_or_default();
             record.epoch = record.epoch.wrapping_add(1);
             Ok(Update::Set(record, ()))
         };

@@ -94,7 +94,7 @@ pub(super) struct KeyRecord {
 }
 
 /// The epoch of all access keys, at `epoch/access-keys`: changed after each change of a key.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 pub(super) struct EpochRecord {
     pub(super) epoch: u64,
     pub(super) extensions: Extensions,

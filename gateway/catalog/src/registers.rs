@@ -4,8 +4,10 @@
 //! it, unique and kept through identity rounds: comparing it compares the whole value.
 
 mod list;
+mod lost;
 mod typed;
 
+pub(crate) use lost::unless_lost;
 pub use typed::{Register, Update};
 
 use super::error::CatalogError;
@@ -90,10 +92,17 @@ impl Registers {
         wants_body: bool,
     ) -> Result<Option<(Box<ObjectHead>, Bytes)>, CatalogError> {
         let row = self.row(name)?;
-        let read = self
-            .coordinator
-            .read::<KeyState>(self.bucket, &row, wants_body)
-            .await?;
+        let read = || {
+            self.coordinator
+                .read::<KeyState>(self.bucket, &row, wants_body)
+        };
+        let read = match read().await.map_err(CatalogError::from) {
+            Err(error) if error.is_lost() && lost::is_expendable(name) => {
+                self.discard_lost(name).await?;
+                read().await?
+            }
+            read => read?,
+        };
         let head = read.state.and_then(|state| state.head);
         Ok(head.map(|head| (head, read.body)))
     }

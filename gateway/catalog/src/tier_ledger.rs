@@ -10,7 +10,7 @@ use ringfort_types::id::BucketId;
 use ringfort_wire::task::boxed;
 
 /// Its generation is never raised, so garbage collection never takes it for a removed bucket.
-const LEDGER: BucketRef = BucketRef {
+pub(crate) const LEDGER: BucketRef = BucketRef {
     id: BucketId::TIER_LEDGER,
     generation: Generation(0),
     shard_count: 16,

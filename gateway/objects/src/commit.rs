@@ -48,6 +48,11 @@ pub(crate) trait Mutation: Send + Sync {
     /// Whether the mutation may increase the bucket's usage, and so must be checked against quotas.
     fn needs_quota(&self) -> bool;
 
+    /// Whether the mutation may overwrite a value that no replica can read, provided that the request has no condition.
+    fn replaces_lost(&self, _bucket: &Bucket) -> bool {
+        false
+    }
+
     /// Computes the write from the register's current value. Returns `None` if there is nothing to do.
     ///
     /// A consensus write may take several rounds, and calls this method in each. So the method must have no side effects other
@@ -237,6 +242,10 @@ impl ObjectHandle<'_> {
                 decide_change(&*mutation, &round, recorder.as_deref())
             };
 
+            let operation = &OperationContext {
+                replaces_lost: *condition == WriteCondition::None && mutation.replaces_lost(bucket),
+                ..operation.clone()
+            };
             let follower = SnapshotFollower::new(self.objects.catalog(), bucket);
             let proposed = self
                 .coordinator()

@@ -4,7 +4,7 @@ use crate::encryption::BodyCipher;
 use crate::{ATTEMPTS_MAX, ObjectHandle};
 use bytes::Bytes;
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::RegisterState as _;
+use ringfort_coordinator::{Loss, ReadError, RegisterState as _};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::Generation;
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -45,6 +45,9 @@ impl ObjectHandle<'_> {
                 None => self.try_find(named, wants_body).await?,
             };
             if let Some(found) = found {
+                if found.head.is_placeholder() {
+                    return Err(ReadError::from(Loss::Value).into());
+                }
                 return Ok(found);
             }
         }

@@ -7,6 +7,7 @@ use crate::multipart::state::{ended_between, trim_ended, unchanged_body, uploads
 use crate::quota::{UsageDelta, freed_usage};
 use crate::{CommitOutcome, CommitRound, Mutation, ObjectHandle, PendingPut, WriteReceipt};
 use bytes::Bytes;
+use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Change, InlineBody, Proposed, Seen, behind_rows};
 use ringfort_ring::hlc::CLIENT_SKEW_MAX_MS;
@@ -75,6 +76,12 @@ impl Mutation for KeyMutation<'_> {
 
     fn needs_quota(&self) -> bool {
         matches!(self, Self::Put(_) | Self::Complete(_))
+    }
+
+    /// With versioning, the lost value may hold a lock, and decides which older versions exist.
+    fn replaces_lost(&self, bucket: &Bucket) -> bool {
+        bucket.versioning == Versioning::Unversioned
+            && matches!(self, Self::Put(_) | Self::Delete | Self::OpenUpload(_))
     }
 
     fn apply<R>(

@@ -12,7 +12,7 @@ use crate::{
 use bytes::Bytes;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::{MoveReason, OperationContext, StoredBody};
+use ringfort_coordinator::{MoveReason, OperationContext, ReadError, StoredBody};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::condition::WriteCondition;
@@ -191,7 +191,11 @@ impl ObjectHandle<'_> {
             return Ok(None);
         }
 
-        let state = self.state().await?;
+        let state = match self.state().await {
+            // The commit decides whether the copy may replace a lost row.
+            Err(OperationError::Read(ReadError::Corrupt(_))) => return Ok(None),
+            state => state?,
+        };
         // Check whether an earlier try of this request has succeeded. The hash that identifies the request normally includes the
         // body's MD5, which is not known before the copy. But if an earlier try created the current object, that object's ETag is
         // the MD5. So compute the hash with that ETag.

@@ -334,6 +334,24 @@ impl<S> Proposer<S> {
         true
     }
 
+    /// Ignores the promises that report the newest value, if the other promises are a majority by themselves. Returns whether they
+    /// are. Call this before [`Proposer::decide`], if the newest value cannot be read.
+    ///
+    /// To the register, this is the same as if the ignored promises had never arrived.
+    pub fn ignore_newest(&mut self) -> bool {
+        let Some(newest) = self.view().map(|view| view.accepted) else {
+            return false;
+        };
+        let has_majority = self.rule.holds(|replica| {
+            let mut promises = self.promises.iter();
+            promises.any(|(from, promise)| *from == replica && promise.accepted < newest)
+        });
+        if has_majority {
+            self.passed_over = Some(newest);
+        }
+        has_majority
+    }
+
     /// Takes the caller's decision about the current value, and returns the next step.
     ///
     /// A value lists the operations that were recently applied to it. Operations with ballots up to `since` may be missing from

@@ -22,7 +22,7 @@ use crate::index::redb_index::INDEX_NAME;
 use crate::pin::{PinFile, remove_if_there};
 use crate::salvage::LogReader;
 use crate::segment::file::{HEADER_LEN, SegmentFile, segment_name};
-use crate::segment::location::Position;
+use crate::segment::location::{Location, Position};
 use crate::segment::record_format::{
     COMMIT_ALIGN, Entry, FactKey, HEAD_LEN, LogOrder, encode, number,
 };
@@ -64,6 +64,8 @@ pub struct DiskCopy {
     gaps: Vec<(u64, Range<u64>)>,
     /// The segments that need an end marker, each with the offset at which its intact records end.
     open_ends: Vec<(u64, u64)>,
+    /// The damaged rows that stay in the log. Padding such a row would make the key's previous value current.
+    damaged_rows: Vec<Location>,
     last_sequence: u64,
     newest_row: Timestamp,
 }
@@ -142,6 +144,7 @@ impl DiskCopy {
             holes: missing.into_iter().map(is_missing).collect(),
             gaps: Vec::new(),
             open_ends: Vec::new(),
+            damaged_rows: Vec::new(),
             last_sequence: 0,
             newest_row: Timestamp::ZERO,
         };
@@ -194,6 +197,13 @@ impl DiskCopy {
 
         let superseded =
             damaged.find_superseded(kept, |number, visit| self.read_headers(number, visit))?;
+        for row in &self.damaged_rows {
+            if !superseded.contains(&row.position) {
+                let Position { segment, offset } = row.position;
+                self.holes
+                    .push(describe_damage(segment, offset..offset + row.record_len()));
+            }
+        }
         for flaw in flaws {
             let has_live_record = flaw.records.iter().any(|it| !superseded.contains(it));
             if has_live_record || flaw.may_hide_records {
@@ -231,7 +241,9 @@ impl DiskCopy {
             }
 
             let at = record.location.position;
-            if !record.is_payload_good {
+            if self.is_damaged_row(&record) {
+                self.damaged_rows.push(record.location);
+            } else if !record.is_payload_good {
                 flaw.records.push(at);
                 continue;
             }
@@ -246,6 +258,15 @@ impl DiskCopy {
             flaws.push(flaw);
         }
         Ok(flaws)
+    }
+
+    /// Whether `record` is a row that was damaged after its sync. A later row may just have been copied while it was written.
+    fn is_damaged_row(&self, record: &Record) -> bool {
+        let is_synced = self
+            .log
+            .synced()
+            .is_none_or(|it| record.location.position < it);
+        !record.is_payload_good && is_synced && matches!(record.entry, Entry::Row { .. })
     }
 
     /// Passes every record of one segment to `visit`, without verifying its payload.
@@ -266,8 +287,7 @@ impl DiskCopy {
         let Flaw { segment, from, .. } = *flaw;
         let name = segment_name(segment);
         if let Some(to) = flaw.to {
-            self.holes
-                .push(format!("{name} is damaged from byte {from} to {to}"));
+            self.holes.push(describe_damage(segment, from..to));
             self.gaps.push((segment, from..to));
             return;
         }
@@ -378,6 +398,14 @@ impl DiskCopy {
         };
         Anchor::create(disk, facts).map(|()| self.holes)
     }
+}
+
+fn describe_damage(segment: u64, range: Range<u64>) -> String {
+    let name = segment_name(segment);
+    format!(
+        "{name} is damaged from byte {} to {}",
+        range.start, range.end
+    )
 }
 
 /// Fills `range` with records of `facts`, and syncs the file. The last record is lengthened to reach the end of the range.

@@ -454,8 +454,7 @@ pub struct CorruptRange {
 /// What a corrupt range held.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CorruptContent {
-    /// The current row of a key. If crash recovery reports this, the disk has lost a value that it accepted, and must stop voting
-    /// in the row's partition. If compaction reports it, the row is left for the next scrub to repair.
+    /// The current row of a key. The index keeps its ballot, and another replica must supply its value.
     Row {
         /// The partition.
         partition: PartitionId,

@@ -2,7 +2,7 @@
 
 use super::{note, problem};
 use crate::claim::{Claim, ClaimKind};
-use crate::damage::{CLOCK_TOLERANCE_MS, DamageCause, DamageGroup, DamageState};
+use crate::damage::{CATALOG, CLOCK_TOLERANCE_MS, DamageCause, DamageGroup, DamageState};
 use crate::figures::{moment, quoted, span};
 use crate::finding::FindingCode;
 use crate::health::Finding;
@@ -63,6 +63,14 @@ fn loss(status: &ClusterStatus, group: &DamageGroup) -> Finding {
     let reason = &group.reason;
     let unreadable = "Reads of them fail. Other objects are not affected.";
     let (code, what, risk) = match group.cause {
+        DamageCause::BodyLost if subject == CATALOG => (
+            FindingCode::VersionsLost,
+            format!(
+                "No replica can read {} of the catalog's records.",
+                group.versions
+            ),
+            "Requests and jobs that need them fail, and lists of buckets and keys omit them.",
+        ),
         DamageCause::BodyLost | DamageCause::Suspected => (
             FindingCode::VersionsLost,
             format!("{versions} cannot be read: too few replicas or fragments are intact."),
@@ -87,6 +95,10 @@ fn loss(status: &ClusterStatus, group: &DamageGroup) -> Finding {
     let disks: Vec<_> = group.disks.iter().map(|id| disk(status, id)).collect();
     let remedy = group.cause.remedy(subject, &disks, &group.remotes);
     let accept = match &group.examples[..] {
+        examples if subject == CATALOG => {
+            let key = examples.first().map_or("RECORD", |it| &it.key);
+            format!("--bucket {CATALOG} --key={}", quoted(key))
+        }
         [only] if group.versions == 1 && !only.key.contains(char::is_control) => format!(
             "--bucket {} --key={} --version-id={}",
             quoted(&only.bucket),
@@ -95,8 +107,13 @@ fn loss(status: &ClusterStatus, group: &DamageGroup) -> Finding {
         ),
         _ => "--all".to_owned(),
     };
+    let deleted = if subject == CATALOG {
+        "that record"
+    } else {
+        "nothing"
+    };
     let remedy = format!(
-        "{remedy} `ringfort damage list` names them, and `ringfort damage check` confirms a repair. If they are lost for good, `ringfort damage accept {accept}` ends this problem and deletes nothing."
+        "{remedy} `ringfort damage list` names them, and `ringfort damage check` confirms a repair. If they are lost for good, `ringfort damage accept {accept}` ends this problem and deletes {deleted}."
     );
     let what = format!("{what} Since {}{}.", moment(group.since_ms), names(group));
     let finding = problem(code, subject, what, remedy).risking(risk);

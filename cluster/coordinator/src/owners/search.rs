@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_types::id::{ObjectKey, RowKey};
+use ringfort_types::lost::UNKNOWN_OWNER;
 use ringfort_types::manifest::{BodyOwner, KeyState};
 use ringfort_wire::task::boxed;
 use std::collections::{HashMap, HashSet};
@@ -92,12 +93,22 @@ impl Coordinator {
         }
 
         let mut from = Ballot::last_at(Timestamp::MAX);
+        let mut lost = None;
         while found.len() < owners.len() {
             let page = self.older_versions(bucket, key, from, limit).await?;
             self.match_owners(&page, owners, &mut found);
+            let is_lost = |it: &&FoundVersion| matches!(it.object, Some((_, UNKNOWN_OWNER)));
+            lost = lost.or(page.iter().find(is_lost).map(|it| it.version.id));
             match page.last() {
                 Some(last) if page.len() == limit => from = last.version.id,
                 _ => break,
+            }
+        }
+
+        // A version whose metadata is lost may belong to any of the remaining owners.
+        if let Some(lost) = lost {
+            for owner in owners {
+                found.entry(*owner).or_insert(lost);
             }
         }
         Ok(found)

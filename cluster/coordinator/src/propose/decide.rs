@@ -6,6 +6,7 @@ use crate::{Change, InlineBody, RegisterState, Seen, WriteError};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::operations::{OperationRecord, RecentOperations};
 use ringfort_ring::register::proposer::{Decision, Step};
+use ringfort_types::lost::is_lost;
 
 /// The proposer's next step, and the new state and inline body if the operation wants to write.
 pub(super) type Decided<S> = (Step, Option<(S, InlineBody)>);
@@ -37,17 +38,17 @@ impl<S: RegisterState> Proposal<'_, S> {
         };
         let floor = view.floor;
         let accepted = view.accepted;
+        let best = self.best_copy_at(accepted).map(|it| &it.state);
+        let encoded = best.filter(|it| !is_lost(it)).or(view.state).cloned();
+        let decoded = encoded.as_ref().map(|it| self.decode_current(it, accepted));
+        let mut state = decoded.transpose()?;
         self.shown = Some(PromisedValue {
             accepted,
-            state: view.state.cloned(),
+            state: encoded,
             floor,
             holders: self.proposer.holders(),
         });
 
-        let mut state = match view.state.map(|bytes| S::decode_state(bytes)).transpose() {
-            Ok(state) => state,
-            Err(error) => return Err(WriteError::Corrupt(error.to_string())),
-        };
         if let Some(state) = state.as_mut().filter(|_| view.is_settled) {
             state.end_wait();
         }

@@ -39,7 +39,7 @@ impl<S: RegisterState> Proposal<'_, S> {
                 body: Bytes::new(),
             });
         };
-        let state = S::decode_state(&bytes).ok()?;
+        let state = self.decode_current(&bytes, shown.accepted).ok()?;
         let body = self.fetch_current_body(state.inline_len()).await?;
         Some(EncodedValue { state: bytes, body })
     }
@@ -53,6 +53,12 @@ impl<S: RegisterState> Proposal<'_, S> {
             return Some(body.clone());
         }
         let shown = self.shown.clone()?;
+        if let Some(body) = self
+            .best_copy_at(shown.accepted)
+            .and_then(|it| self.body_from(it))
+        {
+            return Some(body);
+        }
         let found = self.coordinator.fetch_inline(
             self.bucket,
             self.row,
@@ -61,6 +67,8 @@ impl<S: RegisterState> Proposal<'_, S> {
             len,
             &shown.holders,
         );
-        timeout_at(self.attempt_deadline(), found).await.ok()?
+        let body = timeout_at(self.attempt_deadline(), found).await.ok()?;
+        *self.missed_body.lock() = body.is_none().then_some(shown.accepted);
+        body
     }
 }

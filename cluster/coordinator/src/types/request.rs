@@ -89,6 +89,8 @@ pub struct OperationContext {
     /// Internal operations that are safe to repeat set this to `false`. The list is short, and its slots are needed for clients'
     /// operations.
     pub is_recorded: bool,
+    /// Whether the operation may overwrite a row whose value no replica can read. It then sees the row's placeholder.
+    pub replaces_lost: bool,
     /// The deadline for the answer.
     pub deadline: Instant,
 }
@@ -111,6 +113,8 @@ pub struct ReadRow<S> {
     pub state: Option<S>,
     /// The inline body, if there is one and it was requested.
     pub body: Bytes,
+    /// Whether no replica can read the value, so that `state` is only a placeholder.
+    pub is_lost: bool,
 }
 
 /// An object's data, before any metadata refers to it. If it is in chunks, each of them is already durable.

@@ -2,13 +2,15 @@
 
 use crate::rounds::Rounds;
 use bytes::Bytes;
+use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::Generation;
 use ringfort_ring::register::lock::Held;
 use ringfort_ring::register::operations::RecentOperations;
 use ringfort_types::form::ExtensionTag;
+use ringfort_types::id::ObjectKey;
 use ringfort_types::labels::storage_class;
 use ringfort_types::locks::{lock, set_lock};
-use ringfort_types::manifest::{DecodeError, KeyState, ObjectHead, PartState};
+use ringfort_types::manifest::{DecodeError, KeyState, ObjectHead, PartHead, PartState};
 use std::borrow::Cow;
 
 /// The value of a register, without its inline body. A register holds either a key or one part of a multipart upload.
@@ -20,6 +22,8 @@ pub trait RegisterState: Rounds + Clone + Default + Send + Sync + 'static {
     /// # Errors
     /// If the bytes have an unknown format version, or are incomplete.
     fn decode_state(bytes: &[u8]) -> Result<Self, DecodeError>;
+    /// Returns the value that stands in for the lost row `row`, which was accepted at `accepted`.
+    fn placeholder(row: &ObjectKey, accepted: Ballot) -> Self;
     /// Returns the records of the recent operations that produced this value.
     fn operations(&self) -> &RecentOperations;
     /// Like [`Self::operations`], but mutable.
@@ -50,6 +54,10 @@ pub trait RegisterState: Rounds + Clone + Default + Send + Sync + 'static {
 }
 
 impl RegisterState for KeyState {
+    fn placeholder(row: &ObjectKey, accepted: Ballot) -> Self {
+        Self::placeholder(row, accepted)
+    }
+
     fn encode_state(&self) -> Bytes {
         self.encode()
     }
@@ -156,6 +164,14 @@ pub(crate) fn change_needs_room(
 }
 
 impl RegisterState for PartState {
+    fn placeholder(_row: &ObjectKey, accepted: Ballot) -> Self {
+        Self {
+            part: Some(PartHead::default()),
+            operations: RecentOperations::after_empty(accepted),
+            ..Self::default()
+        }
+    }
+
     fn encode_state(&self) -> Bytes {
         self.encode()
     }

@@ -1,6 +1,6 @@
 //! Registers with a type. This layer is compiled once for each record, so it only encodes and decodes.
 
-use super::{ATTEMPTS_MAX, READS_AT_ONCE, Registers};
+use super::{ATTEMPTS_MAX, READS_AT_ONCE, Registers, unless_lost};
 use crate::error::CatalogError;
 use crate::record::{self, Record, Stored, StoredValue};
 use bytes::Bytes;
@@ -63,14 +63,16 @@ impl Registers {
         })
     }
 
-    /// The records of all registers with this prefix, in the byte order of their names.
+    /// The records of all registers with this prefix, in the byte order of their names. Omits lost records.
     pub async fn all_records<T: Record>(&self, prefix: &str) -> Result<Vec<T>, CatalogError> {
-        let found: Vec<Register<T>> = stream::iter(self.all_names(prefix).await?)
-            .map(|name| async move { self.read(&name).await }.boxed())
+        let found: Vec<Option<T>> = stream::iter(self.all_names(prefix).await?)
+            .map(|name| {
+                async move { unless_lost(self.read(&name).await.map(|it| it.record)) }.boxed()
+            })
             .buffered(READS_AT_ONCE)
             .try_collect()
             .await?;
-        Ok(found.into_iter().filter_map(|found| found.record).collect())
+        Ok(found.into_iter().flatten().collect())
     }
 
     /// Changes a register atomically. `decide` gets its record, and is called again whenever another writer was faster.

@@ -50,10 +50,9 @@ pub(super) struct BucketNames {
 }
 
 /// The version that a damage record refers to.
-struct Found {
+pub(super) struct Found {
     bucket: Arc<Bucket>,
-    head: Box<ObjectHead>,
-    row: RowKey,
+    pub(super) head: Box<ObjectHead>,
     to_check: VersionToCheck,
 }
 
@@ -96,9 +95,16 @@ impl DamageLog {
         keys: &EnvelopeVerifier,
         may_read_tier: bool,
     ) -> Verdict {
+        let unsure = |error: CatalogError| Verdict::Unsure(error.to_string());
+        if record.is_of_catalog() {
+            return self.judge_catalog(record).await.unwrap_or_else(unsure);
+        }
         let found = match self.find(record).await {
             Ok(Some(found)) => found,
             Ok(None) => return Verdict::Ended,
+            Err(error) if error.is_lost() => {
+                return self.judge_lost_row(record).await.unwrap_or_else(unsure);
+            }
             Err(error) => return Verdict::Unsure(error.to_string()),
         };
 
@@ -157,7 +163,10 @@ impl DamageLog {
 
     /// Reads the current metadata of the version that a damage record names, and updates the record from it. Returns `None` if
     /// the version or its bucket is gone.
-    async fn find(&self, record: &mut DamageRecord) -> Result<Option<Found>, CatalogError> {
+    pub(super) async fn find(
+        &self,
+        record: &mut DamageRecord,
+    ) -> Result<Option<Found>, CatalogError> {
         let Some(bucket) = self.bucket_of(record).await? else {
             return Ok(None);
         };
@@ -186,7 +195,6 @@ impl DamageLog {
         record.progress = Some((head.owner, read));
 
         Ok(Some(Found {
-            row: RowKey::object(bucket.reference.id, key.clone()),
             to_check: VersionToCheck {
                 key,
                 version,
@@ -198,7 +206,10 @@ impl DamageLog {
         }))
     }
 
-    async fn bucket_of(&self, record: &DamageRecord) -> Result<Option<Arc<Bucket>>, CatalogError> {
+    pub(super) async fn bucket_of(
+        &self,
+        record: &DamageRecord,
+    ) -> Result<Option<Arc<Bucket>>, CatalogError> {
         let id = record.suspicion.bucket;
         let name = match BucketName::parse(&record.bucket) {
             Ok(name) => Some(name),
@@ -282,7 +293,12 @@ impl DamageLog {
         let is_inline = found.head.inline_len() > 0;
         if is_inline {
             let id = found.to_check.version.id;
-            coordinator.check_inline(bucket, &found.row, id).await?;
+            let row = coordinator
+                .row_holding(bucket, &found.to_check.key, Some(id))
+                .await?;
+            if let Some(loss) = coordinator.find_loss(bucket, &row).await? {
+                return Err(ReadError::from(loss).into());
+            }
         }
 
         let checker = |depth| VersionChecker {

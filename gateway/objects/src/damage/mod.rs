@@ -2,10 +2,11 @@
 //!
 //! Any component may [suspect](ringfort_coordinator::Coordinator::suspect_damage) a version. The version is logged as lost only
 //! after a check that has reread its metadata. Only a check or an operator can resolve an entry. The log is purely informational:
-//! an entry never triggers a deletion or a repair.
+//! an entry never triggers a deletion or a repair. Only an operator's acceptance gives up a lost row.
 
 mod intake;
 mod judge;
+mod lost_rows;
 mod operator;
 mod passes;
 mod readers;

@@ -5,7 +5,7 @@ use super::record::{ACCEPTED, DamageRecord, LOST, OPEN, folder_of, key_part};
 use super::{AT_ONCE, DamageLog};
 use futures_util::future::{join_all, try_join_all};
 use ringfort_admin_api::damage::{
-    DamageGroup, DamagePage, DamageQuery, DamageState, DamagedVersion,
+    CATALOG, DamageGroup, DamagePage, DamageQuery, DamageState, DamagedVersion,
 };
 use ringfort_catalog::CatalogError;
 use ringfort_wire::task::boxed;
@@ -160,11 +160,19 @@ impl DamageLog {
             let why = "only open losses can be accepted";
             return Err(CatalogError::Invalid(why.to_owned()));
         }
-        let (selected, mut page) = self.select(LOST, query, AT_ONCE).await?;
+        if query.bucket.as_deref() == Some(CATALOG) && query.key.is_none() {
+            let why =
+                "accepting the loss of a catalog record deletes it: name the record with --key";
+            return Err(CatalogError::Invalid(why.to_owned()));
+        }
+        let (mut selected, mut page) = self.select(LOST, query, AT_ONCE).await?;
+        selected.retain(|(_, record)| query.key.is_some() || !record.is_of_catalog());
         let moves = selected.iter().map(|(name, record)| async move {
             // Store the entry that marks the loss as accepted before removing the unresolved entry. Otherwise a concurrent check
             // could find neither, and report the loss as new.
-            if let Some(accepted_name) = record.accepted_name() {
+            if let Some(record) = &self.give_up(record.clone()).await?
+                && let Some(accepted_name) = record.accepted_name()
+            {
                 let stored = self.put(&accepted_name, record).await;
                 // A failed `put` keeps the record in memory for a retry. Remove it from there, or the loss would be accepted
                 // later without an audit entry.
@@ -193,6 +201,7 @@ impl DamageLog {
             (None, ..) | (_, None, Some(_)) => {
                 return invalid("a version needs its key, and a key its bucket");
             }
+            (Some(bucket), ..) if bucket == CATALOG => "/catalog/".to_owned(),
             (Some(bucket), key, _) => {
                 let bucket = self.objects.catalog.require_bucket(bucket).await?;
                 key_part(bucket.reference.id, key.as_deref())
@@ -229,6 +238,12 @@ impl DamageLog {
                 .version_id
                 .as_ref()
                 .is_none_or(|id| *id == it.version_id)
+        });
+        selected.retain(|(_, it)| {
+            query
+                .key
+                .as_ref()
+                .is_none_or(|key| key == it.suspicion.key.as_str())
         });
         let page = DamagePage {
             is_durable: self.is_durable(),

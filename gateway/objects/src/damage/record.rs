@@ -9,7 +9,8 @@
 //! BUCKET is the bucket's id, and KEY, DETAIL, SUBJECT and VERSION are digests. So a listing of names is enough to count the
 //! records of each cause, or to find those of one key.
 
-use ringfort_admin_api::damage::{DamageCause, DamagedVersion};
+use ringfort_admin_api::damage::{CATALOG, DamageCause, DamagedVersion, METADATA};
+use ringfort_coordinator::Loss;
 use ringfort_ring::id::DiskId;
 use ringfort_types::damage::Suspicion;
 use ringfort_types::id::BucketId;
@@ -98,6 +99,8 @@ impl DamageRecord {
                 let folder = SUSPECTED.trim_end_matches('/');
                 return format!("{folder}{key}{}", digest(&(it.version, it.chunk)));
             }
+            Cause::Body if self.is_of_catalog() => "catalog".to_owned(),
+            Cause::Body if self.is_of_lost_row() => "metadata".to_owned(),
             Cause::Body => "body".to_owned(),
             Cause::Parity => "parity".to_owned(),
             Cause::Tier(tier) => format!("tier-{}", digest(tier)),
@@ -113,6 +116,16 @@ impl DamageRecord {
         Some(format!("{ACCEPTED}{}", name.strip_prefix(LOST)?))
     }
 
+    /// Whether this is about one of Ringfort's own records, rather than an object.
+    pub(super) fn is_of_catalog(&self) -> bool {
+        self.suspicion.bucket.may_use_reserve()
+    }
+
+    /// Whether the version's metadata is lost, and not only its body.
+    pub(super) fn is_of_lost_row(&self) -> bool {
+        self.reason == Loss::Value.reason()
+    }
+
     pub(super) fn add_disks(&mut self, disks: impl IntoIterator<Item = DiskId>) {
         let known = &mut self.suspicion.disks;
         known.extend(disks);
@@ -121,7 +134,11 @@ impl DamageRecord {
     }
 
     pub(super) fn describe(&self) -> DamagedVersion {
-        let (cause, subject) = self.cause.describe();
+        let (cause, subject) = match self.cause {
+            Cause::Body if self.is_of_catalog() => (DamageCause::BodyLost, CATALOG),
+            Cause::Body if self.is_of_lost_row() => (DamageCause::BodyLost, METADATA),
+            _ => self.cause.describe(),
+        };
         let mut version = DamagedVersion {
             bucket: self.bucket.clone(),
             key: self.suspicion.key.as_str().to_owned(),

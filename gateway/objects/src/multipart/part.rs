@@ -18,6 +18,7 @@ use crate::{
     SourceObject, WrittenBody,
 };
 use bytes::Bytes;
+use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Change, InlineBody, ListedPart, MoveReason, Proposed, UploadRef};
 use ringfort_s3::checksum::ChecksumAlgorithm;
@@ -63,6 +64,10 @@ impl Mutation for PartMutation<'_> {
 
     fn needs_quota(&self) -> bool {
         self.part.is_some() && !self.is_hidden
+    }
+
+    fn replaces_lost(&self, _bucket: &Bucket) -> bool {
+        true
     }
 
     fn apply<R>(

@@ -27,6 +27,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::merkle::chunk_term;
 use ringfort_types::id::ChunkId;
+use ringfort_types::lost::is_lost;
 use ringfort_wire::glance::{mentions_uploads, overrides_rows};
 use std::ops::Bound;
 
@@ -147,9 +148,10 @@ impl LeafEntry {
 /// Whether garbage collection needs to visit the object row with this `state`. The index keeps such rows in its list `bare`.
 ///
 /// A row qualifies if it has no current object. It also qualifies if it records that an older version of the object was removed
-/// or changed. That version has a separate row, which may now be out of date.
+/// or changed. That version has a separate row, which may now be out of date. Lost rows are listed too, so that each pass
+/// can try to repair them.
 pub(crate) fn may_hold_garbage(state: &[u8]) -> bool {
-    is_bare(state) || overrides_rows(state)
+    is_bare(state) || overrides_rows(state) || is_lost(state)
 }
 
 /// Whether a row's encoded `KeyState` holds no current object.

@@ -1,12 +1,14 @@
-//! Works out what damaged or missing log records held, from their own headers or from the index. If a partition has lost a
-//! current row, this disk must stop voting in that partition.
+//! Works out what damaged or missing log records held, from their own headers or from the index. A damaged row stays in the index
+//! as a lost row. If a missing segment held a current row, this disk must stop voting in that row's partition.
 
 use super::super::index::facts::SegmentEntry;
 use super::super::index::rows::{RowTable, row_key};
 use super::super::queue::{QueuedRecord, RecordSource};
 use super::super::segment::location::Position;
+use super::super::segment::reader::read_payload;
 use super::super::segment::record_format::{Entry, FactKey, number};
-use super::super::store::Store;
+use super::super::segment::scan::Record;
+use super::super::store::{DurableRecord, Store};
 use super::super::types::{CachePolicy, CorruptContent, CorruptRange, EngineError};
 use super::survey::LogSummary;
 use super::{Recovery, partition_facts};
@@ -15,7 +17,7 @@ use std::collections::HashMap;
 use std::ops::Bound;
 
 impl Recovery {
-    /// Reports what the records with corrupt payloads held.
+    /// Reports what the records with corrupt payloads held, and indexes the current rows among them.
     pub(super) fn name_rot(&mut self, survey: &LogSummary) -> Result<(), EngineError> {
         for record in &survey.bad_payloads {
             let at = record.location.position;
@@ -30,11 +32,12 @@ impl Recovery {
                         partition,
                         key,
                         ballot,
+                        state_len,
                         ..
                     } => {
                         let newest = self.store.row_of(key)?;
                         if newest.is_none_or(|newest| newest.ballot < *ballot) {
-                            self.report.lost_partitions.insert(*partition);
+                            self.index_damaged_row(record, *state_len)?;
                             held = CorruptContent::Row {
                                 partition: *partition,
                                 key: key.clone(),
@@ -61,6 +64,25 @@ impl Recovery {
             });
         }
         Ok(())
+    }
+
+    /// Indexes a row whose payload is damaged, so that its ballot hides the key's older values. The row keeps its state only if
+    /// the damage lies in a later frame.
+    fn index_damaged_row(&self, record: &Record, state_len: u32) -> Result<(), EngineError> {
+        let at = record.location;
+        let segment = self.store.segment(at.position.segment);
+        let read = segment.map(|it| read_payload(&*it.file, &it.salt, &at, 0..state_len, "a row"));
+        let state = match read {
+            None | Some(Err(EngineError::Corrupt { .. })) => bytes::Bytes::new(),
+            Some(read) => bytes::Bytes::copy_from_slice(&read?),
+        };
+        let applied = self.store.apply(&DurableRecord {
+            entry: &record.entry,
+            sequence: record.head.sequence,
+            location: at,
+            state: &state,
+        });
+        applied.map(drop)
     }
 
     /// Reports a loss for each link that points at corrupt bytes. A link is a chunk that shares another chunk's bytes.

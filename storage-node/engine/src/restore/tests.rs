@@ -229,3 +229,28 @@ fn an_interrupted_restore_can_be_repeated() {
         assert_eq!(first_values(&open(&copy).unwrap()), ROWS);
     }
 }
+
+#[test]
+fn a_damaged_row_is_restored_as_lost_and_hides_its_older_value() {
+    let disk = SimulatedDisk::new(1);
+    let engine = testing::create(&disk);
+    write(&engine, [row(0, 1, true)]);
+    write(&engine, [row(0, 2, true)]);
+    engine.quiet();
+    let at = engine
+        .inner
+        .store
+        .row_of(&key(0))
+        .unwrap()
+        .unwrap()
+        .location;
+    let payload_at = at.position.offset + HEAD_LEN as u64 + u64::from(at.meta_len);
+    let copy = disk.copy_of_synced();
+    assert!(copy.flip_bit(&segment_name(at.position.segment), payload_at, 0));
+
+    for _ in 0..2 {
+        assert_eq!(restore(&copy, CopyKind::Live).unwrap().len(), 1);
+    }
+    let lost = open(&copy).unwrap().row(&key(0)).unwrap().unwrap();
+    assert_eq!((lost.ballot.time, lost.state.len()), (Timestamp(2), 0));
+}

@@ -34,7 +34,9 @@ impl Engine {
                 let row = self
                     .in_place(|| store.row_of(key))?
                     .filter(|row| row.location == rotten.at);
-                let Some(row) = row else {
+                // The index lacks the state of a lost row.
+                let Some(row) = row.filter(|it| it.state.len() == rotten.at.payload_len as usize)
+                else {
                     return Ok(None);
                 };
                 let Ok(state_len) = u32::try_from(row.state.len()) else {

@@ -508,10 +508,66 @@ fn run(seed: u64) -> (u64, usize, u64) {
 
     let segments = segments(&disk).len();
     compact_all(&engine);
+    engine.quiet();
+    check_damaged_row(&engine, &disk.copy_of_synced(), seed);
     drop(engine);
     disk.set_files_max(None);
     delete_all(&disk, &mut model, seed);
     (step, segments, model.links)
+}
+
+/// Damages every record of one row's value in `copy`, which is a copy of the disk of `intact`. Through replays, a rebuild,
+/// compactions and power cuts, every key must keep its ballot, and no read may return wrong bytes.
+fn check_damaged_row(intact: &Engine, copy: &SimulatedDisk, seed: u64) {
+    let Some(victim) = read_row(intact, &key(seed % KEYS)) else {
+        return;
+    };
+    // A row's state follows its key and one checksum.
+    let name = key(seed % KEYS);
+    let key_end = name.part.map_or_else(
+        || [name.key.as_bytes(), &[0]].concat(),
+        |it| it.number.to_le_bytes().to_vec(),
+    );
+    for segment in segments(copy) {
+        let bytes = copy.bytes(&segment).unwrap();
+        for at in 4..bytes.len() {
+            if bytes[at..].starts_with(&victim.state) && bytes[..at - 4].ends_with(&key_end) {
+                assert!(copy.flip_bit(&segment, at as u64 + seed % 40, 1));
+            }
+        }
+    }
+
+    for round in 0..3 {
+        if round == 1 {
+            put_index(copy, None);
+        }
+        copy.crash_after(1 + (seed + round) % 25);
+        drop(Engine::open(shared(copy), options()));
+        copy.crash();
+        let (engine, report) = open(copy, options());
+        assert!(report.lost_partitions.is_empty(), "seed {seed}");
+        for key in (0..KEYS).map(key) {
+            let rows = [intact, &engine].map(|it| read_row(it, &key));
+            let [Some(before), Some(after)] = &rows else {
+                assert!(rows.iter().all(Option::is_none), "seed {seed}: {rows:?}");
+                continue;
+            };
+            assert_eq!(after.ballot, before.ballot, "seed {seed}");
+            if key == name {
+                assert!(
+                    after.state.is_empty() || (round == 0 && after.state == before.state),
+                    "seed {seed}"
+                );
+            } else {
+                assert_eq!(after.state, before.state, "seed {seed}");
+                assert_eq!(now(engine.body(after)), now(intact.body(before)));
+            }
+        }
+        now(engine.leave_segments(&Vec::from_iter(0..=engine.newest_segment()))).unwrap();
+        while now(engine.compact_once(u64::MAX)).unwrap().has_more {}
+        drop(engine);
+        copy.crash();
+    }
 }
 
 /// Deletes every row and chunk. Asserts that the log then holds little more than the removal records, and that rebuilding the

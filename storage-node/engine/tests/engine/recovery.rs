@@ -81,12 +81,12 @@ fn damage_is_recorded_before_any_checkpoint_however_long_the_log_is() {
     let (disk, options) = long_log(55);
     rot(&disk, &pattern(31, 300));
     let (engine, report) = open(&disk, options);
-    assert_eq!(report.lost_partitions, [PartitionId(5)].into());
+    assert!(matches!(report.rot[0].held, CorruptContent::Row { .. }));
     assert_eq!(engine.stats().checkpoints, 0);
 }
 
 #[test]
-fn the_same_bytes_below_it_are_rot_and_end_the_partition() {
+fn the_same_bytes_below_it_are_rot_and_cost_only_their_row() {
     let disk = written();
     let (engine, _) = open(&disk, options());
     engine.quiet();
@@ -94,32 +94,26 @@ fn the_same_bytes_below_it_are_rot_and_end_the_partition() {
 
     rot(&disk, &pattern(31, 3000));
     let (engine, report) = open(&disk, options());
-    assert_eq!(report.lost_partitions, [PartitionId(5)].into());
+    assert!(report.lost_partitions.is_empty());
     assert!(
         report
             .rot
             .iter()
             .any(|rot| matches!(&rot.held, CorruptContent::Row { key, .. } if *key == object("b")))
     );
-    assert!(engine.partition(PartitionId(5)).is_lost());
     assert!(read_row(&engine, &object("a")).is_some());
 
-    // This disk's replica of the partition stays marked as lost across checkpoints and restarts, until the disk joins it again.
+    // The row stays lost across checkpoints and restarts, until it is written again.
     now(engine.checkpoint()).unwrap();
     drop(engine);
-    let (engine, report) = open(&disk, options());
-    assert_eq!(report.lost_partitions, [PartitionId(5)].into());
-
-    let epoch = ringfort_ring::id::Epoch(2);
-    write(
-        &engine,
-        Mutation::Joined {
-            partition: PartitionId(5),
-            epoch,
-        },
-    )
-    .unwrap();
-    assert!(!engine.partition(PartitionId(5)).is_lost());
+    let (engine, _) = open(&disk, options());
+    let lost = read_row(&engine, &object("b")).unwrap();
+    assert_eq!((lost.ballot, lost.state.len()), (ballot(30), 0));
+    write(&engine, row(&object("b"), 50, 10)).unwrap();
+    assert_eq!(
+        read_row(&engine, &object("b")).unwrap().state,
+        pattern(50, 40)
+    );
 }
 
 #[test]

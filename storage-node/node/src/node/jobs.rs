@@ -447,11 +447,18 @@ impl Node {
     async fn collect_garbage(&self, collector: &Collector) {
         let mut memories: BTreeMap<DiskId, GarbageMemory> = BTreeMap::new();
         let mut rounds = Rounds::new();
+        // A pass repairs or reports lost rows, so begin soon if a disk has just found some.
+        let is_urgent = self
+            .disks_open()
+            .iter()
+            .any(|disk| disk.has_found_damaged_rows());
+        let mut first_wait = is_urgent.then_some(Duration::from_secs(5));
         loop {
             // Jitter: two nodes collecting at once do no harm, but duplicate the work.
             let every_ms = u64::try_from(collector.pace.every.as_millis()).unwrap_or(u64::MAX);
             let spread_ms = self.inner.environment.random_below(every_ms.max(4) / 4);
-            tokio::time::sleep(collector.pace.every + Duration::from_millis(spread_ms)).await;
+            let wait = collector.pace.every + Duration::from_millis(spread_ms);
+            tokio::time::sleep(first_wait.take().unwrap_or(wait)).await;
             let Some(layout) = self.layout() else {
                 continue;
             };

@@ -2,12 +2,12 @@
 
 use super::owners::OwnerCache;
 use crate::replica::DiskReplica;
-use ringfort_coordinator::Coordinator;
+use ringfort_coordinator::{BucketRef, Coordinator, ReadError};
 use ringfort_jobs::report;
-use ringfort_ring::id::DiskId;
+use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_ring::layout::Layout;
 use ringfort_types::damage::{FoundBy, Suspicion};
-use ringfort_types::id::ChunkId;
+use ringfort_types::id::{ChunkId, RowKey};
 use ringfort_types::manifest::ChunkOwner;
 
 /// The maximum number of disks that one damage report lists.
@@ -45,6 +45,24 @@ pub(super) fn report_chunk(
         coordinator,
         Suspicion::of_chunk(owner, chunk, FoundBy::Rebuild),
     );
+}
+
+/// Repairs a row that `disk` cannot read, from another replica. If none has its value, reports the loss and returns the row's bucket.
+pub(super) async fn repair_or_report_row(
+    coordinator: &Coordinator,
+    disk: &DiskReplica,
+    partition: PartitionId,
+    row: &RowKey,
+) -> Result<Option<BucketRef>, ReadError> {
+    let held = disk.generation_of(row.bucket);
+    let bucket = coordinator
+        .bucket_of_row(row.bucket, partition, held, row)
+        .await?;
+    let loss = coordinator.rewrite_row(bucket, row).await?;
+    if loss.is_some() && row.part.is_none() {
+        report_suspicion(coordinator, Suspicion::of_row(row, FoundBy::Scrub));
+    }
+    Ok(loss.map(|_| bucket))
 }
 
 /// Reports suspected damage. The report lists the disks that are out of service, because they may still hold the missing data.

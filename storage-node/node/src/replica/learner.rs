@@ -19,7 +19,9 @@ use ringfort_ring::invariant;
 use ringfort_ring::layout::{DiskStanding, Layout, Member, Members as RowMembers};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::recover::{begins_empty, is_recovered};
+use ringfort_ring::restore::ANY_EPOCH;
 use ringfort_types::id::{BucketId, ChunkId, Payload, RowKey};
+use ringfort_types::lost::is_lost;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     FetchRowsReply, FetchRowsRequest, FetchedRow, LocateReply, LocateRequest, SyncFactsReply,
@@ -179,7 +181,7 @@ impl DiskReplica {
         let mut rows = Vec::with_capacity(found.len());
         let slice = engine.time_slice();
         let mut bodies = Vec::with_capacity(body_bytes);
-        for row in found {
+        for (row, (_, _, epoch, _)) in found.into_iter().zip(&request.rows) {
             if !rows.is_empty() && slice.is_over() {
                 break;
             }
@@ -187,10 +189,15 @@ impl DiskReplica {
                 rows.push(None);
                 continue;
             };
-            // If the body is unreadable, return no row. The caller then fetches it from another member.
-            let Ok(body) = engine.body(&row).await else {
-                rows.push(None);
-                continue;
+            let body = match engine.body(&row).await {
+                Ok(body) if !is_lost(&row.state) => body,
+                // A merge compares all copies of a row, and needs even a damaged one to hide older values.
+                Ok(_) | Err(EngineError::Corrupt { .. }) if *epoch == ANY_EPOCH => Payload::new(),
+                // A new member fetches the row from another member instead.
+                _ => {
+                    rows.push(None);
+                    continue;
+                }
             };
             bodies.extend_from_slice(&body);
             rows.push(Some(FetchedRow {

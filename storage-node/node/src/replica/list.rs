@@ -5,10 +5,11 @@ use super::{DiskReplica, node_error};
 use ringfort_engine::{Engine, EngineError, ListedRow, TimeSlice, is_bare};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
-use ringfort_ring::id::{Generation, Shard};
+use ringfort_ring::id::{DiskId, Generation, Incarnation, Shard};
 use ringfort_ring::placement;
 use ringfort_ring::register::acceptor::{self, Reason, Refusal, Slot};
 use ringfort_types::id::{BucketId, ObjectKey};
+use ringfort_types::lost::is_lost;
 use ringfort_types::manifest::{DecodeError, KeyState};
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::glance::{mentions_uploads, object_summary};
@@ -213,6 +214,9 @@ impl Cursor {
             }
             self.fetched += rows.len();
             self.batch = rows.into();
+            for row in self.batch.iter_mut().filter(|row| is_lost(&row.state)) {
+                show_lost(row, self.engine.disk_id(), request);
+            }
 
             // Use smaller batches near the page's expected end, so that few rows are read in vain.
             let distance = self.expected.abs_diff(self.fetched);
@@ -242,6 +246,15 @@ impl Cursor {
             self.batch_len = BATCH_AFTER_JUMP;
         }
     }
+}
+
+/// Prepares a lost row for a listing. The row gets a ballot that no other disk reports, so this disk abstains: the gateway takes
+/// the row from a majority of the others, or reads it. The placeholder counts only if this disk is the only replica.
+fn show_lost(row: &mut ListedRow, disk: DiskId, request: &ListRequest) {
+    if request.what != ListWhat::Uploads {
+        row.state = KeyState::placeholder(&row.key, row.accepted).encode();
+    }
+    row.accepted.incarnation = Incarnation(disk.0);
 }
 
 /// The rows of all requested disks, merged in key order.
@@ -379,6 +392,7 @@ impl Walk {
 
             let (is_live, state) = match request.what {
                 ListWhat::Objects => (!is_bare(&row.state), None),
+                ListWhat::Uploads if is_lost(&row.state) => (false, Some(Box::default())),
                 what => {
                     let state = KeyState::decode(&row.state).map_err(|why| unreadable(&why))?;
                     let is_live = match what {

@@ -44,6 +44,7 @@ use rebuild_queue::RebuildQueue;
 use ringfort_engine::{
     CompactReport, CorruptContent, Engine, EngineError, Mutation, RecoveryReport,
 };
+use ringfort_ring::ballot::Ballot;
 use ringfort_ring::control::place;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{DiskId, Epoch, Generation, PartitionId};
@@ -57,6 +58,7 @@ use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{DiskClaim, DiskFault, DiskNote, DiskStatus, SyncStatusReply};
 use slots::Slots;
 use start::{Start, StartStanding};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub(crate) use deletions::Deletions;
@@ -84,6 +86,8 @@ struct Inner {
     rebuilds: ringfort_wire::locks::Mutex<RebuildQueue>,
     deletions: Deletions,
     log_changes: feeds::LogChanges,
+    /// The ballots of the damaged bodies that reads have logged.
+    logged_damage: parking_lot::Mutex<BTreeSet<Ballot>>,
     recovery: RecoveryReport,
     /// The state of this start-up of the disk. The disk serves no data until the cluster confirms that it is not an outdated
     /// copy, such as a rolled-back snapshot.
@@ -130,6 +134,7 @@ impl DiskReplica {
                 deletions: Deletions::new(engine.clone()),
                 log_changes: feeds::LogChanges::default(),
                 cache_budget: cache_budget::CacheBudget::default(),
+                logged_damage: Default::default(),
                 missing,
                 rebuilds: ringfort_wire::locks::Mutex::default(),
                 engine,
@@ -351,6 +356,12 @@ impl DiskReplica {
         }
         ringfort_jobs::report::advance(report.bytes_freed);
         Ok(report)
+    }
+
+    /// Whether this start of the disk has found a current row damaged.
+    pub(crate) fn has_found_damaged_rows(&self) -> bool {
+        let mut rot = self.inner.recovery.rot.iter();
+        rot.any(|it| matches!(it.held, CorruptContent::Row { .. }))
     }
 
     /// Returns this disk's name in the list of background jobs.

@@ -9,6 +9,7 @@ use ringfort_ring::level::Level;
 use ringfort_ring::register::acceptor::{self, Accepting, Claim, Guard};
 use ringfort_types::form::level_of;
 use ringfort_types::id::{Payload, RowKey};
+use ringfort_types::lost::is_lost;
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
@@ -328,7 +329,7 @@ impl DiskReplica {
                 return Ok((empty, Payload::new()));
             };
 
-            let body = if request.wants_body {
+            let body = if request.wants_body && !is_lost(&row.state) {
                 self.body(&row).await
             } else {
                 Ok(Payload::new())
@@ -344,7 +345,9 @@ impl DiskReplica {
                 Err(error @ EngineError::Corrupt { .. }) => {
                     // Only the inline body is damaged, so reply with the row alone, which still counts towards the reader's
                     // majority. The row's state records the body's length, so the reader notices that the body is missing.
-                    tracing::error!(%error, "an inline body is damaged; reading it from another replica");
+                    if self.is_new_damage(row.ballot) {
+                        tracing::error!(%error, "an inline body is damaged; reading it from another replica");
+                    }
                     let reply = ReadReply::Row {
                         accepted: row.ballot,
                         state: Some(row.state),
@@ -372,6 +375,16 @@ impl DiskReplica {
             RowLookup::Is(row) => Some(row),
             RowLookup::Unknown => None,
         }
+    }
+
+    /// Whether the damaged body at this ballot has not been logged yet.
+    fn is_new_damage(&self, ballot: Ballot) -> bool {
+        const REMEMBERED_MAX: usize = 10_000;
+        let mut logged = self.inner.logged_damage.lock();
+        if logged.len() >= REMEMBERED_MAX {
+            logged.clear();
+        }
+        logged.insert(ballot)
     }
 
     async fn body(&self, row: &StoredRow) -> Result<Payload, EngineError> {

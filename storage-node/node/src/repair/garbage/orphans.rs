@@ -207,7 +207,7 @@ impl Pass<'_> {
         bound: Timestamp,
     ) -> Result<Vec<(ChunkRef, ChunkOwner)>, ReadError> {
         let coordinator = self.collector.coordinator.clone();
-        let read = coordinator.read::<KeyState>(bucket, row, false).await?;
+        let read = coordinator.read_with_placeholder(bucket, row).await?;
         let mut suspects = chunks.to_vec();
         suspects.retain(|(_, owner)| !is_young(&owner.owner, bound));
         let named = self

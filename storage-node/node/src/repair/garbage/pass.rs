@@ -5,6 +5,7 @@ use super::rules::{Kind, has_turn, is_first, kind_of, needs_parts};
 use super::tombstones::{DropOutcome, Tombstones, collect_partition, raise_floor};
 use super::undated::RaisedFloors;
 use super::{GarbagePace, GarbageReport};
+use crate::repair::losses::repair_or_report_row;
 use crate::replica::DiskReplica;
 use ringfort_coordinator::{BucketRef, Coordinator, ReadError};
 use ringfort_engine::walk::{ScanCursor, WalkedRow};
@@ -16,6 +17,7 @@ use ringfort_ring::layout::Layout;
 use ringfort_ring::register::bound;
 use ringfort_types::catalog::first_generation;
 use ringfort_types::id::{BucketId, ChunkId, Payload, RowKey, UploadId};
+use ringfort_types::lost::is_lost;
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::CallError;
@@ -285,6 +287,16 @@ impl Pass<'_> {
         let Some(rule) = self.layout.rule(row.partition) else {
             return;
         };
+
+        // The index lists lost rows for this walk, which therefore meets them days before a scrub would.
+        if is_lost(&row.state) && rule.members().iter().any(|it| it.disk == self.disk.id()) {
+            let coordinator = &self.collector.coordinator;
+            if let Err(error) =
+                repair_or_report_row(coordinator, self.disk, row.partition, &row.key).await
+            {
+                self.fail(&error);
+            }
+        }
 
         let now_ms = self.collector.environment.now_ms();
         let age_ms = self.collector.pace.tombstone_age_ms();

@@ -8,6 +8,7 @@ use ringfort_ring::piece::chunk_of;
 use ringfort_ring::quorum::QuorumRule;
 use ringfort_ring::register::bound;
 use ringfort_types::id::{ChunkId, RowKey, UploadId};
+use ringfort_types::lost::is_lost;
 use ringfort_types::manifest::{BodyOwner, ChunkOwner, KeyState, PartState};
 
 /// How a pass classifies a row.
@@ -45,6 +46,8 @@ pub(super) fn kind_of(
 ) -> Kind {
     let is_old = ballot.time <= cutoff;
     match key.part {
+        Some(part) if is_lost(state) => Kind::Part(part.upload),
+        None if is_lost(state) => Kind::Key,
         Some(part) => match PartState::decode(state) {
             Ok(state) if state.is_collectable() => Kind::Tombstone { is_old },
             // The part is already deleted, but its row carries data that only a later release understands.

@@ -10,14 +10,16 @@
 //! A disk with damaged records keeps voting, because its index still holds everything that voting needs. An unrepaired record
 //! makes only one object unreadable, whereas retiring the replica would weaken the whole partition.
 
-use crate::repair::losses::report_suspicion;
+use crate::repair::losses::{repair_or_report_row, report_suspicion};
 use crate::replica::DiskReplica;
 use futures_util::stream::{self, StreamExt};
-use ringfort_coordinator::Coordinator;
+use ringfort_coordinator::{BucketRef, Coordinator};
 use ringfort_engine::EngineError;
 use ringfort_engine::scrub::{CorruptRecord, Corruption};
 use ringfort_types::damage::{FoundBy, Suspicion};
+use ringfort_types::id::RowKey;
 use ringfort_wire::message::ScrubCounts;
+use std::collections::BTreeMap;
 
 /// Rows rewritten at the same time.
 const ROWS_AT_ONCE: usize = 8;
@@ -26,6 +28,8 @@ const ROWS_AT_ONCE: usize = 8;
 #[derive(Debug, Default)]
 pub(super) struct PendingRepairs {
     open: Vec<Corruption>,
+    /// The rows that no replica can read.
+    lost_rows: BTreeMap<RowKey, BucketRef>,
 }
 
 impl PendingRepairs {
@@ -65,13 +69,27 @@ impl PendingRepairs {
         self.open.iter().any(|it| it.segment() == segment)
     }
 
-    /// The damaged chunks that no other replica has; waiting for them is pointless.
+    /// The damaged chunks and rows that no other replica has; waiting for them is pointless.
     pub(super) fn unrecoverable(&self, disk: &DiskReplica) -> Vec<&Corruption> {
         let is_hopeless = |rotten: &&Corruption| match &rotten.record {
             CorruptRecord::Chunk { id } => disk.is_nowhere_else(*id),
-            CorruptRecord::Row { .. } | CorruptRecord::Fact => false,
+            CorruptRecord::Row { key, .. } => self.lost_rows.contains_key(key),
+            CorruptRecord::Fact => false,
         };
         self.open.iter().filter(is_hopeless).collect()
+    }
+
+    /// Describes the damage that a pass has left, as [`describe_unmended`] does, and adds the lost rows.
+    pub(super) fn describe(&self, disk: &DiskReplica, left: u64, pinned: u64) -> String {
+        let mut chunks = self.unrecoverable(disk);
+        chunks.retain(|it| matches!(it.record, CorruptRecord::Chunk { .. }));
+        let text = describe_unmended(left, chunks.len() as u64, pinned);
+        match self.lost_rows.len() {
+            0 => text,
+            rows => format!(
+                "{text}. No disk can read {rows} rows; `ringfort damage list` names their objects"
+            ),
+        }
     }
 
     /// Queues the unrecoverable chunks for repair again. A damaged chunk is unrecoverable if no other disk has it.
@@ -124,6 +142,7 @@ impl PendingRepairs {
             }
             match &rotten.record {
                 CorruptRecord::Chunk { id } => disk.note_rotten_chunk(*id),
+                CorruptRecord::Row { key, .. } if self.lost_rows.contains_key(key) => {}
                 CorruptRecord::Row { partition, key, .. } => rows.push((*partition, key.clone())),
                 // Nothing is left to do for metadata, such as a partition's epoch: `restate` above rewrites every such record
                 // that is still in use.
@@ -131,22 +150,45 @@ impl PendingRepairs {
             }
         }
 
-        stream::iter(rows)
+        let mut repairs = stream::iter(rows)
             .map(|(partition, key)| async move {
-                let held = disk.generation_of(key.bucket);
-                let rewritten = coordinator.rewrite_row(key.bucket, partition, held, &key);
-                if let Err(error) = rewritten.await {
+                let lost_in = repair_or_report_row(coordinator, disk, partition, &key).await;
+                lost_in.map(|bucket| bucket.map(|it| (key, it)))
+            })
+            .buffer_unordered(ROWS_AT_ONCE);
+        while let Some(outcome) = repairs.next().await {
+            match outcome {
+                Ok(lost) => self.lost_rows.extend(lost),
+                Err(error) => {
                     tracing::debug!(%error, "cannot replace a damaged row yet; trying again");
                 }
-            })
-            .buffer_unordered(ROWS_AT_ONCE)
-            .collect::<()>()
-            .await;
+            }
+        }
 
         for commit in commits {
             outcome = outcome.and(commit.await);
         }
         outcome
+    }
+
+    /// Gives up the lost rows in segments that must be emptied. Such a row may have no header, so a rebuild of the index could not
+    /// name it. These rows never count as repaired.
+    pub(super) async fn record_losses(&mut self, coordinator: &Coordinator, segments: &[u64]) {
+        for rotten in std::mem::take(&mut self.open) {
+            if let CorruptRecord::Row { key, .. } = &rotten.record
+                && let Some(bucket) = self.lost_rows.get(key)
+                && segments.contains(&rotten.segment())
+                && coordinator.may_record_losses()
+            {
+                match coordinator.record_loss(*bucket, key).await {
+                    Ok(()) => continue,
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot record the loss of a row; the next scrub tries again");
+                    }
+                }
+            }
+            self.open.push(rotten);
+        }
     }
 
     /// Removes and counts the records that have been repaired.
@@ -177,7 +219,7 @@ impl PendingRepairs {
 ///
 /// `left` counts all damaged places, and includes the other two numbers. `unrecoverable` counts the damaged chunks that no other
 /// disk has. `pinned` counts the places that hold no live data, but must stay because their segment holds an unrecoverable chunk.
-pub(super) fn describe_unmended(left: u64, unrecoverable: u64, pinned: u64) -> String {
+fn describe_unmended(left: u64, unrecoverable: u64, pinned: u64) -> String {
     let mut text = format!("{left} damaged places could not be repaired yet");
     if unrecoverable > 0 {
         text += &format!(

@@ -2,7 +2,7 @@
 
 use super::Scrubber;
 use super::board::UnderWay;
-use super::mend::{PendingRepairs, describe_unmended};
+use super::mend::PendingRepairs;
 use crate::replica::DiskReplica;
 use ringfort_engine::scrub::{CorruptLocation, Corruption, ScrubBatch, ScrubCursor};
 use ringfort_engine::{Engine, EngineError};
@@ -96,8 +96,7 @@ impl Pass<'_> {
 
         let left = self.under_way.pass.counts.unmended();
         if left > 0 && self.is_mending() && self.under_way.pass.trouble.is_none() {
-            let unrecoverable = self.mending.unrecoverable(self.disk).len() as u64;
-            self.under_way.pass.trouble = Some(describe_unmended(left, unrecoverable, pinned));
+            self.under_way.pass.trouble = Some(self.mending.describe(self.disk, left, pinned));
         }
         Ok(PassEnd::Finished)
     }
@@ -341,7 +340,7 @@ impl Pass<'_> {
                 progress = Instant::now();
             }
             if left == self.mending.unrecoverable(self.disk).len() {
-                tracing::error!(disk = %self.disk.id(), left, "no other disk has a copy of some damaged chunks");
+                tracing::error!(disk = %self.disk.id(), left, "no other disk has a copy of some damaged records");
                 return;
             }
             if progress.elapsed() >= self.scrubber.pace.patience {
@@ -377,6 +376,9 @@ impl Pass<'_> {
         let bad_segments = std::mem::take(&mut self.under_way.bad_segments);
         let numbers: BTreeSet<u64> = bad_segments.iter().map(|(number, _)| *number).collect();
         let numbers: Vec<u64> = numbers.into_iter().collect();
+        self.mending
+            .record_losses(&self.scrubber.coordinator, &numbers)
+            .await;
         self.engine().leave_segments(&numbers).await?;
         let mut idle = 0;
         while self.engine().segments_left(&numbers) > 0 && idle < IDLE_MAX {

@@ -220,3 +220,43 @@ async fn a_listing_of_uploads_examines_only_their_keys() {
     request.what = ListWhat::Uploads;
     assert_eq!(names(&rig, request).await.0.len(), 206);
 }
+
+#[tokio::test]
+async fn a_lost_row_is_listed_at_a_ballot_that_no_other_disk_confirms() {
+    let rig = Rig::new().await;
+    let lost = Mutation::Row {
+        partition: PARTITION,
+        epoch: Epoch(1),
+        key: row("a/k"),
+        ballot: ballot(1),
+        state: Payload::new(),
+        body: Payload::new(),
+    };
+    rig.replica.submit_for_test(lost).await;
+    rig.replica.engine().checkpoint().await.unwrap();
+    assert_eq!(
+        names(&rig, list_request(&rig, "", None, 9)).await.0,
+        ["a/k"]
+    );
+    assert_eq!(
+        names(&rig, list_request(&rig, "", Some("/"), 9)).await.0,
+        ["a/>a/k"]
+    );
+
+    for what in [ListWhat::Objects, ListWhat::Versions, ListWhat::Uploads] {
+        let mut request = list_request(&rig, "", None, 9);
+        request.what = what;
+        request.examine_limit |= SPARSE_LISTING;
+        let reply = list::list(std::slice::from_ref(&rig.replica), request).await;
+        let ListReply::Page { entries, .. } = reply.unwrap() else {
+            panic!("refused")
+        };
+        let [ListEntry::Row { accepted, .. } | ListEntry::Version { accepted, .. }] = entries[..]
+        else {
+            panic!("{entries:?}")
+        };
+        assert_ne!(accepted, ballot(1));
+    }
+    let walked = rig.replica.walk_rows(None, 9, &Arc::default()).await;
+    assert_eq!(walked.unwrap().found.len(), 1, "no pass would repair it");
+}

@@ -3,6 +3,7 @@
 
 use super::{Merge, MergeResult, PIECE, Survey, any};
 use futures_util::future::try_join_all;
+use ringfort_coordinator::RegisterState as _;
 use ringfort_engine::compare::row_order_key;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{DiskId, PartitionId};
@@ -10,6 +11,7 @@ use ringfort_ring::restore::{ANY_EPOCH, is_perhaps_deleted};
 use ringfort_ring::salvage::may_hide_deletion;
 use ringfort_types::catalog::{UNCONFIRMED_PREFIX as ASIDE, set_aside};
 use ringfort_types::id::{BucketId, Payload, RowKey};
+use ringfort_types::lost::is_lost;
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::message::{FetchRowsRequest, FetchedRow, RestoreMark, ScanRowsRequest};
 use std::collections::BTreeMap;
@@ -118,7 +120,8 @@ impl Merge<'_> {
     }
 
     /// Fetches the newest readable value of a row from the disks that list the row. Returns `None` if no value is readable, or if
-    /// this disk already has that value.
+    /// this disk already has that value. From feature level 6, a value that is damaged on all disks is returned as it is, so that
+    /// no older one takes its place.
     ///
     /// `is_doubted` means that the row may have been deleted. A doubted row is fetched even if this disk already has it, because
     /// the caller needs the value to decide whether to report the row.
@@ -128,18 +131,27 @@ impl Merge<'_> {
         is_doubted: bool,
     ) -> MergeResult<Option<(FetchedRow, Payload)>> {
         let Listed { key, held, .. } = listed;
+        let mut damaged: Option<FetchedRow> = None;
         for &(ballot, disk) in held.iter().rev() {
+            if damaged.as_ref().is_some_and(|it| it.accepted > ballot) {
+                break;
+            }
             if !is_doubted && held.contains(&(ballot, self.disk.id())) {
                 break;
             }
             let rows = vec![(any(disk), listed.partition, ANY_EPOCH, key.clone())];
             let (mut reply, body) = self.ask(disk, FetchRowsRequest { rows }).await?;
             if let Some(row) = reply.rows.pop().flatten() {
-                return Ok(Some((row, body)));
+                if is_whole(key, &row) {
+                    return Ok(Some((row, body)));
+                }
+                if self.joiner.coordinator.may_record_losses() {
+                    damaged = damaged.filter(|it| !is_lost(&it.state)).or(Some(row));
+                }
             }
             tracing::error!(%disk, ?key, "a restored row cannot be read; trying its other copies");
         }
-        Ok(None)
+        Ok(damaged.map(|row| (row, Payload::new())))
     }
 
     fn is_doubted(&self, survey: &Survey, listed: &Listed) -> bool {
@@ -154,4 +166,11 @@ impl Merge<'_> {
                 None => is_perhaps_deleted(copies, held),
             })
     }
+}
+
+/// Whether a fetched row has its state and its inline body.
+fn is_whole(key: &RowKey, row: &FetchedRow) -> bool {
+    let lacks_body = |state: KeyState| state.inline_len() > 0 && row.body_len == 0;
+    !is_lost(&row.state)
+        && (key.part.is_some() || !KeyState::decode(&row.state).is_ok_and(lacks_body))
 }

@@ -1,0 +1,88 @@
+//! Records that no replica can read (docs/internals/design/lost-rows.md).
+
+use super::Registers;
+use crate::record::{self, EpochRecord};
+use crate::{Catalog, CatalogError, tier_ledger};
+use ringfort_coordinator::{Loss, Seen};
+use ringfort_types::id::BucketId;
+use ringfort_types::manifest::KeyState;
+use ringfort_wire::task::boxed;
+
+const EPOCHS: &str = "epoch/";
+
+/// Whether a lost record may be discarded without consent. Ringfort makes these records again by itself, and they hold nothing
+/// that a user has stored or decided.
+pub(super) fn is_expendable(name: &str) -> bool {
+    let prefixes = [EPOCHS, "secret/list-tokens", "damage/", "lifecycle/"];
+    prefixes.iter().any(|it| name.starts_with(it))
+}
+
+/// Treats a lost record as absent, so that a walk over many records reaches the others. The failed read has reported the record to
+/// the damage log.
+pub(crate) fn unless_lost<T: Default>(read: Result<T, CatalogError>) -> Result<T, CatalogError> {
+    match read {
+        Err(error) if error.is_lost() => Ok(T::default()),
+        read => read,
+    }
+}
+
+impl Catalog {
+    /// Returns the registers of the system bucket, the ledger or a feed's log.
+    #[must_use]
+    pub fn registers_in(&self, id: BucketId) -> Registers {
+        match id {
+            BucketId::SYSTEM => self.registers.clone(),
+            BucketId::TIER_LEDGER => self.registers.in_bucket(tier_ledger::LEDGER),
+            _ => self.registers.in_bucket(crate::feed_log::log_bucket(id)),
+        }
+    }
+}
+
+impl Registers {
+    /// Returns what no replica can read of a record. An expendable record is discarded instead.
+    #[boxed]
+    pub async fn find_loss(&self, name: &str) -> Result<Option<Loss>, CatalogError> {
+        if is_expendable(name) {
+            self.discard_lost(name).await?;
+        }
+        Ok(self
+            .coordinator
+            .find_loss(self.bucket, &self.row(name)?)
+            .await?)
+    }
+
+    /// Removes a record if no replica can read it.
+    #[boxed]
+    pub async fn discard_lost(&self, name: &str) -> Result<(), CatalogError> {
+        let row = self.row(name)?;
+        // An epoch starts over with a new version. If it were removed, a gateway that last saw no epoch would notice no change.
+        let body = name
+            .starts_with(EPOCHS)
+            .then(|| record::encode(&EpochRecord::default()).into());
+        for _ in 0..super::ATTEMPTS_MAX {
+            let before = self
+                .coordinator
+                .read_with_placeholder(self.bucket, &row)
+                .await?;
+            if self
+                .coordinator
+                .find_loss(self.bucket, &row)
+                .await?
+                .is_none()
+            {
+                return Ok(());
+            }
+            let is_unchanged = |seen: &Seen<'_, KeyState>| seen.accepted == before.ballot;
+            let operation = self.coordinator.replacing_operation();
+            if self
+                .write_if(name, &operation, &is_unchanged, body.clone())
+                .await?
+                .is_some()
+            {
+                tracing::warn!(name, "discarded a catalog record that no replica can read");
+                return Ok(());
+            }
+        }
+        Err(CatalogError::Busy)
+    }
+}
