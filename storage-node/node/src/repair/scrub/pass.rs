@@ -50,7 +50,10 @@ impl Pass<'_> {
     }
 
     pub(super) async fn run(&mut self) -> Result<PassEnd, EngineError> {
+        // A disk that is to come back in may have had a failed fsync. The page cache then holds bytes that the device lacks.
         let is_check = self.scrubber.board.lock().has_check(self.disk.id());
+        let _bypass = is_check.then(|| self.engine().bypass_cache());
+
         if self.under_way.until == 0 {
             self.under_way.until = self.engine().newest_segment();
             self.under_way.pass.bytes_expected = self.engine().bytes_from(ScrubCursor::default());

@@ -262,3 +262,26 @@ fn the_report_brings_a_serving_disk_back_so_that_a_dead_one_can_be_replaced() {
         store.rely_on_returned_disk(&[]).await;
     });
 }
+
+#[test]
+fn the_check_repairs_damage_that_the_page_cache_hides() {
+    on_both(3, async |mut store| {
+        let disk = store.engine(AWAY).disk_id();
+        store
+            .cluster
+            .operator
+            .change(LayoutChange::DiskOut { disk })
+            .await
+            .unwrap();
+        let platter = store.device(AWAY).platter;
+        let names = platter.list().unwrap().into_iter();
+        let oldest = names.filter(|it| it.starts_with("segment-")).min().unwrap();
+        platter.spoil_behind_cache(&oldest, 8_192..8_193);
+
+        store.bring_back().await.unwrap();
+        let counts = store.nodes().nth(AWAY).unwrap().scrub_status()[0].total;
+        assert!(counts.found() > 0 && counts.unmended() == 0, "{counts:?}");
+        store.power_cycle(AWAY);
+        store.rely_on_returned_disk(&[]).await;
+    });
+}
