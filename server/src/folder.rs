@@ -18,6 +18,7 @@
 
 pub mod admin_endpoint;
 pub mod admin_token;
+pub(crate) mod copies;
 pub(crate) mod first_key;
 pub(crate) mod first_secret;
 pub mod leading_slash;
@@ -25,6 +26,7 @@ pub(crate) mod probe;
 
 use crate::failure::Failure;
 use crate::secrets::GivenKeys;
+use ringfort_admin_api::figures::quoted;
 use ringfort_control::file::{self, FileError, FolderLock, Secrecy};
 use ringfort_os::owner::chown_advice;
 use ringfort_wire::environment::Environment;
@@ -36,11 +38,12 @@ use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-/// Makes the folder if need be, and takes it for this process.
+/// Makes the folder if need be, takes it for this process, and repairs its files from their copies.
 pub fn open(path: &Path) -> Result<FolderLock, Failure> {
     let refusal = |error| with_remedy(path, error);
     file::create_folder(path).map_err(refusal)?;
-    file::lock_folder(path).map_err(refusal)?.ok_or_else(|| {
+    let lock = file::lock_folder(path).map_err(refusal)?;
+    lock.inspect(|_| copies::mend(path)).ok_or_else(|| {
         Failure::usage(format!(
             "{} is in use by another process: stop it, or choose another --data folder",
             path.display()
@@ -155,7 +158,7 @@ const REMEDY: &str = "restore a copy of the file. A server with several folders 
 /// Reads a JSON file of the folder; `None` if it is missing.
 pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Failure> {
     let refusal = |error| with_remedy(path.parent().unwrap_or(path), error);
-    let Some(bytes) = file::read(path).map_err(refusal)? else {
+    let Some(bytes) = copies::read(path).map_err(refusal)? else {
         return Ok(None);
     };
     if has_wrong_checksum(&bytes) {
@@ -241,7 +244,13 @@ pub fn create_root_key(
 
 /// The folder's first access key, if it has one.
 pub fn root_key(folder: &Path) -> Result<Option<RootKey>, Failure> {
-    let key: Option<RootKey> = read_json(&root_key_path(folder))?;
+    let key: Option<RootKey> = match read_json(&root_key_path(folder)) {
+        Err(failure) if first_key::is_made(folder)? => {
+            tracing::warn!(%failure, "going on without this file, because the store already has its first access key");
+            None
+        }
+        read => read?,
+    };
     match key {
         Some(key) if key.access_key.is_empty() || key.secret_key.is_empty() => {
             Err(Failure::usage(format!(
@@ -300,9 +309,12 @@ fn draw(environment: &Environment, alphabet: &[u8], length: usize) -> String {
 /// The folder's admin token, made at its first start.
 pub(crate) fn admin_token(folder: &Path, environment: &Environment) -> Result<String, Failure> {
     let path = admin_token_path(folder);
-    if file::read(&path).map_err(Failure::start)?.is_some() {
+    if !matches!(file::read(&path), Ok(None)) {
         return crate::secrets::read_line(&path).map_err(|failure| Failure {
-            message: format!("{failure}. `ringfort cluster admin-token` replaces the token"),
+            message: format!(
+                "{failure}. `ringfort cluster admin-token --data {}` replaces the token",
+                quoted(&folder.to_string_lossy())
+            ),
             ..failure
         });
     }

@@ -14,6 +14,7 @@ pub(crate) use process::{Parts, Process};
 
 use crate::drain::{Signals, drain};
 use crate::failure::Failure;
+use crate::folder::copies;
 use crate::machine::MACHINE;
 use axum::Router;
 use ringfort_control::file::FolderLock;
@@ -51,6 +52,8 @@ async fn serve<K: ProcessKind>(mut kind: K, mut plan: Plan) -> Result<ExitCode, 
     let Some(mut parts) = kind.assemble(folder, &process, &mut signals).await? else {
         return Ok(ExitCode::SUCCESS);
     };
+    // The start may have written files.
+    copies::mend(&process.plan.data);
     let starts = crashes::Starts::record(lock, &process.plan.data, parts.gateway.coordinator());
     process.start_jobs(&parts);
     let admin_routes = process.start_admin_api(&parts);

@@ -157,7 +157,11 @@ fn write_fresh(fresh: &Path, bytes: &[u8], secrecy: Secrecy) -> Result<(), FileE
     file.sync_all().map_err(io_error("sync", fresh))
 }
 
-fn rename(from: &Path, to: &Path) -> Result<(), FileError> {
+/// Renames a file. A power cut may undo that.
+///
+/// # Errors
+/// I/O errors.
+pub fn rename(from: &Path, to: &Path) -> Result<(), FileError> {
     fs::rename(from, to).map_err(io_error("rename", from))
 }
 

@@ -214,8 +214,12 @@ pub fn for_commands(named: &[PathBuf]) -> Option<PathBuf> {
 /// All folders from which the server of these `--data` folders may run, the first one first. Those that are away are returned
 /// separately. `None` if the folders are not a server's.
 pub fn all_homes(named: &[PathBuf]) -> Option<(Vec<PathBuf>, Vec<PathBuf>)> {
-    let manifest =
-        |home: &Path| probe::one(home, |it| file::read(&it.join(MADE)).ok().flatten()).flatten();
+    let manifest = |home: &Path| {
+        probe::one(home, |it| {
+            folder::copies::read(&it.join(MADE)).ok().flatten()
+        })
+        .flatten()
+    };
     let found = absolute(&for_commands(named)?).ok()?;
     let own = manifest(&found)?;
     let kept = folder::read_json::<NodeArgs>(&remembered_path(&found));
@@ -251,7 +255,7 @@ fn remembered(first: &Path) -> Vec<PathBuf> {
 /// Whether the first folder can be read, and is more than a mount point.
 fn is_present(first: &Path) -> bool {
     let has_disk = |disk: &Path| disk.join(ANCHOR).exists() || disk.join(NEW_DISK).exists();
-    let made = file::read(&first.join(MADE));
+    let made = folder::copies::read(&first.join(MADE));
     made.is_ok_and(|made| made.is_some() || has_disk(&first.join("disk1")) || has_disk(first))
 }
 

@@ -205,8 +205,8 @@ fn copy_some(from: &Path, to: &Path, is_wanted: impl Fn(&str) -> bool) -> Result
     for &(name, secrecy) in FILES.iter().filter(|(name, _)| is_wanted(name)) {
         let source = from.join(name);
         let copy_path = to.join(name);
-        if let Some(bytes) = file::read(&source)?
-            && file::read(&copy_path)?.as_ref() != Some(&bytes)
+        if let Some(bytes) = folder::copies::read(&source)?
+            && !file::read(&copy_path).is_ok_and(|found| found.as_ref() == Some(&bytes))
         {
             file::create_folder(copy_path.parent().unwrap_or(to))?;
             file::write_durably(&copy_path, &bytes, secrecy)?;

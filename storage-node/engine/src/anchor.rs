@@ -24,6 +24,7 @@
 
 use super::segment::location::Position;
 use super::segment::record_format::FieldReader;
+use crate::disk::sectors::read_unless_damaged;
 use crate::disk::{Disk, DiskFile, sync_failed};
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{ClusterId, DiskId};
@@ -74,12 +75,12 @@ impl Anchor {
     /// Reads the file. Returns `None` if both slots are damaged.
     pub fn open(disk: &dyn Disk) -> io::Result<Option<Self>> {
         let file = disk.open(ANCHOR_NAME)?;
-        let slots = SLOTS_AT.map(|at| {
+        let [first, second] = SLOTS_AT.map(|at| {
             let mut slot = [0; SLOT_LEN];
-            // A sector that cannot be read is a bad slot.
-            file.read_exact_at(at, &mut slot).ok()?;
-            decode(&slot)
+            let read = read_unless_damaged(disk, &*file, at, &mut slot);
+            read.map(|is_read| decode(&slot).filter(|_| is_read))
         });
+        let slots = [first?, second?];
         let newest = slots.iter().flatten().max_by_key(|facts| facts.counter);
         Ok(newest.map(|facts| Self {
             facts: *facts,

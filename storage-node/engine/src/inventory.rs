@@ -11,6 +11,7 @@
 //! A crash between the two writes leaves one copy old and one new. A reader may use either, because the engine acts on an update,
 //! for example by deleting a segment, only after both copies are written.
 
+use crate::disk::sectors::read_unless_damaged;
 use crate::disk::{Disk, PAGE_BYTES, is_full};
 use crate::index::facts::{CheckpointFacts, Stamp};
 use crate::recovery::io_failure;
@@ -68,8 +69,7 @@ pub(crate) fn read_file(disk: &dyn Disk, name: &str) -> io::Result<Option<Vec<u8
         opened => opened?,
     };
     let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
-    file.read_exact_at(0, &mut bytes)?;
-    Ok(Some(bytes))
+    Ok(read_unless_damaged(disk, &*file, 0, &mut bytes)?.then_some(bytes))
 }
 
 impl Inventory {

@@ -17,6 +17,7 @@ mod mend;
 mod note;
 mod uncached;
 
+pub(crate) use index::check_small_index;
 pub(crate) use live::{LiveRecord, live_records};
 pub use uncached::CacheBypass;
 

@@ -20,6 +20,7 @@ use crate::index::table::Memtable;
 use crate::index::{Index, IndexError};
 use crate::inventory::{Inventory, mismatch};
 use crate::pin::remove_if_there;
+use crate::scrub::check_small_index;
 use crate::segment::file::{HEADER_LEN, SegmentFile, segment_name, segment_number};
 use crate::segment::location::Position;
 use crate::segment::record_format::FactKey;
@@ -84,6 +85,7 @@ impl Recovery {
             if (listed_holes.iter()).any(|it| it.from == 0 && numbers.contains(&it.segment)) {
                 return Err(Stop::Doubt("a missing segment has returned".to_owned()));
             }
+            check_small_index(&index)?;
             segments.load_listed(&stored, &mut state)?;
             stored.load_into(&mut state);
         } else {

@@ -8,8 +8,11 @@ use super::super::segment::scan::{Record, ScanItem, Scanner};
 use super::super::types::EngineError;
 use super::holes::rest_of;
 use super::{Recovery, io_failure};
+use crate::disk::Disk;
+use crate::disk::sectors::read_unless_damaged;
 use crate::scrub::CorruptLocation;
 use std::collections::{BTreeMap, HashSet};
+use std::io;
 use std::sync::Arc;
 
 /// What recovery found in its first pass over the log, before applying any record.
@@ -127,7 +130,10 @@ impl Recovery {
             };
             let next = end.next_multiple_of(COMMIT_ALIGN);
             let lacks_marker = number < known.segment && !is_closed;
-            if lacks_marker && is_end_marker_at(segment, next) {
+            if lacks_marker
+                && is_end_marker_at(&*self.store.disk, segment, next)
+                    .map_err(io_failure("read a segment"))?
+            {
                 survey.ends.insert(number, (next + HEAD_LEN as u64, true));
                 survey.bad.retain(|it| it.0 != number || it.1 < end);
                 continue;
@@ -160,8 +166,11 @@ impl Recovery {
         let mut tear = |at: Position| cut = Some(cut.map_or(at, |cut| cut.min(at)));
         for &(segment, mut from, to) in &survey.bad {
             let at = |offset| Position { segment, offset };
-            let file = self.store.segment(segment);
-            if at(from) < known && file.is_some_and(|it| is_padding_at(&it, from)) {
+            if at(from) < known
+                && let Some(file) = self.store.segment(segment)
+                && is_padding_at(&*self.store.disk, &file, from)
+                    .map_err(io_failure("read a segment"))?
+            {
                 from = from.next_multiple_of(COMMIT_ALIGN);
             }
             if from < to && at(from) < known {
@@ -198,21 +207,22 @@ impl Recovery {
 
 /// Whether the bytes from `offset` to the next commit are padding, although a few are not zero. A record has more non-zero bytes
 /// in its magic alone.
-fn is_padding_at(segment: &SegmentFile, offset: u64) -> bool {
+fn is_padding_at(disk: &dyn Disk, segment: &SegmentFile, offset: u64) -> io::Result<bool> {
     let len = offset.next_multiple_of(COMMIT_ALIGN) - offset;
     let mut bytes = vec![0; usize::try_from(len).unwrap_or(0)];
-    segment.file.read_exact_at(offset, &mut bytes).is_ok()
-        && bytes.iter().filter(|byte| **byte != 0).count() < MAGIC.len()
+    Ok(
+        read_unless_damaged(disk, &*segment.file, offset, &mut bytes)?
+            && bytes.iter().filter(|byte| **byte != 0).count() < MAGIC.len(),
+    )
 }
 
 /// Whether the file ends with a damaged end marker at `offset`. No other record is as short, but a file may have been truncated
 /// just after another record's head.
-fn is_end_marker_at(segment: &SegmentFile, offset: u64) -> bool {
+fn is_end_marker_at(disk: &dyn Disk, segment: &SegmentFile, offset: u64) -> io::Result<bool> {
     let mut head = [0; HEAD_LEN];
-    let file = &segment.file;
-    file.len().is_ok_and(|len| len == offset + HEAD_LEN as u64)
-        && file.read_exact_at(offset, &mut head).is_ok()
+    Ok(segment.file.len()? == offset + HEAD_LEN as u64
+        && read_unless_damaged(disk, &*segment.file, offset, &mut head)?
         && RecordHeader::decode(&head).is_none_or(|head| {
             head.fields_len == 0 || Entry::decode(head.kind, &[]) == Some(Entry::EndMarker)
-        })
+        }))
 }

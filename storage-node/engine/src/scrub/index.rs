@@ -15,7 +15,7 @@ use crate::index::links::LinkKey;
 use crate::index::lists::{LeafEntry, ListKind, may_hold_garbage};
 use crate::index::prefetch::SMALL_INDEX_BYTES;
 use crate::index::rows::RowTable;
-use crate::index::{IndexError, PIECE_BYTES, RowList, Snapshot, TRIES, doubt};
+use crate::index::{Index, IndexError, PIECE_BYTES, RowList, Snapshot, TRIES, doubt};
 use crate::segment::location::Position;
 use crate::types::EngineError;
 use crate::{Engine, Inner};
@@ -71,7 +71,37 @@ enum Stage {
     Done,
 }
 
+/// Verifies a small index at a start, when damage costs only a short rebuild. Found later, it would close the disk until a restart.
+pub(crate) fn check_small_index(index: &dyn Index) -> Result<(), IndexError> {
+    const BYTES_MAX: u64 = 64 << 20;
+    let (len, is_aligned) = index.file_facts()?;
+    let mut pieces = (0..).map_while(|piece| index.is_piece_whole(piece));
+    if len > BYTES_MAX || !is_aligned || pieces.all(|is_whole| is_whole) {
+        return Ok(());
+    }
+    // The bad block may be unused.
+    let mut walk = IndexScan::new(index.snapshot()?);
+    while !matches!(walk.stage, Stage::Done) {
+        walk.step()?;
+    }
+    Ok(())
+}
+
 impl IndexScan {
+    fn new(snapshot: Box<dyn Snapshot>) -> Self {
+        Self {
+            snapshot,
+            stage: Stage::Rows(RowTable::Objects, None),
+            counts: TableCounts::default(),
+            digests: HashMap::new(),
+            bare: Leaves::default(),
+            uploads: Leaves::default(),
+            outboxes: Leaves::default(),
+            links: 0,
+            bytes: 0,
+        }
+    }
+
     /// Advances by one page.
     fn step(&mut self) -> Result<(), IndexError> {
         self.bytes = 0;
@@ -393,17 +423,7 @@ impl Engine {
 
 impl Inner {
     fn begin_walk(&self) -> Result<IndexScan, IndexError> {
-        Ok(IndexScan {
-            snapshot: self.store.index.reread()?,
-            stage: Stage::Rows(RowTable::Objects, None),
-            counts: TableCounts::default(),
-            digests: HashMap::new(),
-            bare: Leaves::default(),
-            uploads: Leaves::default(),
-            outboxes: Leaves::default(),
-            links: 0,
-            bytes: 0,
-        })
+        self.store.index.reread().map(IndexScan::new)
     }
 }
 

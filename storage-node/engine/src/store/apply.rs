@@ -6,7 +6,7 @@ use crate::index::facts::FactEntry;
 use crate::index::lists::ListKind;
 use crate::index::rows::{RowEntry, RowTable, index_key};
 use crate::segment::location::{Location, Position};
-use crate::segment::record_format::{Entry, FactKey};
+use crate::segment::record_format::{COMMIT_ALIGN, Entry, FactKey};
 use crate::types::EngineError;
 use crate::usage::UsageDelta;
 use bytes::Bytes;
@@ -291,10 +291,12 @@ impl Store {
         state.active.facts.insert(key);
     }
 
-    /// Notes that everything before `end` is applied.
+    /// Notes that everything before `end`, the end of a commit, is applied.
     pub(crate) fn set_applied(&self, end: Position) {
         let mut state = self.state.write();
-        state.applied = state.applied.max(end);
+        // Skip the commit's padding. A replay could not tell unreadable padding from a hole.
+        let offset = end.offset.next_multiple_of(COMMIT_ALIGN);
+        state.applied = state.applied.max(Position { offset, ..end });
         state.segments.change(end.segment, |segment| {
             segment.end = segment.end.max(end.offset);
         });

@@ -219,3 +219,24 @@ fn a_segment_that_returns_is_counted_and_read_again() {
         }
     }
 }
+
+#[test]
+fn a_start_finds_rot_in_a_small_index() {
+    let disk = filled(true);
+    let state = pattern(10, 40);
+    for (at, bytes) in (0..).zip(disk.bytes(INDEX).unwrap().windows(state.len())) {
+        assert!(bytes != &state[..] || disk.flip_bit(INDEX, at, 0));
+    }
+    let (engine, report) = open(&disk, in_layout(1));
+    assert!(report.index_rebuilt.is_some() && absent(&engine).is_empty());
+}
+
+#[test]
+fn a_bad_sector_just_below_the_checkpoint_is_no_hole() {
+    let disk = filled(true);
+    let name = segments(&disk).pop().unwrap();
+    let last = disk.bytes(&name).unwrap().iter().rposition(|it| *it != 0);
+    let last = last.unwrap() as u64;
+    disk.spoil(&name, last..last + 1);
+    assert!(!have_ended(&open(&disk, in_layout(1)).0, 1));
+}

@@ -410,7 +410,8 @@ impl Opener {
     fn claim_index(&self, index: &Path, disk: &Path, id: DiskId) -> Result<(), String> {
         let note = index.join("owner");
         let own = disk.as_os_str().as_encoded_bytes();
-        let noted = file::read(&note).map_err(|error| error.to_string())?;
+        let noted = file::read(&note)
+            .map_err(|error| format!("{error}. If that file is damaged, run `rm {note:?}`"))?;
         let owner = PathBuf::from(&*String::from_utf8_lossy(&noted.unwrap_or_default()));
         if owner == disk || !index.is_dir() {
             return Ok(());

@@ -42,7 +42,7 @@ fn damage(disk: &SimulatedDisk, random: &mut Random) -> Vec<Entry> {
         2 => drop(disk.flip_bit(&name, random.below(len), 2)),
         3 => drop(disk.flip_bit(&name, len - 1 - random.below(128), 2)),
         4 => (file.write_all_at(sector, &[IoSlice::new(&[0; 512])])).unwrap(),
-        // SPOIL
+        5 => disk.spoil(&name, at.offset..at.offset + 1),
         6 => (file.set_len(len.min(at.offset + random.below(3) * 64))).unwrap(),
         _ => disk.remove(&name).unwrap(),
     }
