@@ -288,10 +288,10 @@ fn a_partition_that_lost_a_row_with_its_segment_is_lost_as_what_it_was() {
 fn an_index_built_anew_without_a_segment_ends_what_the_disk_was_everywhere() {
     let disk = without_its_first_segment();
     disk.create("index-doubt", 0).unwrap();
-    let (engine, report) = open(&disk, options());
+    let (engine, report) = open(&disk, crate::holes::in_layout(2));
     assert_eq!(report.missing_segments.len(), 1);
     let both = [PartitionId(5), PartitionId(6)];
-    assert_eq!(report.lost_partitions, both.into());
+    assert!(crate::holes::have_ended(&engine, 2));
     assert!(both.iter().all(|one| engine.partition(*one).is_lost()));
     drop(engine);
     // The missing segment is reported only once, but the partitions stay lost until the disk joins them again.

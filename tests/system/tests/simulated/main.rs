@@ -29,6 +29,7 @@ mod restores;
 mod rewrites;
 mod serving;
 mod simulation;
+mod small_damage;
 mod stale_buckets;
 mod stamps;
 mod tiers;
