@@ -3,6 +3,7 @@
 use super::admin;
 use super::clock::SimulatedClock;
 use super::damage::Flip;
+use super::disk::MachineDisk;
 use super::exemption::Exemption;
 use super::gateway::{GatewayMachine, Gateways};
 use super::joins::authority;
@@ -58,6 +59,8 @@ pub struct Cluster {
     pub lie: Option<Mutation>,
     /// The bits that were flipped to lose a chunk.
     pub(super) flips: Mutex<Vec<Flip>>,
+    /// The replicas that it is formed with.
+    pub(super) replicas: u8,
     partitions: u32,
     level: Level,
     code: Option<Code>,
@@ -93,7 +96,11 @@ impl Cluster {
         world.network.limit_pages(settings.limits.rows_per_page);
         let start = Instant::now();
         let Settings { level, code, .. } = settings.before_upgrade();
-        let machine = |number| Machine::new(&world, number, SimulatedClock::new(start));
+        let machine = |number| {
+            let mut machine = Machine::new(&world, number, SimulatedClock::new(start));
+            (1..settings.disks).for_each(|_| machine.add_disk());
+            machine
+        };
         let gateway = |number: u8| {
             let id = id(GATEWAYS_FROM + number);
             let mut machine = GatewayMachine::new(&world, id, SimulatedClock::new(start));
@@ -114,6 +121,10 @@ impl Cluster {
             has_late_garbage: AtomicBool::new(false),
             lie,
             flips: Mutex::default(),
+            replicas: match settings.nodes == 1 && settings.disks < settings::REPLICAS {
+                true => 1,
+                false => settings::REPLICAS,
+            },
             partitions: settings.partitions,
             level,
             code,
@@ -146,11 +157,7 @@ impl Cluster {
         }
         let topology = Topology {
             cluster: self.world.cluster,
-            replicas: if nodes.len() == 1 {
-                1
-            } else {
-                settings::REPLICAS
-            },
+            replicas: self.replicas,
             control: Topology::suggest_control(&nodes, 3),
             nodes,
         };
@@ -181,7 +188,7 @@ impl Cluster {
             None | Some(Mutation::DisksThatForget) => {}
             Some(Mutation::SyncsThatLie) => {
                 for machine in &self.machines[1..] {
-                    machine.lock().disk.lie();
+                    machine.lock().disks().for_each(MachineDisk::lie);
                 }
             }
             Some(lie) => self.world.network.lie(lie),
@@ -245,11 +252,10 @@ impl Cluster {
         self.client_clock.set_error_ms(error_ms);
     }
 
-    /// Sets the free space on each node's first disk.
+    /// Sets the free space on every disk.
     pub fn leave_free(&self, bytes: u64) {
         for machine in &self.machines {
-            let platter = machine.lock().disk.platter.clone();
-            platter.set_capacity(Some(platter.used_bytes() + bytes));
+            machine.lock().leave_free(bytes);
         }
     }
 

@@ -35,7 +35,7 @@ pub fn copy_disks(cluster: &Cluster) -> Vec<SimulatedDisk> {
     let copies = cluster
         .machines
         .iter()
-        .map(|it| it.lock().disk.platter.copy_of_synced());
+        .flat_map(|it| it.lock().copy_platters());
     copies.filter(is_in).collect()
 }
 

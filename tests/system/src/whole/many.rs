@@ -89,11 +89,11 @@ pub fn run_seed(binary: &Path, seed: u64, bias: &Bias) -> Report {
     })
 }
 
-/// What a process does that is to run one seed: its report is the last line that it prints.
+/// What a process does that is to run one seed: its report is the last line that it prints. Returns whether all promises held.
 ///
 /// # Errors
 /// The system's.
-pub fn child(seed: u64, bias: Bias, is_shown: bool) -> io::Result<()> {
+pub fn child(seed: u64, bias: Bias, is_shown: bool) -> io::Result<bool> {
     if is_shown {
         // What processes log stands between the events.
         tracing_subscriber::fmt()
@@ -120,7 +120,7 @@ pub fn child(seed: u64, bias: Bias, is_shown: bool) -> io::Result<()> {
     std::fs::remove_dir_all(&folder)?;
     let report = report.map_err(|_| io::Error::other("the run itself panicked"))?;
     println!("{}", serde_json::to_string(&report)?);
-    Ok(())
+    Ok(report.violations.is_empty())
 }
 
 /// How long this process's threads were ready but did not run; zero where the system does not tell. At idle priority on a busy

@@ -1,17 +1,21 @@
-//! One storage node: a process on a machine that keeps its disk, its folder and its clock when the process dies.
+//! One storage node: a process on a machine that keeps its disks, its folder and its clock when the process dies.
 //!
 //! What runs is what `ringfort node` starts, but for its listeners and the admin API. The first layout is handed to all; who
 //! joins later is admitted as in production.
 
+mod disks;
+
+pub use disks::disk_name;
+
 use super::clock::SimulatedClock;
 use super::disk::{MachineDisk, drive};
-use super::index_folder::IndexFolder;
 use super::limits::Limits;
 use super::network::{Life, Network, short};
 use super::relocation::Joining;
 use super::settings;
 use super::trace::Trace;
 use crate::random::{Random, mix};
+use disks::empty_disk;
 use parking_lot::Mutex;
 use ringfort_catalog::Catalog;
 use ringfort_control::admission::{Admission, ClaimToken, IsClaimed};
@@ -19,7 +23,6 @@ use ringfort_control::file::{Secrecy, create_folder, write_durably};
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_control::recover::Recoverer;
 use ringfort_engine::EngineOptions;
-use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::os::NEW_DISK;
 use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_objects::Objects;
@@ -32,7 +35,6 @@ use ringfort_wire::transport::{Service, Transport};
 use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
@@ -107,8 +109,9 @@ impl Process {
 pub struct Machine {
     /// The node.
     pub id: NodeId,
-    /// Its disk.
+    /// Its first disk.
     pub disk: MachineDisk,
+    more_disks: Vec<MachineDisk>,
     /// Its clock.
     pub clock: SimulatedClock,
     /// Whether a fault has ever set its clock wrong by more than half a second.
@@ -130,15 +133,15 @@ pub struct Machine {
     joining: Option<Joining>,
     world: World,
     starts: u64,
-    /// Its disk as it was once, for a lie.
-    before: Option<SimulatedDisk>,
+    /// Its disks as they were once, for a lie.
+    before: Option<Vec<SimulatedDisk>>,
     /// Whether a small file has damage that no start has seen yet.
     is_damaged: bool,
 }
 
-/// A machine's disk and folder, as a snapshot of a virtual machine has them.
+/// A machine's disks and folder, as a snapshot of a virtual machine has them.
 pub struct MachineImage {
-    platter: SimulatedDisk,
+    platters: Vec<SimulatedDisk>,
     folder: PathBuf,
 }
 
@@ -214,6 +217,7 @@ impl Machine {
         Self {
             id: NodeId::from_u128(u128::from(number)),
             disk: empty_disk(mix(world.seed ^ mix(u64::from(number)))),
+            more_disks: Vec::new(),
             clock,
             running: None,
             address: address(NodeId::from_u128(u128::from(number))),
@@ -244,7 +248,7 @@ impl Machine {
         let layouts = LayoutStore::open(&folder, world.cluster).map_err(in_words)?;
         let layouts = Arc::new(layouts);
         let mut process = Process::new(Arc::clone(&layouts));
-        process.life = Life::on(self.disk.platter.clone());
+        process.life = Life::on(self.disks().map(|it| it.platter.clone()).collect());
         let index_dir = world.folder.join("indexes");
         if self.has_index_dir {
             create_folder(&index_dir).map_err(in_words)?;
@@ -254,9 +258,9 @@ impl Machine {
             id: self.id,
             name: short(self.id),
             cluster: world.cluster,
-            disks: vec![folder.join("disk")],
+            disks: self.disk_folders(),
             awaited: Vec::new(),
-            index_dir: self.has_index_dir.then(|| index_dir.clone()),
+            index_dir: self.has_index_dir.then_some(index_dir),
             max_clock_skew_ms: settings::MAX_CLOCK_SKEW_MS,
             engine: world.engine.clone(),
             sweep: world.limits.sweep,
@@ -264,20 +268,23 @@ impl Machine {
             scrub: settings::scrub(),
             garbage: world.limits.garbage,
         };
-        let own_disk = self.disk.opened(self.id.0[15], world.trace.clone());
-        let disks = Arc::new(move |path: &Path| match path.starts_with(&index_dir) {
-            true => Ok(Arc::new(IndexFolder(Arc::clone(&own_disk))) as Arc<dyn Disk>),
-            false => Ok(Arc::clone(&own_disk)),
-        });
-        let open = OpenNode::open_on(disks, &folder, config, environment.clone(), &layouts);
+        let open = OpenNode::open_on(
+            self.opener(),
+            &folder,
+            config,
+            environment.clone(),
+            &layouts,
+        );
         let open = open.map_err(in_words)?;
         if self.starts == 0 && self.id == NodeId::from_u128(1) {
             world.authority.save(&folder).map_err(in_words)?;
         }
         let syncs = Arc::new(Mutex::new(Random::new(mix(own_seed))));
-        for engine in open.node().engines() {
-            let (disk, life) = (self.disk.clone(), process.life.clone());
-            process.spawn(drive(engine, disk, life, Arc::clone(&syncs)));
+        for (slot, disk) in self.disks().enumerate() {
+            if let Some(engine) = self.engine_of(open.node(), slot) {
+                let life = process.life.clone();
+                process.spawn(drive(engine, disk.clone(), life, Arc::clone(&syncs)));
+            }
         }
 
         let line = world.network.line(self.id, process.life.clone());
@@ -364,15 +371,16 @@ impl Machine {
         Ok(())
     }
 
-    /// The process dies; with the power, what its disk has not synced goes too.
+    /// The process dies; with the power, what its disks have not synced goes too.
     pub fn crash(&mut self, with_power: bool) {
         if let Some(running) = self.running.take() {
             running.process.kill();
         }
-        if with_power {
-            self.disk.platter.crash();
-        } else {
-            self.disk.platter.kill();
+        for disk in self.disks() {
+            match with_power {
+                true => disk.platter.crash(),
+                false => disk.platter.kill(),
+            }
         }
         let from = folder_of(&self.world, self.id, self.starts);
         self.starts += 1;
@@ -380,104 +388,15 @@ impl Machine {
         copy_folder(&from, &to).expect("the folder of the simulation can be written");
     }
 
-    /// Damages one copy of a dead node's small files, or one slot of its disk's anchor, and says which: a bit flips, or all of it
-    /// turns to zeros. Nothing more is damaged before the node has started, which makes the copy whole again.
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "the folder is the simulation's own"
-    )]
-    pub fn damage_small_file(&mut self, random: &mut Random) -> Option<String> {
-        /// Each is there twice.
-        const FILES: [&str; 4] = ["layout", "control", "horizons", "disk/boot"];
-        const SLOT_BYTES: usize = 80;
-        if self.is_damaged {
-            return None;
-        }
-        let number = random.index(2 * FILES.len() + 4);
-        let Some(file) = FILES.get(number / 2) else {
-            let slot = number % 2 * 4_096;
-            let anchor = self.disk.platter.bytes("anchor")?;
-            let before = anchor.get(slot..slot + SLOT_BYTES)?;
-            let mut after = before.to_vec();
-            let how = spoil(&mut after, random);
-            for ((at, before), after) in (slot as u64..).zip(before).zip(after) {
-                for bit in (0..8).filter(|bit| (before ^ after) >> bit & 1 == 1) {
-                    self.is_damaged |= self.disk.platter.flip_bit("anchor", at, bit);
-                }
-            }
-            return Some(format!("anchor {slot}: {how}"));
-        };
-        let copy = if number.is_multiple_of(2) { "" } else { ".new" };
-        let folder = folder_of(&self.world, self.id, self.starts);
-        let path = folder.join(format!("{file}{copy}"));
-        // Absent: the node has never written it.
-        let mut bytes = std::fs::read(&path).ok()?;
-        let how = spoil(&mut bytes, random);
-        std::fs::write(&path, bytes).expect("the folder of the simulation can be written");
-        self.is_damaged = true;
-        Some(format!("{file}{copy}: {how}"))
-    }
-
-    /// After `wait`, a write to the index fails, in a checkpoint. With `is_copied`, the index is being copied meanwhile.
-    pub fn fail_index_write(&mut self, is_copied: bool, wait: Duration) {
-        let Some(running) = &mut self.running else {
-            return;
-        };
-        for engine in running.node.engines() {
-            let (platter, trace) = (self.disk.platter.clone(), self.world.trace.clone());
-            running.process.spawn(async move {
-                let copy = async {
-                    match is_copied {
-                        true => engine.renew_index(Some(20 << 20)).await,
-                        false => Ok(()),
-                    }
-                };
-                let checkpoint = async {
-                    tokio::time::sleep(wait).await;
-                    platter.fail_next_write("index");
-                    engine.checkpoint().await
-                };
-                let outcomes = tokio::join!(copy, checkpoint);
-                trace.note("index", &[], || format!("{outcomes:?}"));
-            });
-        }
-    }
-
-    /// Makes a running node rebuild its index at its next start.
-    pub fn doubt_index(&self) {
-        for engine in self.running.iter().flat_map(|it| it.node.engines()) {
-            engine.doubt_index("the simulation doubts it");
-        }
-    }
-
-    /// The number of segments on its disk.
-    #[must_use]
-    pub fn segments(&self) -> usize {
-        let names = self.disk.platter.list().unwrap_or_default();
-        names.iter().filter(|it| it.starts_with("segment-")).count()
-    }
-
-    /// The disk of a dead node is exchanged for an empty one.
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "the folder is the simulation's own"
-    )]
-    pub fn exchange_disk(&mut self) {
-        let own = mix(u64::from(self.id.0[15]) << 32 | self.starts);
-        self.disk = empty_disk(mix(self.world.seed ^ own ^ 1));
-        let noted = folder_of(&self.world, self.id, self.starts).join("disk");
-        // Absent: its node never ran.
-        drop(std::fs::remove_dir_all(noted));
-    }
-
-    /// The node dies with its system disk. Its next start joins with this token's secret, a new id and the same data disk.
+    /// The node dies with its system disk. Its next start joins with this token's secret, a new id and the same data disks.
     pub fn reinstall(&mut self, secret: [u8; 32]) {
         self.crash(true);
-        let disk = folder_of(&self.world, self.id, self.starts).join("disk");
+        let before = self.disk_folders();
         self.starts += 1;
         self.id.0[..8].copy_from_slice(&self.starts.to_le_bytes());
-        let to = folder_of(&self.world, self.id, self.starts).join("disk");
-        copy_folder(&disk, &to).expect("the folder of the simulation can be written");
+        for (from, to) in before.iter().zip(self.disk_folders()) {
+            copy_folder(from, &to).expect("the folder of the simulation can be written");
+        }
         self.joining = Some(Joining::new(secret));
     }
 
@@ -489,8 +408,9 @@ impl Machine {
         address.clone_into(&mut copy.address);
         copy.world.folder.push(address);
         copy.has_index_dir = self.has_index_dir;
-        copy.disk.platter = self.disk.platter.copy_of_synced();
-        copy.disk.platter.set_capacity(Some(settings::DISK_BYTES));
+        self.more_disks.iter().for_each(|_| copy.add_disk());
+        copy.set_platters(self.copy_platters());
+        copy.make_room();
         let [from, to] = [self, &copy].map(|it| folder_of(&it.world, it.id, it.starts));
         copy_folder(&from, &to).expect("the folder of the simulation can be written");
         copy
@@ -499,17 +419,15 @@ impl Machine {
     /// Copies all that would outlast a power cut.
     pub fn image(&self) -> Result<MachineImage, String> {
         let own = folder_of(&self.world, self.id, self.starts);
-        let (platter, folder) = (
-            self.disk.platter.copy_of_synced(),
-            own.with_extension("image"),
-        );
+        let platters = self.copy_platters();
+        let folder = own.with_extension("image");
         copy_folder(&own, &folder).map_err(in_words)?;
-        Ok(MachineImage { platter, folder })
+        Ok(MachineImage { platters, folder })
     }
 
     /// Stops the node, and starts it from an image.
     pub fn restore(&mut self, image: MachineImage) -> Result<(), String> {
-        self.put_back(image.platter, &image.folder)?;
+        self.put_back(image.platters, &image.folder)?;
         self.start()
     }
 
@@ -519,18 +437,22 @@ impl Machine {
         folder_of(&self.world, self.id, self.starts)
     }
 
-    /// Stops the node, and replaces its disk and its folder.
-    pub(super) fn put_back(&mut self, platter: SimulatedDisk, folder: &Path) -> Result<(), String> {
+    /// Stops the node, and replaces its disks and its folder.
+    pub(super) fn put_back(
+        &mut self,
+        platters: Vec<SimulatedDisk>,
+        folder: &Path,
+    ) -> Result<(), String> {
         self.crash(true);
         self.starts += 1;
-        self.disk.platter = platter;
-        self.disk.platter.set_capacity(Some(settings::DISK_BYTES));
+        self.set_platters(platters);
+        self.make_room();
         copy_folder(folder, &self.folder()).map_err(in_words)
     }
 
     /// Keeps a copy of the disk for [`Machine::forget`].
     pub fn remember(&mut self) {
-        self.before = Some(self.disk.platter.copy_of_synced());
+        self.before = Some(self.copy_platters());
     }
 
     /// The disk of a dead node is what it was when it was last remembered, and nothing on the machine says so.
@@ -540,7 +462,7 @@ impl Machine {
     )]
     pub fn forget(&mut self) {
         if let Some(before) = self.before.take() {
-            self.disk.platter = before;
+            self.set_platters(before);
             let seen = folder_of(&self.world, self.id, self.starts).join("horizons");
             // Absent: the node has seen nothing yet.
             drop(std::fs::remove_file(seen));
@@ -553,27 +475,6 @@ impl Machine {
         let running = self.running.as_ref();
         running.is_some_and(|running| !running.process.life.is_over())
     }
-}
-
-/// Flips one bit, or sets all bytes to zero, and says which.
-fn spoil(bytes: &mut [u8], random: &mut Random) -> String {
-    let at = random.index(bytes.len().max(1));
-    match bytes.get_mut(at) {
-        Some(byte) if random.chance(650) => {
-            *byte ^= 1 << random.below(8);
-            format!("a bit of byte {at}")
-        }
-        _ => {
-            bytes.fill(0);
-            "zeros".to_owned()
-        }
-    }
-}
-
-fn empty_disk(seed: u64) -> MachineDisk {
-    let disk = MachineDisk::new(seed);
-    disk.platter.set_capacity(Some(settings::DISK_BYTES));
-    disk
 }
 
 fn in_words(error: impl std::fmt::Display) -> String {

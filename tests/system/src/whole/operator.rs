@@ -4,7 +4,6 @@
 use super::cluster::Cluster;
 use super::network::{Life, Line, Network, OPERATOR};
 use super::node::Machine;
-use super::settings::REPLICAS;
 use ringfort_ring::change::LayoutChange;
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::{DiskStanding, Layout};
@@ -64,11 +63,14 @@ pub async fn look_after(cluster: &Cluster) -> Result<(), String> {
         return Ok(());
     };
     let mut changes = Vec::new();
-    if layout.replicas != REPLICAS {
-        changes.push(LayoutChange::SetReplicas(REPLICAS));
+    if layout.replicas != cluster.replicas {
+        changes.push(LayoutChange::SetReplicas(cluster.replicas));
     }
     for machine in &cluster.machines {
-        changes.extend(see_to(&mut machine.lock(), &layout)?);
+        let mut machine = machine.lock();
+        for slot in 0..machine.slots() {
+            changes.extend(see_to(&mut machine, slot, &layout)?);
+        }
     }
     for change in changes {
         let trace = &cluster.world.trace;
@@ -79,14 +81,17 @@ pub async fn look_after(cluster: &Cluster) -> Result<(), String> {
     Ok(())
 }
 
-/// What a machine needs of the layout; what it needs itself is done.
-fn see_to(machine: &mut Machine, layout: &Layout) -> Result<Vec<LayoutChange>, String> {
+/// Returns what a disk needs of the layout, and does what it needs of its machine.
+fn see_to(
+    machine: &mut Machine,
+    slot: usize,
+    layout: &Layout,
+) -> Result<Vec<LayoutChange>, String> {
     let Some(running) = &machine.running else {
         return Ok(Vec::new());
     };
-    let own = running.node.disks().first().map(|(disk, _)| *disk);
-    let engine = running.node.engines().first().map(|engine| engine.stats());
-    let Some((own, engine)) = own.zip(engine) else {
+    let present = running.node.disks();
+    let Some((own, engine)) = machine.engine_at(slot).map(|it| (it.disk_id(), it.stats())) else {
         return Ok(Vec::new());
     };
     let Some((_, entry)) = layout.disk(own) else {
@@ -94,7 +99,7 @@ fn see_to(machine: &mut Machine, layout: &Layout) -> Result<Vec<LayoutChange>, S
     };
     if entry.standing == DiskStanding::Out {
         machine.crash(false);
-        machine.exchange_disk();
+        machine.exchange_disk_at(slot);
         return machine.start().map(|()| Vec::new());
     }
     if engine.writes_closed.is_some() && !engine.is_lost {
@@ -103,7 +108,8 @@ fn see_to(machine: &mut Machine, layout: &Layout) -> Result<Vec<LayoutChange>, S
     }
     // A new disk may have come while the others could not do without the one before it.
     let before = layout.disks.iter().filter(|disk| {
-        disk.node == entry.node && disk.id != own && disk.standing == DiskStanding::In
+        let is_gone = present.iter().all(|(id, _)| *id != disk.id);
+        disk.node == entry.node && is_gone && disk.standing == DiskStanding::In
     });
     let mut changes: Vec<_> = before
         .map(|disk| LayoutChange::DiskOut { disk: disk.id })

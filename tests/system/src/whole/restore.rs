@@ -1,7 +1,7 @@
 //! All machines come back from copies, or from their data disks alone, and an operator follows the guide.
 
 use super::cluster::Cluster;
-use super::node::copy_folder;
+use super::node::{copy_folder, disk_name};
 use super::rest::await_rest;
 use super::settings::DISK_BYTES;
 use crate::clients::body;
@@ -35,7 +35,7 @@ const KEYS: usize = 12;
 /// A copy of one machine.
 pub struct Backup {
     machine: usize,
-    platter: SimulatedDisk,
+    platters: Vec<SimulatedDisk>,
     folder: TempDir,
     kind: CopyKind,
 }
@@ -50,42 +50,35 @@ impl Backup {
         copy_folder(&it.folder(), folder.path())?;
         Ok(Self {
             machine,
-            platter: it.disk.platter.copy_of_synced(),
+            platters: it.copy_platters(),
             folder,
             kind: CopyKind::Atomic,
         })
     }
 
-    /// Lists the files of a pinned disk, and reads one after another while it runs.
+    /// Lists the files of each pinned disk, and reads one after another while it runs.
     pub async fn of_files(cluster: &Cluster, machine: usize) -> Outcome<Self> {
-        let (from, to) = (
-            cluster.machines[machine].lock().disk.platter.clone(),
-            SimulatedDisk::new(1),
-        );
-        let names = from.list()?;
-        for name in &names {
-            sleep(Duration::from_secs(1) / u32::try_from(names.len())?).await;
-            if let Some(bytes) = from.bytes(name) {
-                let file = to.create(name, 0)?;
-                file.write_all_at(0, &[IoSlice::new(&bytes)])?;
-                file.sync()?;
-            }
+        let disks = Vec::from_iter(cluster.machines[machine].lock().disks().cloned());
+        let mut platters = Vec::new();
+        for disk in disks {
+            platters.push(copy_files(&disk.platter).await?);
         }
-        to.sync_directory()?;
         Ok(Self {
-            platter: to,
+            platters,
             kind: CopyKind::Pinned,
             ..Self::snapshot(cluster, machine)?
         })
     }
 
-    /// Only the data disk, and what the guide says to keep: the authority and the keys.
+    /// Only the data disks, and what the guide says to keep: the authority and the keys.
     pub fn without_system_disk(self, cluster: &Cluster) -> Outcome<Self> {
         let (from, folder) = (
             self.folder.path(),
             tempfile::tempdir_in(&cluster.world.folder)?,
         );
-        copy_folder(&from.join("disk"), &folder.path().join("disk"))?;
+        for name in (0..self.platters.len()).map(disk_name) {
+            copy_folder(&from.join(&name), &folder.path().join(&name))?;
+        }
         cluster.world.authority.save(folder.path())?;
         if from.join(keyring::FILE_NAME).exists() {
             std::fs::copy(
@@ -101,22 +94,41 @@ impl Backup {
     /// Stops the machine, puts the copy back, and does what `cluster restore` does.
     pub fn put_back(&self, cluster: &Cluster) -> Outcome {
         let mut machine = cluster.machines[self.machine].lock();
-        machine.put_back(self.platter.copy_of_synced(), self.folder.path())?;
+        let platters = self.platters.iter().map(SimulatedDisk::copy_of_synced);
+        machine.put_back(platters.collect(), self.folder.path())?;
         let folder = machine.folder();
         let layout = LayoutStore::open(&folder, cluster.world.cluster)?.current();
         let layout = layout.ok_or("a copy has no layout")?;
-        let copy = DiskCopy::check(Arc::new(machine.disk.platter.clone()), self.kind)?;
-        if let Some(pinned) = copy.pinned_layout() {
-            disk_layout::write(&folder.join("disk"), pinned)?;
+        for (slot, disk) in machine.disks().enumerate() {
+            let disk_folder = folder.join(disk_name(slot));
+            let copy = DiskCopy::check(Arc::new(disk.platter.clone()), self.kind)?;
+            if let Some(pinned) = copy.pinned_layout() {
+                disk_layout::write(&disk_folder, pinned)?;
+            }
+            let pin = copy
+                .pinned_at_ms()
+                .filter(|_| self.kind == CopyKind::Pinned);
+            disk_layout::mark_restored(&disk_folder, copy.ids().0, &layout, pin)?;
+            copy.restore(&layout)?;
         }
-        let pin = copy
-            .pinned_at_ms()
-            .filter(|_| self.kind == CopyKind::Pinned);
-        disk_layout::mark_restored(&folder.join("disk"), copy.ids().0, &layout, pin)?;
-        copy.restore(&layout)?;
         machine.moved_from = None;
         Ok(restored::mark(&folder)?)
     }
+}
+
+async fn copy_files(from: &SimulatedDisk) -> Outcome<SimulatedDisk> {
+    let to = SimulatedDisk::new(1);
+    let names = from.list()?;
+    for name in &names {
+        sleep(Duration::from_secs(1) / u32::try_from(names.len())?).await;
+        if let Some(bytes) = from.bytes(name) {
+            let file = to.create(name, 0)?;
+            file.write_all_at(0, &[IoSlice::new(&bytes)])?;
+            file.sync()?;
+        }
+    }
+    to.sync_directory()?;
+    Ok(to)
 }
 
 /// `unsafe-recover --restored --raise-level`.

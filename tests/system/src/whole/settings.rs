@@ -137,8 +137,10 @@ pub struct Settings {
     pub has_zones: bool,
     /// Partitions.
     pub partitions: u32,
-    /// Storage nodes, each with one disk.
+    /// Storage nodes.
     pub nodes: u8,
+    /// The disks of each node.
+    pub disks: u8,
     /// Gateways.
     pub gateways: u8,
     /// Clients, each with one request at a time.
@@ -209,6 +211,7 @@ impl Settings {
             code: None,
             has_zones: false,
             nodes: 3,
+            disks: 1,
             gateways: 2,
             clients: 1,
             keys: 1,

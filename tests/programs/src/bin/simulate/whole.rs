@@ -32,7 +32,7 @@ simulate --whole [FLAGS]
   --workers N          run this many at once (default: one for each core)
   --stop-after N       stop once this many have failed
   --shrink N           shrink this many of the failing seeds (default: 3)
-  --trace SEED         run one seed, and print what happens
+  --trace SEED         run one seed, and print what happens; fails if it breaks a promise
   --features A,B       replace the features that seeds draw; `none` is the empty list
   --having A,B         run only the seeds that draw these features, among others
   --only-faults A,B    keep only these of the faults that seeds draw
@@ -111,7 +111,9 @@ struct Sums {
 pub(crate) fn main(words: &[String]) -> ExitCode {
     match parse(words) {
         Ok(Wish::Child(seed, bias, is_shown)) => match child(seed, bias, is_shown) {
-            Ok(()) => ExitCode::SUCCESS,
+            // The parent of a child reads its verdict from the report.
+            Ok(is_clean) if is_clean || !is_shown => ExitCode::SUCCESS,
+            Ok(_) => ExitCode::FAILURE,
             Err(error) => {
                 eprintln!("{error}");
                 ExitCode::FAILURE

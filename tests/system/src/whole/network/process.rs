@@ -11,16 +11,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 #[derive(Clone, Debug, Default)]
 pub struct Life {
     is_over: Arc<AtomicBool>,
-    /// The disk of its machine, which dies when the power goes in the middle of an operation.
-    disk: Option<SimulatedDisk>,
+    /// The disks of its machine, which dies when the power goes in the middle of an operation.
+    disks: Arc<[SimulatedDisk]>,
 }
 
 impl Life {
-    /// Of a process whose machine has a disk.
+    /// Of a process whose machine has disks.
     #[must_use]
-    pub fn on(disk: SimulatedDisk) -> Self {
+    pub fn on(disks: Arc<[SimulatedDisk]>) -> Self {
         Self {
-            disk: Some(disk),
+            disks,
             ..Self::default()
         }
     }
@@ -33,8 +33,7 @@ impl Life {
     /// Whether it is.
     #[must_use]
     pub fn is_over(&self) -> bool {
-        self.is_over.load(Ordering::Relaxed)
-            || self.disk.as_ref().is_some_and(SimulatedDisk::is_down)
+        self.is_over.load(Ordering::Relaxed) || self.disks.iter().any(SimulatedDisk::is_down)
     }
 }
 

@@ -1,0 +1,241 @@
+//! The disks of a machine, and what happens to them. Each sits in a *slot*, which is its place in the node's `--disk` flags.
+
+use super::{Machine, folder_of};
+use crate::random::{Random, mix};
+use crate::whole::disk::MachineDisk;
+use crate::whole::index_folder::IndexFolder;
+use crate::whole::settings;
+use ringfort_engine::Engine;
+use ringfort_engine::disk::Disk;
+use ringfort_engine::disk::simulated::SimulatedDisk;
+use ringfort_storage_node::node::{Node, OpenDisk};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+/// The name of the folder with a disk's small files.
+#[must_use]
+pub fn disk_name(slot: usize) -> String {
+    match slot {
+        0 => "disk".to_owned(),
+        _ => format!("disk{slot}"),
+    }
+}
+
+impl Machine {
+    /// Adds an empty disk, which the node uses from its next start on.
+    pub fn add_disk(&mut self) {
+        self.more_disks.push(self.new_disk(self.slots()));
+    }
+
+    /// The number of its disks.
+    #[must_use]
+    pub fn slots(&self) -> usize {
+        1 + self.more_disks.len()
+    }
+
+    /// All its disks, by slot.
+    pub fn disks(&self) -> impl Iterator<Item = &MachineDisk> {
+        std::iter::once(&self.disk).chain(&self.more_disks)
+    }
+
+    /// The disk in a slot.
+    #[must_use]
+    pub fn disk_at(&self, slot: usize) -> &MachineDisk {
+        match slot {
+            0 => &self.disk,
+            _ => &self.more_disks[slot - 1],
+        }
+    }
+
+    fn disk_at_mut(&mut self, slot: usize) -> &mut MachineDisk {
+        match slot {
+            0 => &mut self.disk,
+            _ => &mut self.more_disks[slot - 1],
+        }
+    }
+
+    /// The engine of the disk in a slot, if the node runs and has opened it.
+    #[must_use]
+    pub fn engine_at(&self, slot: usize) -> Option<Engine> {
+        self.engine_of(&self.running.as_ref()?.node, slot)
+    }
+
+    pub(super) fn engine_of(&self, node: &Node, slot: usize) -> Option<Engine> {
+        let mut engines = node.engines().into_iter();
+        if engines.len() == self.slots() {
+            return engines.nth(slot);
+        }
+        let id = Engine::id_in(&self.disk_at(slot).platter)?;
+        engines.find(|it| it.disk_id() == id)
+    }
+
+    pub(super) fn disk_folders(&self) -> Vec<PathBuf> {
+        Vec::from_iter((0..self.slots()).map(|it| self.folder().join(disk_name(it))))
+    }
+
+    /// Opens the folder of a disk. Any other folder is for the index of the disk that was opened last.
+    pub(super) fn opener(&self) -> OpenDisk {
+        let open = |(slot, disk): (u8, &MachineDisk)| {
+            disk.opened(self.id.0[15] + 20 * slot, self.world.trace.clone())
+        };
+        let disks = Vec::from_iter((0..).zip(self.disks()).map(open));
+        let folders = self.disk_folders();
+        let last = AtomicUsize::new(0);
+        Arc::new(move |path: &Path| {
+            let Some(slot) = folders.iter().position(|it| it == path) else {
+                let disk = Arc::clone(&disks[last.load(Ordering::Relaxed)]);
+                return Ok(Arc::new(IndexFolder(disk)) as Arc<dyn Disk>);
+            };
+            last.store(slot, Ordering::Relaxed);
+            Ok(Arc::clone(&disks[slot]))
+        })
+    }
+
+    /// What a power cut would leave of each disk.
+    #[must_use]
+    pub fn copy_platters(&self) -> Vec<SimulatedDisk> {
+        self.disks().map(|it| it.platter.copy_of_synced()).collect()
+    }
+
+    pub(super) fn set_platters(&mut self, platters: Vec<SimulatedDisk>) {
+        for (slot, platter) in platters.into_iter().enumerate() {
+            self.disk_at_mut(slot).platter = platter;
+        }
+    }
+
+    /// Sets the free space of each disk.
+    pub fn leave_free(&self, bytes: u64) {
+        for MachineDisk { platter, .. } in self.disks() {
+            platter.set_capacity(Some(platter.used_bytes() + bytes));
+        }
+    }
+
+    /// Gives each disk its usual size.
+    pub fn make_room(&self) {
+        for disk in self.disks() {
+            disk.platter.set_capacity(Some(settings::DISK_BYTES));
+        }
+    }
+
+    /// Damages one copy of a dead node's small files, or one slot of its disk's anchor, and says which: a bit flips, or all of it
+    /// turns to zeros. Nothing more is damaged before the node has started, which makes the copy whole again.
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "the folder is the simulation's own"
+    )]
+    pub fn damage_small_file(&mut self, random: &mut Random) -> Option<String> {
+        /// Each is there twice.
+        const FILES: [&str; 4] = ["layout", "control", "horizons", "disk/boot"];
+        const SLOT_BYTES: usize = 80;
+        if self.is_damaged {
+            return None;
+        }
+        let number = random.index(2 * FILES.len() + 4);
+        let Some(file) = FILES.get(number / 2) else {
+            let slot = number % 2 * 4_096;
+            let anchor = self.disk.platter.bytes("anchor")?;
+            let before = anchor.get(slot..slot + SLOT_BYTES)?;
+            let mut after = before.to_vec();
+            let how = spoil(&mut after, random);
+            for ((at, before), after) in (slot as u64..).zip(before).zip(after) {
+                for bit in (0..8).filter(|bit| (before ^ after) >> bit & 1 == 1) {
+                    self.is_damaged |= self.disk.platter.flip_bit("anchor", at, bit);
+                }
+            }
+            return Some(format!("anchor {slot}: {how}"));
+        };
+        let copy = if number.is_multiple_of(2) { "" } else { ".new" };
+        let folder = folder_of(&self.world, self.id, self.starts);
+        let path = folder.join(format!("{file}{copy}"));
+        // Absent: the node has never written it.
+        let mut bytes = std::fs::read(&path).ok()?;
+        let how = spoil(&mut bytes, random);
+        std::fs::write(&path, bytes).expect("the folder of the simulation can be written");
+        self.is_damaged = true;
+        Some(format!("{file}{copy}: {how}"))
+    }
+
+    /// After `wait`, a write to the index fails, in a checkpoint. With `is_copied`, the index is being copied meanwhile.
+    pub fn fail_index_write(&mut self, is_copied: bool, wait: Duration) {
+        let Some(running) = &mut self.running else {
+            return;
+        };
+        for engine in running.node.engines() {
+            let (platter, trace) = (self.disk.platter.clone(), self.world.trace.clone());
+            running.process.spawn(async move {
+                let copy = async {
+                    match is_copied {
+                        true => engine.renew_index(Some(20 << 20)).await,
+                        false => Ok(()),
+                    }
+                };
+                let checkpoint = async {
+                    tokio::time::sleep(wait).await;
+                    platter.fail_next_write("index");
+                    engine.checkpoint().await
+                };
+                let outcomes = tokio::join!(copy, checkpoint);
+                trace.note("index", &[], || format!("{outcomes:?}"));
+            });
+        }
+    }
+
+    /// Makes a running node rebuild its index at its next start.
+    pub fn doubt_index(&self) {
+        for engine in self.running.iter().flat_map(|it| it.node.engines()) {
+            engine.doubt_index("the simulation doubts it");
+        }
+    }
+
+    /// The number of segments on its first disk.
+    #[must_use]
+    pub fn segments(&self) -> usize {
+        let names = self.disk.platter.list().unwrap_or_default();
+        names.iter().filter(|it| it.starts_with("segment-")).count()
+    }
+
+    /// Exchanges the first disk of a dead node for an empty one.
+    pub fn exchange_disk(&mut self) {
+        self.exchange_disk_at(0);
+    }
+
+    /// The same for the disk in any slot.
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "the folder is the simulation's own"
+    )]
+    pub fn exchange_disk_at(&mut self, slot: usize) {
+        *self.disk_at_mut(slot) = self.new_disk(slot);
+        let noted = self.folder().join(disk_name(slot));
+        // Absent: its node never ran.
+        drop(std::fs::remove_dir_all(noted));
+    }
+
+    fn new_disk(&self, slot: usize) -> MachineDisk {
+        let own = mix((slot as u64) << 48 | u64::from(self.id.0[15]) << 32 | self.starts);
+        empty_disk(mix(self.world.seed ^ own ^ 1))
+    }
+}
+
+/// Flips one bit, or sets all bytes to zero, and says which.
+fn spoil(bytes: &mut [u8], random: &mut Random) -> String {
+    let at = random.index(bytes.len().max(1));
+    match bytes.get_mut(at) {
+        Some(byte) if random.chance(650) => {
+            *byte ^= 1 << random.below(8);
+            format!("a bit of byte {at}")
+        }
+        _ => {
+            bytes.fill(0);
+            "zeros".to_owned()
+        }
+    }
+}
+
+pub(super) fn empty_disk(seed: u64) -> MachineDisk {
+    let disk = MachineDisk::new(seed);
+    disk.platter.set_capacity(Some(settings::DISK_BYTES));
+    disk
+}
