@@ -6,10 +6,13 @@
 use super::cluster::Cluster;
 use super::exemption::Exemption;
 use super::extraction;
+use super::fault::Fault;
 use super::network::short;
 use super::promise::Promise;
-use super::restore::{self, Source};
+use super::restore;
 use super::run::Report;
+use super::scattered;
+use super::settings::Settings;
 use crate::clients::client::{Client, Request, create_bucket};
 use crate::clients::cluster::Cluster as Clients;
 use crate::clients::inventory::Inventory;
@@ -103,18 +106,14 @@ impl<'a> Closing<'a> {
 
     pub(super) async fn run(
         &mut self,
-        source: Option<Source>,
+        settings: &Settings,
         report: &mut Report,
     ) -> Result<(), String> {
         let buckets = self.buckets().await?.into_keys().collect();
         let mut inventory = Inventory::new(self.clients, buckets);
         inventory.remove_lifecycle_rules().await?;
         // A restart empties the caches, which could spare collection its searches.
-        let is_damaged = report.faults.keys().any(|fault| fault.destroys());
-        let restarts = !(is_damaged && Exemption::DamagedDiskNotRestarted.excuses());
-        if restarts {
-            self.cluster.restart_with_clocks(0)?;
-        }
+        self.cluster.restart_with_clocks(0)?;
         self.jump(FIRST_JUMP_MS);
         let garbage = &self.cluster.world.limits.garbage;
         // The three replicas of a partition take turns.
@@ -122,7 +121,7 @@ impl<'a> Closing<'a> {
         self.await_former_members().await;
         let read = inventory.read_all().await;
         if let Ok(served) = &read {
-            if let Some(source) = source.filter(|_| restarts) {
+            if let Some(source) = settings.restore.filter(|_| self.can_restore()) {
                 self.cluster.world.trace.begin("restore");
                 let restored =
                     restore::check(self.cluster, self.clients, source, &mut inventory, served);
@@ -135,13 +134,32 @@ impl<'a> Closing<'a> {
                 self.await_gone(Gone::RowsOf(bucket), 0).await?;
                 self.cluster.world.trace.begin("closing");
             }
-            let breaches = extraction::check(self.cluster, served, is_damaged).await;
+            let breaches = extraction::check(self.cluster, served).await;
             report.check_none(Promise::ExtractMatches, breaches);
+            if settings.faults.contains(&Fault::ScatteredDamage) {
+                self.cluster.world.trace.begin("damage");
+                report.faults.insert(Fault::ScatteredDamage, 1);
+                let survived =
+                    scattered::check(self.cluster, self.clients, &mut inventory, served, report);
+                let survived = Box::pin(survived).await.map_err(|it| it.to_string());
+                report.check(Promise::DamageStaysSmall, survived.clone());
+                survived?;
+                self.cluster.world.trace.begin("closing");
+            }
         }
         report.check(Promise::ReadsBack, read.map(drop));
         let freed = self.delete_all(&mut inventory).await;
         report.check(Promise::SpaceReturns, freed);
         Ok(())
+    }
+
+    fn can_restore(&self) -> bool {
+        let harmed = self.cluster.harmed.lock();
+        let is_damaged = self
+            .engines()
+            .iter()
+            .any(|(_, it)| harmed.contains(&it.disk_id()));
+        !(is_damaged && Exemption::DamagedCopyNotRestored.excuses())
     }
 
     /// The jump ages tombstones, but does not end the grace period for which a former member keeps the rows that they replaced.

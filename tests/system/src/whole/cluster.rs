@@ -22,12 +22,14 @@ use parking_lot::Mutex;
 use ringfort_admin_api::client::AdminClient;
 use ringfort_catalog::NewKey;
 use ringfort_catalog::Role;
+use ringfort_engine::Engine;
 use ringfort_ring::assign::first_layout;
 use ringfort_ring::code::Code;
-use ringfort_ring::id::{ClusterId, NodeId};
+use ringfort_ring::id::{ClusterId, DiskId, NodeId};
 use ringfort_ring::layout::Layout;
 use ringfort_ring::level::Level;
 use ringfort_ring::topology::{DiskSpec, NodeSpec, Topology};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -38,6 +40,13 @@ use tokio::time::{Instant, sleep};
 pub(super) const ACCESS_KEY: &str = "RFSIMULATION";
 /// Its secret.
 pub(super) const SECRET_KEY: &str = "a-secret-that-all-may-know";
+
+/// Where a disk sits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Bay {
+    pub(super) machine: usize,
+    pub(super) slot: usize,
+}
 
 /// The cluster.
 pub struct Cluster {
@@ -59,6 +68,10 @@ pub struct Cluster {
     pub lie: Option<Mutation>,
     /// The bits that were flipped to lose a chunk.
     pub(super) flips: Mutex<Vec<Flip>>,
+    /// The disks whose logs may have lost synced bytes.
+    pub(super) harmed: Mutex<BTreeSet<DiskId>>,
+    /// The disks that the operator brings back in if they are out. Others are exchanged.
+    pub(super) trusted: Mutex<BTreeSet<DiskId>>,
     /// The replicas that it is formed with.
     pub(super) replicas: u8,
     partitions: u32,
@@ -121,6 +134,8 @@ impl Cluster {
             has_late_garbage: AtomicBool::new(false),
             lie,
             flips: Mutex::default(),
+            harmed: Mutex::default(),
+            trusted: Mutex::default(),
             replicas: match settings.nodes == 1 && settings.disks < settings::REPLICAS {
                 true => 1,
                 false => settings::REPLICAS,
@@ -250,6 +265,28 @@ impl Cluster {
             gateway.lock().clock.set_error_ms(error_ms);
         }
         self.client_clock.set_error_ms(error_ms);
+    }
+
+    /// The bays of all machines.
+    pub(super) fn bays(&self) -> Vec<Bay> {
+        let of_machine = |machine: usize| {
+            let slots = self.machines[machine].lock().slots();
+            (0..slots).map(move |slot| Bay { machine, slot })
+        };
+        (0..self.machines.len()).flat_map(of_machine).collect()
+    }
+
+    pub(super) fn disk_in(&self, bay: Bay) -> MachineDisk {
+        self.machines[bay.machine].lock().disk_at(bay.slot).clone()
+    }
+
+    pub(super) fn engine_in(&self, bay: Bay) -> Option<Engine> {
+        self.machines[bay.machine].lock().engine_at(bay.slot)
+    }
+
+    /// The id of a disk, whatever its faults, unless it is still empty.
+    pub(super) fn id_in(&self, bay: Bay) -> Option<DiskId> {
+        Engine::id_in(&self.disk_in(bay).platter.copy_of_synced())
     }
 
     /// Sets the free space on every disk.

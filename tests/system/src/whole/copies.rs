@@ -4,7 +4,6 @@
 //! enough to be linked, and the buckets keep no versions, so a deletion frees the source of a link. The writers of `objects` copy the
 //! versions that have other features.
 
-use super::exemption::Exemption;
 use super::feature::Feature;
 use super::objects::equip;
 use super::part::{Part, Run, Step};
@@ -108,11 +107,7 @@ impl Part for Copies {
             for machine in &run.cluster.machines {
                 let machine = machine.lock();
                 let engines = machine.running.iter().flat_map(|it| it.node.engines());
-                let is_excused = || {
-                    machine.may_have_lost_bytes && Exemption::DamagedSegmentsMiscounted.excuses()
-                };
-                let miscounted = engines.flat_map(|it| miscounted_segments(&it));
-                segments.extend(miscounted.filter(|_| !is_excused()));
+                segments.extend(engines.flat_map(|it| miscounted_segments(&it)));
             }
             let counted = segments.is_empty().then_some(());
             let counted = counted.ok_or_else(|| format!("segments {segments:?} are miscounted"));

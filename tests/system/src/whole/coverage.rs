@@ -1,6 +1,7 @@
-//! Counts the seeds of a run that have checked each promise, and those that have needed each exemption.
+//! Counts the seeds of a run that have checked each promise, needed each exemption, and met each fault.
 
 use super::exemption::Exemption;
+use super::fault::Fault;
 use super::promise::Promise;
 use super::run::Report;
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,10 +74,64 @@ impl fmt::Display for PromiseCoverage {
     }
 }
 
+/// The number of seeds in which each fault had an effect.
+#[derive(Default)]
+pub struct FaultCoverage {
+    seeds: u64,
+    with_damage: u64,
+    with_fault: BTreeMap<Fault, u64>,
+}
+
+impl FaultCoverage {
+    /// Counts a seed.
+    pub fn add(&mut self, report: &Report) {
+        self.seeds += 1;
+        self.with_damage += u64::from(report.happened().any(Fault::damages));
+        for fault in report.happened() {
+            *self.with_fault.entry(fault).or_default() += 1;
+        }
+    }
+}
+
+impl fmt::Display for FaultCoverage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            seeds,
+            with_damage,
+            with_fault,
+        } = self;
+        let percent = 100 * with_damage / seeds.max(&1);
+        let never = Vec::from_iter(Fault::ALL.iter().filter(|it| !with_fault.contains_key(it)));
+        writeln!(f, "number of seeds with each fault: {with_fault:?}")?;
+        writeln!(
+            f,
+            "{with_damage} of {seeds} seeds damaged a disk ({percent} %)"
+        )?;
+        write!(f, "{} faults never happened: {never:?}", never.len())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::whole::tally;
+
+    #[test]
+    fn a_fault_without_an_effect_never_happened() {
+        let mut coverage = FaultCoverage::default();
+        let mut report = Report {
+            faults: [(Fault::Cut, 3), (Fault::Rot, 1), (Fault::TornWrite, 1)].into(),
+            ..Report::default()
+        };
+        coverage.add(&report);
+        report.tally.hits.insert(Fault::Rot);
+        coverage.add(&report);
+
+        let summary = coverage.to_string();
+        let (counts, never) = summary.split_once("never happened").expect("a list");
+        assert!(counts.contains("{Cut: 2, Rot: 1}") && counts.contains("1 of 2 seeds"));
+        assert!(never.contains("TornWrite") && never.contains("Storm") && !never.contains("Rot"));
+    }
 
     #[test]
     fn an_excuse_is_no_check_and_one_that_is_off_excuses_nothing() {

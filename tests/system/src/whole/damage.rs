@@ -1,9 +1,10 @@
-//! What takes away bytes that a disk had synced: rot, a failed sync, an empty disk in the place of a full one.
+//! What takes away bytes that a disk had synced: rot, bad sectors, a failed sync, an empty disk in the place of a full one.
 //!
-//! One replica of each partition may lose what it had. So only one machine's disk is struck, until it is well again and
+//! One replica of each partition may lose what it had. So only one disk is struck, until it is well again and
 //! every partition is on all its replicas; then it may be another's turn.
 
-use super::cluster::Cluster;
+use super::cluster::{Bay, Cluster};
+use super::index_folder::INDEXES;
 use super::rest::look;
 use crate::random::Random;
 use ringfort_engine::disk::Disk as _;
@@ -12,11 +13,17 @@ use ringfort_engine::salvage::{LogItem, LogReader};
 use ringfort_ring::id::DiskId;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+
+pub(super) const SECTOR_BYTES: u64 = 4_096;
+/// The sizes in which kernels load files into the page cache.
+pub(super) const FOLIO_BYTES: [u64; 4] = [SECTOR_BYTES, 16 << 10, 64 << 10, 1 << 20];
 
 /// Whose disk is damaged.
 #[derive(Debug, Default)]
 pub(super) struct Damage {
-    struck: Option<usize>,
+    struck: Option<Bay>,
     /// Whether it is rotten, or will be.
     is_rotten: bool,
     /// Failures of its syncs that nobody has looked after yet.
@@ -24,12 +31,12 @@ pub(super) struct Damage {
 }
 
 impl Damage {
-    /// Which machine may be struck, where that one is wished for.
-    pub(super) async fn victim(&mut self, cluster: &Cluster, wished: usize) -> usize {
+    /// Which disk may be struck, where that one is wished for.
+    pub(super) async fn victim(&mut self, cluster: &Cluster, wished: Bay) -> Bay {
         let is_open = self.is_rotten || self.failures > 0;
         match self.struck {
             Some(struck) if struck == wished => {}
-            Some(struck) if is_open || look(cluster, false).await.is_err() => return struck,
+            Some(struck) if is_open || !is_whole(cluster).await => return struck,
             _ => self.struck = Some(wished),
         }
         wished
@@ -55,10 +62,16 @@ impl Damage {
         self.failures = self.failures.saturating_sub(1);
     }
 
-    /// Whether a machine's disk was damaged: then it may say that it is lost.
-    pub(super) fn has_struck(&self, machine: usize) -> bool {
-        self.struck == Some(machine)
+    /// The disk whose syncs may fail.
+    pub(super) fn failing(&self) -> Option<Bay> {
+        self.struck.filter(|_| self.failures > 0)
     }
+}
+
+/// A disk that hangs gives no answer.
+async fn is_whole(cluster: &Cluster) -> bool {
+    let looked = timeout(Duration::from_millis(100), look(cluster, false));
+    matches!(looked.await, Ok(Ok(())))
 }
 
 /// Where a bit of a chunk was flipped.
@@ -118,16 +131,46 @@ impl Written {
         }
     }
 
-    /// Flips some bits of it. Segments that are gone by now have none.
-    pub(super) fn rot(&self, random: &mut Random) {
+    /// Flips some bits of it, and returns whether any was still there.
+    pub(super) fn rot(&self, random: &mut Random) -> bool {
         if self.ends.is_empty() {
-            return;
+            return false;
         }
+        let mut has_hit = false;
         for _ in 0..random.between(1, 30) {
             let (name, end) = &self.ends[random.index(self.ends.len())];
             let (offset, bit) = (random.below(*end), random.below(8));
             let bit = u8::try_from(bit).unwrap_or(0);
-            self.platter.flip_bit(name, offset, bit);
+            has_hit |= self.platter.flip_bit(name, offset, bit);
         }
+        has_hit
+    }
+
+    /// Makes a few runs of its sectors unreadable, and sometimes a sector of the index. Returns the runs.
+    pub(super) fn spoil_sectors(&self, random: &mut Random) -> Vec<String> {
+        let len_of = |name: &str| self.platter.bytes(name).map_or(0, |it| it.len() as u64);
+        // The last sector of a segment may hold newer commits by now.
+        let mut files = self.ends.clone();
+        files.retain(|(name, end)| len_of(name).min(*end) >= SECTOR_BYTES);
+        self.platter.set_folio_bytes(random.pick(&FOLIO_BYTES));
+
+        let mut runs = Vec::new();
+        for _ in 0..files.len().min(1 + random.index(3)) {
+            let (name, end) = &files[random.index(files.len())];
+            let sectors = end / SECTOR_BYTES;
+            let first = random.below(sectors);
+            let after = sectors.min(first + random.pick(&[1, 1, 2, 32]));
+            runs.push((name.as_str(), first * SECTOR_BYTES..after * SECTOR_BYTES));
+        }
+        for name in INDEXES {
+            if len_of(name) > 0 && random.chance(200) {
+                let at = random.below(len_of(name));
+                runs.push((name, at..at + 1));
+            }
+        }
+        for (name, bytes) in &runs {
+            self.platter.spoil(name, bytes.clone());
+        }
+        runs.iter().map(|it| format!("{it:?}")).collect()
     }
 }

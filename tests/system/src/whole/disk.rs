@@ -3,12 +3,15 @@
 //! Faults, each of which an engine must survive as `storage-node/engine/src/disk/simulated.rs` states: power loss between and
 //! within operations, slow, hung and failing syncs, no room, rot.
 
+use super::fault::Fault;
 use super::network::Life;
+use super::tally;
 use super::trace::Trace;
 use crate::random::Random;
 use parking_lot::Mutex;
 use ringfort_engine::Engine;
 use ringfort_engine::disk::simulated::SimulatedDisk;
+use ringfort_engine::disk::watchdog::IoKind;
 use ringfort_engine::disk::{Disk, DiskFile};
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -25,6 +28,7 @@ pub struct MachineDisk {
     /// A sync takes up to so long, in milliseconds.
     sync_max_ms: Arc<AtomicU64>,
     is_hung: watch::Sender<bool>,
+    hung_calls: watch::Sender<Option<IoKind>>,
     /// A lie that the checkers must see: syncs do nothing, and say that they did.
     lies: Arc<AtomicBool>,
 }
@@ -37,6 +41,7 @@ impl MachineDisk {
             platter: SimulatedDisk::new(seed),
             sync_max_ms: Arc::new(AtomicU64::new(QUICK_MS)),
             is_hung: watch::Sender::new(false),
+            hung_calls: watch::Sender::new(None),
             lies: Arc::default(),
         }
     }
@@ -59,9 +64,15 @@ impl MachineDisk {
         self.sync_max_ms.store(most_ms, Ordering::Relaxed);
     }
 
-    /// While a disk hangs, its commits wait. Reads cannot: they would block the only thread.
+    /// Makes its commits wait, and nothing else.
     pub fn set_hung(&self, is_hung: bool) {
         self.is_hung.send_replace(is_hung);
+    }
+
+    /// Makes all writes wait, as on a frozen file system, and with [`IoKind::Read`] all reads too. `None` ends that.
+    pub fn hang(&self, calls: Option<IoKind>) {
+        self.set_hung(calls.is_some());
+        self.hung_calls.send_replace(calls);
     }
 
     /// Syncs lie from now on.
@@ -79,6 +90,11 @@ pub async fn drive(engine: Engine, disk: MachineDisk, life: Life, random: Arc<Mu
     let mut is_hung = disk.is_hung.subscribe();
     loop {
         if timeout(QUIET_AFTER, engine.has_work()).await.is_err() {
+            drop(
+                is_hung
+                    .wait_for(|_| disk.hung_calls.borrow().is_none())
+                    .await,
+            );
             engine.quiet();
             engine.has_work().await;
         }
@@ -94,6 +110,25 @@ pub async fn drive(engine: Engine, disk: MachineDisk, life: Life, random: Arc<Mu
         if disk.platter.is_down() {
             life.end();
             return;
+        }
+    }
+}
+
+/// Holds up an engine's calls whenever its disk hangs. A call cannot really block, because a run has only one thread.
+pub(super) async fn hold_up(engine: Engine, disk: MachineDisk) {
+    let mut hung_calls = disk.hung_calls.subscribe();
+    loop {
+        let calls = *hung_calls.borrow_and_update();
+        let hang = async {
+            if let Some(kind) = calls {
+                engine.hang(kind).await;
+            }
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            biased;
+            _ = hung_calls.changed() => {}
+            () = hang => {}
         }
     }
 }
@@ -206,7 +241,11 @@ impl DiskFile for WatchedFile {
         let len: usize = parts.iter().map(|part| part.len()).sum();
         let len = u64::try_from(len).unwrap_or(u64::MAX);
         self.disk.note("write", &self.name, [offset, len]);
-        self.file.write_all_at(offset, parts)
+        self.file.write_all_at(offset, parts).inspect_err(|error| {
+            if self.name.starts_with("index") && error.kind() == io::ErrorKind::StorageFull {
+                tally::note_hit(Fault::FailedCheckpoint);
+            }
+        })
     }
 
     fn sync(&self) -> io::Result<()> {

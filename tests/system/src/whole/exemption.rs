@@ -34,7 +34,7 @@ macro_rules! exemptions {
 
 exemptions! {
     // The cluster
-    DamagedDiskNotRestarted: DisksReopen, Design, "a disk that has lost synced bytes may refuse to open";
+    DamagedCopyNotRestored: Restores, Design, "a restore may refuse the copy of a disk that has lost synced bytes";
     NoRoomToStart: DisksReopen, Design, "a node on a full file system may ask for room before it starts";
     SingleReplica: SurvivesClocks, Design, "with fewer than three replicas, writes need every node";
     FirstWriteAfterJump: SurvivesClocks, Design, "after clocks were ahead, a gateway's first write to a partition may get SlowDown";
@@ -59,7 +59,6 @@ exemptions! {
     ExpiryAwaitsLink: RulesWork, Design, "rules spare unsent versions, and after a recovery or a lost destination, the link waits for an operator";
     ExpiryByWrongClocks: NoEarlyExpiry, Design, "ages follow the cluster's clocks, which were wrong by more than the bound";
     RetentionByWrongClocks: LocksHold, Design, "retentions follow the cluster's clocks, which were wrong by more than the bound";
-    DamagedSegmentsMiscounted: SpaceReturns, Design, "a disk that has lost synced bytes may count its segments wrongly";
 
     // Change feeds
     FeedGapAfterRecovery: FeedComplete, Design, "a recovery starts a new log, and has told the consumer of the gap";

@@ -151,15 +151,20 @@ fn was_flipped(cluster: &Cluster, disks: &[SimulatedDisk], place: &Damage) -> bo
 }
 
 /// The breaches on a cluster that nobody writes to. Only disks that were harmed may show damage.
-pub(super) async fn check(cluster: &Cluster, served: &Bodies, were_harmed: bool) -> Vec<String> {
+pub(super) async fn check(cluster: &Cluster, served: &Bodies) -> Vec<String> {
     let disks = copy_disks(cluster);
     let extraction = match run(cluster, &disks, all_keys(cluster)).await {
         Ok(extraction) => extraction,
         Err(why) => return vec![why],
     };
     let (mut breaches, summary) = (extraction.differences(served), extraction.summary);
+    let was_harmed = |place: &Damage| {
+        let number = (0..disks.len()).find(|it| disk_name(*it) == place.disk);
+        let id = number.and_then(|it| Engine::id_in(&disks[it]));
+        id.is_some_and(|it| cluster.harmed.lock().contains(&it))
+    };
     let is_excused = |place: &Damage| {
-        were_harmed
+        was_harmed(place)
             || (was_flipped(cluster, &disks, place) && Exemption::RottenRecordStays.excuses())
     };
     let mut damage = extraction.damage;

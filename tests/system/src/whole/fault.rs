@@ -3,9 +3,22 @@
 use super::feature::Feature;
 use serde::{Deserialize, Serialize};
 
-/// A kind of fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Fault {
+macro_rules! faults {
+    ($($(#[$doc:meta])* $name:ident,)*) => {
+        /// A kind of fault.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        pub enum Fault {
+            $($(#[$doc])* $name,)*
+        }
+
+        impl Fault {
+            /// All of them.
+            pub const ALL: &[Self] = &[$(Self::$name,)*];
+        }
+    };
+}
+
+faults! {
     /// One process does not reach another, which does reach it, or does not.
     Cut,
     /// A node reaches nobody, and nobody it.
@@ -52,7 +65,7 @@ pub enum Fault {
     FailedCheckpoint,
     /// A node rebuilds its index, and loses power in the middle of that.
     TornRebuild,
-    /// A disk finishes no commit, and reports no error.
+    /// A disk's writes do not return, and sometimes neither do its reads.
     HungDisk,
     /// The gateways' clocks are wrong by up to ten minutes, so briefly that requests outlast it.
     ClockSpike,
@@ -92,59 +105,18 @@ pub enum Fault {
     Reinstalled,
     /// A node may get an `--index-dir`. Then its index is lost, goes back in time, or is exchanged for another disk's.
     WrongIndex,
+    /// Sectors of a disk's log or index cannot be read, and neither can their folios in the page cache.
+    BadSector,
+    /// A disk's cable slips, and the disk is marked out. It returns through `layout apply --use`.
+    ReturningDisk,
+    /// Several disks get a little damage at once. Their nodes then restart, crash or rebuild their indexes.
+    ScatteredDamage,
 }
 
 /// The features that use another store.
 const WITH_STORES: &[Feature] = &[Feature::Tiers, Feature::Replication, Feature::Import];
 
 impl Fault {
-    /// All of them.
-    pub const ALL: &[Self] = &[
-        Self::Cut,
-        Self::Isolated,
-        Self::Storm,
-        Self::PowerLoss,
-        Self::TornWrite,
-        Self::Killed,
-        Self::Blackout,
-        Self::GatewayKilled,
-        Self::SlowDisk,
-        Self::FullDisk,
-        Self::ClockWithin,
-        Self::ClockBeyond,
-        Self::ClocksFar,
-        Self::FlippedBit,
-        Self::Rot,
-        Self::FailedSync,
-        Self::EmptyDisk,
-        Self::Reweighed,
-        Self::Resized,
-        Self::Reclassed,
-        Self::FullAndSlow,
-        Self::FailedCheckpoint,
-        Self::TornRebuild,
-        Self::HungDisk,
-        Self::ClockSpike,
-        Self::Recoded,
-        Self::AllDisksFull,
-        Self::LostChunk,
-        Self::LostKey,
-        Self::StoppedNode,
-        Self::ThinMargin,
-        Self::Drain,
-        Self::Reshaped,
-        Self::Unserved,
-        Self::StoreDown,
-        Self::StoreFlaky,
-        Self::StoreDenies,
-        Self::StoreLoses,
-        Self::StoreWrites,
-        Self::Moved,
-        Self::AllMoved,
-        Self::Reinstalled,
-        Self::WrongIndex,
-    ];
-
     /// Those that only seeds with features draw, each with the features of which it needs one, and its chance in permille.
     pub(super) const OF_FEATURES: &[(Self, &[Feature], u64)] = &[
         (Self::AllDisksFull, &[Feature::FullDisks], 1_000),
@@ -199,24 +171,61 @@ impl Fault {
                 | Self::Moved
                 | Self::AllMoved
                 | Self::Reinstalled
+                | Self::BadSector
+                | Self::ReturningDisk
         ) && !Self::OF_THE_ENGINE.contains(&self)
-            && !self.is_staged()
+            && !self.strikes_at_rest()
             && !Self::OF_FEATURES.iter().any(|(fault, ..)| *fault == self)
     }
 
     /// Whether it waits until the clients have finished and the cluster is at rest.
+    pub(super) fn strikes_at_rest(self) -> bool {
+        self.is_staged() || self == Self::ScatteredDamage
+    }
+
+    /// Whether it tests the health report of a cluster at rest.
     pub(super) fn is_staged(self) -> bool {
         self == Self::Unserved || Self::STAGED.iter().any(|(fault, _)| *fault == self)
     }
 
     /// Whether a disk may lose what it had synced.
     pub(super) fn destroys(self) -> bool {
-        matches!(self, Self::Rot | Self::FailedSync | Self::EmptyDisk)
+        self.needs_scrub() || matches!(self, Self::FailedSync | Self::EmptyDisk)
+    }
+
+    /// Whether its damage can stay hidden until a scrub.
+    pub(super) fn needs_scrub(self) -> bool {
+        matches!(self, Self::Rot | Self::BadSector)
+    }
+
+    /// Whether it changes stored bytes, or makes them unreadable.
+    pub(super) fn damages(self) -> bool {
+        self.needs_scrub()
+            || matches!(
+                self,
+                Self::FlippedBit | Self::LostChunk | Self::ScatteredDamage
+            )
+    }
+
+    /// Whether it can begin and yet have no effect, as a torn write does on an idle disk.
+    pub(super) fn can_miss(self) -> bool {
+        matches!(
+            self,
+            Self::TornWrite
+                | Self::FlippedBit
+                | Self::Rot
+                | Self::FailedSync
+                | Self::FailedCheckpoint
+                | Self::TornRebuild
+                | Self::BadSector
+                | Self::ReturningDisk
+                | Self::ScatteredDamage
+        )
     }
 
     /// Whether people may have to do something afterwards.
     #[must_use]
     pub fn needs_operator(self) -> bool {
-        self.destroys() || matches!(self, Self::Reweighed | Self::Resized)
+        self.destroys() || matches!(self, Self::Reweighed | Self::Resized | Self::ReturningDisk)
     }
 }

@@ -1,11 +1,12 @@
 //! What goes wrong in a run: faults that begin, overlap and end as the seed says.
 //!
 //! None may break a promise. Any number of machines may lose power or reach nobody, for what was synced stays; only one
-//! machine's disk at a time loses what it had synced (see `damage`).
+//! disk at a time loses what it had synced (see `damage`).
 
 mod begin;
+mod disks;
 
-use super::cluster::Cluster;
+use super::cluster::{Bay, Cluster};
 use super::damage::{Damage, Written};
 use super::exemption::Exemption;
 use super::fault::Fault;
@@ -14,18 +15,19 @@ use super::network::{Weather, short};
 use super::promise::Promise;
 use super::settings::{CLASS, DISK_BYTES, REPLICAS, Settings};
 use super::stores::Strike;
-use crate::random::Random;
+use super::tally;
+use crate::random::{Random, mix};
 use ringfort_ring::change::LayoutChange;
 use ringfort_ring::class::{ClassName, ClassRule};
 use ringfort_ring::id::NodeId;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-/// What is to rot was written so long ago, in milliseconds: rot of a last commit before a crash cannot be told from a write
-/// that was torn (docs/reference/s3.md, "Exceptions to the guarantees").
-const OLD_MS: u64 = 2_000;
+/// A scheduled fault that has had no effect for this long begins again.
+const HITS_WITHIN_MS: u64 = 2_100;
 
 /// In the sentence about a node whose disk cannot be opened.
 pub(super) const NOT_STARTED: &str = "does not start";
@@ -35,25 +37,29 @@ const NO_ROOM: &str = "free some space";
 /// What ends a fault.
 #[derive(Debug)]
 enum End {
+    /// Not an end: a scheduled fault begins, unless it has happened by now.
+    Due(Fault),
     Links,
     Weather,
     /// A machine's node is started.
     Start(usize),
     /// The same several times, without a write in between, and with more damage to its small files.
-    Restarts(usize),
+    Restarts(Bay),
     /// The power of a machine goes, if it has not, and its node is started a moment later.
-    Torn(usize),
+    Torn(Bay, Fault),
     /// A machine's node is started, and its power goes after a few operations of its disk.
-    TornStart(usize),
+    TornStart(Bay),
     /// A machine loses power, and starts with this index.
-    Index(usize, IndexCopy),
+    Index(Bay, IndexCopy),
     Gateway(usize),
-    Disk(usize),
+    Disk(Bay),
+    /// A cable is plugged in again.
+    Cable(Bay),
     Clocks(Vec<usize>),
-    /// Not its end: now it rots.
-    Rot(Written),
+    /// Not its end: now it rots, or its sectors fail.
+    Decay(Written, Fault),
     /// Somebody looks after a machine whose disk failed.
-    Failed(usize),
+    Failed(Bay),
     /// A machine's disk gets its weight back.
     Weight(usize),
     /// Partitions have as many replicas as at first.
@@ -69,10 +75,17 @@ pub struct Faults<'a> {
     cluster: &'a Cluster,
     settings: &'a Settings,
     random: Random,
+    /// For the choices among disks and their faults, so that the others do not depend on them.
+    disk_random: Random,
     ends: BTreeMap<(Instant, u64), End>,
     count: u64,
     happened: Happened,
     damage: Damage,
+    /// The disks whose reads all fail.
+    unplugged: Vec<Bay>,
+    /// Requests that mark disks out, and those that bring them back in.
+    outs: JoinSet<()>,
+    returns: JoinSet<()>,
 }
 
 impl<'a> Faults<'a> {
@@ -83,14 +96,18 @@ impl<'a> Faults<'a> {
             cluster,
             settings,
             random: Random::new(seed),
+            disk_random: Random::new(mix(seed ^ 0x6469_736b)),
             ends: BTreeMap::new(),
             count: 0,
             happened: Happened::new(),
             damage: Damage::default(),
+            unplugged: Vec::new(),
+            outs: JoinSet::new(),
+            returns: JoinSet::new(),
         }
     }
 
-    /// Lets things go wrong until then, or longer while clients have work left, and mends everything.
+    /// Lets things go wrong until then, and mends everything. Goes on while clients have work left, or a scheduled fault is due.
     ///
     /// # Errors
     /// Where a node does not start again.
@@ -100,13 +117,14 @@ impl<'a> Faults<'a> {
         has_work_left: impl Fn() -> bool,
     ) -> Result<Happened, String> {
         let latest = until + self.settings.lasts;
+        self.schedule();
         let mut next = self.next_at();
         loop {
             let due = self.ends.first_key_value().map(|((at, _), _)| *at);
             let wake = due.map_or(next, |due| due.min(next));
             if wake >= until {
                 sleep_until(until).await;
-                if until < latest && has_work_left() {
+                if until < latest && (has_work_left() || self.owes_a_fault()) {
                     until += Duration::from_millis(100);
                     continue;
                 }
@@ -115,24 +133,57 @@ impl<'a> Faults<'a> {
             sleep_until(wake).await;
             if due == Some(wake) {
                 if let Some((_, end)) = self.ends.pop_first() {
-                    self.end(end)?;
+                    self.end(end).await?;
                 }
             } else {
-                self.begin().await;
+                self.begin_any().await;
                 next = self.next_at();
             }
         }
         // Time stands still from here on. A start that waits for room would be repeated for ever, ahead of the end of its fault.
         for machine in &self.cluster.machines {
-            machine.lock().disk.platter.set_capacity(Some(DISK_BYTES));
+            machine.lock().make_room();
         }
+        for bay in self.unplugged.drain(..) {
+            self.cluster.disk_in(bay).platter.set_unplugged(false);
+        }
+        self.ends.retain(|_, end| !matches!(end, End::Due(_)));
         while let Some(((at, _), end)) = self.ends.pop_first() {
             // What is not old yet does not rot any more.
-            if at <= until || !matches!(end, End::Rot(_)) {
-                self.end(end)?;
+            if at <= until || !matches!(end, End::Decay(..)) {
+                self.end(end).await?;
             }
         }
+        // No disk may go out after the cluster has come to rest.
+        while self.outs.join_next().await.is_some() {}
         Ok(self.happened)
+    }
+
+    /// Spreads the scheduled faults over the first two thirds of the clients' time.
+    fn schedule(&mut self) {
+        let scheduled = &self.settings.scheduled;
+        let lasts_ms = u64::try_from(self.settings.lasts.as_millis()).unwrap_or(0);
+        let turn_ms = lasts_ms * 2 / 3 / (scheduled.len() as u64 + 1);
+        for (turn, fault) in (1..).zip(scheduled) {
+            let wait_ms = turn * turn_ms + self.disk_random.between(0, turn_ms);
+            self.later(wait_ms, End::Due(*fault));
+        }
+    }
+
+    fn has_happened(&self, fault: Fault) -> bool {
+        match fault {
+            // The operator completes a return after the faults.
+            Fault::ReturningDisk if self.is_trusted_disk_out() => true,
+            _ if fault.can_miss() => tally::has_hit(fault),
+            _ => self.happened.contains_key(&fault),
+        }
+    }
+
+    fn owes_a_fault(&self) -> bool {
+        self.settings
+            .scheduled
+            .iter()
+            .any(|it| !self.has_happened(*it))
     }
 
     fn next_at(&mut self) -> Instant {
@@ -146,13 +197,6 @@ impl<'a> Faults<'a> {
             self.set_clock(*clock, error_ms);
         }
         self.later(lasts_ms, End::Clocks(clocks));
-    }
-
-    fn damage_small_file(&mut self, machine: usize) {
-        let mut machine = self.cluster.machines[machine].lock();
-        let damaged = machine.damage_small_file(&mut self.random);
-        let trace = &self.cluster.world.trace;
-        trace.note("damaged", &[], || format!("{damaged:?}"));
     }
 
     /// One replica only where no fault takes a disk's bytes away; then sometimes in the zone of `node` alone.
@@ -171,14 +215,6 @@ impl<'a> Faults<'a> {
         let name = ClassName::parse(CLASS).expect("one of S3's classes");
         let rule = ClassRule { replicas, zones };
         self.change(LayoutChange::SetClass { name, rule });
-    }
-
-    /// The machine's node is dead afterwards, and its disk an empty one.
-    fn exchange_disk(&mut self, machine: usize) {
-        let mut machine = self.cluster.machines[machine].lock();
-        machine.crash(false);
-        machine.exchange_disk();
-        self.damage.is_exchanged();
     }
 
     /// Asks for another weight of a machine's disks.
@@ -213,68 +249,62 @@ impl<'a> Faults<'a> {
         self.ends.insert((at, self.count), end);
     }
 
-    fn end(&mut self, end: End) -> Result<(), String> {
+    async fn end(&mut self, end: End) -> Result<(), String> {
+        self.note_failed_syncs();
         let trace = &self.cluster.world.trace;
         trace.note("fault ends", &[], || format!("{end:?}"));
         match end {
+            End::Due(fault) if self.has_happened(fault) => {}
+            End::Due(fault) => {
+                self.begin(fault).await;
+                self.later(HITS_WITHIN_MS, End::Due(fault));
+            }
             End::Links => self.cluster.world.network.mend(),
             End::Weather => self.cluster.world.network.set_weather(Weather::default()),
-            End::Torn(machine) => {
+            End::Torn(bay @ Bay { machine, .. }, fault) => {
+                self.note_tear(bay, fault);
                 self.crash(machine, true);
                 let wait_ms = self.random.between(20, 1_500);
                 self.later(wait_ms, End::Start(machine));
             }
             End::Start(machine) => self.start(machine)?,
-            End::Restarts(machine) => {
+            End::Restarts(bay @ Bay { machine, .. }) => {
                 for _ in 0..self.random.below(3) {
                     self.start(machine)?;
                     let with_power = self.random.chance(500);
                     self.crash(machine, with_power);
                     if self.random.chance(500) {
-                        self.damage_small_file(machine);
+                        self.damage_small_file(bay);
                     }
                 }
                 self.start(machine)?;
             }
-            End::Index(machine, index) => {
+            End::Index(bay @ Bay { machine, .. }, index) => {
                 self.crash(machine, true);
                 // If the disk is full or refuses a write, the index is lost instead.
-                drop(index.put_on(&self.cluster.machines[machine].lock().disk.platter));
+                drop(index.put_on(&self.cluster.disk_in(bay).platter));
                 self.start(machine)?;
             }
-            End::TornStart(machine) => {
-                let platter = self.cluster.machines[machine].lock().disk.platter.clone();
-                platter.crash_after(self.random.between(1, 60));
-                self.start(machine)?;
-                // If the start took fewer operations than that.
-                self.later(100, End::Torn(machine));
-            }
+            End::TornStart(bay) => self.tear_start(bay)?,
             End::Gateway(gateway) => {
                 let mut gateway = self.cluster.gateways.0[gateway].lock();
                 if gateway.running.is_none() {
                     gateway.start();
                 }
             }
-            End::Disk(machine) => {
-                let machine = self.cluster.machines[machine].lock();
-                machine.disk.set_sync_max_ms(None);
-                machine.disk.set_hung(false);
-                machine.disk.platter.set_capacity(Some(DISK_BYTES));
+            End::Disk(bay) => {
+                let disk = self.cluster.disk_in(bay);
+                disk.set_sync_max_ms(None);
+                disk.hang(None);
+                disk.platter.set_capacity(Some(DISK_BYTES));
             }
+            End::Cable(bay) => self.plug_in(bay)?,
             End::Clocks(clocks) => {
                 let clocks = clocks.into_iter();
                 clocks.for_each(|clock| self.set_clock(clock, 0));
             }
-            End::Rot(written) => written.rot(&mut self.random),
-            End::Failed(machine) => {
-                // Whoever looks after it may take the disk out, or only start the node again.
-                match self.random.index(3) {
-                    0 => self.exchange_disk(machine),
-                    way => self.crash(machine, way == 1),
-                }
-                self.start(machine)?;
-                self.damage.is_looked_after();
-            }
+            End::Decay(written, fault) => self.decay(&written, fault),
+            End::Failed(bay) => self.look_after_failed(bay)?,
             End::Store(strike) => self.cluster.outside.end(&strike),
             End::Weight(machine) => self.weigh(machine, DISK_BYTES),
             End::Replicas => self.change(LayoutChange::SetReplicas(REPLICAS)),
@@ -289,37 +319,34 @@ impl<'a> Faults<'a> {
             return Ok(());
         }
         Promise::DisksReopen.checked();
-        let Err(why) = machine.start() else {
+        let mut started = machine.start().and_then(|()| machine.check_disks_open());
+        // The power may go in the middle of recovery too, or a sync may fail. A power cut ends both faults.
+        let is_torn = machine.disks().any(|it| it.platter.is_down());
+        let fails_syncs = self.damage.failing().is_some_and(|it| it.machine == at);
+        if started.is_err() && (is_torn || fails_syncs) {
+            if is_torn {
+                tally::note_hit(Fault::TornRebuild);
+            }
+            machine.crash(true);
+            started = machine.start().and_then(|()| machine.check_disks_open());
+        }
+        let Err(why) = started else {
             return Ok(());
         };
-        if why.contains(NO_ROOM) && Exemption::NoRoomToStart.excuses() {
-            // Whoever looks after it makes room, and starts it again.
+
+        let is_unplugged = self.unplugged.iter().any(|it| it.machine == at);
+        if is_unplugged || why.contains(NO_ROOM) && Exemption::NoRoomToStart.excuses() {
+            // Whoever looks after it removes the cause, and starts it again.
             machine.crash(false);
             drop(machine);
             self.later(500, End::Start(at));
             return Ok(());
         }
-        let name = short(machine.id);
-        let in_words = |why| format!("{name} {NOT_STARTED}: {why}");
-        let may_be_lost = self.damage.has_struck(at);
-        // The power may go in the middle of recovery too.
-        if !machine.disk.platter.is_down() && !may_be_lost {
-            return Err(in_words(why));
-        }
-        machine.crash(true);
-        let Err(why) = machine.start() else {
-            return Ok(());
-        };
-        if !(may_be_lost && Exemption::DamagedDiskNotRestarted.excuses()) {
-            return Err(in_words(why));
-        }
-        machine.crash(false);
-        machine.exchange_disk();
-        self.damage.is_exchanged();
-        machine.start().map_err(in_words)
+        Err(format!("{} {NOT_STARTED}: {why}", short(machine.id)))
     }
 
     fn crash(&self, machine: usize, with_power: bool) {
+        self.note_failed_syncs();
         self.cluster.machines[machine].lock().crash(with_power);
     }
 

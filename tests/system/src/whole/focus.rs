@@ -3,7 +3,6 @@
 use super::fault::Fault;
 use super::feature::{Feature, Features};
 use super::settings::Settings;
-use ringfort_ring::level::Level;
 
 /// What a seed has whatever it draws.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +32,7 @@ impl Focus {
         Self::Staged(Fault::Unserved),
         Self::PairedSites,
         Self::Uses(&[Feature::Lifecycle, Feature::Locks]),
-        Self::Free,
+        Self::Staged(Fault::LostChunk),
         Self::FaultyStore(Feature::Replication),
         Self::Staged(Fault::Drain),
         Self::Uses(&[Feature::Import, Feature::Copies]),
@@ -71,9 +70,9 @@ impl Focus {
             }
             Self::Staged(fault) => {
                 settings.faults.push(fault);
-                settings.raised_to = (settings.level < Level::NEWEST).then_some(Level::NEWEST);
+                settings.end_at_newest_level();
             }
-            // A damaged disk may refuse to open.
+            // A restore may refuse the copy of a damaged disk.
             Self::Restore => settings.faults.retain(|it| !it.destroys()),
             Self::Free | Self::Uses(_) | Self::PairedSites | Self::FaultyStore(_) => {}
         }

@@ -2,7 +2,9 @@
 
 use super::cluster::Cluster;
 use super::exemption::Exemption;
-use super::network::{Weather, short};
+use super::health::Checker;
+use super::network::Weather;
+use super::operator::is_out;
 use super::promise::Promise;
 use super::rest::await_rest;
 use super::run::{Report, STEPS_MAX};
@@ -17,9 +19,11 @@ use crate::random::{Random, mix};
 use crate::recorded;
 use futures_util::future::{join_all, try_join_all};
 use http::Method;
+use ringfort_admin_api::change::short_id;
 use ringfort_control::recover::RecoveryOptions;
 use ringfort_coordinator::BucketRef;
-use ringfort_ring::id::{NodeId, PartitionId, Shard};
+use ringfort_engine::disk::watchdog::IoKind;
+use ringfort_ring::id::{DiskId, NodeId, PartitionId, Shard};
 use ringfort_ring::placement::{partition_of_key, partition_of_shard};
 use ringfort_types::id::BucketId;
 use std::sync::Arc;
@@ -110,21 +114,36 @@ impl<'a> Incident<'a> {
 
     async fn hang_disk(&mut self) -> Result<(), String> {
         create_bucket(self.clients, BUCKET).await?;
-        let machine = &self.cluster.machines[self.random.index(self.cluster.machines.len())];
-        let node = machine.lock().id;
-        machine.lock().disk.set_hung(true);
-        let rebuilt = self.transfer_until_rebuilt(node).await;
-        machine.lock().disk.set_hung(false);
-        rebuilt
+        let bays = self.cluster.bays();
+        let bay = self.random.pick(&bays);
+        let hung = self.cluster.id_in(bay).ok_or("a disk is empty")?;
+        self.cluster.trusted.lock().insert(hung);
+        let mut others = Vec::from_iter(bays.iter().filter_map(|it| self.cluster.id_in(*it)));
+        others.retain(|it| *it != hung && !is_out(self.cluster, *it));
+
+        let disk = self.cluster.disk_in(bay);
+        disk.hang(Some(self.random.pick(&[IoKind::Other, IoKind::Read])));
+        let rebuilt = self.transfer_until_rebuilt(hung).await;
+        let report = Checker::new(self.cluster).report().await;
+        disk.hang(None);
+        rebuilt?;
+
+        let findings = format!("{:?}", report?.findings);
+        if !findings.contains(&short_id(hung)) {
+            return Err(format!("the report does not name disk {hung}: {findings}"));
+        }
+        match others.iter().find(|it| is_out(self.cluster, **it)) {
+            Some(other) => Err(format!("disk {other} is out too")),
+            None => Ok(()),
+        }
     }
 
-    async fn transfer_until_rebuilt(&self, node: NodeId) -> Result<(), String> {
-        // A minute to notice, and some seconds to copy. But compaction still writes to a simulated disk that hangs, and until it
-        // has ended, the watchdog sees progress.
-        let deadline = Instant::now() + Duration::from_secs(300);
-        for key in (0..4).cycle().take_while(|_| self.holds_replicas(node)) {
+    async fn transfer_until_rebuilt(&self, disk: DiskId) -> Result<(), String> {
+        // A minute to notice, and some seconds to copy.
+        let deadline = Instant::now() + Duration::from_secs(120);
+        for key in (0..4).cycle().take_while(|_| self.holds_replicas(disk)) {
             if Instant::now() > deadline {
-                return Err(format!("the disk of {} is not rebuilt", short(node)));
+                return Err(format!("disk {disk} is not rebuilt"));
             }
             self.transfer(key, self.chunks(2)).await?;
             sleep(Duration::from_secs(1)).await;
@@ -132,8 +151,11 @@ impl<'a> Incident<'a> {
         Ok(())
     }
 
-    fn holds_replicas(&self, node: NodeId) -> bool {
-        (0..self.settings.partitions).any(|partition| self.holders(partition).contains(&node))
+    fn holds_replicas(&self, disk: DiskId) -> bool {
+        let layout = self.cluster.layout();
+        let rules =
+            (0..self.settings.partitions).filter_map(|it| layout.as_ref()?.rule(PartitionId(it)));
+        rules.flat_map(|it| it.members()).any(|it| it.disk == disk)
     }
 
     fn holders(&self, partition: u32) -> Vec<NodeId> {

@@ -1,6 +1,6 @@
 //! A machine's `--index-dir`, and indexes that are lost, stale or another disk's.
 //!
-//! The folder's files lie on the machine's one platter, under a prefix. So they share its faults, and its images have them.
+//! The folder's files lie on their disk's platter, under a prefix. So they share its faults, and its images have them.
 
 use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_engine::disk::{Disk, DiskFile};
@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 const PREFIX: &str = "index-dir.";
 /// On the disk, and in the folder.
-const INDEXES: [&str; 2] = ["index.redb", "index-dir.index.redb"];
+pub(super) const INDEXES: [&str; 2] = ["index.redb", "index-dir.index.redb"];
 
 #[derive(Debug)]
 pub(super) struct IndexFolder(pub(super) Arc<dyn Disk>);

@@ -46,6 +46,7 @@ pub fn flags_of(bias: &Bias) -> Vec<String> {
             .map(|it| ("--only-faults", list(it))),
     );
     flags.extend(bias.level.map(|it| ("--level", it.to_string())));
+    flags.extend(bias.disks.map(|it| ("--disks", it.to_string())));
     if !bias.without.is_empty() {
         flags.push(("--without", list(&bias.without)));
     }

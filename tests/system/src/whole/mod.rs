@@ -26,6 +26,7 @@
 //! - [`stores`]: the other stores, for tiers, replication and imports;
 //! - [`joins`]: who joins meanwhile;
 //! - [`fault`], [`faults`]: what goes wrong meanwhile; `damage`: what takes away synced bytes, and whose;
+//! - `ageing`: the disk faults that seeds take turns in; `scattered`: a little damage on several disks at once;
 //! - [`relocation`]: new addresses, and lost system disks; [`restore`]: backups of all machines;
 //! - [`operator`]: what people do about it; `upgrade`: how they raise the feature level;
 //! - [`mutation`]: lies that the checkers must see;
@@ -36,6 +37,7 @@
 //! - [`many`]: many seeds, each in a process of its own; [`pairs`]: what has met in them; [`shrink`]: what a failing one needs.
 
 pub mod admin;
+mod ageing;
 mod ballast;
 pub mod calm;
 pub mod clock;
@@ -76,6 +78,7 @@ pub mod restore;
 mod rewrites;
 pub mod run;
 pub mod salvage;
+mod scattered;
 pub mod settings;
 pub mod shrink;
 mod snapshots;

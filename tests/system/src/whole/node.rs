@@ -8,7 +8,7 @@ mod disks;
 pub use disks::disk_name;
 
 use super::clock::SimulatedClock;
-use super::disk::{MachineDisk, drive};
+use super::disk::{MachineDisk, drive, hold_up};
 use super::limits::Limits;
 use super::network::{Life, Network, short};
 use super::relocation::Joining;
@@ -116,8 +116,6 @@ pub struct Machine {
     pub clock: SimulatedClock,
     /// Whether a fault has ever set its clock wrong by more than half a second.
     pub has_clock_jumped: bool,
-    /// Whether a fault has ever made its disk rot, or fail a sync.
-    pub may_have_lost_bytes: bool,
     /// The process, while there is one.
     pub running: Option<Running>,
     /// Where it listens.
@@ -223,7 +221,6 @@ impl Machine {
             address: address(NodeId::from_u128(u128::from(number))),
             peers: Vec::new(),
             has_clock_jumped: false,
-            may_have_lost_bytes: false,
             has_index_dir: false,
             moved_from: None,
             refusal: Arc::default(),
@@ -283,6 +280,7 @@ impl Machine {
         for (slot, disk) in self.disks().enumerate() {
             if let Some(engine) = self.engine_of(open.node(), slot) {
                 let life = process.life.clone();
+                process.spawn(hold_up(engine.clone(), disk.clone()));
                 process.spawn(drive(engine, disk.clone(), life, Arc::clone(&syncs)));
             }
         }
@@ -367,7 +365,7 @@ impl Machine {
             admission,
             recoverer,
         });
-        self.is_damaged = false;
+        self.is_damaged &= self.check_disks_open().is_err();
         Ok(())
     }
 

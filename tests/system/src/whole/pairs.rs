@@ -34,7 +34,7 @@ impl PairCoverage {
     /// Counts a seed.
     pub fn add(&mut self, report: &Report) {
         let features = report.features.iter().copied().map(Partner::Feature);
-        for partner in features.chain(report.faults.keys().copied().map(Partner::Fault)) {
+        for partner in features.chain(report.happened().map(Partner::Fault)) {
             for feature in &report.features {
                 *self.0.entry((partner, *feature)).or_default() += 1;
             }
@@ -84,7 +84,7 @@ mod tests {
         let mut coverage = PairCoverage::default();
         coverage.add(&Report {
             features: [Feature::Versions, Feature::Tiers].into(),
-            faults: [(Fault::Rot, 1)].into(),
+            faults: [(Fault::Cut, 1)].into(),
             ..Report::default()
         });
         coverage.add(&Report {
@@ -93,7 +93,7 @@ mod tests {
         });
         let never = coverage.never_met();
         let has_met = |pair: &str| !never.iter().any(|it| it == pair);
-        assert!(has_met("Versions+Tiers") && has_met("Tiers+Rot"));
-        assert!(!has_met("Codes+Tiers") && !has_met("Codes+Rot"));
+        assert!(has_met("Versions+Tiers") && has_met("Tiers+Cut"));
+        assert!(!has_met("Codes+Tiers") && !has_met("Codes+Cut"));
     }
 }

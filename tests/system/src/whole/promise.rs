@@ -32,7 +32,7 @@ promises! {
     // The cluster
     Ends: "nothing panics or hangs",
     Heals: "the cluster heals after the last fault",
-    DisksReopen: "a disk serves again after a power cut or a flipped bit",
+    DisksReopen: "a disk serves again after a power cut, a flipped bit or a bad sector",
     Linearizable: "reads, writes and listings take effect in one order",
     ValidAnswers: "clients get only the answers that S3 allows",
     LevelRises: "the feature level can be raised while clients work",
@@ -44,6 +44,7 @@ promises! {
     NarrowLinkServes: "a narrow link fails no request",
     NoStarvation: "a busy key starves nobody",
     HungDiskIsolated: "a hung disk costs only itself",
+    DamageStaysSmall: "different damage on several disks loses nothing, and needs at most the printed command",
     OutageStaysPartial: "a partial outage stays partial",
     Recovers: "a recovery restores service, and keeps what is left",
     Restores: "a restore brings back whatever was acknowledged before the copies, and stayed unchanged",

@@ -3,8 +3,9 @@
 
 use super::cluster::Cluster;
 use super::exemption::Exemption;
+use super::faults::NOT_STARTED;
 use super::network::short;
-use super::operator::look_after;
+use super::operator::{bring_all_in, look_after};
 use super::pieces;
 use super::promise::Promise;
 use ringfort_ring::id::{DiskId, NodeId, PartitionId};
@@ -36,10 +37,12 @@ pub async fn await_rest(cluster: &Cluster, has_operator: bool) -> Result<(), Str
     };
     let mut why = String::new();
     for _ in 0..within_s {
+        let mut returned = Ok(());
         if has_operator {
             look_after(cluster).await?;
+            returned = bring_all_in(cluster).await;
         }
-        match look(cluster, true).await {
+        match returned.and(look(cluster, true).await) {
             Ok(()) => return Ok(()),
             Err(found) => why = found,
         }
@@ -215,6 +218,9 @@ fn services(
         }
         let running = machine.running.as_ref().filter(|_| machine.is_up());
         let running = running.ok_or_else(|| format!("{name} does not run"))?;
+        machine
+            .check_disks_open()
+            .map_err(|why| format!("a disk of {name} {NOT_STARTED}: {why}"))?;
         let known = running.process.layouts.current();
         if known.is_none_or(|known| known.version != layout.version) {
             return Err(format!("{name} has an older layout"));

@@ -294,6 +294,7 @@ pub async fn check(
     let backups = back_up(cluster, source, &mut writer, &mut random).await?;
     start_from(cluster, &backups, random.chance(500)).await?;
     let wanted = options();
+    let mut interrupted = Vec::new();
     for _ in 0..random.below(3) {
         let (machine, cut_after) = (
             random.index(count),
@@ -305,11 +306,15 @@ pub async fn check(
             tokio::time::timeout(cut_after, recoverer.carry_out(&wanted)),
             sleep(cut_after)
         ));
+        interrupted.push(machine);
         cluster.machines[machine].lock().crash(true);
         cluster.start_nodes()?;
     }
     let recoverer = recoverer(cluster, random.index(count))?;
     insist(async || Ok(recoverer.carry_out(&wanted).await.map(drop)?)).await?;
+    if interrupted.len() > 1 {
+        confirm_moves(cluster, &interrupted).await?;
+    }
     await_service(cluster).await?;
     insist(async || Ok(super::rest::look(cluster, false).await?)).await?;
     writer.check().await?;
@@ -322,6 +327,29 @@ pub async fn check(
         Some(name) => Err(format!("{name:?} differs after a restore from {source:?}").into()),
         None => Ok(await_rest(cluster, true).await?),
     }
+}
+
+/// A recovery confirms a node's new address only until the node restarts. If a majority restarts before the layout has their
+/// addresses, they ask for `--moved-from`.
+async fn confirm_moves(cluster: &Cluster, restarted: &[usize]) -> Outcome {
+    sleep(Duration::from_secs(5)).await;
+    for machine in restarted {
+        let mut machine = cluster.machines[*machine].lock();
+        let advice = machine
+            .running
+            .as_ref()
+            .and_then(|it| it.node.arrival_advice())
+            .unwrap_or_default();
+        if let Some(old) = advice
+            .split('`')
+            .find_map(|it| it.strip_prefix("--moved-from "))
+        {
+            machine.moved_from = Some(old.to_owned());
+            machine.crash(false);
+            machine.start()?;
+        }
+    }
+    Ok(())
 }
 
 async fn back_up(

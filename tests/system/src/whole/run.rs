@@ -73,6 +73,12 @@ pub struct Report {
 }
 
 impl Report {
+    /// The faults that had an effect.
+    pub fn happened(&self) -> impl Iterator<Item = Fault> {
+        let begun = self.faults.keys().copied();
+        begun.filter(|it| !it.can_miss() || self.tally.hits.contains(it))
+    }
+
     /// Counts a check, and records its failure as a broken promise.
     pub(super) fn check(&mut self, promise: Promise, outcome: Result<(), String>) {
         self.check_none(promise, Vec::from_iter(outcome.err()));
@@ -193,7 +199,7 @@ async fn use_it(cluster: &Cluster, settings: &Settings, report: &mut Report) -> 
     if checked.is_ok() {
         checked = parts.check(run, report).await;
     }
-    check_disks_and_answers(run, report);
+    check_answers(&clients, report);
     checked?;
     // After a lie or a broken promise, the disks can be in any state.
     if cluster.lie.is_some() || !report.violations.is_empty() {
@@ -250,22 +256,26 @@ async fn work(run: Run<'_>, parts: &Parts, report: &mut Report) -> Result<(), St
 async fn come_to_rest(run: Run<'_>, report: &mut Report) -> Result<(), String> {
     let has_operator = report.faults.keys().any(|fault| fault.needs_operator());
     await_rest(run.cluster, has_operator).await?;
-    if report.faults.contains_key(&Fault::Rot) {
+    if report.faults.keys().any(|fault| fault.needs_scrub()) {
         await_scrubbed(run.cluster).await?;
+    }
+    if report.faults.contains_key(&Fault::FlippedBit) {
+        report.check_none(Promise::DisksReopen, needlessly_given_up(run.cluster));
     }
     run.cluster.world.trace.begin("incident");
     Box::pin(Incident::new(run.cluster, run.clients, run.settings).run(report)).await
 }
 
-fn check_disks_and_answers(run: Run<'_>, report: &mut Report) {
-    let (cluster, clients) = (run.cluster, run.clients);
+/// The disks that have given up their identities, although they have lost nothing.
+fn needlessly_given_up(cluster: &Cluster) -> Vec<String> {
     let layout = cluster.layout();
+    let harmed = cluster.harmed.lock();
     let disks = layout.iter().flat_map(|layout| &layout.disks);
-    let given_up = disks.filter(|disk| disk.given_up > Epoch(0));
-    let given_up: Vec<_> = given_up.map(|disk| format!("disk {}", disk.id)).collect();
-    if report.faults.contains_key(&Fault::FlippedBit) {
-        report.check_none(Promise::DisksReopen, given_up);
-    }
+    let given_up = disks.filter(|disk| disk.given_up > Epoch(0) && !harmed.contains(&disk.id));
+    given_up.map(|disk| format!("disk {}", disk.id)).collect()
+}
+
+fn check_answers(clients: &clients::cluster::Cluster, report: &mut Report) {
     let was_skewed = report.faults.contains_key(&Fault::ClocksFar);
     let surprises = match was_skewed && Exemption::SkewedRequests.excuses() {
         true => clients.take_surprises_of_wrong_clocks(),
@@ -290,5 +300,5 @@ async fn close(
     if !settings.features.is_empty() {
         closing.quiet_gateways();
     }
-    closing.run(settings.restore, report).await
+    closing.run(settings, report).await
 }

@@ -1,5 +1,6 @@
 //! What a seed decides before anything runs: how large the cluster is, how long it is used, what may go wrong.
 
+use super::ageing;
 use super::exemption::Exemption;
 use super::fault::Fault;
 use super::feature::{self, Feature, Features};
@@ -82,6 +83,8 @@ pub struct Bias {
     pub operations: Option<u32>,
     /// The feature level at the start, unless the theme needs more.
     pub level: Option<Level>,
+    /// Replaces the number of disks in each machine.
+    pub disks: Option<u8>,
     /// The exemptions that are turned off.
     pub without: BTreeSet<Exemption>,
     /// Whether the trace's hash covers the contents of messages, so that two runs can be compared.
@@ -177,6 +180,8 @@ pub struct Settings {
     pub lasts: Duration,
     /// What goes wrong meanwhile, each as often as it is named.
     pub faults: Vec<Fault>,
+    /// Those of the faults that strike once for certain, in this order.
+    pub scheduled: Vec<Fault>,
     /// Between two faults, on average, in milliseconds.
     pub calm_ms: u64,
 }
@@ -230,6 +235,7 @@ impl Settings {
             restore: None,
             lasts: Duration::ZERO,
             faults: Vec::new(),
+            scheduled: Vec::new(),
             calm_ms: 0,
         }
     }
@@ -242,9 +248,14 @@ impl Settings {
         draw_levels(&mut settings, seed, bias);
         settings.limits.is_yielding = Random::new(mix(seed ^ YIELDS)).chance(300);
         if !bias.is_narrowed() {
-            settings.draw_relocations(seed);
             settings.focus = Focus::of(seed);
+            ageing::draw(&mut settings, seed);
+            settings.draw_relocations(seed);
             settings.focus.fit_faults(&mut settings);
+        }
+        settings.disks = bias.disks.unwrap_or(settings.disks);
+        if settings.faults.contains(&Fault::ReturningDisk) {
+            settings.end_at_newest_level();
         }
         let may_add =
             !settings.features.is_empty() && bias.faults.is_empty() && !settings.focus.is_staged();
@@ -253,8 +264,12 @@ impl Settings {
             settings.fit_features(seed, bias);
         }
         draw_length(&mut settings, seed, bias);
+        if !bias.is_narrowed() {
+            ageing::complete(&mut settings);
+        }
         if let Some(only) = &bias.only_faults {
             settings.faults.retain(|fault| only.contains(fault));
+            settings.scheduled.retain(|fault| only.contains(fault));
         }
         settings
     }
@@ -319,13 +334,14 @@ impl Settings {
 
     /// Not beside faults that destroy data: only intact disks vouch for a node. A join also needs a quorum without that node.
     fn draw_relocations(&mut self, seed: u64) {
-        let rules_out = |it: &Fault| it.destroys() || *it == Fault::Resized;
+        let rules_out =
+            |it: &Fault| it.destroys() || matches!(it, Fault::Resized | Fault::ReturningDisk);
         if self.nodes < 3 || self.faults.is_empty() || self.faults.iter().any(rules_out) {
             return;
         }
         let mut random = Random::new(mix(seed ^ RELOCATIONS));
         for fault in [Fault::Moved, Fault::AllMoved, Fault::Reinstalled] {
-            if random.chance(300) {
+            if random.chance(500) {
                 self.faults.extend([fault; 3]);
             }
         }

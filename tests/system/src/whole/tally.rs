@@ -1,6 +1,7 @@
 //! What one seed has checked and excused. A seed runs on one thread, so any checker can reach its tally.
 
 use super::exemption::Exemption;
+use super::fault::Fault;
 use super::promise::Promise;
 use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
@@ -15,6 +16,8 @@ pub struct Tally {
     pub excused: BTreeSet<Exemption>,
     /// The exemptions that were needed, but turned off.
     pub refused: BTreeSet<Exemption>,
+    /// The faults that could have missed, but had an effect.
+    pub hits: BTreeSet<Fault>,
 }
 
 thread_local! {
@@ -34,6 +37,14 @@ pub(super) fn take() -> Tally {
 
 pub(super) fn note_check(promise: Promise) {
     TALLY.with_borrow_mut(|tally| tally.checked.insert(promise));
+}
+
+pub(super) fn note_hit(fault: Fault) {
+    TALLY.with_borrow_mut(|tally| tally.hits.insert(fault));
+}
+
+pub(super) fn has_hit(fault: Fault) -> bool {
+    TALLY.with_borrow(|tally| tally.hits.contains(&fault))
 }
 
 /// Returns whether the exemption is on.

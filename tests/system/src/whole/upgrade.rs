@@ -43,6 +43,11 @@ pub(super) fn draw_levels(settings: &mut Settings, seed: u64, bias: &Bias) {
 }
 
 impl Settings {
+    /// Makes sure that the cluster has the newest level once the clients have stopped.
+    pub(super) fn end_at_newest_level(&mut self) {
+        self.raised_to = (self.level < Level::NEWEST).then_some(Level::NEWEST);
+    }
+
     /// The settings with which the cluster is formed: without what needs an upgrade first.
     #[must_use]
     pub fn before_upgrade(&self) -> Self {
@@ -116,7 +121,7 @@ async fn upgrade(run: Run<'_>, mut stop: watch::Receiver<bool>) -> Result<(), St
 }
 
 /// Asks until the layout has the level. The change is refused while any node is silent.
-async fn raise(
+pub(super) async fn raise(
     cluster: &Cluster,
     level: Level,
     stop: &watch::Receiver<bool>,

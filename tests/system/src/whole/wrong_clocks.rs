@@ -5,6 +5,7 @@ use super::exemption::Exemption;
 use super::fault::Fault;
 use super::part::{Part, Run, Step};
 use super::promise::Promise;
+use super::rest::await_rest;
 use super::run::Report;
 use super::theme::Theme;
 use crate::clients::register::Register;
@@ -47,9 +48,7 @@ async fn await_writes(
     // Far below what clocks were wrong by, and longer than anything else takes that has to come first.
     const WITHIN: Duration = Duration::from_secs(30);
     let mut served = register.write_all(WITHIN).await;
-    let is_damaged = report.faults.keys().any(|fault| fault.destroys());
-    let restarts = !(is_damaged && Exemption::DamagedDiskNotRestarted.excuses());
-    if served.is_ok() && restarts {
+    if served.is_ok() {
         for machine in &cluster.machines {
             let mut machine = machine.lock();
             machine.crash(true);
@@ -60,7 +59,15 @@ async fn await_writes(
     let may_have_one_replica = [Fault::Resized, Fault::Reclassed]
         .iter()
         .any(|fault| report.faults.contains_key(fault));
-    if served.is_ok() && restarts && !(may_have_one_replica && Exemption::SingleReplica.excuses()) {
+    if served.is_ok() && !(may_have_one_replica && Exemption::SingleReplica.excuses()) {
+        // A disk that is empty or out has used up the margin.
+        if report
+            .faults
+            .keys()
+            .any(|it| it.destroys() || *it == Fault::ReturningDisk)
+        {
+            await_rest(cluster, true).await?;
+        }
         cluster.machines[0].lock().crash(false);
         served = register.write_all(WITHIN).await;
         cluster.machines[0].lock().start()?;

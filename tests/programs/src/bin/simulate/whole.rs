@@ -2,10 +2,9 @@
 
 use parking_lot::Mutex;
 use ringfort_ring::level::Level;
-use ringfort_tests::whole::coverage::PromiseCoverage;
+use ringfort_tests::whole::coverage::{FaultCoverage, PromiseCoverage};
 use ringfort_tests::whole::exemption::{Exemption, Ground};
 use ringfort_tests::whole::fault::Fault;
-use ringfort_tests::whole::faults::Happened;
 use ringfort_tests::whole::feature::Feature;
 use ringfort_tests::whole::many::{
     CHILD, NONE, child, cpu_time_of_children, flags_of, kept, run_seed,
@@ -38,6 +37,7 @@ simulate --whole [FLAGS]
   --only-faults A,B    keep only these of the faults that seeds draw
   --fault NAME         replace the faults that seeds draw; can be repeated
   --theme NAME         give every seed this theme
+  --disks N            give each machine this many disks, from 1 to 4
   --level N            start at this feature level, unless the theme needs more; later features follow an upgrade
   --no-exemptions      fail on the product's known faults too
   --without A,B        turn these exemptions off
@@ -45,7 +45,7 @@ simulate --whole [FLAGS]
   --pause-ms N         make clients pause at least this long, which saves CPU time
   --hash-messages      make the hash of a trace cover the contents of messages, as in seeds that run twice
   --mutation NAME      tell one lie that the checks must notice; --mutations tries each
-With --fault, --theme or --mutation, seeds have only the features that --features names.
+With --fault, --theme or --mutation, seeds have only the features that --features names, and one disk in each machine.
 A run of 5 minutes or more that no flag narrows also fails if it has never checked some promise.";
 
 /// The first of every so many seeds runs twice: its trace must be the same. Later in a run, fewer do.
@@ -98,8 +98,8 @@ struct Sums {
     lasted_ms: u64,
     /// In how many seeds a disk had [`MANY_SEGMENTS`].
     with_many_segments: u64,
-    /// In how many seeds each fault happened.
-    faults: Happened,
+    with_several_disks: u64,
+    faults: FaultCoverage,
     asked: Asked,
     themes: BTreeMap<Theme, u64>,
     /// Seeds by their first and last feature level.
@@ -171,6 +171,7 @@ fn parse(words: &[String]) -> Result<Wish, String> {
                 bias.operations = Some(u32::try_from(number(value()?)?).unwrap_or(u32::MAX))
             }
             "--pause-ms" => bias.least_pause_ms = number(value()?)?,
+            "--disks" => bias.disks = Some(parse_disks(value()?)?),
             "--level" => bias.level = Some(parse_level(value()?)?),
             "--without" => bias.without.extend(parse_list(value()?, Exemption::parse)?),
             "--no-exemptions" => {
@@ -225,6 +226,11 @@ fn parse_minutes(text: &str) -> Result<Duration, String> {
     duration.ok_or(format!("{text} is no number of minutes"))
 }
 
+fn parse_disks(text: &str) -> Result<u8, String> {
+    let disks = text.parse().ok().filter(|it| (1..=4).contains(it));
+    disks.ok_or(format!("{text} is no number of disks from 1 to 4"))
+}
+
 fn parse_level(text: &str) -> Result<Level, String> {
     let level = text.parse().ok().map(Level);
     let level = level.filter(|it| (Level(2)..=Level::NEWEST).contains(it));
@@ -268,6 +274,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
             all.promises.add(place + 1, &report);
             let settings = Settings::of(seed, bias);
             *all.themes.entry(settings.theme).or_default() += 1;
+            all.with_several_disks += u64::from(settings.disks > 1);
             let levels = (settings.before_upgrade().level.0, settings.final_level().0);
             *all.levels.entry(levels).or_default() += 1;
             if is_broken {
@@ -339,7 +346,11 @@ fn print_totals(arguments: &Arguments, all: &Sums) {
     }
     println!("operations by kind: {:?}", all.asked);
     println!("number of seeds with each theme: {:?}", all.themes);
-    println!("number of seeds with each fault: {:?}", all.faults);
+    println!("{}", all.faults);
+    println!(
+        "number of seeds with several disks in each machine: {}",
+        all.with_several_disks
+    );
     println!(
         "number of seeds with at least {MANY_SEGMENTS} segments on a disk: {}",
         all.with_many_segments
@@ -468,9 +479,7 @@ impl Sums {
         self.layouts += report.layouts;
         self.lasted_ms += report.lasted_ms;
         self.with_many_segments += u64::from(report.segments >= MANY_SEGMENTS);
-        for fault in report.faults.keys() {
-            *self.faults.entry(*fault).or_default() += 1;
-        }
+        self.faults.add(report);
         for (kind, times) in &report.asked {
             *self.asked.entry(kind.clone()).or_default() += times;
         }

@@ -1,39 +1,56 @@
 //! How each kind of fault begins.
 
-use super::{End, Faults, OLD_MS};
-use crate::whole::damage::Written;
+use super::{End, Faults};
+use crate::whole::cluster::Bay;
 use crate::whole::fault::Fault;
-use crate::whole::index_folder::IndexCopy;
 use crate::whole::mutation::Mutation;
 use crate::whole::network::{Weather, short};
 use crate::whole::settings::DISK_BYTES;
 use ringfort_ring::change::LayoutChange;
-use std::time::Duration;
 
 impl Faults<'_> {
-    pub(super) async fn begin(&mut self) {
+    /// Begins one of the faults that are left to chance.
+    pub(super) async fn begin_any(&mut self) {
         let mut faults = self.settings.faults.clone();
-        faults.retain(|fault| !fault.is_staged());
-        if faults.is_empty() {
-            return;
+        faults.retain(|fault| !fault.strikes_at_rest());
+        for scheduled in &self.settings.scheduled {
+            if let Some(at) = faults.iter().rposition(|it| it == scheduled) {
+                faults.remove(at);
+            }
         }
-        let fault = self.random.pick(&faults);
+        if !faults.is_empty() {
+            let fault = self.random.pick(&faults);
+            self.begin(fault).await;
+        }
+    }
+
+    async fn choose_bay(&mut self, fault: Fault) -> Bay {
+        let wished = Bay {
+            machine: self.random.index(self.cluster.machines.len()),
+            slot: self.disk_random.index(self.settings.disks.into()),
+        };
+        match fault.destroys() {
+            true => self.damage.victim(self.cluster, wished).await,
+            false => wished,
+        }
+    }
+
+    pub(super) async fn begin(&mut self, fault: Fault) {
         if matches!(fault, Fault::Moved | Fault::AllMoved | Fault::Reinstalled)
             && !self.cluster.has_settled()
         {
             return;
         }
-        let mut machine = self.random.index(self.cluster.machines.len());
-        if fault.destroys() {
-            machine = self.damage.victim(self.cluster, machine).await;
-            self.cluster.machines[machine].lock().may_have_lost_bytes |= fault != Fault::EmptyDisk;
-        }
+        let bay = self.choose_bay(fault).await;
+        let machine = bay.machine;
         let short_ms = self.random.between(20, 1_500);
         let long_ms = self.random.between(200, 9_000);
         let node = self.cluster.machines[machine].lock().id;
         let number = self.count.to_be_bytes();
         let trace = &self.cluster.world.trace;
-        trace.note("fault", &[&number], || format!("{fault:?} {}", short(node)));
+        trace.note("fault", &[&number], || {
+            format!("{fault:?} {} slot {}", short(node), bay.slot)
+        });
         *self.happened.entry(fault).or_default() += 1;
         // Not in the moment in which they forget: there would be nothing to be forgotten.
         if self.cluster.lie == Some(Mutation::DisksThatForget) && fault != Fault::Blackout {
@@ -72,15 +89,6 @@ impl Faults<'_> {
                 let wait_ms = self.random.pick(&[short_ms, long_ms]);
                 self.later(wait_ms, End::Start(machine));
             }
-            Fault::TornWrite => {
-                let after = self.random.between(1, 12);
-                self.cluster.machines[machine]
-                    .lock()
-                    .disk
-                    .platter
-                    .crash_after(after);
-                self.later(short_ms, End::Torn(machine));
-            }
             Fault::Blackout => {
                 // Some outlast the gateways' retries, which leaves writes in doubt.
                 let down_ms = if long_ms > 6_500 { long_ms } else { short_ms };
@@ -115,54 +123,6 @@ impl Faults<'_> {
                 self.cluster.gateways.0[gateway].lock().crash();
                 self.later(short_ms, End::Gateway(gateway));
             }
-            Fault::SlowDisk | Fault::FullDisk | Fault::FullAndSlow => {
-                let disk = self.cluster.machines[machine].lock().disk.clone();
-                if fault != Fault::FullDisk {
-                    disk.set_sync_max_ms(Some(self.random.pick(&[30, 150, 800])));
-                }
-                if fault != Fault::SlowDisk {
-                    let capacity = disk.platter.used_bytes() + 100_000;
-                    disk.platter.set_capacity(Some(capacity));
-                }
-                self.later(long_ms, End::Disk(machine));
-            }
-            Fault::AllDisksFull => {
-                for machine in 0..self.cluster.machines.len() {
-                    let platter = self.cluster.machines[machine].lock().disk.platter.clone();
-                    platter.set_capacity(Some(platter.used_bytes() + self.settings.reserve_bytes));
-                    self.later(2 * short_ms, End::Disk(machine));
-                }
-            }
-            Fault::HungDisk => {
-                self.cluster.machines[machine].lock().disk.set_hung(true);
-                self.later(long_ms, End::Disk(machine));
-            }
-            Fault::FailedCheckpoint => {
-                let is_copied = self.random.chance(500);
-                let wait = Duration::from_millis(self.random.between(0, 100));
-                let mut there = self.cluster.machines[machine].lock();
-                there.fail_index_write(is_copied, wait);
-            }
-            Fault::WrongIndex => {
-                let machines = &self.cluster.machines;
-                let copy_of = |at: usize| IndexCopy::of(&machines[at].lock().disk.platter);
-                let index = match self.random.below(4) {
-                    0 => IndexCopy::default(),
-                    1 => copy_of((machine + 1) % machines.len()),
-                    _ => copy_of(machine),
-                };
-                if !machines[machine].lock().has_index_dir && self.random.chance(700) {
-                    machines[machine].lock().has_index_dir = true;
-                    self.crash(machine, false);
-                    self.later(20, End::Start(machine));
-                }
-                self.later(long_ms, End::Index(machine, index));
-            }
-            Fault::TornRebuild => {
-                self.cluster.machines[machine].lock().doubt_index();
-                self.crash(machine, false);
-                self.later(short_ms, End::TornStart(machine));
-            }
             Fault::ClockWithin | Fault::ClockBeyond => {
                 let most_ms = if fault == Fault::ClockWithin {
                     240
@@ -189,28 +149,31 @@ impl Faults<'_> {
                 let gateways = (self.cluster.machines.len()..self.clocks()).collect();
                 self.set_far_off(gateways, error_ms, short_ms / 2);
             }
+            Fault::TornWrite => self.tear_write(bay, short_ms),
+            Fault::SlowDisk | Fault::FullDisk | Fault::FullAndSlow => {
+                self.strain(bay, fault, long_ms)
+            }
+            Fault::AllDisksFull => self.fill_all(2 * short_ms),
+            Fault::HungDisk => self.hang(bay, long_ms),
+            Fault::FailedCheckpoint => self.fail_checkpoint(bay),
+            Fault::WrongIndex => self.mix_up_index(bay, long_ms),
+            Fault::TornRebuild => {
+                self.cluster.machines[machine].lock().doubt_index();
+                self.crash(machine, false);
+                self.later(short_ms, End::TornStart(bay));
+            }
             Fault::FlippedBit => {
                 self.crash(machine, false);
-                self.damage_small_file(machine);
-                self.later(short_ms, End::Restarts(machine));
+                self.damage_small_file(bay);
+                self.later(short_ms, End::Restarts(bay));
             }
-            Fault::Rot => {
-                self.damage.rots();
-                let written = Written::on(&self.cluster.machines[machine].lock().disk.platter);
-                self.later(OLD_MS, End::Rot(written));
-            }
-            Fault::FailedSync => {
-                self.damage.fails();
-                let files = self.random.pick(&["", "segment-", "index", "anchor"]);
-                let machine_there = self.cluster.machines[machine].lock();
-                machine_there.disk.platter.fail_syncs(files);
-                drop(machine_there);
-                self.later(long_ms, End::Failed(machine));
-            }
+            Fault::Rot | Fault::BadSector => self.begin_decay(bay, fault),
+            Fault::FailedSync => self.fail_syncs(bay, long_ms),
             Fault::EmptyDisk => {
-                self.exchange_disk(machine);
+                self.exchange_disk(bay);
                 self.later(short_ms, End::Start(machine));
             }
+            Fault::ReturningDisk => self.pull_cable(bay, long_ms / 2),
             Fault::Reweighed => {
                 let permille = self.random.pick(&[0, 0, 250, 600, 3_000]);
                 self.weigh(machine, DISK_BYTES / 1_000 * permille);
@@ -237,7 +200,8 @@ impl Faults<'_> {
             | Fault::StoppedNode
             | Fault::ThinMargin
             | Fault::Drain
-            | Fault::Reshaped => unreachable!("`health` stages these"),
+            | Fault::Reshaped
+            | Fault::ScatteredDamage => unreachable!("these strike a cluster at rest"),
             Fault::Reclassed => self.redefine_class(node),
             Fault::Recoded => {
                 let code = self

@@ -246,19 +246,6 @@ impl<'a> Checker<'a> {
             }
         }
     }
-
-    /// Restarts the gateways, and the nodes if that is asked for. A disk that an earlier fault has damaged may not start again.
-    pub fn restart_everything(&self, with_nodes: bool) -> Result<(), String> {
-        if with_nodes {
-            return self.cluster.restart_with_clocks(0);
-        }
-        for gateway in &self.cluster.gateways.0 {
-            let mut gateway = gateway.lock();
-            gateway.crash();
-            gateway.start();
-        }
-        Ok(())
-    }
 }
 
 /// Whether the report of a store without any fault has a problem that it should not have.

@@ -1,6 +1,6 @@
 //! The truth about chunks: which running machine holds which piece, and how many of them can fail.
 
-use crate::whole::cluster::Cluster;
+use crate::whole::cluster::{Bay, Cluster};
 use ringfort_engine::Engine;
 use ringfort_ring::code::Code;
 use ringfort_ring::piece::{Piece, PieceId, chunk_of};
@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 /// More than any run stores.
 const CHUNKS_MAX: usize = 100_000;
 
-/// A replica, fragment or whole copy on a machine.
+/// A replica, fragment or whole copy on a disk.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Held {
-    pub(super) machine: usize,
+    pub(super) bay: Bay,
     pub(super) id: ChunkId,
 }
 
@@ -27,20 +27,26 @@ impl Held {
     }
 }
 
-/// The engine of a machine that runs.
-pub(super) fn engine(cluster: &Cluster, machine: usize) -> Option<Engine> {
+/// The engines of a machine, if it runs.
+pub(super) fn engines(cluster: &Cluster, machine: usize) -> Vec<Engine> {
     let machine = cluster.machines[machine].lock();
-    machine.running.as_ref()?.node.engines().pop()
+    machine
+        .running
+        .iter()
+        .flat_map(|it| it.node.engines())
+        .collect()
 }
 
 /// The pieces of every chunk, under the id that manifests name.
 pub(super) fn by_chunk(cluster: &Cluster) -> BTreeMap<ChunkId, Vec<Held>> {
     let mut chunks = BTreeMap::<_, Vec<_>>::new();
-    for machine in 0..cluster.machines.len() {
-        let ids = engine(cluster, machine).and_then(|it| it.scan_chunks(None, CHUNKS_MAX).ok());
+    for bay in cluster.bays() {
+        let ids = cluster
+            .engine_in(bay)
+            .and_then(|it| it.scan_chunks(None, CHUNKS_MAX).ok());
         for (id, _) in ids.unwrap_or_default() {
             let pieces = chunks.entry(ChunkId(chunk_of(id.0))).or_default();
-            pieces.push(Held { machine, id });
+            pieces.push(Held { bay, id });
         }
     }
     chunks
@@ -50,8 +56,8 @@ pub(super) fn by_chunk(cluster: &Cluster) -> BTreeMap<ChunkId, Vec<Held>> {
 pub(super) async fn copied(cluster: &Cluster) -> BTreeSet<ChunkId> {
     let mut by_digest = BTreeMap::<_, BTreeSet<_>>::new();
     for (chunk, pieces) in by_chunk(cluster) {
-        for Held { machine, id } in pieces {
-            if let Some(engine) = engine(cluster, machine)
+        for Held { bay, id } in pieces {
+            if let Some(engine) = cluster.engine_in(bay)
                 && let Ok(Some(facts)) = engine.chunk_facts(id).await
             {
                 by_digest.entry(facts.digest).or_default().insert(chunk);
@@ -65,12 +71,12 @@ pub(super) async fn copied(cluster: &Cluster) -> BTreeSet<ChunkId> {
 /// The fewest machines without which the chunk cannot be read. Empty: it is lost already.
 pub(super) fn fatal_set(pieces: &[Held], code: Option<Code>) -> BTreeSet<usize> {
     let copies = pieces.iter().filter(|it| it.fragment().is_none());
-    let mut fatal: BTreeSet<_> = copies.map(|it| it.machine).collect();
+    let mut fatal: BTreeSet<_> = copies.map(|it| it.bay.machine).collect();
     loop {
         let mut left = BTreeMap::<_, Vec<_>>::new();
-        for piece in pieces.iter().filter(|it| !fatal.contains(&it.machine)) {
+        for piece in pieces.iter().filter(|it| !fatal.contains(&it.bay.machine)) {
             let holders = left.entry(piece.fragment()).or_default();
-            holders.push(piece.machine);
+            holders.push(piece.bay.machine);
         }
         if left.len() < code.map_or(1, Code::k) {
             return fatal;

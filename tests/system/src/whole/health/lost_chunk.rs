@@ -2,7 +2,7 @@
 //! accepted.
 
 use super::census::{self, Counted, VersionName};
-use super::holdings::{self, Held, engine, fatal_set};
+use super::holdings::{self, Held, fatal_set};
 use super::periods::{CLEARS_WITHIN, LOSS_SHOWS_WITHIN, READ_SHOWS_WITHIN};
 use super::stage::Stage;
 use crate::whole::cluster::Cluster;
@@ -47,11 +47,11 @@ struct Saved {
 
 impl Saved {
     fn is_on_member(&self, cluster: &Cluster) -> bool {
-        let node = cluster.machines[self.held.machine].lock().id;
+        let disk = cluster.id_in(self.held.bay);
         cluster.layout().is_some_and(|layout| {
             let rule = layout.rule(self.facts.partition);
             let mut members = rule.iter().flat_map(QuorumRule::members);
-            members.any(|it| layout.node_of(it.disk).is_some_and(|it| it.id == node))
+            members.any(|it| Some(it.disk) == disk)
         })
     }
 }
@@ -135,14 +135,14 @@ impl Stage<'_> {
         // Nothing waits from here on, or a repair could get in between.
         let mut deletions = Vec::new();
         for (number, piece) in saved.iter().enumerate() {
-            let Held { machine, id } = piece.held;
+            let Held { bay, id } = piece.held;
             if harm == RotAndNewDisk && number == 0 {
-                let mut machine = cluster.machines[machine].lock();
+                let mut machine = cluster.machines[bay.machine].lock();
                 machine.crash(true);
-                machine.exchange_disk();
+                machine.exchange_disk_at(bay.slot);
                 machine.start()?;
             } else if harm == AllVanish || harm == Mixed && number > 0 {
-                let engine = engine(cluster, machine);
+                let engine = cluster.engine_in(bay);
                 deletions.extend(engine.map(|it| it.submit(Mutation::DeleteChunk { id })));
             } else {
                 rot(cluster, piece);
@@ -199,7 +199,7 @@ impl Stage<'_> {
 }
 
 async fn save(cluster: &Cluster, held: Held) -> Result<Saved, String> {
-    let engine = engine(cluster, held.machine).ok_or("a node does not run")?;
+    let engine = cluster.engine_in(held.bay).ok_or("a node does not run")?;
     // A start reads the log since the checkpoint, and would give up a disk with rot in that.
     engine.checkpoint().await.map_err(in_words)?;
     let facts = engine.chunk_facts(held.id).await.map_err(in_words)?;
@@ -211,8 +211,8 @@ async fn save(cluster: &Cluster, held: Held) -> Result<Saved, String> {
 
 /// Flips a bit in every copy of the piece's bytes on its disk. Chunks are sealed, so only a copy has the same.
 fn rot(cluster: &Cluster, piece: &Saved) {
-    let machine = cluster.machines[piece.held.machine].lock();
-    let (platter, data) = (&machine.disk.platter, &piece.data[..]);
+    let platter = cluster.disk_in(piece.held.bay).platter;
+    let data = &piece.data[..];
     let disk = Engine::id_in(&platter.copy_of_synced());
     let names = platter.list().unwrap_or_default();
     for name in names.iter().filter(|it| it.starts_with("segment-")) {
@@ -228,9 +228,9 @@ fn rot(cluster: &Cluster, piece: &Saved) {
 
 /// Hands a piece to the members of its partition, as a disk does that has returned. Only those that should have it take it.
 async fn store(cluster: &Cluster, piece: &Saved) -> Result<(), String> {
-    let (Held { machine, id }, facts) = (piece.held, &piece.facts);
+    let (Held { bay, id }, facts) = (piece.held, &piece.facts);
     // A node that has not met the rot yet would keep its own copy.
-    if let Some(engine) = engine(cluster, machine) {
+    if let Some(engine) = cluster.engine_in(bay) {
         let deleted = engine.submit(Mutation::DeleteChunk { id }).await;
         deleted.map_err(in_words)?;
     }

@@ -56,9 +56,9 @@ impl Stage<'_> {
         let full = self.any_machine();
         self.fill_disk(full, 47);
         // An idle engine would not notice until after the writes.
-        let engine = holdings::engine(self.run.cluster, full).ok_or("a node does not run")?;
-        engine.probe(false).await.map_err(|it| it.to_string())?;
-        drop(engine);
+        for engine in holdings::engines(self.run.cluster, full) {
+            engine.probe(false).await.map_err(|it| it.to_string())?;
+        }
         // The small ones lie in their rows, which a later read has to repair.
         for bytes in [1_500, 4_000, 4_000, 9_500, 800, 800, 800, 800] {
             // Writes that need the full disk are refused, which breaks no promise.

@@ -108,8 +108,7 @@ impl Health {
         if run.settings.ending == Ending::Closing {
             return Ok(());
         }
-        let is_damaged = report.faults.keys().any(|fault| fault.destroys());
-        let mut stage = Stage::new(run, self, is_damaged);
+        let mut stage = Stage::new(run, self);
         keep_rules_of(run, &[]).await?;
         report.check(Promise::ReportClears, stage.await_green().await);
         if report.violations.is_empty() {
@@ -163,7 +162,7 @@ impl Part for Health {
 
 /// Whether anything goes wrong while clients work.
 fn has_faults(settings: &Settings) -> bool {
-    settings.faults.iter().any(|it| !it.is_staged())
+    settings.faults.iter().any(|it| !it.strikes_at_rest())
 }
 
 /// Judges a report from the time in which clients work. Only another store loses anything then.

@@ -1,7 +1,7 @@
 //! Changes of the layout that an operator asks for. They raise no alarm, and waiting for one succeeds only once it is done.
 
 use super::checker::{POLL_EVERY, has_false_alarm};
-use super::holdings::engine;
+use super::holdings::engines;
 use super::periods::CLEARS_WITHIN;
 use super::stage::Stage;
 use crate::whole::exemption::Exemption;
@@ -51,8 +51,10 @@ impl Stage<'_> {
             let layout = self.run.cluster.layout();
             let is_member = layout.is_some_and(|it| it.is_holder(node));
             if verdict == MoveVerdict::Done {
-                let stats = engine(self.run.cluster, drained).map(|it| it.stats());
-                let held = stats.map_or(0, |it| it.rows + it.chunks);
+                let stats = engines(self.run.cluster, drained)
+                    .into_iter()
+                    .map(|it| it.stats());
+                let held: u64 = stats.map(|it| it.rows + it.chunks).sum();
                 return match is_member || held > 0 {
                     true => Err(format!("{} still holds {held} records", short(node))),
                     false => Ok(()),
@@ -76,7 +78,7 @@ impl Stage<'_> {
     pub(super) async fn reshape(&mut self) -> Result<(), String> {
         let way = self.random.index(3);
         if way != 0 {
-            let disk = engine(self.run.cluster, self.any_machine());
+            let disk = engines(self.run.cluster, self.any_machine()).pop();
             let disk = disk.ok_or("a node does not run")?.disk_id().to_string();
             let bytes = DISK_BYTES / 4 * self.random.pick(&[1, 12]);
             self.change(&[WantedChange::Weight { disk, bytes }]).await?;

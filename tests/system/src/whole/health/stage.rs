@@ -14,7 +14,6 @@ use crate::whole::part::Run;
 use crate::whole::promise::Promise;
 use crate::whole::rest::await_rest;
 use crate::whole::run::Report;
-use crate::whole::settings::DISK_BYTES;
 use http::Method;
 use ringfort_admin_api::claim::{ClaimKind, ClaimState};
 use ringfort_admin_api::health::Diagnosis;
@@ -32,20 +31,17 @@ pub(super) struct Stage<'a> {
     pub(super) checker: Checker<'a>,
     pub(super) random: Random,
     pub(super) health: &'a Health,
-    /// Whether a disk may have damage with which it does not start again.
-    pub(super) is_damaged: bool,
     client: Client,
     written: u64,
 }
 
 impl<'a> Stage<'a> {
-    pub(super) fn new(run: Run<'a>, health: &'a Health, is_damaged: bool) -> Self {
+    pub(super) fn new(run: Run<'a>, health: &'a Health) -> Self {
         Self {
             run,
             checker: Checker::new(run.cluster),
             random: Random::new(mix(run.cluster.world.seed ^ 0x7472_7574)),
             health,
-            is_damaged,
             client: Client::new(run.clients, PATIENCE),
             written: 0,
         }
@@ -82,24 +78,10 @@ impl<'a> Stage<'a> {
     async fn mend(&self) -> Result<(), String> {
         let cluster = self.run.cluster;
         for machine in &cluster.machines {
-            let mut machine = machine.lock();
-            machine.disk.platter.set_capacity(Some(DISK_BYTES));
-            if machine.running.is_none()
-                && let Err(why) = machine.start()
-            {
-                if !self.may_not_reopen() {
-                    return Err(why);
-                }
-                machine.crash(false);
-                machine.exchange_disk();
-                machine.start()?;
-            }
+            machine.lock().make_room();
         }
+        cluster.start_nodes()?;
         await_rest(cluster, true).await
-    }
-
-    fn may_not_reopen(&self) -> bool {
-        self.is_damaged && Exemption::DamagedDiskNotRestarted.excuses()
     }
 
     pub(super) async fn await_green(&self) -> Result<(), String> {
@@ -121,7 +103,7 @@ impl<'a> Stage<'a> {
         };
         let before = records(&self.checker).await?;
         self.note("restarts everything");
-        self.checker.restart_everything(!self.may_not_reopen())?;
+        self.run.cluster.restart_with_clocks(0)?;
         let deadline = Instant::now() + RESTARTS_WITHIN;
         loop {
             let report = self.checker.report().await?;
@@ -216,17 +198,11 @@ impl<'a> Stage<'a> {
         changed.is_ok()
     }
 
-    /// Leaves a disk so many percent of its reserve. Below half, it takes no repairs either.
+    /// Leaves a machine's disks so many percent of their reserve. Below half, they take no repairs either.
     pub(super) fn fill_disk(&self, machine: usize, percent: u64) {
         self.note(&format!("fills the disk of machine {machine}"));
-        let platter = self.run.cluster.machines[machine]
-            .lock()
-            .disk
-            .platter
-            .clone();
-        platter.set_capacity(Some(
-            platter.used_bytes() + self.run.settings.reserve_bytes * percent / 100,
-        ));
+        let bytes = self.run.settings.reserve_bytes * percent / 100;
+        self.run.cluster.machines[machine].lock().leave_free(bytes);
     }
 
     pub(super) fn stop(&self, machine: usize) {

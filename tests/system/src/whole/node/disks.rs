@@ -1,6 +1,6 @@
 //! The disks of a machine, and what happens to them. Each sits in a *slot*, which is its place in the node's `--disk` flags.
 
-use super::{Machine, folder_of};
+use super::Machine;
 use crate::random::{Random, mix};
 use crate::whole::disk::MachineDisk;
 use crate::whole::index_folder::IndexFolder;
@@ -9,6 +9,7 @@ use ringfort_engine::Engine;
 use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_storage_node::node::{Node, OpenDisk};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -71,6 +72,16 @@ impl Machine {
         engines.find(|it| it.disk_id() == id)
     }
 
+    /// Fails if the node runs without one of its disks, and says why.
+    pub(crate) fn check_disks_open(&self) -> Result<(), String> {
+        let lacking = self
+            .running
+            .iter()
+            .filter(|it| it.node.failed_folders() > 0);
+        let status = lacking.flat_map(|it| it.node.disk_statuses()).last();
+        status.and_then(|it| it.writes_closed).map_or(Ok(()), Err)
+    }
+
     pub(super) fn disk_folders(&self) -> Vec<PathBuf> {
         Vec::from_iter((0..self.slots()).map(|it| self.folder().join(disk_name(it))))
     }
@@ -119,51 +130,39 @@ impl Machine {
         }
     }
 
-    /// Damages one copy of a dead node's small files, or one slot of its disk's anchor, and says which: a bit flips, or all of it
-    /// turns to zeros. Nothing more is damaged before the node has started, which makes the copy whole again.
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "the folder is the simulation's own"
-    )]
-    pub fn damage_small_file(&mut self, random: &mut Random) -> Option<String> {
-        /// Each is there twice.
-        const FILES: [&str; 4] = ["layout", "control", "horizons", "disk/boot"];
-        const SLOT_BYTES: usize = 80;
+    /// Damages one copy of a small file of a dead node or of its disk in `slot`, and says which: a bit flips, or all of it turns to
+    /// zeros. Nothing more is damaged before the node has started, which makes the copy whole again.
+    pub fn damage_small_file(&mut self, slot: usize, random: &mut Random) -> Option<String> {
+        const WHOLE: Range<usize> = 0..usize::MAX;
         if self.is_damaged {
             return None;
         }
-        let number = random.index(2 * FILES.len() + 4);
-        let Some(file) = FILES.get(number / 2) else {
-            let slot = number % 2 * 4_096;
-            let anchor = self.disk.platter.bytes("anchor")?;
-            let before = anchor.get(slot..slot + SLOT_BYTES)?;
-            let mut after = before.to_vec();
-            let how = spoil(&mut after, random);
-            for ((at, before), after) in (slot as u64..).zip(before).zip(after) {
-                for bit in (0..8).filter(|bit| (before ^ after) >> bit & 1 == 1) {
-                    self.is_damaged |= self.disk.platter.flip_bit("anchor", at, bit);
-                }
+        let platter = &self.disk_at(slot).platter;
+        let damaged = match random.below(8) {
+            0..3 => {
+                let start = random.pick(&[0, 4_096]);
+                spoil_on_disk(platter, "anchor", start..start + 80, random)
             }
-            return Some(format!("anchor {slot}: {how}"));
+            3 => {
+                let name = random.pick(&["inventory", "inventory.copy", "scrub"]);
+                spoil_on_disk(platter, name, WHOLE, random)
+            }
+            _ => {
+                let boot = format!("{}/boot", disk_name(slot));
+                let file = random.pick(&["layout", "control", "horizons", &boot]);
+                let name = format!("{file}{}", random.pick(&["", ".new"]));
+                spoil_in_folder(&self.folder(), &name, random)
+            }
         };
-        let copy = if number.is_multiple_of(2) { "" } else { ".new" };
-        let folder = folder_of(&self.world, self.id, self.starts);
-        let path = folder.join(format!("{file}{copy}"));
-        // Absent: the node has never written it.
-        let mut bytes = std::fs::read(&path).ok()?;
-        let how = spoil(&mut bytes, random);
-        std::fs::write(&path, bytes).expect("the folder of the simulation can be written");
-        self.is_damaged = true;
-        Some(format!("{file}{copy}: {how}"))
+        self.is_damaged = damaged.is_some();
+        damaged
     }
 
     /// After `wait`, a write to the index fails, in a checkpoint. With `is_copied`, the index is being copied meanwhile.
-    pub fn fail_index_write(&mut self, is_copied: bool, wait: Duration) {
-        let Some(running) = &mut self.running else {
-            return;
-        };
-        for engine in running.node.engines() {
-            let (platter, trace) = (self.disk.platter.clone(), self.world.trace.clone());
+    pub fn fail_index_write(&mut self, slot: usize, is_copied: bool, wait: Duration) {
+        let platter = self.disk_at(slot).platter.clone();
+        let trace = self.world.trace.clone();
+        if let Some((engine, running)) = self.engine_at(slot).zip(self.running.as_mut()) {
             running.process.spawn(async move {
                 let copy = async {
                     match is_copied {
@@ -217,6 +216,38 @@ impl Machine {
         let own = mix((slot as u64) << 48 | u64::from(self.id.0[15]) << 32 | self.starts);
         empty_disk(mix(self.world.seed ^ own ^ 1))
     }
+}
+
+/// Returns `None` if the file lacks these bytes, or they stay the same.
+fn spoil_on_disk(
+    platter: &SimulatedDisk,
+    name: &str,
+    range: Range<usize>,
+    random: &mut Random,
+) -> Option<String> {
+    let bytes = platter.bytes(name)?;
+    let before = bytes.get(range.start..range.end.min(bytes.len()))?;
+    let mut after = before.to_vec();
+    let how = spoil(&mut after, random);
+    for ((at, before), after) in (range.start as u64..).zip(before).zip(&after) {
+        for bit in (0..8).filter(|bit| (before ^ after) >> bit & 1 == 1) {
+            platter.flip_bit(name, at, bit);
+        }
+    }
+    (before != after).then(|| format!("{name} from {}: {how}", range.start))
+}
+
+/// Returns `None` if the node has never written the file.
+#[allow(
+    clippy::disallowed_methods,
+    reason = "the folder is the simulation's own"
+)]
+fn spoil_in_folder(folder: &Path, name: &str, random: &mut Random) -> Option<String> {
+    let path = folder.join(name);
+    let mut bytes = std::fs::read(&path).ok()?;
+    let how = spoil(&mut bytes, random);
+    std::fs::write(&path, bytes).expect("the folder of the simulation can be written");
+    Some(format!("{name}: {how}"))
 }
 
 /// Flips one bit, or sets all bytes to zero, and says which.

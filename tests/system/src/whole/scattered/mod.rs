@@ -1,0 +1,268 @@
+//! Several disks get a little damage at once, and their nodes restart, crash or rebuild their indexes.
+//!
+//! Every record keeps an intact copy, so no answer may be wrong, and every version must come back. That may take the command that
+//! `doctor` prints, but only if neither an index nor a header names the damage on enough members of a partition.
+
+mod harm;
+
+use super::cluster::{Bay, Cluster};
+use super::fault::Fault;
+use super::index_folder::IndexCopy;
+use super::rest::{await_rest, await_scrubbed, look};
+use super::restore::Outcome;
+use super::run::Report;
+use super::{salvage, tally, upgrade};
+use crate::clients::body;
+use crate::clients::client::{Client, Request, create_bucket, is_unavailable};
+use crate::clients::cluster::Cluster as Clients;
+use crate::clients::inventory::{Bodies, Inventory};
+use crate::random::{Random, mix};
+use harm::{Harm, Log, Stakes};
+use http::Method;
+use ringfort_ring::code::Code;
+use ringfort_ring::id::{DiskId, PartitionId};
+use ringfort_ring::layout::Layout;
+use ringfort_ring::level::Level;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+const BUCKET: &str = "scattered";
+const KEYS: usize = 8;
+/// All replicas vote again within this time, unless `doctor` prints a command.
+const HEALS_WITHIN_S: u64 = 120;
+
+/// What happens to a machine after the damage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Sequel {
+    KeepsRunning,
+    Killed,
+    PowerLoss,
+    RebuildsIndex,
+    LosesIndex,
+}
+
+struct Scatter<'a> {
+    cluster: &'a Cluster,
+    random: Random,
+    stakes: Stakes,
+    /// The disks with damage that they may be unable to name.
+    with_holes: BTreeSet<DiskId>,
+}
+
+/// Damages a cluster that nobody else writes to. `served` must be back afterwards.
+pub(super) async fn check(
+    cluster: &Cluster,
+    clients: &Clients,
+    inventory: &mut Inventory,
+    served: &Bodies,
+    report: &mut Report,
+) -> Outcome {
+    let mut scatter = Scatter {
+        cluster,
+        random: Random::new(mix(cluster.world.seed ^ 0x7363_6174)),
+        stakes: Stakes::default(),
+        with_holes: BTreeSet::new(),
+    };
+    scatter.prepare(clients).await?;
+    let mut own = Inventory::new(clients, vec![BUCKET.to_owned()]);
+    let written = own.read_all().await?;
+    let mut read_back = async || {
+        compare(&written, &own.read_all().await?)?;
+        compare(served, &inventory.read_all().await?)
+    };
+
+    let layout = cluster.layout().ok_or("there is no layout")?;
+    scatter.strike(&layout).await?;
+    sleep(Duration::from_secs(2)).await;
+    let may_need_consent = scatter.may_need_consent(&layout);
+    match read_back().await {
+        Err(why) if may_need_consent && is_unavailable(&why) => {}
+        read => read.map_err(|why| format!("before any command: {why}"))?,
+    }
+
+    if needs_consent(cluster).await? {
+        if !may_need_consent {
+            return Err(
+                "`doctor` asks for a recovery, although every partition has an intact majority"
+                    .into(),
+            );
+        }
+        scatter.note("the operator runs the printed command");
+        salvage::obey(cluster)
+            .await?
+            .ok_or("`doctor` has withdrawn its command")?;
+        report.count_asked("printed recovery", 1);
+    }
+    // No operator helps: a little damage must not cost a disk.
+    await_rest(cluster, false).await?;
+    await_scrubbed(cluster).await?;
+    read_back().await?;
+    Ok(own.delete_objects().await?)
+}
+
+impl Scatter<'_> {
+    /// Brings the cluster to rest, and then changes some keys. One node may be down for that.
+    async fn prepare(&mut self, clients: &Clients) -> Outcome {
+        let cluster = self.cluster;
+        if cluster.layout().is_some_and(|it| it.level < Level::NEWEST) {
+            upgrade::raise(cluster, Level::NEWEST, &watch::channel(true).1).await?;
+        }
+        create_bucket(clients, BUCKET).await?;
+        self.change_keys(clients, &[100, 1_500, 9_000]).await?;
+        await_rest(cluster, true).await?;
+        if self.random.chance(500) {
+            let machine = self.random.index(cluster.machines.len());
+            self.note(&format!("machine {machine} misses some writes"));
+            cluster.machines[machine].lock().crash(true);
+        }
+        // These bodies are inline. A coded one might have no fragment to spare.
+        self.change_keys(clients, &[100, 800]).await
+    }
+
+    async fn change_keys(&mut self, clients: &Clients, sizes: &[usize]) -> Outcome {
+        let mut client = Client::new(clients, Duration::from_secs(30));
+        for _ in 0..KEYS {
+            let path = format!("/{BUCKET}/{}", self.random.index(KEYS));
+            let id = body::id(&self.random.bits().to_string(), self.random.pick(sizes));
+            let request = match body::of(&id).filter(|_| self.random.chance(800)) {
+                Some(body) => Request {
+                    body,
+                    ..Request::new(Method::PUT, &path)
+                },
+                None => Request::new(Method::DELETE, &path),
+            };
+            client.insist(request).await?;
+        }
+        Ok(())
+    }
+
+    async fn strike(&mut self, layout: &Layout) -> Outcome {
+        use Harm::{Body, Header, Sector};
+        use Sequel::{KeepsRunning, Killed, LosesIndex, PowerLoss, RebuildsIndex};
+        let cluster = self.cluster;
+        // Idle disks record how far they are synced.
+        sleep(Duration::from_millis(200)).await;
+
+        // Nothing waits from here on, or a repair could get in between.
+        let harms =
+            self.random
+                .pick::<&[Harm]>(&[&[Body], &[Body, Header], &[Body, Header, Sector]]);
+        for machine in 0..cluster.machines.len() {
+            if !cluster.machines[machine].lock().is_up() {
+                continue;
+            }
+            let sequel =
+                self.random
+                    .pick(&[KeepsRunning, Killed, PowerLoss, RebuildsIndex, LosesIndex]);
+            for bay in cluster
+                .bays()
+                .into_iter()
+                .filter(|it| it.machine == machine)
+            {
+                let id = cluster.id_in(bay).ok_or("a disk is empty")?;
+                let had_damage = !cluster.harmed.lock().insert(id);
+                let lost_header = self.harm(bay, harms, layout)?;
+                if (had_damage || lost_header) && sequel != KeepsRunning {
+                    self.with_holes.insert(id);
+                }
+            }
+            self.follow_up(machine, sequel)?;
+        }
+        Ok(cluster.start_nodes()?)
+    }
+
+    /// Harms a few records of a disk, and returns whether one has lost its header.
+    fn harm(&mut self, bay: Bay, harms: &[Harm], layout: &Layout) -> Outcome<bool> {
+        let log = Log::read(bay, self.cluster.disk_in(bay).platter, layout)?;
+        let mut lost_header = false;
+        for _ in 0..self.random.between(1, 4) {
+            let harm = self.random.pick(harms);
+            if let Some(done) =
+                (0..20).find_map(|_| log.try_harm(harm, &mut self.stakes, &mut self.random))
+            {
+                self.note(&done);
+                tally::note_hit(Fault::ScatteredDamage);
+                lost_header |= harm != Harm::Body;
+            }
+        }
+        Ok(lost_header)
+    }
+
+    /// Leaves the node stopped, unless it keeps running. A stopped node may get a damaged small file too.
+    fn follow_up(&mut self, number: usize, sequel: Sequel) -> Outcome {
+        self.note(&format!("machine {number}: {sequel:?}"));
+        let mut machine = self.cluster.machines[number].lock();
+        match sequel {
+            Sequel::KeepsRunning => return Ok(()),
+            Sequel::Killed => machine.crash(false),
+            Sequel::PowerLoss => machine.crash(true),
+            Sequel::RebuildsIndex => {
+                machine.doubt_index();
+                machine.crash(false);
+            }
+            Sequel::LosesIndex => {
+                machine.crash(true);
+                for disk in machine.disks() {
+                    IndexCopy::default().put_on(&disk.platter)?;
+                }
+            }
+        }
+        let slot = self.random.index(machine.slots());
+        if self.random.chance(400)
+            && let Some(damaged) = machine.damage_small_file(slot, &mut self.random)
+        {
+            self.note(&damaged);
+        }
+        Ok(())
+    }
+
+    /// Whether holes may have ended more members of some partition than it can spare.
+    fn may_need_consent(&self, layout: &Layout) -> bool {
+        (0..layout.partition_count())
+            .map(PartitionId)
+            .any(|partition| {
+                let members = layout
+                    .rule(partition)
+                    .map(|it| it.members())
+                    .unwrap_or_default();
+                let ended = members
+                    .iter()
+                    .filter(|it| self.with_holes.contains(&it.disk));
+                let minority = members.len().saturating_sub(1) / 2;
+                ended.count() > layout.code_of(partition).map_or(minority, Code::m)
+            })
+    }
+
+    fn note(&self, what: &str) {
+        self.cluster
+            .world
+            .trace
+            .note("damaged", &[], || what.to_owned());
+    }
+}
+
+/// Waits until all replicas vote again, or `doctor` prints a command. Returns whether it has printed one.
+async fn needs_consent(cluster: &Cluster) -> Outcome<bool> {
+    let mut why = String::new();
+    for _ in 0..HEALS_WITHIN_S {
+        if salvage::printed_command(cluster).await?.is_some() {
+            return Ok(true);
+        }
+        match look(cluster, false).await {
+            Ok(()) => return Ok(false),
+            Err(found) => why = found,
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
+    Err(format!("`doctor` prints no command, although {why}").into())
+}
+
+fn compare(before: &Bodies, after: &Bodies) -> Result<(), String> {
+    let mut names = before.keys().chain(after.keys());
+    match names.find(|name| before.get(name) != after.get(name)) {
+        Some(name) => Err(format!("{name:?} has changed")),
+        None => Ok(()),
+    }
+}
