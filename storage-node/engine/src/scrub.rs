@@ -113,7 +113,7 @@ pub struct ScrubBatch {
     pub bytes: u64,
     /// Live records that are corrupt.
     pub rotten: Vec<Corruption>,
-    /// Ranges that do not parse as records, have bad sectors, or are intact only in the page cache.
+    /// Ranges that do not parse as records, or that are intact only in the page cache.
     pub bad_places: Vec<CorruptLocation>,
     /// Where to resume. `None` once the last requested segment has been read.
     pub next: Option<ScrubCursor>,
@@ -259,16 +259,13 @@ impl Inner {
             match found {
                 ScanItem::Record(record) => {
                     piece.records += 1;
-                    let from = record.location.position.offset;
-                    let to = scanner.offset();
                     let rotten = self.live_if_damaged(&record)?;
-                    // Report the range if the segment has to go: its sectors are failing, or only the page cache has the record.
-                    if scanner.has_unreadable(from..to)
-                        || rotten
-                            .first()
-                            .map_or(Ok(false), |it| reads_back(file, it))?
+                    if let Some(first) = rotten.first()
+                        && reads_back(file, first)?
                     {
-                        piece.bad_places.push(bad(from, to));
+                        // Only the page cache has the record. Compaction can still copy it from there.
+                        let from = record.location.position.offset;
+                        piece.bad_places.push(bad(from, scanner.offset()));
                     } else if !rotten.is_empty() {
                         self.store.note_rot(file.number);
                         piece.rotten.extend(rotten);

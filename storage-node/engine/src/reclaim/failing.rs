@@ -48,7 +48,7 @@ impl Compactor {
 
     /// Schedules the segments in which any read has found a new bad sector, because such damage tends to spread. Also releases
     /// the kept segments whose unreadable records have all been repaired or deleted.
-    pub(super) fn review_damage(&self) {
+    pub(crate) fn review_damage(&self) {
         let memory = self.store.disk.sector_memory();
         let names = memory.into_iter().flat_map(|it| it.take_newly_damaged());
         for number in names.filter_map(|name| segment_number(&name)) {

@@ -79,21 +79,20 @@ impl Engine {
         Ok(Some(Commit { done }))
     }
 
-    /// Tells compaction to empty and remove these segments. The active segment is closed first if it is among them. Segments that
-    /// compaction skipped because of a corrupt record are retried.
+    /// Tells compaction to empty and remove these segments, and any with bad sectors. The active segment is closed first if it is
+    /// among them. Segments that compaction skipped because of a corrupt record are retried.
     ///
     /// # Errors
     /// `Full`, `WritesClosed`.
     pub async fn leave_segments(&self, numbers: &[u64]) -> Result<(), EngineError> {
+        self.inner.reclaimer.review_damage();
         let is_open = {
             let mut state = self.inner.store.state.write();
             let mut is_open = false;
             state.segments.for_each_mark(|number, segment| {
                 segment.is_damaged = false;
-                if numbers.contains(&number) {
-                    segment.is_to_be_left = true;
-                    is_open |= !segment.is_closed;
-                }
+                segment.is_to_be_left |= numbers.contains(&number);
+                is_open |= segment.is_to_be_left && !segment.is_closed;
             });
             is_open
         };

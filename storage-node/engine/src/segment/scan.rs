@@ -113,11 +113,6 @@ impl<'a> Scanner<'a> {
         self.offset
     }
 
-    /// Whether the scan has met a bad sector in these bytes.
-    pub(crate) fn has_unreadable(&self, bytes: std::ops::Range<u64>) -> bool {
-        self.window.has_unreadable(bytes)
-    }
-
     /// The next item, or `None` after the end.
     pub(crate) fn next(&mut self) -> io::Result<Option<ScanItem>> {
         if let Some(found) = self.pending.take() {
@@ -265,7 +260,7 @@ impl<'a> Scanner<'a> {
         }
         if self.verifies {
             // One bad sector settles the matter, and each further one would cost seconds.
-            record.is_payload_good = !self.has_unreadable(payload_at..payload_end)
+            record.is_payload_good = !self.window.has_unreadable(payload_at..payload_end)
                 && self.is_payload_good(payload_at, head.payload_len, sums)?;
         }
 
@@ -295,7 +290,7 @@ impl<'a> Scanner<'a> {
             rest -= frame;
         }
         // A payload may happen to equal the filler for bad sectors.
-        Ok(!self.has_unreadable(at..frame_at))
+        Ok(!self.window.has_unreadable(at..frame_at))
     }
 
     /// Returns `len` bytes at offset `at`, refilling the read-ahead window if necessary. The range must lie inside the file.

@@ -9,6 +9,8 @@
 #[cfg(test)]
 mod alone;
 mod board;
+#[cfg(test)]
+mod failing;
 mod mend;
 mod pass;
 
