@@ -2,9 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
+use crate::tiers::until;
 use http::Method;
 use ringfort_catalog::{Bucket, CatalogError, SnapshotSchedule};
 use ringfort_coordinator::{BucketRef, WriteError};
+use ringfort_engine::disk::watchdog::IoKind;
 use ringfort_ring::id::{NodeId, Shard};
 use ringfort_ring::placement::partition_of_shard;
 use ringfort_s3::versioning::Versioning;
@@ -108,7 +110,7 @@ fn a_change_is_refused_if_two_disks_can_only_read() {
         for machine in &cluster.machines {
             let machine = machine.lock();
             if victims.contains(&machine.id) {
-                machine.disk.platter.fail_syncs("");
+                machine.disk.hang(Some(IoKind::Other));
             }
         }
         assert_changes_are_refused(&cluster, &bucket).await;
@@ -159,6 +161,33 @@ fn a_gateway_that_is_cut_off_leaves_only_while_another_reaches_more() {
     });
 }
 
+#[test]
+fn gateways_stay_while_writes_hang_and_reads_work() {
+    on_cluster(1, async |cluster| {
+        let clients = cluster.clients(1);
+        create_bucket(&clients, BUCKET).await.unwrap();
+        let mut client = Client::new(&clients, MINUTE);
+        client
+            .demand(0, Request::new(Method::PUT, "/bucket/key"))
+            .await
+            .unwrap();
+        sleep(MINUTE / 6).await;
+        for machine in &cluster.machines[1..] {
+            machine.lock().disk.hang(Some(IoKind::Other));
+        }
+        let uploads = watch(&clients, BUCKET, SMALL_AND_LARGE, MINUTE);
+        tokio::join!(
+            uploads,
+            assert_for_a_minute(&cluster, |ready| ready.contains(&true))
+        );
+        assert_for_a_minute(&cluster, |ready| ready == [true, true]).await;
+        client
+            .demand(1, Request::new(Method::GET, "/bucket/key"))
+            .await
+            .unwrap();
+    });
+}
+
 fn lose_large_messages(cluster: &Cluster, gateway: usize) {
     let id = cluster.gateways.0[gateway].lock().id();
     cluster.world.network.limit_payloads(id, 2_000);
@@ -201,6 +230,7 @@ fn gateways_that_all_fail_large_uploads_stay() {
     on_cluster(1, async |cluster| {
         let clients = cluster.clients(1);
         create_bucket(&clients, BUCKET).await.unwrap();
+        until("the start", async || ready(&cluster) == [true, true]).await;
         for (gateway, expected) in [(1, [true, false]), (0, [true, true])] {
             lose_large_messages(&cluster, gateway);
             let uploads = watch(&clients, BUCKET, SMALL_AND_LARGE, MINUTE);
