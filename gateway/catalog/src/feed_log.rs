@@ -228,7 +228,10 @@ impl FeedLog {
     #[boxed]
     pub async fn delete(&self, number: u64) -> Result<(), CatalogError> {
         let name = self.batch_name(number);
-        skip_damaged(self.registers.remove(&name).await).map(drop)
+        match self.registers.remove(&name).await {
+            Err(error) if error.is_lost() => self.registers.discard_lost(&name).await,
+            removed => removed.map(drop),
+        }
     }
 
     /// Deletes some of the batches that are older than the retention. Returns when there will be more to do, in milliseconds since

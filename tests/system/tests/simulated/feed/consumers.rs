@@ -440,7 +440,7 @@ fn a_lost_batch_is_a_gap_that_holds_up_no_other_event() {
         store.start_gateways();
         pass_ms(20_000).await;
         assert_eq!(
-            store.observer.catalog.feed_log(log).holds(2).await,
+            store.observer.catalog.feed_log(log).holds(1).await,
             Ok(false)
         );
     });
