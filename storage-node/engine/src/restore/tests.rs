@@ -93,7 +93,7 @@ fn pinned() -> (SimulatedDisk, Engine) {
 /// How many rows still have their first value.
 fn first_values(engine: &Engine) -> u32 {
     let rows = (0..ROWS).filter_map(|it| engine.row(&key(it)).unwrap());
-    rows.map(|it| u32::from(it.ballot.time == Timestamp(1)))
+    rows.map(|it| u32::from(it.ballot.time == Timestamp(1) && !it.state.is_empty()))
         .sum()
 }
 

@@ -16,6 +16,7 @@ mod keyring;
 mod leases;
 mod lifecycle;
 mod lost_answers;
+mod lost_rows;
 mod model;
 mod older_versions;
 mod outages;

@@ -1,0 +1,151 @@
+//! Rows whose value no replica can read, as clients and operators meet them.
+
+#![allow(clippy::unwrap_used, reason = "test code")]
+
+use crate::verify::{CHUNKED, INLINE, Store};
+use bytes::Bytes;
+use http::Method;
+use ringfort_admin_api::damage::{CATALOG, DamageQuery, PostDamageAccept};
+use ringfort_coordinator::{BucketRef, Owned};
+use ringfort_engine::Mutation;
+use ringfort_ring::ballot::Ballot;
+use ringfort_tests::clients::client::Request;
+use ringfort_tests::whole::calm::on_cluster;
+use ringfort_tests::whole::cluster::Cluster;
+use ringfort_tests::whole::restore::{Backup, options, recoverer, start_from};
+use ringfort_types::id::{ObjectKey, RowKey};
+use ringfort_types::manifest::KeyState;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// Long enough for a write to reach every replica, and for a suspicion to be checked.
+const SETTLES: Duration = Duration::from_secs(5);
+
+/// Gives the first `machines` machines a newer value of `row`, which is lost.
+async fn lose(cluster: &Cluster, machines: usize, row: &RowKey) {
+    sleep(SETTLES).await;
+    let mut commits = Vec::new();
+    for machine in &cluster.machines[..machines] {
+        let engines = machine.lock().running.as_ref().unwrap().node.engines();
+        let held = engines[0].row(row).unwrap().unwrap();
+        commits.push(engines[0].submit(Mutation::Row {
+            partition: held.partition,
+            epoch: held.epoch,
+            key: row.clone(),
+            ballot: Ballot::last_at(held.ballot.time),
+            state: Bytes::new(),
+            body: Bytes::new(),
+        }));
+    }
+    for commit in commits {
+        commit.await.unwrap();
+    }
+}
+
+fn row(bucket: BucketRef, key: &str) -> RowKey {
+    RowKey::object(bucket.id, ObjectKey::parse(key).unwrap())
+}
+
+async fn bucket(store: &Store, name: &str) -> BucketRef {
+    store
+        .gateway
+        .catalog()
+        .require_bucket(name)
+        .await
+        .unwrap()
+        .reference
+}
+
+async fn status(store: &mut Store, method: Method, path: &str) -> u16 {
+    let exchange = store.client.ask(0, Request::new(method, path)).await;
+    exchange.answer.unwrap().status().as_u16()
+}
+
+async fn accept(cluster: &Cluster, body: DamageQuery) -> usize {
+    sleep(SETTLES).await;
+    let accepted = cluster.admin(0).call(PostDamageAccept { body }).await;
+    accepted.unwrap().versions.len()
+}
+
+#[test]
+fn only_a_bucket_with_versioning_needs_consent() {
+    on_cluster(1, async |cluster| {
+        let mut store = Store::new(&cluster).await;
+        for name in ["plain", "versioned"] {
+            store.put(&format!("/{name}/a"), INLINE).await;
+            lose(&cluster, 3, &row(bucket(&store, name).await, "a")).await;
+        }
+        assert_eq!(status(&mut store, Method::DELETE, "/plain").await, 409);
+        assert_eq!(status(&mut store, Method::PUT, "/plain/a").await, 200);
+        for method in [Method::GET, Method::PUT, Method::DELETE] {
+            assert_eq!(status(&mut store, method, "/versioned/a").await, 500);
+        }
+        accept(&cluster, DamageQuery::default()).await;
+        assert_eq!(status(&mut store, Method::HEAD, "/versioned/a").await, 500);
+        assert_eq!(status(&mut store, Method::PUT, "/versioned/a").await, 200);
+    });
+}
+
+#[test]
+fn a_lost_older_version_keeps_its_chunks() {
+    on_cluster(1, async |cluster| {
+        let mut store = Store::new(&cluster).await;
+        let bucket = bucket(&store, "versioned").await;
+        let key = row(bucket, "a");
+        let coordinator = store.gateway.coordinator().clone();
+        store.put("/versioned/a", CHUNKED).await;
+        let first = coordinator.read::<KeyState>(bucket, &key, false).await;
+        let older = first.unwrap().state.unwrap().head.unwrap();
+        store.put("/versioned/a", INLINE).await;
+        lose(
+            &cluster,
+            3,
+            &RowKey::object(bucket.id, key.key.row_of(older.version)),
+        )
+        .await;
+
+        let newest = coordinator
+            .read::<KeyState>(bucket, &key, false)
+            .await
+            .unwrap();
+        let owners = [older.owner].into();
+        let named = coordinator
+            .named_by(bucket, &key.key, newest.state.as_ref(), &owners)
+            .await;
+        assert_eq!(named.unwrap()[&older.owner], Owned::OpenUpload);
+    });
+}
+
+#[test]
+fn a_lost_catalog_record_is_discarded_only_by_name() {
+    on_cluster(1, async |cluster| {
+        let mut store = Store::new(&cluster).await;
+        lose(&cluster, 3, &row(BucketRef::SYSTEM, "bucket/plain")).await;
+        assert_eq!(status(&mut store, Method::GET, "/").await, 200);
+        assert_eq!(accept(&cluster, DamageQuery::default()).await, 0);
+        store.gateway.coordinator().bucket_ids().await.unwrap_err();
+
+        let named = DamageQuery {
+            bucket: Some(CATALOG.to_owned()),
+            key: Some("bucket/plain".to_owned()),
+            ..DamageQuery::default()
+        };
+        assert_eq!(accept(&cluster, named).await, 1);
+        assert_eq!(status(&mut store, Method::PUT, "/plain").await, 200);
+    });
+}
+
+#[test]
+fn a_merge_puts_no_older_value_in_the_place_of_a_lost_one() {
+    on_cluster(8, async |cluster| {
+        let mut store = Store::new(&cluster).await;
+        store.put("/plain/a", INLINE).await;
+        lose(&cluster, 1, &row(bucket(&store, "plain").await, "a")).await;
+        let backups = [0, 1, 2].map(|it| Backup::snapshot(&cluster, it).unwrap());
+        start_from(&cluster, &backups, false).await.unwrap();
+        let recoverer = recoverer(&cluster, 0).unwrap();
+        recoverer.carry_out(&options()).await.unwrap();
+        sleep(6 * SETTLES).await;
+        assert_eq!(status(&mut store, Method::GET, "/plain/a").await, 500);
+    });
+}
