@@ -215,7 +215,7 @@ def test_an_empty_folder_does_not_outvote_a_missing_disk(tmp_path, stale, unmoun
         store.process.terminate()
 
 
-def test_a_first_disk_that_disappears_is_rebuilt_on_the_others(tmp_path):
+def test_a_first_disk_that_disappears_is_rebuilt_on_the_others_and_can_return(tmp_path):
     store = Store(tmp_path, disks=("a", "b", "c", "d"), more=("--partitions", "16", "--down-after", "3s", "--out-after", "4s")).start()
     try:
         fill(store)
@@ -232,6 +232,18 @@ def test_a_first_disk_that_disappears_is_rebuilt_on_the_others(tmp_path):
         store.start()
         assert_kept(s3)
         assert not a.exists()
+
+        def disks():
+            return store.ringfort("status", codes=(0, 1))["nodes"][0]["disks"]
+
+        [out] = [disk["id"] for disk in disks() if disk["standing"] == "out"]
+        (tmp_path / "away").rename(a)
+        wait_until(lambda: not any(disk["writes_closed"] for disk in disks()), "the disk to open", 60)
+        store.ringfort("layout", "apply", "--use", out, "--yes", "--wait")
+        assert all(disk["standing"] == "in" and disk["partitions"] for disk in disks())
+        store.stop()
+        store.start()
+        assert_kept(s3)
     finally:
         store.process.terminate()
 

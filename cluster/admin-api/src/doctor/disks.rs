@@ -34,7 +34,8 @@ fn writes(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<
             "{name} is out. It held the only replicas of objects of the class {class}, which cannot be rebuilt."
         );
         let remedy = format!(
-            "{}Run `ringfort unsafe-recover` to accept the loss of these objects. Everything else is rebuilt without that.",
+            "{}If the disk is lost, run `ringfort unsafe-recover` to accept the loss of these objects. \
+             Everything else is rebuilt without that.",
             way_back(status, node, disk)
         );
         let finding = problem(FindingCode::ClassLost, &disk.id, what, remedy);

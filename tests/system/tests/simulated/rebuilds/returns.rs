@@ -140,18 +140,15 @@ fn deleted_objects_do_not_return_with_a_disk_whose_partitions_have_moved() {
         store
             .until("all have moved", |it| it.partitions_of(AWAY) == 0)
             .await;
-        let deleted = store.delete_some().await;
-        let rows = |it: &Store| {
-            [0, 1, 3]
-                .map(|at| it.engine(at).stats().rows)
-                .iter()
-                .sum::<u64>()
+        let dropped = |it: &Store| -> u64 {
+            it.nodes()
+                .map(|node| node.garbage_totals().all.rows_dropped)
+                .sum()
         };
-        let with_tombstones = rows(&store);
+        let before = dropped(&store);
+        let deleted = store.delete_some().await;
         store
-            .until("the tombstones are gone", |it| {
-                rows(it) <= with_tombstones - 3 * 4
-            })
+            .until("the tombstones are gone", |it| dropped(it) >= before + 4)
             .await;
 
         store.power_cycle(AWAY);
