@@ -60,6 +60,19 @@ impl Engine {
         }
     }
 
+    /// Awaits `work` while holding `shared`, which other disks need too. Releases that early if this disk becomes unavailable.
+    pub async fn holding_while_available<T>(
+        &self,
+        shared: impl Sized,
+        mut work: impl Future<Output = T> + Unpin,
+    ) -> T {
+        if let Ok(done) = self.while_available(&mut work).await {
+            return done;
+        }
+        drop(shared);
+        work.await
+    }
+
     /// Whether the disk spins.
     #[must_use]
     pub fn does_seek(&self) -> bool {
@@ -145,5 +158,26 @@ impl Store {
         file.write_all_at(0, &[IoSlice::new(&[1; 512])])
             .and_then(|()| file.sync().map_err(sync_failed))
             .map_err(|error| self.refuse("write the probe", &error))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::disk::simulated::SimulatedDisk;
+    use crate::disk::watchdog::IoKind;
+    use crate::testing::create;
+    use futures_util::FutureExt as _;
+
+    #[tokio::test]
+    async fn a_hung_disk_gives_its_turn_to_the_others() {
+        let engine = create(&SimulatedDisk::new(1));
+        let turn = tokio::sync::Mutex::new(());
+        let hung = Box::pin(engine.hang(IoKind::Other));
+        let mut work = Box::pin(engine.holding_while_available(turn.lock().await, hung));
+        for is_free in [false, true] {
+            assert!(work.as_mut().now_or_never().is_none());
+            assert_eq!(turn.try_lock().is_ok(), is_free);
+            (0..=30).for_each(|_| engine.tick());
+        }
     }
 }

@@ -51,6 +51,18 @@ impl WatchedDisk {
         self.watchdog.watch(IoKind::Other, call)
     }
 
+    /// Runs a call that a lookup makes when it meets a bad sector. An async task must be able to give up on it.
+    fn read_folder<T: Send + 'static>(
+        &self,
+        call: impl FnOnce(&dyn Disk) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        if !is_in_task() {
+            return self.watch(|| call(&*self.disk));
+        }
+        let disk = Arc::clone(&self.disk);
+        self.watchdog.offload(move || call(&*disk))?
+    }
+
     fn file(&self, name: &str, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
         let is_bulk = self.bulk_files.contains(&name);
         Arc::new(WatchedFile {
@@ -68,11 +80,12 @@ impl Disk for WatchedDisk {
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(self.file(name, self.watch(|| self.disk.open(name))?))
+        let owned = name.to_owned();
+        Ok(self.file(name, self.read_folder(move |disk| disk.open(&owned))?))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        self.watch(|| self.disk.list())
+        self.read_folder(|disk| disk.list())
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {

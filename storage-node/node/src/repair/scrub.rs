@@ -158,7 +158,7 @@ impl Scrubber<'_> {
     /// Starts or resumes a pass, and runs it until it ends or an operator requests a new one. If it ends, returns the damaged
     /// records that it could not repair.
     async fn scrub_disk(&self, disk: &DiskReplica, under_way: UnderWay) -> PendingRepairs {
-        let _turn = match under_way.bytes_per_s {
+        let turn = match under_way.bytes_per_s {
             0 => None,
             _ => Some(self.turn.lock().await),
         };
@@ -183,7 +183,10 @@ impl Scrubber<'_> {
             mending: PendingRepairs::default(),
             under_way,
         };
-        let ended = pass.run().await;
+        let ended = disk
+            .engine()
+            .holding_while_available(turn, Box::pin(pass.run()))
+            .await;
 
         let is_superseded = matches!(ended, Ok(PassEnd::Superseded));
         if let Some(kept) = self.conclude(disk.id(), pass.under_way, ended) {

@@ -87,7 +87,7 @@ struct Inner {
     deletions: Deletions,
     log_changes: feeds::LogChanges,
     /// The ballots of the damaged bodies that reads have logged.
-    logged_damage: parking_lot::Mutex<BTreeSet<Ballot>>,
+    logged_damage: ringfort_wire::locks::Mutex<BTreeSet<Ballot>>,
     recovery: RecoveryReport,
     /// The state of this start-up of the disk. The disk serves no data until the cluster confirms that it is not an outdated
     /// copy, such as a rolled-back snapshot.
