@@ -24,7 +24,7 @@
 
 use super::segment::location::Position;
 use super::segment::record_format::FieldReader;
-use crate::disk::sectors::read_unless_damaged;
+use crate::disk::sectors::{proves_damage, read_unless_damaged};
 use crate::disk::{Disk, DiskFile, sync_failed};
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{ClusterId, DiskId};
@@ -91,14 +91,18 @@ impl Anchor {
     }
 
     /// Whether both slots of the anchor file can be read from the disk, and the newer slot equals `self.facts`.
-    pub(crate) fn is_good(&self) -> bool {
-        let slots = SLOTS_AT.map(|at| {
+    pub(crate) fn is_good(&self) -> io::Result<bool> {
+        let mut slots = Vec::new();
+        for at in SLOTS_AT {
             let mut slot = [0; SLOT_LEN];
-            self.file.read_exact_at(at, &mut slot).ok()?;
-            decode(&slot)
-        });
-        let newest = slots.iter().flatten().max_by_key(|facts| facts.counter);
-        slots.iter().all(Option::is_some) && newest == Some(&self.facts)
+            match self.file.read_uncached_at(at, &mut slot) {
+                Ok(()) => slots.extend(decode(&slot)),
+                Err(error) if proves_damage(&error) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        let newest = slots.iter().max_by_key(|facts| facts.counter);
+        Ok(slots.len() == SLOTS_AT.len() && newest == Some(&self.facts))
     }
 
     /// Rewrites both slots from memory, one after the other, so that a crash can tear at most one of them.

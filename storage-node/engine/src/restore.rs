@@ -334,7 +334,10 @@ impl DiskCopy {
 
         // A disk without its anchor file does not open. Remove that file first and create it last, so that a half-restored
         // disk cannot start.
-        let anchor = Anchor::open(disk).ok().flatten();
+        let anchor = match Anchor::open(disk) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            opened => opened?,
+        };
         let mut horizon = anchor.map_or(self.newest_row, |it| it.facts.horizon);
         remove_if_there(disk, ANCHOR_NAME)?;
         remove_if_there(disk, HOLES_NAME)?;

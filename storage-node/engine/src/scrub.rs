@@ -181,7 +181,7 @@ impl Engine {
     /// rewrites both slots.
     ///
     /// # Errors
-    /// `Full`, `WritesClosed`.
+    /// `Io` if the disk does not respond. `Full`, `WritesClosed`.
     pub async fn check_anchor(&self, mends: bool) -> Result<bool, EngineError> {
         self.blocking(move |inner| inner.store.check_anchor(mends))
             .await

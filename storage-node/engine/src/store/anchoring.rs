@@ -2,6 +2,7 @@
 //! promises.
 
 use super::Store;
+use crate::recovery::io_failure;
 use crate::types::EngineError;
 use ringfort_ring::invariant;
 
@@ -47,7 +48,7 @@ impl Store {
     /// Returns whether either of the anchor file's two slots was damaged. If so, and `mends` is set, rewrites both.
     pub fn check_anchor(&self, mends: bool) -> Result<bool, EngineError> {
         let mut anchor = self.anchor.lock();
-        if anchor.is_good() {
+        if anchor.is_good().map_err(io_failure("read the anchor"))? {
             return Ok(false);
         }
         if mends {

@@ -201,6 +201,8 @@ fn a_loose_cable_damages_nothing() {
     assert!(rig.lost().is_empty());
     for reads in 1..60 {
         rig.disk.fail_next_reads(reads);
+        assert_ne!(now(rig.engine.check_anchor(true)), Ok(true), "{reads}");
+        rig.disk.fail_next_reads(reads);
         let read = now(rig.engine.chunk(chunk_id(VICTIM), 0..10));
         assert!(
             matches!(read, Ok(_) | Err(EngineError::Io { .. })),
