@@ -322,6 +322,23 @@ mod tests {
     use ringfort_admin_api::recovery::SurvivorCount;
 
     #[test]
+    fn the_preview_names_disks_warnings_and_access_keys() {
+        let plan = RecoveryPlan {
+            disks_given_up: vec!["n1/dead".to_owned()],
+            disks_taken_back: vec!["n1/loose".to_owned()],
+            salvaged: 3,
+            salvage_warnings: vec!["locks may roll back".to_owned()],
+            access_keys: vec!["AKOLD".to_owned()],
+            ..RecoveryPlan::default()
+        };
+        let said = warnings(&plan).join("\n");
+        for words in ["n1/dead is given up", "n1/loose is out", "locks", "AKOLD"] {
+            assert!(said.contains(words), "{words}: {said}");
+        }
+        assert!(!said.contains("for good: nothing"), "{said}");
+    }
+
+    #[test]
     fn what_may_be_lost_is_said_only_where_something_may_be() {
         let mut plan = RecoveryPlan {
             given_up: vec!["n1".to_owned(), "n2".to_owned()],

@@ -147,6 +147,16 @@ fn freshest(seen: Vec<(NodeId, ClusterHealth)>) -> Option<(NodeId, ClusterHealth
 impl Gathered {
     /// Adds the nodes' reports to a status.
     pub(crate) fn add_to(&self, status: &mut ClusterStatus, layout: &Layout) {
+        // Members that only this process cannot reach must not make a partition count as lost.
+        let is_seen = self
+            .seen
+            .as_ref()
+            .is_some_and(|(_, it)| it.replication.without_quorum > 0);
+        if let Some(stranded) = &self.stranded
+            && (is_seen || stranded.missing.is_empty())
+        {
+            stranded.correct(&mut status.partitions);
+        }
         let disks: BTreeMap<String, &DiskEntry> = layout
             .disks
             .iter()

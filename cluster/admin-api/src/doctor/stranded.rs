@@ -3,6 +3,7 @@
 use super::problem;
 use crate::finding::FindingCode;
 use crate::health::Finding;
+use crate::message::PartitionsStatus;
 use ringfort_ring::id::DiskId;
 use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_ring::quorum::Replica;
@@ -14,6 +15,8 @@ use std::collections::BTreeSet;
 /// Partitions that have a damaged member, and too few intact members to refill it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stranded {
+    /// How many there are.
+    pub count: u64,
     /// What has happened, and the command that helps.
     pub finding: Finding,
     /// Their members that do not serve. Bringing those back may make the command needless.
@@ -64,13 +67,26 @@ impl Stranded {
         let remedy = remedy(layout, needs_restore(layout, &partitions), &missing);
         let finding = problem(FindingCode::PartitionsWithoutQuorum, "", what, remedy)
             .risking("Requests for the keys of these partitions get 503.");
-        Some(Self { finding, missing })
+        Some(Self {
+            count: partitions.len() as u64,
+            finding,
+            missing,
+        })
+    }
+
+    /// Corrects counts that take every open disk for a voter.
+    pub fn correct(&self, counts: &mut PartitionsStatus) {
+        let overlooked = self.count.saturating_sub(counts.without_quorum);
+        let degraded = overlooked.min(counts.degraded);
+        counts.without_quorum += overlooked;
+        counts.degraded -= degraded;
+        counts.whole = counts.whole.saturating_sub(overlooked - degraded);
     }
 }
 
 fn remedy(layout: &Layout, needs_restore: bool, missing: &BTreeSet<DiskId>) -> String {
     let first = match missing.is_empty() {
-        true => "Keep the disks, and".to_owned(),
+        true => "Keep the disks:".to_owned(),
         false => format!(
             "Bring back {} first. Only if that is impossible,",
             names(layout, missing)

@@ -150,7 +150,7 @@ impl Recoverer {
                 };
                 let rows = vec![(to, partition, ANY_EPOCH, key)];
                 let row = self.ask(node, FetchRowsRequest { rows }).await?.rows.pop();
-                // List an unreadable key too, because the merge falls back on an older copy.
+                // List an unreadable key too, because another disk may hold a whole copy.
                 let state = row
                     .flatten()
                     .and_then(|it| KeyState::decode(&it.state).ok());

@@ -57,6 +57,8 @@ fn the_printed_command_brings_everything_back() {
             for _ in 0..2 {
                 damage(&cluster, damaged).await;
                 sleep(Duration::from_secs(10)).await;
+                let report = cluster.admin(0).call(GetDiagnosis {}).await.unwrap();
+                assert!(report.findings.iter().all(|it| it.code != "not-ready"));
                 let preview = obey(&cluster).await.unwrap().unwrap();
                 let warnings = preview.salvage_warnings().join("; ");
                 assert!(warnings.contains("roll back") && warnings.contains("locks"));
