@@ -28,6 +28,7 @@ def pytest_addoption(parser):
 
 
 def pytest_configure(config):
+    os.environ.setdefault("RINGFORT_CHECK_INVARIANTS", "1")
     config.addinivalue_line("markers", "gap(reason): a known gap, from expectations.toml")
     config.addinivalue_line("markers", "long: only `./run-tests full` runs it, from long-tests.txt")
     config.addinivalue_line("markers", "default: `./run-tests` runs it, from tests/default-tests.txt")

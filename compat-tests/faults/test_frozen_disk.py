@@ -6,6 +6,7 @@ Each run prints its seed. RINGFORT_FREEZE_SEED repeats the moment, and the reque
 import json
 import os
 import random
+import re
 import subprocess
 import threading
 import time
@@ -85,9 +86,11 @@ def use(s3, bucket, rng, stop):
 
 
 def hung_disks(store):
-    """The disks that `doctor` calls hung."""
+    """The disks that `doctor` calls hung. It names them by their ids."""
     findings = [json.dumps(it) for it in store.ringfort("doctor", codes=(0, 1))["findings"]]
-    return [disk for disk in store.disks if any("hangs" in it and str(disk) in it for it in findings)]
+    opened = re.findall(r"opened a disk disk=(\w+) folder=(\S+)", store.process.log_path.read_text())
+    named = [folder for disk, folder in opened if any("the disk hangs" in it and disk in it for it in findings)]
+    return [disk for disk in store.disks if any(it.startswith(str(disk)) for it in named)]
 
 
 @pytest.mark.parametrize("trial", range(20))

@@ -23,23 +23,8 @@ pub fn is_async_worker() -> bool {
 /// Declares that this thread is about to wait for a disk.
 #[track_caller]
 pub fn note_wait() {
-    if invariant::are_enabled() && is_async_worker() {
-        report("an async worker waits for a disk");
-    }
+    invariant!(!is_async_worker(), "an async worker waits for a disk");
     count_wait();
-}
-
-pub(crate) fn report(what: &str) {
-    if std::env::var_os("RINGFORT_CHECK_INVARIANTS").is_some() {
-        let text = format!(
-            "WAIT {what}\n{}\n",
-            std::backtrace::Backtrace::force_capture()
-        );
-        drop(std::io::Write::write_all(
-            &mut std::io::stderr(),
-            text.as_bytes(),
-        ));
-    }
 }
 
 pub(crate) fn count_wait() {

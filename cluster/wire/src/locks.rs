@@ -48,11 +48,12 @@ impl History {
 
     fn add(&self, event: u8) {
         let before = self.0.fetch_or(event, Ordering::Relaxed);
-        if before ^ event == AWAITED_BY_WORKER | HELD_ACROSS_IO {
-            crate::disk_waits::report(
-                "an async worker takes a lock that is held across a disk call",
-            );
-        }
+        // Fail only once, because the unwinding may take this lock again.
+        let completes_both = before ^ event == AWAITED_BY_WORKER | HELD_ACROSS_IO;
+        invariant!(
+            !completes_both || std::thread::panicking(),
+            "an async worker takes a lock that is held across a disk call"
+        );
     }
 }
 
@@ -185,5 +186,53 @@ impl Condvar {
         limit: Duration,
     ) {
         self.0.wait_while_for(&mut guard.inner, holds, limit);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::blocking::wait_in_place;
+    use crate::disk_waits::note_wait;
+
+    type Step = fn(&Mutex<()>, &RwLock<()>);
+
+    const TAKE: Step = |mutex, _| drop(mutex.lock());
+    const TRY: Step = |mutex, _| drop(mutex.try_lock());
+    const READ: Step = |_, shared| drop(shared.read());
+    const HOLD_ACROSS_IO: Step = |mutex, _| {
+        wait_in_place(|| {
+            let _held = mutex.lock();
+            note_wait();
+        });
+    };
+    const NEST: Step = |mutex, shared| wait_in_place(|| drop((shared.read(), mutex.lock())));
+
+    /// Whether a task can take these steps with two new locks.
+    async fn passes(steps: &[Step]) -> bool {
+        invariant::enable();
+        let steps = steps.to_vec();
+        let task = tokio::spawn(async move {
+            let (mutex, shared) = (Mutex::default(), RwLock::default());
+            for step in steps {
+                step(&mutex, &shared);
+            }
+        });
+        task.await.is_ok()
+    }
+
+    #[tokio::test]
+    async fn a_task_calls_a_disk_only_where_it_may_wait() {
+        assert!(passes(&[HOLD_ACROSS_IO]).await);
+        assert!(!passes(&[HOLD_ACROSS_IO, |_, _| note_wait()]).await);
+    }
+
+    #[tokio::test]
+    async fn a_task_takes_no_lock_that_is_ever_held_across_io() {
+        assert!(passes(&[TAKE, NEST, READ]).await);
+        assert!(passes(&[HOLD_ACROSS_IO, TRY, READ]).await);
+        assert!(!passes(&[HOLD_ACROSS_IO, TAKE]).await);
+        assert!(!passes(&[TAKE, HOLD_ACROSS_IO]).await);
+        assert!(!passes(&[HOLD_ACROSS_IO, NEST, READ]).await);
     }
 }

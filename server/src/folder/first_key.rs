@@ -8,6 +8,7 @@ use ringfort_catalog::{Catalog, CatalogError, NewKey, Role};
 use ringfort_control::file::{self, Secrecy};
 use ringfort_coordinator::WriteError;
 use ringfort_kms::KmsError;
+use ringfort_wire::blocking::wait_in_place;
 use std::path::Path;
 use std::time::Duration;
 
@@ -22,7 +23,8 @@ pub(crate) fn is_owed(folder: &Path) -> Result<bool, Failure> {
 
 /// Whether it has reached the catalog.
 pub(crate) fn is_made(folder: &Path) -> Result<bool, Failure> {
-    let made = file::read(&folder.join("root-key.made")).map_err(Failure::start)?;
+    let made =
+        wait_in_place(|| file::read(&folder.join("root-key.made"))).map_err(Failure::start)?;
     Ok(made.is_some())
 }
 
@@ -32,7 +34,8 @@ pub(crate) async fn propose_kept(folder: &Path, catalog: &Catalog) -> Result<(),
     if is_made(folder)? {
         return Ok(());
     }
-    propose(folder, folder::root_key(folder)?.as_ref(), false, catalog).await
+    let key = wait_in_place(|| folder::root_key(folder))?;
+    propose(folder, key.as_ref(), false, catalog).await
 }
 
 /// Proposes the folder's first key until a quorum has it; it is safe to cancel: the next start continues.
@@ -77,7 +80,7 @@ pub(crate) async fn propose(
         }
     }
     let mark = folder.join("root-key.made");
-    file::write_durably(&mark, b"", Secrecy::Plain).map_err(Failure::failed)?;
+    wait_in_place(|| file::write_durably(&mark, b"", Secrecy::Plain)).map_err(Failure::failed)?;
     catalog.audit_log().record(&AuditEvent {
         by: "first start",
         account: ROOT_ACCOUNT,

@@ -14,7 +14,7 @@ use ringfort_control::file::{self, Secrecy};
 use ringfort_gateway::Gateway;
 use ringfort_jobs::report;
 use ringfort_ring::level;
-use ringfort_wire::blocking::spawn_blocking;
+use ringfort_wire::blocking::{spawn_blocking, wait_in_place};
 use ringfort_wire::link::Pulse;
 use ringfort_wire::task::boxed;
 use std::path::{Path, PathBuf};
@@ -131,7 +131,7 @@ impl FirstSecret {
         if unquote(&key.secret) == unquote(secret_key) {
             return Ok(());
         }
-        let is_former = former(&self.folder)?.contains(&hash(secret_key));
+        let is_former = wait_in_place(|| former(&self.folder))?.contains(&hash(secret_key));
         // Unless the file is current, it has missed secrets, and this may be one of them.
         let Some(kept) = kept
             .as_mut()
@@ -142,12 +142,12 @@ impl FirstSecret {
                 "ignoring the secret key or root password in the environment, because the key has another secret: update the \
                  variable, or set the secret with `ringfort key rotate --secret-key-file`"
             );
-            return kept
-                .as_ref()
-                .map_or(Ok(()), |_| remember(&self.folder, secret_key));
+            return kept.as_ref().map_or(Ok(()), |_| {
+                wait_in_place(|| remember(&self.folder, secret_key))
+            });
         };
         replace_secret(catalog, &key, secret_key).await?;
-        store(&self.folder, secret_key)?;
+        wait_in_place(|| store(&self.folder, secret_key))?;
         kept.secret_key.clone_from(secret_key);
         Ok(())
     }

@@ -3,6 +3,7 @@
 use crate::failure::Failure;
 use ringfort_catalog::{Catalog, LeadingSlash};
 use ringfort_control::file::{self, Secrecy};
+use ringfort_wire::blocking::wait_in_place;
 use std::path::Path;
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ pub fn choose(folder: &Path, rule: LeadingSlash) -> Result<(), Failure> {
 
 /// Whether the folder's choice still has to reach the catalog.
 pub(crate) fn is_owed(folder: &Path) -> Result<bool, Failure> {
-    let mark = file::read(&folder.join(MARK)).map_err(Failure::start)?;
+    let mark = wait_in_place(|| file::read(&folder.join(MARK))).map_err(Failure::start)?;
     Ok(mark.is_some())
 }
 
@@ -30,7 +31,7 @@ pub(crate) fn is_owed(folder: &Path) -> Result<bool, Failure> {
 pub(crate) async fn propose_kept(folder: &Path, catalog: &Catalog) -> Result<(), Failure> {
     if is_owed(folder)? {
         propose(catalog, true).await;
-        file::remove(&folder.join(MARK)).map_err(Failure::failed)?;
+        wait_in_place(|| file::remove(&folder.join(MARK))).map_err(Failure::failed)?;
     }
     Ok(())
 }

@@ -32,6 +32,7 @@ pub fn enter() -> Result<ExitCode, String> {
         .arg(itself)
         .args(std::env::args_os().skip(1))
         .env(INSIDE, "1")
+        .env("RINGFORT_CHECK_INVARIANTS", "1")
         .status()
         .map_err(|error| format!("setpriv (util-linux): {error}"))?;
     let code = status.code().and_then(|code| u8::try_from(code).ok());
