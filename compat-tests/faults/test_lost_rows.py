@@ -161,8 +161,10 @@ def test_lost_rows_move_with_their_partitions(store, keeps_index):
         store.damage("n1", r"k\d+")
     store.cluster.join_node("n2")
     store.cluster.wait_node_ready(1)
-    store.cluster.admin("layout", "apply", "--yes", "--wait", timeout_seconds=300)
-    assert {key_of(it) for it in Disk(store.cluster.folder / "n2" / "disk1").rows()} & set(keys)
+    store.cluster.admin("layout", "apply", "--yes", "--use", "n2")
+    wait_until(lambda: store.cluster.partitions_of("n2") > 0 and store.cluster.is_whole(), "the end of the moves", 300)
+    moved = store.cluster.folder / "n2" / "disk1"
+    wait_until(lambda: {key_of(it) for it in Disk(moved).rows()} & set(keys), "a lost row on the new disk", 300)
     assert set(store.listed()) == set(keys)
     assert {error_of(store.get, key) for key in keys} == {LOST}
 

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 pub(super) const REGISTER: &str = "store/drops-leading-slash";
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-struct SlashRecord {
+pub(super) struct SlashRecord {
     extensions: Extensions,
 }
 

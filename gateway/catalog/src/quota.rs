@@ -10,7 +10,7 @@ use super::key_rules::check_owner;
 use super::model::bucket::Bucket;
 use super::model::limits::{Quota, RateLimit};
 use super::record::{BucketRecord, Record, RecordError, read_extension};
-use super::registers::{Register, Update};
+use super::registers::{Update, unless_lost};
 use ringfort_types::extensions::{Extension, encode};
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
@@ -143,8 +143,8 @@ impl Catalog {
     /// If the register could not be read.
     #[boxed]
     pub async fn account_quota(&self, account: &str) -> Result<Quota, CatalogError> {
-        let found: Register<AccountRecord> = self.registers.read(&register_of(account)).await?;
-        Ok(found.record.map(|record| record.quota).unwrap_or_default())
+        let record = self.account_record(account).await?;
+        Ok(record.map(|record| record.quota).unwrap_or_default())
     }
 
     /// Replaces an account's quota.
@@ -167,8 +167,8 @@ impl Catalog {
         if self.level().is_some_and(|it| it < level) {
             return Ok(RateLimit::default());
         }
-        let found: Register<AccountRecord> = self.registers.read(&register_of(account)).await?;
-        let limits = found.record.map(AccountRecord::limits).transpose()?;
+        let record = self.account_record(account).await?;
+        let limits = record.map(AccountRecord::limits).transpose()?;
         Ok(limits.map(|(.., limit)| limit).unwrap_or_default())
     }
 
@@ -200,6 +200,15 @@ impl Catalog {
     pub async fn account_limits(&self) -> Result<Vec<(String, Quota, RateLimit)>, CatalogError> {
         let records: Vec<AccountRecord> = self.registers.all_records(PREFIX).await?;
         records.into_iter().map(AccountRecord::limits).collect()
+    }
+
+    /// A lost record sets no limits. Otherwise it would stop every key and bucket of the account.
+    async fn account_record(&self, account: &str) -> Result<Option<AccountRecord>, CatalogError> {
+        let found = self
+            .registers
+            .read::<AccountRecord>(&register_of(account))
+            .await;
+        unless_lost(found.map(|it| it.record))
     }
 
     /// An account without limits has no record.

@@ -94,6 +94,10 @@ async fn create_once_possible(gateway: &Gateway, FirstBucket { name, policy }: &
                 tracing::warn!(bucket, "the bucket exists and belongs to another account");
                 return;
             }
+            Err(error) if error.is_lost() => {
+                tracing::error!(bucket, "the bucket's record is lost; see `ringfort doctor`");
+                return;
+            }
             Err(error) => {
                 let why = error.to_string();
                 if why != last {

@@ -53,6 +53,10 @@ async fn one_intact_copy_serves_and_repairs_the_others() {
             let rig = Rig::holding_one(Level(5)).await;
             rig.lose(loss, &damaged);
             assert_eq!(rig.body_of_k().await.unwrap(), "one");
+
+            // That read may have begun a repair, so start afresh.
+            let rig = Rig::holding_one(Level(5)).await;
+            rig.lose(loss, &damaged);
             assert_eq!(
                 rig.coordinator.rewrite_row(BUCKET, &row("k")).await,
                 Ok(None)

@@ -1,8 +1,10 @@
 //! Records that no replica can read (docs/internals/design/lost-rows.md).
 
 use super::Registers;
+use crate::leading_slash::{self, SlashRecord};
 use crate::record::{self, EpochRecord};
 use crate::{Catalog, CatalogError, tier_ledger};
+use bytes::Bytes;
 use ringfort_coordinator::{Loss, Seen};
 use ringfort_types::id::BucketId;
 use ringfort_types::manifest::KeyState;
@@ -10,11 +12,26 @@ use ringfort_wire::task::boxed;
 
 const EPOCHS: &str = "epoch/";
 
-/// Whether a lost record may be discarded without consent. Ringfort makes these records again by itself, and they hold nothing
-/// that a user has stored or decided.
+/// Whether a lost record may be discarded without consent. Ringfort makes these records again by itself.
 pub(super) fn is_expendable(name: &str) -> bool {
-    let prefixes = [EPOCHS, "secret/list-tokens", "damage/", "lifecycle/"];
+    let prefixes = [
+        EPOCHS,
+        "secret/list-tokens",
+        "damage/",
+        "lifecycle/",
+        leading_slash::REGISTER,
+    ];
     prefixes.iter().any(|it| name.starts_with(it))
+}
+
+/// Returns what to store in place of a lost record, if its absence would mean something.
+fn replacement(name: &str) -> Option<Bytes> {
+    if name.starts_with(EPOCHS) {
+        // Without a new version, a gateway that last saw no epoch would notice no change.
+        return Some(record::encode(&EpochRecord::default()).into());
+    }
+    // This rule is never removed, and its record has no contents.
+    (name == leading_slash::REGISTER).then(|| record::encode(&SlashRecord::default()).into())
 }
 
 /// Treats a lost record as absent, so that a walk over many records reaches the others. The failed read has reported the record to
@@ -55,10 +72,6 @@ impl Registers {
     #[boxed]
     pub async fn discard_lost(&self, name: &str) -> Result<(), CatalogError> {
         let row = self.row(name)?;
-        // An epoch starts over with a new version. If it were removed, a gateway that last saw no epoch would notice no change.
-        let body = name
-            .starts_with(EPOCHS)
-            .then(|| record::encode(&EpochRecord::default()).into());
         for _ in 0..super::ATTEMPTS_MAX {
             let before = self
                 .coordinator
@@ -75,7 +88,7 @@ impl Registers {
             let is_unchanged = |seen: &Seen<'_, KeyState>| seen.accepted == before.ballot;
             let operation = self.coordinator.replacing_operation();
             if self
-                .write_if(name, &operation, &is_unchanged, body.clone())
+                .write_if(name, &operation, &is_unchanged, replacement(name))
                 .await?
                 .is_some()
             {
