@@ -61,7 +61,7 @@ class Store:
 @pytest.fixture
 def store(request):
     replicas = getattr(request, "param", 1)
-    cluster = Cluster(nodes=replicas, gateways=1, replicas=replicas).start()
+    cluster = Cluster(nodes=replicas, gateways=1, replicas=replicas, settings={"RINGFORT_PARTITIONS": "16"}).start()
     yield Store(cluster)
     panics = cluster.panics()
     cluster.stop()
@@ -161,6 +161,7 @@ def test_lost_rows_move_with_their_partitions(store, keeps_index):
         store.damage("n1", r"k\d+")
     store.cluster.join_node("n2")
     store.cluster.wait_node_ready(1)
+    wait_until(lambda: sum(bool(it["disks"]) for it in store.cluster.admin("layout", "show")["nodes"]) == 2, "the new disk", 60)
     store.cluster.admin("layout", "apply", "--yes", "--use", "n2")
     wait_until(lambda: store.cluster.partitions_of("n2") > 0 and store.cluster.is_whole(), "the end of the moves", 300)
     moved = store.cluster.folder / "n2" / "disk1"
