@@ -184,5 +184,6 @@ def test_three_damaged_disks_repair_each_other(store):
     assert {store.get(key) for key in keys} == {b"new"}
     store.await_losses("123")
     store.put("123")
+    store.cluster.admin("damage", "check")
     store.cluster.admin("scrub", "--wait")
     assert store.cluster.is_whole()

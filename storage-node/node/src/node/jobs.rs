@@ -452,13 +452,13 @@ impl Node {
             .disks_open()
             .iter()
             .any(|disk| disk.has_found_damaged_rows());
-        let mut first_wait = is_urgent.then_some(Duration::from_secs(5));
+        let mut early_wait = is_urgent.then_some(Duration::from_secs(5));
         loop {
             // Jitter: two nodes collecting at once do no harm, but duplicate the work.
             let every_ms = u64::try_from(collector.pace.every.as_millis()).unwrap_or(u64::MAX);
             let spread_ms = self.inner.environment.random_below(every_ms.max(4) / 4);
             let wait = collector.pace.every + Duration::from_millis(spread_ms);
-            tokio::time::sleep(first_wait.take().unwrap_or(wait)).await;
+            tokio::time::sleep(early_wait.map_or(wait, |it| it.min(wait))).await;
             let Some(layout) = self.layout() else {
                 continue;
             };
@@ -485,6 +485,11 @@ impl Node {
                 memories.insert(disk, memory);
                 whole.add(&report);
             }
+
+            // The other replicas may still be starting, so repeat an early pass that has failed.
+            early_wait = early_wait
+                .filter(|it| whole.failed > 0 && *it < collector.pace.every)
+                .map(|it| it * 2);
 
             if whole.did_anything() {
                 tracing::info!(
