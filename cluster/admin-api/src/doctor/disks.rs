@@ -12,6 +12,8 @@ use ringfort_wire::message::{DiskFault, ProcessState};
 /// A disk with less than so many hundredths of its file system free is nearly full.
 const NEARLY_PERCENT: u64 = 10;
 const FEWER_COPIES: &str = "Its data has one replica or fragment less until it is back or rebuilt.";
+/// How a disk's reason begins if damage to its index has closed it. No [`DiskFault`] tells that case apart.
+const INDEX_DAMAGED: &str = "the index may be damaged";
 
 pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     for (node, disk) in status.disks() {
@@ -195,7 +197,11 @@ fn remedy_for_intact(status: &ClusterStatus, node: &NodeState, disk: &DiskState)
             "Keep the disk, and see why {node} has not finished moving."
         ));
     }
+    let why = disk.writes_closed.as_deref().unwrap_or_default();
     Some(match disk.fault.filter(|_| disk.standing != "out")? {
+        DiskFault::Failed if why.starts_with(INDEX_DAMAGED) => format!(
+            "Keep the disk, and restart {node}. It then rebuilds the index, which can take hours on a large disk."
+        ),
         DiskFault::Failed | DiskFault::Unresponsive | DiskFault::NotMounted => return None,
         DiskFault::IndexAway => format!(
             "Keep the disk: its objects are intact. Make the --index-dir of {node} usable again, then restart {node}."

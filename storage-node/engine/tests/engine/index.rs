@@ -216,11 +216,9 @@ fn an_index_that_cannot_be_read_is_in_doubt_and_built_anew_at_the_next_start() {
 
     engine.doubt_index("its blocks are rotten");
     let stats = engine.stats();
-    assert!(
-        stats
-            .writes_closed
-            .is_some_and(|why| why.contains("restart the node"))
-    );
+    let why = stats.writes_closed.unwrap();
+    // `doctor` chooses its remedy by the first words.
+    assert!(why.starts_with("the index may be damaged") && why.contains("restart the node"));
     assert!(!stats.is_lost);
 
     drop(engine);

@@ -137,6 +137,20 @@ fn no_remedy_replaces_a_disk_that_is_intact_or_may_be_the_last() {
 }
 
 #[test]
+fn a_damaged_index_needs_only_a_restart() {
+    for without_quorum in [0, 256] {
+        let (_, findings) = found(|it| {
+            let disk = &mut it.nodes[0].disks[0];
+            disk.writes_closed = Some("the index may be damaged (block 21)".to_owned());
+            disk.fault = Some(DiskFault::Failed);
+            it.partitions.without_quorum = without_quorum;
+        });
+        let step = "Keep the disk, and restart";
+        assert!(findings.iter().any(|it| it.remedy.starts_with(step)));
+    }
+}
+
+#[test]
 fn the_first_node_after_a_power_cut_has_one_problem_and_a_minoritys_view() {
     let mut status = healthy();
     die(&mut status, 1, "down");
