@@ -29,6 +29,7 @@ mod load;
 pub(crate) mod missing;
 mod rebuild;
 mod removals;
+mod reread;
 mod rot;
 mod survey;
 mod tail;
@@ -39,7 +40,7 @@ use super::queue::WriteQueue;
 use super::segment::file::{HEADER_LEN, SegmentFile};
 use super::segment::location::Position;
 use super::segment::record_format::{COMMIT_ALIGN, Entry, record_len};
-use super::segment::scan::{Record, ScanItem};
+use super::segment::scan::Record;
 use super::segment::writer::{Writer, write_end_marker};
 use super::store::{ApplyOutcome, DOUBT_NAME, DurableRecord, Store};
 use super::types::{EngineError, EngineOptions, PartitionFacts, RecoveryReport};
@@ -50,10 +51,10 @@ use crate::pin::remove_if_there;
 use crate::scrub::CorruptLocation;
 use crate::store::prefetch::PrefetchingScanner;
 use rebuild::{OldIndex, Rebuild};
-use removals::{ContestedKeys, Log, Removals};
+use removals::{ContestedKeys, Removals};
+use reread::Log;
 use ringfort_ring::id::PartitionId;
 use rot::lost_partitions;
-use std::collections::HashSet;
 use std::io;
 use std::sync::Arc;
 use survey::LogSummary;
@@ -339,11 +340,7 @@ impl Recovery {
         survey: &LogSummary,
         cut: Option<Position>,
     ) -> Result<Vec<TailRecord>, EngineError> {
-        let bad: HashSet<Position> = survey
-            .bad_payloads
-            .iter()
-            .map(|record| record.location.position)
-            .collect();
+        let log = Log::new(segments, survey, cut);
         self.removals = Removals::of(&survey.bad_payloads);
 
         let mut tail = Vec::new();
@@ -351,20 +348,10 @@ impl Recovery {
             self.log_progress("replaying its segments", done, segments.len());
             let mut scanner = PrefetchingScanner::new(self.scanner(segment, false)?, u64::MAX);
             while let Some(found) = scanner.next(&self.store)? {
-                if let ScanItem::Bad { from, .. } = found
-                    && segment.at(from) < survey.known
-                    && !survey.unparsed.contains(&segment.at(from))
-                {
-                    let why = "a part of it has just become unreadable: start again";
-                    return Err(io_failure("replay the log")(io::Error::other(why)));
-                }
-                let ScanItem::Record(record) = found else {
+                let Some(record) = log.admit(segment, found)? else {
                     continue;
                 };
                 let at = record.location.position;
-                if cut.is_some_and(|cut| at >= cut) || bad.contains(&at) {
-                    continue;
-                }
                 self.removals.note(&record);
                 if at >= survey.known {
                     self.report.records_moved += 1;
@@ -375,12 +362,7 @@ impl Recovery {
             }
         }
 
-        self.decide_contested(&Log {
-            segments,
-            known: survey.known,
-            cut,
-            bad: &bad,
-        })?;
+        self.decide_contested(&log)?;
         // The synced position may lie beyond the last record, at the start of a new and still empty segment.
         self.store.set_applied(survey.known);
         Ok(tail)

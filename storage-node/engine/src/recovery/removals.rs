@@ -14,15 +14,13 @@
 //! collected in batches, and each batch rereads the log.
 
 use super::super::index::rows::{RowTable, index_key};
-use super::super::segment::file::SegmentFile;
-use super::super::segment::location::Position;
 use super::super::segment::record_format::Entry;
-use super::super::segment::scan::{Record, ScanItem};
+use super::super::segment::scan::Record;
 use super::super::types::EngineError;
+use super::reread::Log;
 use super::{Recovery, io_failure};
 use ringfort_types::id::{ChunkId, RowKey};
-use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
+use std::collections::HashMap;
 
 /// Tracks whether the rows and chunks in corrupt records were deleted later. For each such row or chunk, the maps hold the
 /// sequence number of the latest removal.
@@ -144,18 +142,6 @@ impl RemovalRange {
     }
 }
 
-/// The valid records of the log, for a pass over them.
-#[derive(Debug)]
-pub(super) struct Log<'a> {
-    pub(super) segments: &'a [Arc<SegmentFile>],
-    /// Everything before this is known to be synced. Records after it are applied later, in order.
-    pub(super) known: Position,
-    /// Where the log is truncated, if anywhere.
-    pub(super) cut: Option<Position>,
-    /// The positions of corrupt records.
-    pub(super) bad: &'a HashSet<Position>,
-}
-
 impl Recovery {
     /// Corrects the rows of *contested* keys in the rebuilt index.
     ///
@@ -225,11 +211,7 @@ impl Recovery {
         for segment in log.segments {
             let mut scanner = self.scanner(segment, false)?;
             while let Some(found) = scanner.next().map_err(io_failure("replay a segment"))? {
-                let ScanItem::Record(record) = found else {
-                    continue;
-                };
-                let at = record.location.position;
-                if log.cut.is_none_or(|cut| at < cut) && !log.bad.contains(&at) {
+                if let Some(record) = log.admit(segment, found)? {
                     run(self, &record)?;
                 }
             }

@@ -11,7 +11,7 @@ use super::{Recovery, io_failure};
 use crate::disk::Disk;
 use crate::disk::sectors::read_unless_damaged;
 use crate::scrub::CorruptLocation;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
@@ -25,8 +25,8 @@ pub(super) struct LogSummary {
     pub(super) bad: Vec<(u64, u64, u64)>,
     /// Records with valid fields but a corrupt payload.
     pub(super) bad_payloads: Vec<Record>,
-    /// Where each range begins that did not parse, even if it is harmless.
-    pub(super) unparsed: HashSet<Position>,
+    /// The start and end of each range that did not parse, even if it is harmless.
+    pub(super) unparsed: BTreeMap<Position, Position>,
     /// The parts of the synced log whose records cannot be identified.
     pub(super) holes: Vec<CorruptLocation>,
     /// The holes of earlier starts that have become readable again.
@@ -60,7 +60,7 @@ impl Recovery {
                     }
                     ScanItem::Bad { from, to } => {
                         survey.bad.push((segment.number, from, to));
-                        survey.unparsed.insert(segment.at(from));
+                        survey.unparsed.insert(segment.at(from), segment.at(to));
                     }
                     ScanItem::End { at, is_closed } => {
                         survey.ends.insert(segment.number, (at, is_closed));

@@ -23,7 +23,7 @@ pub struct Record {
     pub(crate) location: Location,
     pub head: RecordHeader,
     pub entry: Entry,
-    /// Whether the payload matches its checksums. Always `true` if the scan does not verify payloads.
+    /// Whether the payload matches its checksums. A scan that does not verify payloads notices only an unreadable state.
     pub(crate) is_payload_good: bool,
     /// A row's state (empty if the payload is bad).
     pub state: Bytes,
@@ -269,9 +269,13 @@ impl<'a> Scanner<'a> {
                 return Ok(None);
             }
             if record.is_payload_good {
-                record.state = Bytes::copy_from_slice(
-                    self.bytes(payload_at, to_usize(u64::from(*state_len)))?,
-                );
+                let len = u64::from(*state_len);
+                let state = Bytes::copy_from_slice(self.bytes(payload_at, to_usize(len))?);
+                if self.window.has_unreadable(payload_at..payload_at + len) {
+                    record.is_payload_good = false;
+                } else {
+                    record.state = state;
+                }
             }
         }
         Ok(Some(record))
