@@ -8,7 +8,6 @@
 
 use super::{CHECKSUM_LEN, checksum_line, has_wrong_checksum};
 use ringfort_control::file::{self, FileError, Secrecy};
-use rustix::io::Errno;
 use std::path::{Path, PathBuf};
 
 const FILES: &[(&str, Secrecy)] = &[
@@ -31,7 +30,9 @@ type Contents = Result<Option<Vec<u8>>, FileError>;
 pub(crate) fn read(path: &Path) -> Contents {
     let found = file::read(path);
     match read_copy(path) {
-        Some(copy) if is_rotten(&found, &copy) => Ok(Some(copy)),
+        Some(copy) if is_rotten(&found, &copy) && !may_be_edited(path, &found, &copy) => {
+            Ok(Some(copy))
+        }
         _ => found,
     }
 }
@@ -78,6 +79,17 @@ fn read_copy(path: &Path) -> Option<Vec<u8>> {
     (line == checksum_line(&bytes)).then_some(bytes)
 }
 
+/// Whether an operator may have edited a file that has no checksum line. Changing a port from 9000 to 9001 flips only one bit.
+fn may_be_edited(path: &Path, found: &Contents, copy: &[u8]) -> bool {
+    let Ok(Some(bytes)) = found else {
+        return false;
+    };
+    let (content, line) = copy.split_at(copy.len().saturating_sub(CHECKSUM_LEN + 1));
+    (path.ends_with("settings.json") || path.ends_with("membership.json"))
+        && checksum_line(content) != line
+        && serde_json::from_slice::<serde_json::Value>(bytes).is_ok()
+}
+
 /// Whether a file has a bad sector, is no longer text, or differs from `copy` in a single bit.
 fn is_rotten(found: &Contents, copy: &[u8]) -> bool {
     match found {
@@ -86,7 +98,7 @@ fn is_rotten(found: &Contents, copy: &[u8]) -> bool {
             let is_text = std::str::from_utf8(bytes).is_ok() && !bytes.contains(&0);
             bytes.len() == copy.len() && (!is_text || flipped.sum::<u32>() == 1)
         }
-        Err(FileError::Io { source, .. }) => Errno::from_io_error(source) == Some(Errno::IO),
+        Err(FileError::Io { source, .. }) => ringfort_os::may_be_medium_error(source),
         Ok(None) | Err(_) => false,
     }
 }
@@ -95,6 +107,22 @@ fn is_rotten(found: &Contents, copy: &[u8]) -> bool {
 #[allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "test code")]
 mod tests {
     use super::*;
+    use rustix::io::Errno;
+
+    #[test]
+    fn one_changed_bit_in_the_settings_is_an_edit_unless_they_have_a_checksum() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("settings.json");
+        let old: &[u8] = b"[9000]\n";
+        let new: &[u8] = b"[9001]\n";
+        for (line, expected) in [(Vec::new(), new), (checksum_line(old), old)] {
+            for text in [old, new] {
+                std::fs::write(&path, [text, &line[..]].concat()).unwrap();
+                mend(folder.path());
+            }
+            assert!(std::fs::read(&path).unwrap().starts_with(expected));
+        }
+    }
 
     #[test]
     fn rot_in_either_copy_is_mended_but_an_operators_change_stays() {
