@@ -5,6 +5,7 @@ use crate::file::{self, FileError};
 use crate::{checksummed, horizons};
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::Layout;
+use ringfort_ring::level;
 use ringfort_wire::message::RestoreMark;
 use std::path::Path;
 
@@ -45,5 +46,24 @@ pub fn warnings(layout: &Layout, marks: &[&RestoreMark]) -> Vec<String> {
         let why = "the copies are not all from one pin: what changed between them may be LOST";
         warnings.push(why.to_owned());
     }
+    if layout.level < level::LOST_ROWS {
+        let why = "below feature level 6, a key whose newest record is damaged may roll back: deleted objects, old locks and revoked rights may return";
+        warnings.push(why.to_owned());
+    }
     warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringfort_ring::id::ClusterId;
+
+    #[test]
+    fn a_merge_that_may_take_older_values_says_so() {
+        let mut layout = Layout::new(ClusterId::from_u128(7), 1);
+        for (reached, warns) in [(level::CLUSTER_RESTORE, true), (level::LOST_ROWS, false)] {
+            layout.level = reached;
+            assert_eq!(warnings(&layout, &[]).concat().contains("roll back"), warns);
+        }
+    }
 }

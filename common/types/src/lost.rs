@@ -15,6 +15,9 @@ pub const UNKNOWN_OWNER: BodyOwner = BodyOwner::Operation(OperationId {
     born: Timestamp::ZERO,
 });
 
+/// The ETag of a placeholder. Listings have no other sign of one.
+pub const PLACEHOLDER_ETAG: &str = "lost";
+
 /// Whether this encoded state is that of a lost row.
 #[must_use]
 pub const fn is_lost(state: &[u8]) -> bool {
@@ -33,7 +36,7 @@ impl KeyState {
             modified_ms: version.time.ms(),
             // A client may copy an empty object without reading it, and would overwrite its own good copy.
             size: 1,
-            etag: "lost".to_owned(),
+            etag: PLACEHOLDER_ETAG.to_owned(),
             headers: Vec::new(),
             metadata: Vec::new(),
             checksums: Vec::new(),

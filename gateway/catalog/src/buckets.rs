@@ -5,7 +5,7 @@ use super::bucket_register::{self, StepOutcome};
 use super::error::CatalogError;
 use super::model::bucket::{Bucket, Sharing};
 use super::record::{BucketPhase, BucketRecord, RecordError};
-use super::registers::{ATTEMPTS_MAX, READS_AT_ONCE, Register, unless_lost};
+use super::registers::{ATTEMPTS_MAX, READS_AT_ONCE, Register, Registers};
 use super::state::Lookup;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -225,7 +225,10 @@ impl Catalog {
         &'a self,
         names: BucketNames<'a>,
     ) -> BoxStream<'a, Result<Arc<Bucket>, CatalogError>> {
-        existing(names.map(move |name| async move { self.bucket_fresh(&name?).await }.boxed()))
+        existing(
+            &self.registers,
+            names.map(move |name| async move { self.bucket_fresh(&name?).await }.boxed()),
+        )
     }
 
     /// Like [`Catalog::list_buckets`], but see [`Catalog::recorded_buckets`].
@@ -241,7 +244,10 @@ impl Catalog {
         &'a self,
         names: BucketNames<'a>,
     ) -> BoxStream<'a, Result<Arc<Bucket>, CatalogError>> {
-        existing(names.map(move |name| async move { self.recorded_bucket(&name?).await }.boxed()))
+        existing(
+            &self.registers,
+            names.map(move |name| async move { self.recorded_bucket(&name?).await }.boxed()),
+        )
     }
 
     /// One of [`Catalog::recorded_buckets`].
@@ -317,13 +323,14 @@ impl Catalog {
     }
 }
 
-/// The buckets that these lookups find, in order. A few lookups run at once. Omits buckets whose record is lost.
+/// The buckets that these lookups find, in order. A few lookups run at once. By default, omits buckets whose record is lost.
 fn existing<'a>(
+    registers: &'a Registers,
     lookups: impl Stream<Item = BoxFuture<'a, Lookup>> + Send + 'a,
 ) -> BoxStream<'a, Result<Arc<Bucket>, CatalogError>> {
     lookups
         .buffered(READS_AT_ONCE)
-        .filter_map(|found| std::future::ready(unless_lost(found).transpose()))
+        .filter_map(move |found| std::future::ready(registers.list_entry(found).transpose()))
         .boxed()
 }
 

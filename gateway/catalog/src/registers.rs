@@ -44,6 +44,8 @@ pub struct Registers {
     bucket: BucketRef,
     /// Whether full disks refuse its writes, although the bucket may use their reserve.
     needs_room: bool,
+    /// See [`crate::Catalog::with_whole_lists`].
+    needs_whole_lists: bool,
 }
 
 impl Registers {
@@ -53,6 +55,7 @@ impl Registers {
             coordinator,
             bucket: BucketRef::SYSTEM,
             needs_room: false,
+            needs_whole_lists: false,
         }
     }
 

@@ -140,6 +140,15 @@ impl OneNode {
         *self.0.is_stuck.lock() = register.map(str::to_owned);
     }
 
+    /// Damages a register's record, so that it is lost.
+    pub fn lose(&self, register: &str) {
+        for (row, stored) in self.0.rows.lock().iter_mut() {
+            if row.key.as_str() == register {
+                stored.body.clear();
+            }
+        }
+    }
+
     /// Has the disk take only so many more values, or any number.
     pub fn set_room(&self, values: Option<usize>) {
         *self.0.room.lock() = values;

@@ -84,7 +84,8 @@ impl Expiry<'_> {
             return Ok(Removed::default());
         }
         let has_expired = |head: &ObjectHead, seen: &Seen<'_, KeyState>| {
-            is_due(self.object_expiry(key, head), seen)
+            // A placeholder's size is made up, and its delete marker would hide the good copy at another site.
+            !head.is_placeholder() && is_due(self.object_expiry(key, head), seen)
         };
         let outcome = self
             .object(key)

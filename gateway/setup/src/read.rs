@@ -59,7 +59,8 @@ impl Store {
     /// If the catalog cannot be read, or the cluster's feature level is too low.
     #[boxed]
     pub async fn read(&self) -> Result<Snapshot, SetupError> {
-        let catalog = &self.catalog;
+        // Without a lost group or policy, the set-up would give its users what it denies them.
+        let catalog = &self.catalog.with_whole_lists();
         level::require("a set-up file", level::SETUP_FILES, catalog.level())
             .map_err(CatalogError::from)?;
         let mut reader = Reader::default();

@@ -116,7 +116,7 @@ impl Sites {
         {
             return Ok(true);
         }
-        for bucket in self.catalog.list_buckets().await? {
+        for bucket in self.catalog.with_whole_lists().list_buckets().await? {
             if inventory.contains_key(&format!("{BUCKET}{}", bucket.name.as_str()))
                 && !self.is_empty(&bucket).await?
             {

@@ -10,6 +10,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::Era;
 use ringfort_s3::names::{BucketName, VersionId};
 use ringfort_types::id::{BucketId, ObjectKey, RowKey, UploadId};
+use ringfort_types::lost::UNKNOWN_OWNER;
 use ringfort_types::manifest::{BodyOwner, KeyState, ObjectHead};
 use ringfort_types::tier::{RemoteName, TieredBody, TieredList};
 use serde::{Deserialize, Serialize};
@@ -58,7 +59,8 @@ pub(crate) enum EntryVerdict {
     Busy,
     /// No version has it, and none ever will.
     Garbage,
-    /// No version has it, but a recovery may have lost that version, or its adoption has failed. The body may be the last copy.
+    /// No version has it, but damage or a recovery may have lost that version, or its adoption has failed. The body may be the last
+    /// copy.
     Stranded,
 }
 
@@ -159,7 +161,11 @@ impl Tiers {
         if self.is_protected(bucket, entry).await? {
             return Ok(EntryVerdict::Busy);
         }
-        Ok(EntryVerdict::Garbage)
+        let placeholder = self
+            .coordinator()
+            .version_of(bucket.reference, &entry.address.key, UNKNOWN_OWNER)
+            .await?;
+        Ok(placeholder.map_or(EntryVerdict::Garbage, |_| EntryVerdict::Stranded))
     }
 
     async fn is_protected(

@@ -109,7 +109,8 @@ impl Catalog {
             Err(IdentityError::Catalog(error)) => return Err(error),
             Ok(_) | Err(_) => {}
         }
-        let all = self.identities(account, kind).await?;
+        // A lost record may be this group under its new name, and may deny something.
+        let all = self.with_whole_lists().identities(account, kind).await?;
         Ok(all.into_iter().find(|identity| identity.id == link.id))
     }
 

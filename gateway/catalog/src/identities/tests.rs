@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::testing::OneNode;
-use crate::{AccessKey, Catalog, CatalogError, KeyTerms, NewKey, Role};
+use crate::{AccessKey, Catalog, CatalogError, IdentityRef, KeyTerms, NewKey, Role};
 use tokio::sync::watch;
 
 const ACCOUNT: &str = "root";
@@ -397,4 +397,19 @@ async fn a_key_that_is_gone_is_no_fault_of_the_request() {
     let catalog = OneNode::default().catalog();
     let changed = catalog.set_key_active("NONE", false).await;
     assert_eq!(changed, Err(CatalogError::NoSuchKey));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_group_is_not_taken_for_a_deleted_one() {
+    let node = OneNode::default();
+    let catalog = node.catalog();
+    // An interrupted rename leaves such links.
+    let link = IdentityRef {
+        name: "before".to_owned(),
+        id: make(&catalog, group("after")).await.id,
+    };
+    node.lose("identity/root/group/after");
+    assert_eq!(names(&catalog, IdentityKind::Group).await, [""; 0]);
+    let found = catalog.identity_by(ACCOUNT, IdentityKind::Group, &link);
+    assert!(found.await.is_err());
 }

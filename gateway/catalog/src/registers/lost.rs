@@ -5,7 +5,7 @@ use crate::leading_slash::{self, SlashRecord};
 use crate::record::{self, EpochRecord};
 use crate::{Catalog, CatalogError, tier_ledger};
 use bytes::Bytes;
-use ringfort_coordinator::{Loss, Seen};
+use ringfort_coordinator::{Loss, ReadError, Seen};
 use ringfort_types::id::BucketId;
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::task::boxed;
@@ -44,6 +44,15 @@ pub(crate) fn unless_lost<T: Default>(read: Result<T, CatalogError>) -> Result<T
 }
 
 impl Catalog {
+    /// Returns this catalog, but its lists fail instead of omitting a lost record. Use it wherever a record's absence grants a right,
+    /// or a list is saved as complete.
+    #[must_use]
+    pub fn with_whole_lists(&self) -> Self {
+        let mut catalog = self.clone();
+        catalog.registers.needs_whole_lists = true;
+        catalog
+    }
+
     /// Returns the registers of the system bucket, the ledger or a feed's log.
     #[must_use]
     pub fn registers_in(&self, id: BucketId) -> Registers {
@@ -56,6 +65,20 @@ impl Catalog {
 }
 
 impl Registers {
+    /// Decides what a list makes of the read of one of its records.
+    pub(crate) fn list_entry<T>(
+        &self,
+        read: Result<Option<T>, CatalogError>,
+    ) -> Result<Option<T>, CatalogError> {
+        match read {
+            Err(error) if error.is_lost() && self.needs_whole_lists => {
+                let why = "a catalog record is lost, and `ringfort damage list` names it";
+                Err(ReadError::Corrupt(why.to_owned()).into())
+            }
+            read => unless_lost(read),
+        }
+    }
+
     /// Returns what no replica can read of a record. An expendable record is discarded instead.
     #[boxed]
     pub async fn find_loss(&self, name: &str) -> Result<Option<Loss>, CatalogError> {

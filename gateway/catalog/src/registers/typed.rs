@@ -1,6 +1,6 @@
 //! Registers with a type. This layer is compiled once for each record, so it only encodes and decodes.
 
-use super::{ATTEMPTS_MAX, READS_AT_ONCE, Registers, unless_lost};
+use super::{ATTEMPTS_MAX, READS_AT_ONCE, Registers};
 use crate::error::CatalogError;
 use crate::record::{self, Record, Stored, StoredValue};
 use bytes::Bytes;
@@ -63,11 +63,11 @@ impl Registers {
         })
     }
 
-    /// The records of all registers with this prefix, in the byte order of their names. Omits lost records.
+    /// The records of all registers with this prefix, in the byte order of their names. By default, omits lost records.
     pub async fn all_records<T: Record>(&self, prefix: &str) -> Result<Vec<T>, CatalogError> {
         let found: Vec<Option<T>> = stream::iter(self.all_names(prefix).await?)
             .map(|name| {
-                async move { unless_lost(self.read(&name).await.map(|it| it.record)) }.boxed()
+                async move { self.list_entry(self.read(&name).await.map(|it| it.record)) }.boxed()
             })
             .buffered(READS_AT_ONCE)
             .try_collect()

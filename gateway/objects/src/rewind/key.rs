@@ -16,6 +16,7 @@ use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::labels::storage_class;
 use ringfort_types::locks::set_lock;
+use ringfort_types::lost::PLACEHOLDER_ETAG;
 use ringfort_types::manifest::{KeyState, ObjectHead};
 
 /// The id of the old version that this version was copied from by a rewind.
@@ -58,6 +59,13 @@ impl ObjectHandle<'_> {
             Past::Known(then) => then,
             Past::Gone(reason) => return Ok(KeyOutcome::Gone(reason)),
         };
+
+        let object = then.and_then(|it| it.object.as_ref());
+        if object.is_some_and(|it| it.etag == PLACEHOLDER_ETAG) {
+            return Ok(KeyOutcome::Gone(
+                "the metadata of one of its versions is lost",
+            ));
+        }
 
         let source = match then.filter(|it| it.object.is_some()) {
             Some(then) if Some(then.position) == newest => return Ok(KeyOutcome::Unchanged),

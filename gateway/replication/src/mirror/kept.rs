@@ -17,6 +17,7 @@ use ringfort_remote::{ListedVersion, RemoteError};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::names::VersionId;
 use ringfort_types::id::ObjectKey;
+use ringfort_types::lost::PLACEHOLDER_ETAG;
 use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -135,7 +136,12 @@ impl Link {
         let mut listing = store.list_histories(&self.destination.bucket, key, None);
         let page = listing.next_page().await?.unwrap_or_default();
         let there = page.into_iter().find(|it| it.key == key);
-        let absent = absent(here, &there.map(|it| it.versions).unwrap_or_default());
+        let there = there.map(|it| it.versions).unwrap_or_default();
+        // A placeholder may stand for any version. It proves neither that one was erased, nor that one is safe there.
+        if there.iter().any(|it| it.etag == PLACEHOLDER_ETAG) {
+            return Ok((BTreeSet::new(), None));
+        }
+        let absent = absent(here, &there);
         let shared = here.iter().rfind(|it| !absent.contains(&it.position));
         Ok((absent, shared.map(|it| it.position)))
     }

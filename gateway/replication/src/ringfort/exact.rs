@@ -177,7 +177,7 @@ impl KeyTask<'_> {
         id: &str,
         is_present: bool,
     ) -> Result<(), ReplicationError> {
-        let Some(head) = self.head(entry).await? else {
+        let Some(head) = self.head(entry).await?.filter(|it| !it.is_placeholder()) else {
             return Ok(());
         };
         let (state, labels) = (

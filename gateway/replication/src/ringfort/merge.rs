@@ -477,6 +477,8 @@ impl KeyTask<'_> {
     ) -> Result<(), ReplicationError> {
         let held = self.held(version).await?;
         let head = held.state.head.as_deref();
+        // A placeholder has no tags, lock or ACL. Sending that would erase those of the good copy.
+        let head = head.filter(|head| !head.is_placeholder());
         if let Some(head) = head
             && let Some(acl) = self.owed_acl(head)
         {

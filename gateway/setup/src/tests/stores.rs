@@ -171,3 +171,13 @@ async fn a_key_with_another_policy_forgets_the_one_that_mc_wrote() {
     let key = store.catalog.stored_key("svc").await.unwrap().unwrap();
     assert_eq!(key.terms.notes.and_then(|it| it.source), None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_export_omits_no_lost_record() {
+    for register in ["identity/root/group/readers", "bucket/photos", "key/0123"] {
+        let node = OneNode::default();
+        apply(&store(&node), &everything(), PlanOptions::default()).await;
+        node.lose(register);
+        assert!(store(&node).read().await.is_err(), "{register}");
+    }
+}

@@ -6,6 +6,7 @@ use crate::tiers::{CHUNKED, on_store, pass_seconds, until};
 use crate::verify::Store;
 use bytes::Bytes;
 use ringfort_admin_api::damage::{DamageQuery, PostDamageList};
+use ringfort_coordinator::{BucketRef, Coordinator};
 use ringfort_engine::Mutation;
 use ringfort_ring::ballot::Ballot;
 use ringfort_tests::whole::calm::on_cluster;
@@ -15,13 +16,30 @@ use std::time::Duration;
 
 /// Replaces a row with a lost row, on every disk that holds it.
 pub(crate) async fn lose_row(cluster: &Cluster, bucket: BucketId, key: &str) {
+    let key = RowKey::object(bucket, ObjectKey::parse(key).unwrap());
+    lose(cluster, &key).await;
+}
+
+/// Loses a row of a bucket with versioning, and stores its placeholder as `damage accept` does.
+pub(crate) async fn give_up_row(
+    cluster: &Cluster,
+    coordinator: &Coordinator,
+    bucket: BucketRef,
+    key: ObjectKey,
+) {
+    let row = RowKey::object(bucket.id, key);
+    lose(cluster, &row).await;
+    let stored = coordinator.store_placeholder(bucket, &row, true);
+    stored.await.unwrap();
+}
+
+async fn lose(cluster: &Cluster, key: &RowKey) {
     // The last write reaches its slowest replica, and its event is published.
     pass_seconds(1).await;
-    let key = RowKey::object(bucket, ObjectKey::parse(key).unwrap());
     let machines = cluster.machines.iter();
     let engines = machines.flat_map(|it| it.lock().running.as_ref().unwrap().node.engines());
     let lost = engines.filter_map(|engine| {
-        let row = engine.row(&key).unwrap()?;
+        let row = engine.row(key).unwrap()?;
         Some(engine.submit(Mutation::Row {
             partition: row.partition,
             epoch: row.epoch,

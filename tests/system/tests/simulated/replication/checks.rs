@@ -1,8 +1,10 @@
 //! What the destination loses, or never got, shows in the status.
 
 use super::*;
-use crate::queues::lose_row;
+use crate::queues::{give_up_row, lose_row};
 use ringfort_admin_api::replication::{Arrival, LinkProblem, LinkState};
+use ringfort_s3::versioning::id_text;
+use ringfort_types::id::ObjectKey;
 
 const PERIOD_S: u64 = 20;
 
@@ -223,4 +225,26 @@ fn a_lost_row_holds_up_neither_the_copy_nor_the_comparison() {
             assert!(!here.wait().await);
         });
     }
+}
+
+#[test]
+fn a_placeholder_leaves_the_labels_of_the_good_copy_alone() {
+    on_sites(false, async |here, there| {
+        here.replicator().add_rule("bucket", &rule()).await.unwrap();
+        let tagged = [("x-amz-tagging", "kept=yes")];
+        here.send_with("PUT /bucket/a", &tagged, "older").await;
+        here.send("PUT /bucket/a", "newer").await;
+        assert!(here.wait().await);
+
+        let (gateway, key) = (here.gateway(), ObjectKey::parse("a").unwrap());
+        let bucket = gateway.catalog().require_bucket("bucket").await.unwrap();
+        let history = gateway.objects().history(&bucket, &key);
+        let older = history.versions().await.unwrap()[0].position;
+        let row = key.row_of(older);
+        give_up_row(&here.cluster, gateway.coordinator(), bucket.reference, row).await;
+        here.act(LinkAction::Resync).await;
+        pass_seconds(90).await;
+        let path = format!("a?tagging&versionId={}", id_text(older));
+        assert!(there.read(&path).await.contains("kept"));
+    });
 }

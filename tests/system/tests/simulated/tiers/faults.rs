@@ -5,13 +5,14 @@
 
 use super::*;
 use crate::leases::{LongStep, skew_clocks};
-use crate::queues::lose_row;
+use crate::queues::{give_up_row, lose_row};
 use futures_util::future::join_all;
+use ringfort_admin_api::bucket_restore::BucketRestoreRequest;
 use ringfort_tests::clients::document::Element;
 use ringfort_tests::random::{Random, mix};
 use ringfort_tests::whole::fault::Fault;
 use ringfort_tests::whole::faults::Faults;
-use ringfort_types::id::BucketId;
+use ringfort_types::id::{BucketId, ObjectKey};
 use tokio::time::{Instant, sleep, timeout};
 
 const LASTS: Duration = Duration::from_secs(40);
@@ -225,5 +226,38 @@ fn a_lost_bucket_and_a_lost_tier_hold_up_no_other() {
         store.put_in_tier("k", CHUNKED).await;
         store.scan().await;
         store.await_error("no intact copy").await;
+    });
+}
+
+#[test]
+fn no_job_takes_a_placeholder_for_its_object() {
+    on_store(10, async |store| {
+        store.put_in_tier("a", CHUNKED).await;
+        let (gateway, bucket) = (store.gateway(), store.bucket().await);
+        let key = ObjectKey::parse("a").unwrap();
+        give_up_row(&store.cluster, gateway.coordinator(), bucket.reference, key).await;
+        store.scan().await;
+        assert_eq!(store.status().await.stranded, 1);
+
+        let request = BucketRestoreRequest {
+            to_ms: gateway.coordinator().environment().now_ms(),
+            ..BucketRestoreRequest::default()
+        };
+        pass_seconds(5).await;
+        let rewound = gateway
+            .objects()
+            .rewind_page(&bucket, &request, LASTS, None);
+        assert_eq!(Box::pin(rewound).await.unwrap().failures.len(), 1);
+
+        store.put("b", 10, &[]).await;
+        let rules = "<LifecycleConfiguration><Rule><Filter><ObjectSizeLessThan>20</ObjectSizeLessThan></Filter>\
+                     <Status>Enabled</Status><Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>";
+        store.send("PUT /bucket?lifecycle", &[], rules).await;
+        until("the expiry", async || {
+            store.ask("HEAD /bucket/b", &[]).await.status() == 404
+        })
+        .await;
+        assert_eq!(store.ask("HEAD /bucket/a", &[]).await.status(), 500);
+        assert!(!store.remote.keys().is_empty());
     });
 }
