@@ -232,7 +232,14 @@ impl Catalog {
             // Its last events are published and delivered with these settings.
             self.register_feed(record).await?;
         }
-        found.swap(next.as_ref()).await?;
+        if let Err(error) = found.swap(next.as_ref()).await {
+            // A race can leave the outcome unknown. If the register has moved on, it does not matter who took the step.
+            let register = format!("{PREFIX}{}", record.name);
+            let current = self.registers.read::<BucketRecord>(&register).await;
+            if !current.is_ok_and(|it| it.version != found.version) {
+                return Err(error);
+            }
+        }
         Ok(StepOutcome::Taken)
     }
 }
