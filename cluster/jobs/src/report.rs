@@ -1,6 +1,6 @@
 //! Records the progress and errors of the job whose future is being polled, much as `tracing` records events in the current span.
 //!
-//! Outside a job, these functions do nothing. Of the tasks that a job spawns, only the scheduler's count as part of it.
+//! Outside a job, these functions do nothing. A task that a job spawns is part of it only through [`in_current_job`].
 
 use crate::item::{Heartbeat, ItemTracker};
 use parking_lot::Mutex;
@@ -150,7 +150,7 @@ pub(crate) fn working() -> Option<Working> {
 }
 
 /// Lets a future report to the current job from another task.
-pub(crate) fn in_current_job<F: Future>(future: F) -> impl Future<Output = F::Output> {
+pub fn in_current_job<F: Future>(future: F) -> impl Future<Output = F::Output> {
     CURRENT.scope(CURRENT.try_with(Arc::clone).unwrap_or_default(), future)
 }
 

@@ -10,6 +10,7 @@ mod monitor;
 mod progress;
 mod readmit;
 mod rounds;
+mod tasks;
 
 pub(crate) use compaction::make_room;
 

@@ -1,6 +1,6 @@
 //! The background jobs that maintain a node's disks. `assembly.rs` starts them, together with the node's other jobs.
 //!
-//! Each disk has its own jobs once it is open, so a hung disk blocks only itself. Jobs that run in rounds over all disks (sweeps,
+//! Each disk has its own jobs and its own task, so a hung disk blocks only itself. Jobs that run in rounds over all disks (sweeps,
 //! garbage collection) skip such a disk.
 
 use super::Node;
@@ -8,6 +8,7 @@ use super::compaction::compact;
 use super::index_upkeep::keep_index;
 use super::late_writes::LateWrites;
 use super::rounds::Rounds;
+use super::tasks::{TaskPerCall, in_own_task};
 use crate::budget::routine;
 use crate::claim::claim_disk;
 use crate::repair::{
@@ -31,7 +32,7 @@ use ringfort_wire::transport::Transport;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Mutex, Notify, watch};
 
 /// How long a stopping node may spend on its pending chunk deletions.
 const LAST_DELETIONS: Duration = Duration::from_secs(2);
@@ -76,8 +77,8 @@ impl Node {
             RateLimiter::new(given.unwrap_or(per_disk * speed))
                 .yielding_to(coordinator.clients(), floor.saturating_mul(weight))
         };
-        let joiner = Joiner {
-            transport: Arc::clone(&transport),
+        let joiner = Arc::new(Joiner {
+            transport: Arc::new(TaskPerCall(Arc::clone(&transport))),
             coordinator: Arc::clone(&coordinator),
             // The last argument multiplies the rate to which copying slows down while clients are active. It is 2 for rebuilding
             // lost replicas, because durability matters more than clients' latency.
@@ -87,35 +88,33 @@ impl Node {
             fruitless_passes: Default::default(),
             window_bytes: pace.window_bytes,
             layouts: self.inner.layout.clone(),
-        };
+        });
 
-        let scrubber = Scrubber {
-            coordinator: Arc::clone(&coordinator),
-            environment: self.inner.environment.clone(),
-            pace: self.inner.config.scrub,
-            hurries: self.inner.config.engine.rests_after.is_some(),
-            board: &self.inner.scrubs,
-            ordered: &self.inner.scrub_ordered,
-            turn: tokio::sync::Mutex::default(),
-        };
-        let sweeper = Sweeper {
+        let sweeper = Arc::new(Sweeper {
             transport: Arc::clone(&transport),
             coordinator: Arc::clone(&coordinator),
             environment: self.inner.environment.clone(),
             pace: self.inner.config.sweep,
-        };
-        let collector = Collector {
+        });
+        let collector = Arc::new(Collector {
             transport: Arc::clone(&transport),
             coordinator,
             environment: self.inner.environment.clone(),
             pace: self.inner.config.garbage,
-        };
+        });
 
-        let disks = self.inner.disks.slots().iter().map(|slot| async {
-            let disk = self.inner.disks.when_open(slot).await;
-            let jobs = jobs.for_subject(disk.label());
-            self.run_disk_jobs(&jobs, &disk, transport.as_ref(), &joiner, &scrubber)
-                .await;
+        let scrub_turn = Arc::new(Mutex::new(()));
+        let disks = (0..disks.slots().len()).map(|at| {
+            let node = self.clone();
+            let jobs = jobs.clone();
+            let joiner = Arc::clone(&joiner);
+            let scrub_turn = Arc::clone(&scrub_turn);
+            in_own_task(Box::pin(async move {
+                let disks = &node.inner.disks;
+                let disk = disks.when_open(&disks.slots()[at]).await;
+                let jobs = jobs.for_subject(disk.label());
+                node.run_disk_jobs(&jobs, &disk, &joiner, &scrub_turn).await;
+            }))
         });
         let all = async {
             tokio::join!(
@@ -137,13 +136,22 @@ impl Node {
         &self,
         jobs: &JobRunner,
         disk: &DiskReplica,
-        transport: &dyn Transport,
         joiner: &Joiner,
-        scrubber: &Scrubber<'_>,
+        scrub_turn: &Mutex<()>,
     ) {
         let taken = Notify::new();
         let has_index_dir = self.inner.config.index_dir.is_some();
         let coordinator = &joiner.coordinator;
+        let transport = joiner.transport.as_ref();
+        let scrubber = Scrubber {
+            coordinator: Arc::clone(coordinator),
+            environment: self.inner.environment.clone(),
+            pace: self.inner.config.scrub,
+            hurries: self.inner.config.engine.rests_after.is_some(),
+            board: &self.inner.scrubs,
+            ordered: &self.inner.scrub_ordered,
+            turn: scrub_turn,
+        };
         let upkeep = || keep_index(disk, self.inner.layout.clone(), has_index_dir);
 
         tokio::join!(
@@ -284,14 +292,14 @@ impl Node {
 
     /// Returns the disks that take part in the next round of a job. Skips those that are still busy with an earlier round, are
     /// unavailable, or are unconfirmed. An unconfirmed disk may be a rolled-back snapshot, so its data cannot be trusted.
-    fn disks_of_round<T>(&self, rounds: &Rounds<'_, T>) -> Vec<DiskReplica> {
+    fn disks_of_round<T: Send + 'static>(&self, rounds: &Rounds<T>) -> Vec<DiskReplica> {
         let disks = self.inner.disks.iter();
         let free = disks.filter(|disk| disk.is_confirmed() && !rounds.is_busy(disk.id()));
         let free = free.filter(|disk| disk.engine().unavailable().is_none());
         free.cloned().collect()
     }
 
-    async fn sweep(&self, sweeper: &Sweeper) {
+    async fn sweep(&self, sweeper: &Arc<Sweeper>) {
         /// Every Nth sweep examines all differences between replicas. The others examine a difference only if two comparisons
         /// find it unchanged, because one that changes may come from a write in progress.
         const TAKES_ALL_EVERY: u64 = 10;
@@ -331,9 +339,11 @@ impl Node {
                 let mut plan = SweepPlan::of(disk.id(), &layout, earlier);
                 board.progress().expect(plan.partition_count());
                 let layout = Arc::clone(&layout);
-                let progress = board.progress();
+                let node = self.clone();
+                let sweeper = Arc::clone(sweeper);
                 rounds.begin(disk.id(), async move {
-                    let sweep = sweep_disk(sweeper, &disk, &layout, &mut plan, scope, progress);
+                    let progress = node.inner.sweep_board.progress();
+                    let sweep = sweep_disk(&sweeper, &disk, &layout, &mut plan, scope, progress);
                     let report = disk.engine().while_available(Box::pin(sweep)).await;
                     report.ok().map(|report| (report, plan))
                 });
@@ -444,7 +454,7 @@ impl Node {
         }
     }
 
-    async fn collect_garbage(&self, collector: &Collector) {
+    async fn collect_garbage(&self, collector: &Arc<Collector>) {
         let mut memories: BTreeMap<DiskId, GarbageMemory> = BTreeMap::new();
         let mut rounds = Rounds::new();
         // A pass repairs or reports lost rows, so begin soon if a disk has just found some.
@@ -468,12 +478,13 @@ impl Node {
             let mut disks = self.disks_of_round(&rounds);
             disks.retain(|disk| !disk.engine().is_resting());
             for disk in disks {
+                let collector = Arc::clone(collector);
                 let mut memory = memories.remove(&disk.id()).unwrap_or_default();
                 let layout = Arc::clone(&layout);
                 rounds.begin(disk.id(), async move {
                     let pass = routine(
                         &collector.coordinator,
-                        collect_disk(collector, &mut memory, &disk, &layout),
+                        collect_disk(&collector, &mut memory, &disk, &layout),
                     );
                     let report = disk.engine().while_available(pass).await;
                     report.map(|report| (memory, report)).unwrap_or_default()

@@ -2,12 +2,13 @@
 //!
 //! A hung disk blocks only itself: the round ends without it, and later rounds skip it until it has finished.
 
+use super::tasks::in_own_task;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use ringfort_ring::id::DiskId;
+use ringfort_wire::transport::BoxFuture;
 use std::collections::BTreeSet;
 use std::future::Future;
-use std::pin::Pin;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -15,17 +16,15 @@ use tokio::time::timeout;
 /// assumed to hang. This is ten times as long as a merely slow disk is expected to lag behind the others.
 const PATIENCE: Duration = Duration::from_secs(3_600);
 
-type Work<'a, T> = Pin<Box<dyn Future<Output = (DiskId, T)> + Send + 'a>>;
-
 /// The work that is in progress.
-pub(super) struct Rounds<'a, T> {
-    running: FuturesUnordered<Work<'a, T>>,
+pub(super) struct Rounds<T> {
+    running: FuturesUnordered<BoxFuture<(DiskId, T)>>,
     /// The disks that are still working, on this round or an earlier one.
     busy: BTreeSet<DiskId>,
     awaited: BTreeSet<DiskId>,
 }
 
-impl<'a, T> Rounds<'a, T> {
+impl<T: Send + 'static> Rounds<T> {
     pub(super) fn new() -> Self {
         Self {
             running: FuturesUnordered::new(),
@@ -39,12 +38,12 @@ impl<'a, T> Rounds<'a, T> {
         self.busy.contains(&disk)
     }
 
-    /// Adds a disk's work to the new round.
-    pub(super) fn begin(&mut self, disk: DiskId, work: impl Future<Output = T> + Send + 'a) {
+    /// Adds a disk's work to the new round. [`Rounds::end`] starts it, in a task of its own.
+    pub(super) fn begin(&mut self, disk: DiskId, work: impl Future<Output = T> + Send + 'static) {
         self.busy.insert(disk);
         self.awaited.insert(disk);
         self.running
-            .push(Box::pin(async move { (disk, work.await) }));
+            .push(in_own_task(Box::pin(async move { (disk, work.await) })));
     }
 
     /// Runs the current round until all its disks have finished or seem to hang. Returns the results, including late ones from

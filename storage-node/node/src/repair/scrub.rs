@@ -80,7 +80,7 @@ pub(crate) struct Scrubber<'a> {
     /// Notified when an operator requests a pass.
     pub(crate) ordered: &'a Notify,
     /// Held during a pass for which an operator has set a rate. That rate is for the whole node, so the disks take turns.
-    pub(crate) turn: tokio::sync::Mutex<()>,
+    pub(crate) turn: &'a tokio::sync::Mutex<()>,
 }
 
 /// The scrub state saved on a disk. Blocks.

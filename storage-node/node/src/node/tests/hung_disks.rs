@@ -7,9 +7,11 @@ use super::*;
 use futures_util::FutureExt as _;
 use ringfort_engine::Mutation;
 use ringfort_engine::disk::simulated::Random;
+use ringfort_engine::testing::chunk;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Generation, Shard};
+use ringfort_ring::piece::{Piece, PieceId};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::Claim;
 use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey};
@@ -297,8 +299,7 @@ fn the_other_disks_are_pinned_while_one_hangs() {
     );
 }
 
-/// A blocking lookup on a hung disk must time out by itself. An async timeout could not fire while the lookup blocks its task,
-/// and that task also runs the jobs of all other disks.
+/// A blocking lookup on a hung disk must time out by itself. An async timeout could not fire while the lookup blocks its task.
 #[test]
 fn a_task_gives_up_on_a_lookup_that_hangs() {
     let mut run = Run::new(0);
@@ -312,4 +313,37 @@ fn a_task_gives_up_on_a_lookup_that_hangs() {
     run.rig.gate.set_closed(false);
     run.tick_until_reported([false, false]);
     run.assert_serves(0);
+}
+
+/// Nothing ticks the watchdog, so the lookup never gives up.
+#[test]
+fn a_job_whose_lookup_hangs_pauses_no_other_disk() {
+    let run = Run::new(0);
+    let engines = run.node.engines();
+    run.runtime.block_on(async {
+        let chunks = (0..200).map(|number| engines[0].submit(chunk(number)));
+        futures_util::future::try_join_all(chunks).await.unwrap();
+        engines[0].checkpoint().await.unwrap();
+    });
+    run.rig.gate.hang(READS, 0);
+    // To delete an erasure-coded chunk, a job must look up its pieces.
+    let coded = ChunkId(PieceId::new([7; 16], 0, Piece::Whole).to_bytes());
+    let hung = run.node.disks_open()[0];
+    hung.deletions().add(coded, Duration::ZERO);
+
+    let node = Arc::clone(&run.node);
+    let layouts = run.rig.layouts.subscribe();
+    let (_running, stops) = watch::channel(false);
+    run.runtime.spawn(async move {
+        let transport = LocalTransport::new();
+        let options = CoordinatorOptions::default();
+        let coordinator = Coordinator::new(transport.clone(), layouts, Environment::os(), options);
+        node.run(transport, Arc::new(coordinator), stops).await;
+    });
+    run.until("the hang", || run.rig.gate.state.lock().held > 0);
+
+    run.rig.publish(&run.node.disks(), 2);
+    run.until("the other disk's new epoch", || {
+        engines[1].partition(PartitionId(1)).epoch == Epoch(2)
+    });
 }

@@ -42,7 +42,7 @@ async fn a_scrub_passes_a_failing_segment_and_keeps_its_findings() {
         hurries: true,
         board: &Mutex::default(),
         ordered: &Notify::new(),
-        turn: tokio::sync::Mutex::default(),
+        turn: &tokio::sync::Mutex::default(),
     };
     let mut pending = scrubber.scrub_disk(&replica, UnderWay::default()).await;
     let mut last = scrubber.board.lock().status().remove(0).last.unwrap();
