@@ -16,6 +16,7 @@ use ringfort_remote::ListedVersion;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::lock::Lock;
 use ringfort_s3::names::VersionId;
+use ringfort_types::lost::PLACEHOLDER_ETAG;
 use ringfort_types::{labels, locks};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::atomic::Ordering;
@@ -84,6 +85,12 @@ impl KeyTask {
                 return Ok(());
             }
             gone.clear();
+        }
+        // A placeholder has an id of its own, so the only good copy would count as deleted.
+        if !gone.is_empty() && self.source.iter().any(|it| it.etag == PLACEHOLDER_ETAG) {
+            let why = "the source has lost the metadata of a version: save the copy here, then delete the lost version there";
+            let refused = Err(WorkError::Rejected(why.to_owned()));
+            return self.settle::<()>(None, refused).map(drop);
         }
         for here in &gone {
             let id = original_id(here.id.as_str());

@@ -312,7 +312,11 @@ impl Sites {
             *slot = None;
             Ok(())
         })
-        .await
+        .await?;
+        if let Some(why) = self.catalog.skipped_bucket_warning().await? {
+            return Err(SiteError::Invalid(format!("ended the pairing, but {why}")));
+        }
+        Ok(())
     }
 
     async fn release_all(&self) -> Result<(), SiteError> {

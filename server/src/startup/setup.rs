@@ -7,9 +7,10 @@ use crate::input::setup_file::LoadedSetup;
 use crate::secrets;
 use crate::settings::gateway::GatewayFlags;
 use ringfort_admin_api::setup::{Remark, SetupAction, SetupReport};
+use ringfort_catalog::skip::MaybeDamage as _;
 use ringfort_gateway::Gateway;
 use ringfort_jobs::report;
-use ringfort_setup::{Author, PlanOptions, Store};
+use ringfort_setup::{Author, PlanOptions, SetupError, Store};
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,6 +76,7 @@ pub(super) async fn apply(
 /// Why a pass has not brought the store into line with the file.
 enum Setback {
     Unreadable(String),
+    Damaged(String),
     Mistakes { why: String, is_store_new: bool },
     Failures(String),
 }
@@ -90,6 +92,11 @@ async fn until_applied(
     while let Err(setback) = pass(&store, &file, &mut failures).await {
         let why = match setback {
             Setback::Unreadable(why) => why,
+            // Only an operator can end this, and needs a running server for it.
+            Setback::Damaged(why) => {
+                verdict.send_replace(None);
+                why
+            }
             Setback::Mistakes { why, is_store_new } => {
                 verdict.send_replace(is_store_new.then(|| Failure::usage(&why)));
                 why
@@ -127,7 +134,12 @@ async fn pass(
         ..PlanOptions::default()
     };
     let plan = store.plan(file.setup(), options).await;
-    let mut plan = plan.map_err(|error| Setback::Unreadable(error.to_string()))?;
+    let mut plan = plan.map_err(|error| match error {
+        SetupError::Catalog(error) if error.damage().is_some() => {
+            Setback::Damaged(error.to_string())
+        }
+        error => Setback::Unreadable(error.to_string()),
+    })?;
     if !plan.mistakes.is_empty() {
         let buckets = store.catalog.list_buckets().await;
         return Err(Setback::Mistakes {

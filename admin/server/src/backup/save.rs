@@ -151,7 +151,13 @@ async fn save_object(
     let mut key_state = KeyState::default();
     for (holder, id) in places.into_iter().flatten() {
         let row = RowKey::object(bucket.id, holder);
-        let found = coordinator.read::<KeyState>(bucket, &row, false).await?;
+        let found = coordinator.read_with_placeholder(bucket, &row).await?;
+        if found.is_lost {
+            tracing::warn!(
+                ?row,
+                "saving a placeholder for lost metadata; keep the earlier backups"
+            );
+        }
         let state = match row.key.split().1 {
             Some(id) => key_state.resolve_row(id, found.state).unwrap_or_default(),
             None => {

@@ -61,6 +61,20 @@ impl<S: RegisterState> Proposal<'_, S> {
         }
     }
 
+    /// Refuses to store the placeholder of a lost row below feature level 6. No retry could fetch its body.
+    pub(super) fn check_may_keep_body(&self) -> Result<(), WriteError> {
+        let best = self
+            .shown
+            .as_ref()
+            .and_then(|it| self.best_copy_at(it.accepted));
+        if best.and_then(BestCopy::loss) == Some(Loss::Value)
+            && !self.coordinator.may_record_losses()
+        {
+            return Err(ReadError::from(Loss::Value).into());
+        }
+        Ok(())
+    }
+
     /// Returns the inline body to write in place of a damaged one. It is empty if the body is lost for good. Returns `None` while
     /// a silent replica may have the body, because a write without it would supersede that copy.
     pub(super) fn body_from(&self, best: &BestCopy) -> Option<Bytes> {

@@ -217,6 +217,10 @@ impl<S: RegisterState> Proposal<'_, S> {
             ));
         }
 
+        if matches!(body, InlineBody::Keep) {
+            self.check_may_keep_body()?;
+        }
+
         // Checked before the Accept is sent, so that a refusal means that nothing was written.
         if self.lacks_room() {
             return Err(WriteError::Full);

@@ -191,3 +191,14 @@ async fn a_lost_row_keeps_its_chunks_and_is_replaced_only_with_consent() {
         .unwrap();
     assert_eq!(rig.body_of_k().await.unwrap(), "two");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_placeholder_is_refused_for_good_below_its_feature_level() {
+    let rig = Rig::holding_one(Level(5)).await;
+    rig.lose(Loss::Value, &[0, 1, 2]);
+    let stored = rig
+        .coordinator
+        .store_placeholder(BUCKET, &row("k"), false)
+        .await;
+    assert!(matches!(stored, Err(WriteError::Corrupt(_))), "{stored:?}");
+}

@@ -53,6 +53,17 @@ impl Catalog {
         catalog
     }
 
+    /// Returns what to tell an operator whose command for all buckets misses one, because its record is lost.
+    #[boxed]
+    pub async fn skipped_bucket_warning(&self) -> Result<Option<String>, CatalogError> {
+        let why = "skipped a bucket whose record is lost: `ringfort damage list` names it";
+        let catalog = self.with_whole_lists();
+        match catalog.list_recorded_buckets().await {
+            Err(CatalogError::Read(ReadError::Corrupt(_))) => Ok(Some(why.to_owned())),
+            listed => listed.map(|_| None),
+        }
+    }
+
     /// Returns the registers of the system bucket, the ledger or a feed's log.
     #[must_use]
     pub fn registers_in(&self, id: BucketId) -> Registers {

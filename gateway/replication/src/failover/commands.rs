@@ -82,7 +82,9 @@ impl Replicator {
             .iter()
             .map(|it| self.stand_by_one(it, request).boxed());
         let changes = changes.collect();
-        self.finish(&buckets, changes).await
+        let roles = self.finish(&buckets, changes).await?;
+        self.check_none_skipped(request).await?;
+        Ok(roles)
     }
 
     /// Makes a bucket without a role a secondary without asking its peer, or deposes it if it may hold unsent changes. Any other stays
@@ -137,6 +139,7 @@ impl Replicator {
         });
         let hints = hints.collect();
         drop(timeout(HINT_MAX, run_all(hints)).await);
+        self.check_none_skipped(request).await?;
         Ok(roles)
     }
 
@@ -150,7 +153,9 @@ impl Replicator {
         let buckets = self.chosen(request, applies).await?;
         let changes = buckets.iter().map(|it| self.clear_role(it).boxed());
         let changes = changes.collect();
-        self.finish(&buckets, changes).await
+        let roles = self.finish(&buckets, changes).await?;
+        self.check_none_skipped(request).await?;
+        Ok(roles)
     }
 
     /// Lets a bucket accept both writes and replicas again. Its rules to another Ringfort wake up.
@@ -298,6 +303,18 @@ impl Replicator {
             }
             _ => Err(ReplicationError::invalid("name either one bucket or all")),
         }
+    }
+
+    /// Fails if a change of all buckets has missed one. Call it last, so that a lost record holds up no other bucket.
+    async fn check_none_skipped(&self, request: &RoleChange) -> Result<(), ReplicationError> {
+        if request.all
+            && let Some(why) = self.catalog.skipped_bucket_warning().await?
+        {
+            return Err(ReplicationError::Invalid(format!(
+                "changed the others, but {why}"
+            )));
+        }
+        Ok(())
     }
 
     /// Carries out a change for each bucket, and returns their roles.

@@ -50,6 +50,9 @@ impl Replicator {
         let staying = others.iter().filter(|it| it.accepts_writes());
         let staying = staying.map(|it| it.name.as_str().to_owned()).collect();
         let (mut fenced_at, mut delay, mut warnings) = (None, None, Vec::new());
+        if request.all {
+            warnings.extend(self.catalog.skipped_bucket_warning().await?);
+        }
         let leaving: Vec<_> = buckets
             .iter()
             .filter(|it| !it.is_demoted())

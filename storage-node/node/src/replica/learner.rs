@@ -17,6 +17,7 @@ use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, Era, Generation, PartitionId};
 use ringfort_ring::invariant;
 use ringfort_ring::layout::{DiskStanding, Layout, Member, Members as RowMembers};
+use ringfort_ring::level::{LOST_ROWS, Level};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::recover::{begins_empty, is_recovered};
 use ringfort_ring::restore::ANY_EPOCH;
@@ -143,9 +144,12 @@ impl DiskReplica {
     }
 
     /// Returns the requested rows with their inline bodies. Stops early if the reply is full or the time slice is over.
+    ///
+    /// `reached` is the cluster's feature level. Below level 6, the caller may take a damaged row for a whole one, so it gets none.
     pub(crate) async fn fetch_rows(
         &self,
         request: FetchRowsRequest,
+        reached: Level,
     ) -> Result<(FetchRowsReply, Payload), NodeError> {
         if request.rows.len() > FetchRowsRequest::MAX {
             return Err(NodeError::new(
@@ -192,7 +196,11 @@ impl DiskReplica {
             let body = match engine.body(&row).await {
                 Ok(body) if !is_lost(&row.state) => body,
                 // A merge compares all copies of a row, and needs even a damaged one to hide older values.
-                Ok(_) | Err(EngineError::Corrupt { .. }) if *epoch == ANY_EPOCH => Payload::new(),
+                Ok(_) | Err(EngineError::Corrupt { .. })
+                    if *epoch == ANY_EPOCH && reached >= LOST_ROWS =>
+                {
+                    Payload::new()
+                }
                 // A new member fetches the row from another member instead.
                 _ => {
                     rows.push(None);

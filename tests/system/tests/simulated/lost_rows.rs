@@ -5,6 +5,7 @@
 use crate::verify::{CHUNKED, INLINE, Store};
 use bytes::Bytes;
 use http::Method;
+use ringfort_admin_api::backup::{PageRequest, PostBackupObjects};
 use ringfort_admin_api::damage::{CATALOG, DamageQuery, PostDamageAccept};
 use ringfort_coordinator::{BucketRef, Owned};
 use ringfort_engine::Mutation;
@@ -147,5 +148,23 @@ fn a_merge_puts_no_older_value_in_the_place_of_a_lost_one() {
         recoverer.carry_out(&options()).await.unwrap();
         sleep(6 * SETTLES).await;
         assert_eq!(status(&mut store, Method::GET, "/plain/a").await, 500);
+    });
+}
+
+#[test]
+fn a_lost_row_holds_up_no_backup() {
+    on_cluster(1, async |cluster| {
+        let mut store = Store::new(&cluster).await;
+        for name in ["plain", "versioned"] {
+            store.put(&format!("/{name}/a"), INLINE).await;
+            store.put(&format!("/{name}/b"), INLINE).await;
+            lose(&cluster, 3, &row(bucket(&store, name).await, "a")).await;
+            let (name, body) = (name.to_owned(), PageRequest::default());
+            let page = cluster
+                .admin(0)
+                .call(PostBackupObjects { name, body })
+                .await;
+            assert_eq!(page.unwrap().objects.len(), 2);
+        }
     });
 }

@@ -1,6 +1,8 @@
 //! Tests how a replica handles Paxos Prepare and Accept requests and reads, including after a crash.
 
 use super::*;
+use ringfort_ring::level::{CLUSTER_RESTORE, LOST_ROWS};
+use ringfort_ring::restore::ANY_EPOCH;
 
 #[tokio::test]
 async fn an_accepted_value_is_shown_to_the_next_prepare_and_to_reads() {
@@ -331,4 +333,28 @@ async fn a_row_with_a_rotten_body_is_answered_without_it() {
     let (reply, body) = rig.read("k", 0).await;
     assert!(matches!(reply, ReadReply::Row { accepted, state: Some(_) } if accepted == ballot(1)));
     assert!(body.is_empty());
+}
+
+#[tokio::test]
+async fn a_merge_gets_a_lost_row_only_from_its_feature_level() {
+    let rig = Rig::new().await;
+    let lost = Mutation::Row {
+        partition: PARTITION,
+        epoch: Epoch(1),
+        key: row("k"),
+        ballot: ballot(1),
+        state: Payload::new(),
+        body: Payload::new(),
+    };
+    rig.replica.submit_for_test(lost).await;
+    let to = Replica {
+        joined: ANY_EPOCH,
+        ..rig.to()
+    };
+    for level in [CLUSTER_RESTORE, LOST_ROWS] {
+        let rows = vec![(to, PARTITION, ANY_EPOCH, row("k"))];
+        let fetched = rig.replica.fetch_rows(FetchRowsRequest { rows }, level);
+        let (reply, _) = fetched.await.unwrap();
+        assert_eq!(reply.rows[0].is_some(), level == LOST_ROWS);
+    }
 }

@@ -1,8 +1,10 @@
 //! Sources that have lost their data, and buckets that would become public.
 
 use super::*;
+use crate::queues::give_up_row;
 use ringfort_tests::whole::stores::denial::error;
 use ringfort_tests::whole::stores::source::omit;
+use ringfort_types::id::ObjectKey;
 
 const FORCE: ImportAction = ImportAction::Finish { force: true };
 
@@ -270,4 +272,25 @@ fn a_bucket_becomes_public_only_with_consent_to_its_policy() {
             assert_eq!(stored.status().is_success(), consents);
         });
     }
+}
+
+#[test]
+fn a_placeholder_at_the_source_deletes_no_copy() {
+    on_stores(true, async |stores| {
+        stores.put_all("abcdefgh", "good").await;
+        stores.list_bucket_as_created_in(2001);
+        stores.start().await;
+        let gateway = stores.cluster.gateways.running(0).unwrap();
+        let source = gateway.catalog().require_bucket("source").await.unwrap();
+        let key = ObjectKey::parse("a").unwrap();
+        give_up_row(
+            &stores.cluster,
+            gateway.coordinator(),
+            source.reference,
+            key,
+        )
+        .await;
+        assert_eq!(stores.run(SYNC).await.deleted, 0);
+        assert_eq!(stores.ask("GET /bucket/a", "").await.body, "good");
+    });
 }

@@ -1,6 +1,7 @@
 //! Planned and unplanned switches between two sites.
 
 use super::*;
+use crate::queues::lose_row;
 use ringfort_admin_api::failover::{
     BucketRoleInfo, BucketRoleKind, HandoverOutcome, RoleChange, UnsentKind, UnsentRead,
     UnsentRequest,
@@ -345,6 +346,23 @@ fn a_switch_waits_a_while_for_its_successor_to_take_over() {
         };
         let (handover, ()) = tokio::join!(replicator.fail_over(&request), mending);
         assert_eq!(handover.unwrap().why, None);
+        assert!(there.accepts_writes().await);
+    });
+}
+
+#[test]
+fn a_promotion_of_all_buckets_reports_a_lost_one() {
+    on_pair(async |_here, there| {
+        there.send("PUT /another", "").await;
+        let catalog = ringfort_types::id::BucketId::SYSTEM;
+        lose_row(&there.cluster, catalog, "bucket/another").await;
+        let all = RoleChange {
+            bucket: None,
+            all: true,
+            ..change()
+        };
+        let error = there.replicator().promote(&all).await.unwrap_err();
+        assert!(error.to_string().contains("skipped a bucket"), "{error}");
         assert!(there.accepts_writes().await);
     });
 }
