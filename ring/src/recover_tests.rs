@@ -460,3 +460,16 @@ fn a_disk_that_is_out_but_serves_is_taken_back_unless_it_was_given_up() {
     let again = recover(&given_up, Era(2), &loss, None).unwrap();
     assert_eq!(again.layout.disks[1].standing, DiskStanding::Out);
 }
+
+#[test]
+fn a_second_salvage_trusts_only_the_members_that_have_merged() {
+    let joined = Epoch(VERSIONS_OF_AN_ERA - Damaged as u64);
+    let mut layout = layout(vec![stable(&[0, 1, 2])]);
+    layout.rows[0].members = Members::Stable(vec![Member { disk: 0, joined }]);
+    for (reported, state) in [(Epoch(1), Damaged), (joined, Intact)] {
+        let mut loss = lost(&[]);
+        loss.joined.insert(disk(0), vec![reported]);
+        let members = salvage::members(&layout, &loss, PartitionId(0), first_version(Era(2)));
+        assert_eq!(CopyState::of(members[0].joined), Some(state));
+    }
+}

@@ -76,11 +76,14 @@ pub(crate) fn members(
         return Vec::new();
     };
     let (old, new) = row.members.sets();
-    // Until a new member has joined, its disk holds only the rows of an earlier membership.
-    let is_filling = |member: &Member| {
+    let has_joined = |member: &Member| {
         let disk = layout.disks.get(usize::from(member.disk));
         let joined = disk.and_then(|it| loss.joined.get(&it.id)?.get(partition.0 as usize));
-        !old.contains(member) && is_readable(layout, loss, member) && joined == Some(&member.joined)
+        joined == Some(&member.joined)
+    };
+    // Until a new member has joined, its disk holds only the rows of an earlier membership.
+    let is_filling = |member: &Member| {
+        !old.contains(member) && is_readable(layout, loss, member) && has_joined(member)
     };
 
     let merging = row.holders().filter_map(|member| {
@@ -94,7 +97,9 @@ pub(crate) fn members(
         } else if loss.has_ended(layout, partition, member) {
             CopyState::Damaged
         } else {
-            CopyState::Intact
+            // A copy keeps its state from an earlier salvage until it has finished that merge.
+            let unmerged = CopyState::of(member.joined).filter(|_| !has_joined(member));
+            unmerged.unwrap_or(CopyState::Intact)
         };
         let joined = Epoch(version - state as u64);
         Some(Member { joined, ..*member })

@@ -87,6 +87,14 @@ pub(crate) async fn run(args: RecoverArgs) -> Result<(), Failure> {
             anstream::println!("nothing was done");
             return Ok(());
         }
+        // The prompt may have waited for a long time.
+        let body = wanted.clone();
+        let now = args.admin.call(PostRecoveryPlan { body }).await?;
+        if salvage_lines(&now) != salvage_lines(&plan) || disk_lines(&now) != disk_lines(&plan) {
+            return Err(Failure::failed(
+                "nothing was done, because the preview is outdated: run the command again",
+            ));
+        }
         wanted.confirm = Some(plan.cluster_id);
     }
     let done = args.admin.call(PostRecovery { body: wanted }).await?;
@@ -271,16 +279,18 @@ fn salvage_lines(plan: &RecoveryPlan) -> Vec<String> {
         ));
     }
     lines.extend(plan.salvage_warnings.iter().map(|it| format!("  - {it}")));
-    if !plan.access_keys.is_empty() {
+    lines.extend(key_lines(&plan.access_keys));
+    lines
+}
+
+fn key_lines(access_keys: &[String]) -> Vec<String> {
+    let mut lines = Vec::new();
+    if !access_keys.is_empty() {
         lines.push(
             "These access keys may work afterwards. Delete any that you had revoked:".to_owned(),
         );
     }
-    lines.extend(
-        plan.access_keys
-            .iter()
-            .map(|it| format!("  {}", printable(it))),
-    );
+    lines.extend(access_keys.iter().map(|it| format!("  {}", printable(it))));
     lines
 }
 
@@ -291,6 +301,9 @@ fn print_done(done: &RecoveryDone) {
         done.account.version,
         done.account.what
     );
+    for line in key_lines(&done.access_keys) {
+        anstream::println!("{line}");
+    }
     anstream::println!("informed: {}", done.told.join(", "));
     if !done.untold.is_empty() {
         anstream::println!(

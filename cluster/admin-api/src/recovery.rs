@@ -155,6 +155,9 @@ pub struct RecoveryDone {
     pub told: Vec<String>,
     /// Nodes that are left and do not know of it yet.
     pub untold: Vec<String>,
+    /// If damaged copies of the access keys are merged: the ids of all keys that may work afterwards.
+    #[serde(default)]
+    pub access_keys: Vec<String>,
 }
 
 /// A recovery that was.

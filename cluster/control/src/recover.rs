@@ -13,7 +13,7 @@ use crate::layout_store::LayoutStore;
 use crate::plane::ControlPlane;
 use ringfort_ring::control::place;
 use ringfort_ring::id::{DiskId, Era, NodeId};
-use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeStanding};
+use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeStanding, Row};
 use ringfort_ring::recover::{Fate, Loss, Recovery, recover};
 use ringfort_types::id::Payload;
 use ringfort_wire::environment::Environment;
@@ -25,6 +25,7 @@ use ringfort_wire::message::{
 use ringfort_wire::task::boxed;
 use ringfort_wire::transport::{Lane, Transport, call};
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::discriminant;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -107,6 +108,8 @@ pub struct AppliedRecovery {
     pub told: Vec<NodeId>,
     /// Remaining nodes that could not be notified; they learn the layout when they return.
     pub untold: Vec<NodeId>,
+    /// See [`RecoveryForecast::access_keys`].
+    pub access_keys: Vec<String>,
 }
 
 /// Carries out recoveries.
@@ -177,6 +180,9 @@ impl Recoverer {
             // The layout has moved on. Do what was previewed, on the rows as they are now.
             let recovery = recover(layout, planned.era, &outlook.loss, None);
             let recovery = recovery.map_err(|why| why.to_string())?;
+            if !stays_within(&recovery, &outlook.recovery) {
+                return Err("nothing was done, because the layout has changed and more may be lost: check again".to_owned());
+            }
             Ok(Some(recovery.layout))
         });
         changed.await.map_err(|error| error.to_string())
@@ -258,6 +264,7 @@ impl Recoverer {
         };
         Ok(AppliedRecovery {
             account,
+            access_keys: outlook.access_keys.clone(),
             told: of(true),
             untold: of(false).into_iter().filter(is_left).collect(),
         })
@@ -281,20 +288,32 @@ fn left_of(layout: &Layout, wanted: &RecoveryOptions) -> Vec<NodeId> {
     nodes.filter(|node| !wanted.nodes.contains(node)).collect()
 }
 
+/// Whether each partition either loses nothing, or has the kind of fate that `preview` shows. A salvage must also merge the same
+/// copies, because only those were checked.
+fn stays_within(recovery: &Recovery, preview: &Recovery) -> bool {
+    recovery.fates.iter().enumerate().all(|(at, fate)| {
+        let [members, shown] =
+            [recovery, preview].map(|it| it.layout.rows.get(at).map(Row::deciders));
+        let is_shown = preview.fates.get(at).map(discriminant) == Some(discriminant(fate));
+        matches!(fate, Fate::Untouched | Fate::TurnedBack)
+            || (is_shown && (*fate != Fate::Salvaged || members == shown))
+    })
+}
+
 /// Whether a layout already has everything that is wanted.
 fn is_done(layout: &Layout, wanted: &RecoveryOptions, recovery: &Recovery) -> bool {
-    let is_out = |node: &NodeId| {
-        let mut used = (layout.disks.iter()).filter(|it| it.standing != DiskStanding::Out);
+    let is_node_given_up = |node: &NodeId| {
+        let mut used = layout.disks.iter().filter(|it| !it.is_given_up());
         used.all(|disk| layout.node_of(disk.id).is_none_or(|it| it.id != *node))
     };
-    let is_disk_out = |disk: &DiskId| {
+    let is_disk_given_up = |disk: &DiskId| {
         let entry = layout.disk(*disk);
-        entry.is_some_and(|(_, entry)| entry.standing == DiskStanding::Out)
+        entry.is_some_and(|(_, entry)| entry.is_given_up())
     };
     let has_quorums = recovery.fates.iter().all(|fate| *fate == Fate::Untouched);
     layout.era > Era(0)
-        && wanted.nodes.iter().all(is_out)
-        && wanted.disks.iter().all(is_disk_out)
+        && wanted.nodes.iter().all(is_node_given_up)
+        && wanted.disks.iter().all(is_disk_given_up)
         && (has_quorums || layout.era >= recovery.layout.era)
 }
 

@@ -68,6 +68,7 @@ impl Recover for NodeRecovery {
                 account: entry(&done.account),
                 told: names(&done.told),
                 untold: names(&done.untold),
+                access_keys: done.access_keys,
             })
         })
     }

@@ -269,6 +269,11 @@ impl Compactor {
         };
 
         match next {
+            // The unreadable bytes may hold the only copy of a write, and nobody has accepted that loss yet.
+            Some(CompactionStage::Remove(_)) if self.store.has_lost_every_vote() => {
+                *cursor = None;
+                report.has_more = self.next_segment().is_some();
+            }
             Some(work) => {
                 *cursor = Some(Cursor { work, ..at });
                 report.has_more = true;
@@ -363,10 +368,12 @@ impl Compactor {
         let options = &self.store.options;
         let free = self.store.ask_free_bytes();
         let room = free.saturating_sub(options.left_by_compaction());
+        let may_erase_holes = !self.store.has_lost_every_vote();
         let state = self.store.state.read();
         let emptied = self.emptied.lock();
         let fits = |it: &SegmentState| {
             it.live_bytes <= room
+                && (may_erase_holes || !it.is_to_be_left)
                 && !emptied.contains_key(&it.file.number)
                 && !self.aside.lock().is_postponed(it.file.number)
         };

@@ -51,13 +51,7 @@ impl Recoverer {
         let is_by_control = has_control && begun.is_empty();
         let mut obstacles = answering_though_given_up(&base, wanted, &survey);
         if !is_by_control {
-            obstacles.extend(silent.iter().map(|node| {
-                format!(
-                    "{} does not answer. The control set cannot decide, so every remaining node has to take part: bring it \
-                     back, or give it up, too",
-                    name(&base, *node)
-                )
-            }));
+            obstacles.extend(silent.iter().map(|node| must_answer(&base, *node)));
         }
         let asked: &[NodeId] = if merges { &left } else { &[] };
         let copies = self.copies(&base, asked).await;
@@ -79,17 +73,7 @@ impl Recoverer {
         let resumed = begun
             .iter()
             .find(|taken| !wanted.abandons && is_of(&base, &taken.layout, wanted));
-        for taken in &begun {
-            if Some(taken) != resumed {
-                obstacles.extend(obstacle(&base, &taken.layout, wanted, &survey));
-            } else if taken.base != place(&base) {
-                obstacles.push(format!(
-                    "the recovery of era {} was started before version {} of the layout, but the cluster has continued \
-                     since: start a new one with --abandon",
-                    taken.layout.era.0, base.version
-                ));
-            }
-        }
+        obstacles.extend(unfinished(&base, &begun, resumed, wanted, &survey));
         // An era that the control register has accepted somewhere may be in effect, or come into effect there.
         let accepted = standings.values().filter_map(|standing| standing.accepted);
         let accepted = accepted.filter(|_| !is_by_control);
@@ -237,6 +221,37 @@ fn check_has_work(base: &Layout, fates: &[Fate], stranded: &[PartitionId]) -> Re
          --give-up"
             .to_owned(),
     )
+}
+
+fn must_answer(base: &Layout, node: NodeId) -> String {
+    format!(
+        "{} does not answer. The control set cannot decide, so every remaining node has to take part: bring it back, or give it \
+         up, too",
+        name(base, node)
+    )
+}
+
+/// The obstacles that unfinished recoveries pose. `resumed` is the one that this request would finish.
+fn unfinished(
+    base: &Layout,
+    begun: &[AcceptedRecovery],
+    resumed: Option<&AcceptedRecovery>,
+    wanted: &RecoveryOptions,
+    survey: &Survey,
+) -> Vec<String> {
+    let mut obstacles = Vec::new();
+    for taken in begun {
+        if Some(taken) != resumed {
+            obstacles.extend(obstacle(base, &taken.layout, wanted, survey));
+        } else if taken.base != place(base) {
+            obstacles.push(format!(
+                "the recovery of era {} was started before version {} of the layout, but the cluster has continued \
+                 since: start a new one with --abandon",
+                taken.layout.era.0, base.version
+            ));
+        }
+    }
+    obstacles
 }
 
 /// Nodes and disks that are named as lost but still answer.

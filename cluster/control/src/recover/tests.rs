@@ -416,3 +416,45 @@ async fn send(cluster: &Cluster, to: u16, request: &TakeRecoveryRequest) -> Resu
         TakeRecoveryReply::Refused(why) => Err(why),
     }
 }
+
+async fn mark_out(cluster: &Cluster, number: usize) {
+    let marking = cluster.plane(1).update(|layout| {
+        let mut next = layout.clone();
+        next.version += 1;
+        next.disks[number - 1].standing = DiskStanding::Out;
+        Ok::<_, Infallible>(Some(next))
+    });
+    marking.await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_disk_that_is_merely_out_is_not_given_up_yet() {
+    let cluster = five_nodes();
+    cluster.silence(&[2, 5]);
+    cluster.give_up(1, &[5], false).await.unwrap();
+    mark_out(&cluster, 2).await;
+    let wanted = RecoveryOptions {
+        disks: [disk(2)].into(),
+        ..RecoveryOptions::default()
+    };
+    let recoverer = &cluster.at(1).recoverer;
+    assert!(!recoverer.look(&wanted).await.unwrap().is_done);
+    let done = cluster.give_up(1, &[2], false).await.unwrap();
+    assert_eq!(done.account.era, 2);
+    assert!(recoverer.look(&wanted).await.unwrap().is_done);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recovery_stops_if_a_newer_layout_would_lose_more() {
+    let cluster = five_nodes();
+    cluster.silence(&[4, 5]);
+    let wanted = RecoveryOptions {
+        nodes: [id(5)].into(),
+        ..RecoveryOptions::default()
+    };
+    let recoverer = &cluster.at(1).recoverer;
+    let preview = recoverer.look(&wanted).await.unwrap();
+    mark_out(&cluster, 4).await;
+    let why = recoverer.decide(&preview, &wanted).await.unwrap_err();
+    assert!(why.contains("more may be lost"), "{why}");
+}

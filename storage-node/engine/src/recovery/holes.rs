@@ -18,6 +18,7 @@ use crate::queue::{QueuedRecord, RecordSource};
 use crate::scrub::{CorruptLocation, live_records};
 use crate::segment::location::Location;
 use crate::segment::record_format::{FactKey, number};
+use crate::store::Store;
 use crate::types::{CorruptContent, EngineError};
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::level;
@@ -34,6 +35,26 @@ pub(super) fn rest_of(segment: u64, from: u64) -> CorruptLocation {
 
 fn covers(outer: &CorruptLocation, inner: &CorruptLocation) -> bool {
     outer.segment == inner.segment && outer.from <= inner.from && inner.to <= outer.to
+}
+
+impl Store {
+    fn known_partitions(&self) -> BTreeSet<PartitionId> {
+        let state = self.state.read();
+        let joined = state.facts.keys().filter_map(|key| match key {
+            FactKey::Joined(partition) | FactKey::Epoch(partition) => Some(*partition),
+            _ => None,
+        });
+        joined.chain(state.digests.partitions()).collect()
+    }
+
+    /// Whether the disk has ended its identity in every partition, and has joined none since.
+    pub(crate) fn has_lost_every_vote(&self) -> bool {
+        let partitions = self.known_partitions();
+        !partitions.is_empty()
+            && partitions
+                .iter()
+                .all(|it| partition_facts(self, *it).is_lost())
+    }
 }
 
 impl Recovery {
@@ -67,7 +88,7 @@ impl Recovery {
         self.store.state.write().next_sequence += HIDDEN_SEQUENCES_MAX;
 
         let layout = self.store.options.layout;
-        let mut partitions = self.known_partitions();
+        let mut partitions = self.store.known_partitions();
         partitions.extend((0..layout.partitions).map(PartitionId));
         let endings = partitions.into_iter().map(|partition| {
             let facts = partition_facts(&self.store, partition);
@@ -76,15 +97,6 @@ impl Recovery {
             fact_item(FactKey::Lost(partition), value, RecordSource::Submitted)
         });
         endings.collect()
-    }
-
-    fn known_partitions(&self) -> BTreeSet<PartitionId> {
-        let state = self.store.state.read();
-        let joined = state.facts.keys().filter_map(|key| match key {
-            FactKey::Joined(partition) | FactKey::Epoch(partition) => Some(*partition),
-            _ => None,
-        });
-        joined.chain(state.digests.partitions()).collect()
     }
 
     /// Reports the links whose bytes lie in a hole, so that they are fetched again. A refill would skip them as present.
@@ -123,8 +135,7 @@ impl Recovery {
     /// Keeps compaction away from the holes while the disk votes nowhere. They look like garbage, but may hold the only copy of
     /// a write, and nobody has accepted that loss yet. A later scrub has them compacted.
     pub(super) fn protect_holes(&self) {
-        let mut partitions = self.known_partitions().into_iter();
-        let votes = partitions.any(|it| !partition_facts(&self.store, it).is_lost());
+        let votes = !self.store.has_lost_every_vote();
         let mut state = self.store.state.write();
         for hole in self.listed_holes.iter().chain(&self.report.holes) {
             state.segments.change(hole.segment, |segment| {

@@ -240,3 +240,49 @@ fn a_bad_sector_just_below_the_checkpoint_is_no_hole() {
     disk.spoil(&name, last..last + 1);
     assert!(!have_ended(&open(&disk, in_layout(1)).0, 1));
 }
+
+#[test]
+fn an_unlisted_hole_outlasts_a_restart_until_the_disk_joins_again() {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, options());
+    join(&engine, 1);
+    write(&engine, row(&object("c"), 10, 4_000)).unwrap();
+    let place = header_of(&disk, "c");
+    // Fill the rest of the segment with garbage.
+    for time in 10..30 {
+        write(&engine, row(&object("d"), time, 4_000)).unwrap();
+    }
+    drop(engine);
+    put_index(&disk, None);
+    flip(&disk, &place);
+    assert!(have_ended(&open(&disk, options()).0, 1));
+
+    let (engine, _) = open(&disk, options());
+    compact_all(&engine);
+    assert!(segments(&disk).contains(&place.0));
+    join(&engine, 100);
+    compact_all(&engine);
+    assert!(!segments(&disk).contains(&place.0));
+}
+
+#[test]
+fn only_the_last_commit_of_a_busy_disk_can_pass_for_a_torn_write() {
+    for (name, is_idle, is_hole) in [("x", false, true), ("y", true, true), ("y", false, false)] {
+        let running = SimulatedDisk::new(1);
+        let engine = create(&running, in_layout(1));
+        join(&engine, 1);
+        for key in ["x", "y"] {
+            write(&engine, row(&object(key), 10, 100)).unwrap();
+        }
+        if is_idle {
+            engine.quiet();
+        }
+        let disk = running.copy_of_synced();
+        flip(&disk, &header_of(&disk, name));
+        assert_eq!(
+            have_ended(&open(&disk, in_layout(1)).0, 1),
+            is_hole,
+            "{name} {is_idle}"
+        );
+    }
+}

@@ -35,7 +35,10 @@ pub async fn obey(cluster: &Cluster) -> Outcome<Option<RecoveryForecast>> {
     let running = (0..cluster.machines.len()).find_map(|it| recoverer(cluster, it).ok());
     let recoverer = running.ok_or("no node runs")?;
     let preview = recoverer.look(&wanted).await?;
-    recoverer.carry_out(&wanted).await?;
+    let done = recoverer.carry_out(&wanted).await?;
+    if done.access_keys.is_empty() && !preview.access_keys.is_empty() {
+        return Err("the result lists no access keys".into());
+    }
     await_service(cluster).await?;
 
     for _ in 0..120 {

@@ -151,17 +151,18 @@ impl Merge<'_> {
             let node = &self.layout.nodes[usize::from(entry.node)];
             let is_out = entry.standing == DiskStanding::Out;
             let mut ids = Vec::from_iter(self.partitions.keys().copied());
+            // A member may have turned out to be an old copy since the salvage began.
+            let is_readable = |it: &Replica| it.disk == disk && it.joined > entry.given_up;
             ids.retain(|id| {
                 let members = self.salvaging_members(*id);
-                members.is_none_or(|all| all.iter().any(|it| it.disk == disk))
+                members.is_none_or(|all| all.iter().any(is_readable))
             });
             if ids.is_empty() || (is_out && node.standing == NodeStanding::Out) {
                 continue;
             }
             let partitions = ids.clone();
             let answer = self.ask(disk, SurveyCopyRequest { disk, partitions }).await;
-            let is_member = ids.iter().any(|id| self.salvaging_members(*id).is_some());
-            let is_salvaged = is_member && !entry.is_given_up();
+            let is_salvaged = ids.iter().any(|id| self.salvaging_members(*id).is_some());
             let is_wanted = |it: &SurveyCopyReply| is_salvaged || !it.mark.rows.is_empty();
             if is_out && !answer.as_ref().is_ok_and(|it| is_wanted(&it.0)) {
                 continue;

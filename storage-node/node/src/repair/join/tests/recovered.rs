@@ -342,21 +342,7 @@ async fn a_salvage_keeps_what_only_damaged_members_hold() {
     cluster.wake(2);
     cluster.transport.remove(node_id(3));
 
-    let mut loss = Loss::default();
-    let joined = Epoch(1);
-    for damaged in [cluster.disk(0), cluster.disk(1)] {
-        for partition in (0..PARTITIONS).map(PartitionId) {
-            damaged
-                .submit_for_test(Mutation::Lost { partition, joined })
-                .await;
-            let disk = damaged.id();
-            loss.unwell.insert((partition, Replica { disk, joined }));
-        }
-        assert!(!damaged.is_serving());
-    }
-    let mut base = Layout::clone(cluster.layouts.borrow().as_ref().unwrap());
-    base.level = ringfort_ring::level::SALVAGE;
-    let layout = Arc::new(recover(&base, Era(1), &loss, None).unwrap().layout);
+    let layout = Arc::new(damage_two_disks(&cluster).await);
     cluster.take_in_all(&layout).await;
     for index in [2, 1, 0] {
         assert_eq!(cluster.begin(index, &layout).await, 0);
@@ -371,4 +357,42 @@ async fn a_salvage_keeps_what_only_damaged_members_hold() {
             .is_some()
     );
     check(&cluster, 0..20).await;
+}
+
+/// Ends the identities of the first two disks, and returns the layout that salvages them.
+async fn damage_two_disks(cluster: &Cluster) -> Layout {
+    let mut loss = Loss::default();
+    let joined = Epoch(1);
+    for damaged in [cluster.disk(0), cluster.disk(1)] {
+        for partition in (0..PARTITIONS).map(PartitionId) {
+            damaged
+                .submit_for_test(Mutation::Lost { partition, joined })
+                .await;
+            let disk = damaged.id();
+            loss.unwell.insert((partition, Replica { disk, joined }));
+        }
+        assert!(!damaged.is_serving());
+    }
+    let mut base = Layout::clone(cluster.layouts.borrow().as_ref().unwrap());
+    base.level = ringfort_ring::level::SALVAGE;
+    recover(&base, Era(1), &loss, None).unwrap().layout
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_salvage_skips_a_member_that_has_become_an_old_copy() {
+    let cluster = Cluster::new().await;
+    cluster.transport.remove(node_id(2));
+    fill(&cluster, 0..2).await;
+    cluster.wake(2);
+
+    let mut layout = damage_two_disks(&cluster).await;
+    layout.version += 2;
+    for disk in &mut layout.disks[..2] {
+        disk.given_up = Epoch(FIRST + 1);
+    }
+    let layout = Arc::new(layout);
+    cluster.take_in_all(&layout).await;
+    let intact = cluster.disk(2);
+    assert!(cluster.joiner().merge(intact, &layout).await);
+    assert!(intact.engine().row(&row("k001")).unwrap().is_none());
 }
