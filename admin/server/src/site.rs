@@ -66,6 +66,9 @@ pub(crate) async fn remove(
 ) -> Result<SiteStatus, ApiError> {
     state.sites.remove().await?;
     caller.changed("", "RemoveSite", "", "");
+    if let Some(why) = state.catalog.skipped_bucket_warning().await? {
+        return Err(ApiError::failed(format!("ended the pairing, but {why}")));
+    }
     Ok(state.sites.status().await?)
 }
 

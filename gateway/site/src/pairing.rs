@@ -312,11 +312,7 @@ impl Sites {
             *slot = None;
             Ok(())
         })
-        .await?;
-        if let Some(why) = self.catalog.skipped_bucket_warning().await? {
-            return Err(SiteError::Invalid(format!("ended the pairing, but {why}")));
-        }
-        Ok(())
+        .await
     }
 
     async fn release_all(&self) -> Result<(), SiteError> {
