@@ -57,8 +57,12 @@ impl Recover for NodeRecovery {
             for name in &wanted.keep {
                 catalog.confirm(name).await.map_err(|it| it.to_string())?;
             }
+            let era_before = recoverer.layouts.current().map(|it| it.era.0);
             let done = recoverer.carry_out(&resolved).await?;
-            spawn_boxed(raise_generations(catalog, wanted.restored));
+            // A salvage skips eras like a restore, and every node raises its buckets. A second raise would reach into the next
+            // era. If that era's recovery then lost a bucket's record, garbage collection would take the bucket for removed.
+            let skips_eras = era_before.is_some_and(|it| done.account.era.saturating_sub(it) > 1);
+            spawn_boxed(raise_generations(catalog, wanted.restored || skips_eras));
             let layout = recoverer
                 .layouts
                 .current()

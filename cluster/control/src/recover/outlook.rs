@@ -217,8 +217,8 @@ fn check_has_work(base: &Layout, fates: &[Fate], stranded: &[PartitionId]) -> Re
         return Ok(());
     }
     Err(
-        "there is nothing to do: the control set can decide, and nothing is to be given up. Name what is lost for good with \
-         --give-up"
+        "there is nothing to do: the control set can decide, and nothing is to be given up. If something is lost, `ringfort \
+         doctor` says what to do"
             .to_owned(),
     )
 }

@@ -44,10 +44,12 @@ impl RecoveryForecast {
             ]);
         }
         if self.salvages_catalog() {
-            warnings.push(
+            warnings.extend([
                 "buckets, policies and access keys may roll back, so a revoked key may work again: check `ringfort key list` \
                  afterwards",
-            );
+                "a whole bucket may vanish, and `doctor` cannot tell: check `ringfort bucket list` afterwards. Its objects stay \
+                 on the disks, and `ringfort extract` saves them under the bucket's id",
+            ]);
         }
         warnings.into_iter().map(str::to_owned).collect()
     }

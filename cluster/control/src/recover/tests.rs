@@ -336,6 +336,7 @@ async fn a_control_set_that_cannot_decide_is_freed_without_giving_anything_up() 
     let mut cluster = five_nodes();
     let why = cluster.give_up(3, &[], false).await.unwrap_err();
     assert!(why.contains("nothing is to be given up"), "{why}");
+    assert!(!why.contains("--give-up"), "{why}");
     cluster.forget_promises(1);
     cluster.forget_promises(2);
     assert!(cluster.plane(3).read().await.is_err());

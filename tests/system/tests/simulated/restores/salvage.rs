@@ -2,6 +2,7 @@
 
 use super::*;
 use ringfort_ring::id::Epoch;
+use ringfort_tests::whole::extraction::{self, all_keys, copy_disks};
 use ringfort_tests::whole::salvage::{obey, printed_command};
 use ringfort_types::id::{ObjectKey, RowKey};
 
@@ -137,6 +138,34 @@ fn a_hidden_revocation_does_not_make_a_key_work_again() {
         // The finding's remedy lists the key.
         let recoverer = recoverer(&cluster, 0).unwrap();
         assert!(recoverer.look(&options()).await.unwrap().is_done);
+    });
+}
+
+#[test]
+fn the_objects_of_a_vanished_bucket_can_still_be_extracted() {
+    on_cluster(6, async |cluster| {
+        fill(&cluster).await;
+        damage(&cluster, &[0, 1, 2]).await;
+        // Enabling versioning has raised this bucket's generation, as a removal would.
+        for machine in 0..3 {
+            let name = ObjectKey::parse("bucket/versioned").unwrap();
+            let key = RowKey::object(BucketId::SYSTEM, name);
+            let disk = engine(&cluster, machine);
+            let ballot = disk.row(&key).unwrap().unwrap().ballot;
+            disk.submit(Mutation::DropRow { key, ballot })
+                .await
+                .unwrap();
+        }
+        let warnings = obey(&cluster).await.unwrap().unwrap().salvage_warnings();
+        assert!(warnings.concat().contains("`ringfort extract`"));
+        let buckets = catalog(&cluster).list_buckets().await.unwrap();
+        assert!(buckets.iter().all(|it| it.name.as_str() != "versioned"));
+
+        // Garbage collection has time to delete both rows and chunks.
+        sleep(Duration::from_secs(150)).await;
+        let disks = copy_disks(&cluster);
+        let extracted = extraction::run(&cluster, &disks, all_keys(&cluster)).await;
+        assert_eq!(extracted.unwrap().summary.objects, 15);
     });
 }
 
