@@ -81,8 +81,7 @@ pub(crate) async fn plan(
         plan.warnings.splice(0..0, warnings);
         plan.warnings.extend(returning(&layout, &next).into_iter().map(|disk| {
             format!(
-                "disk {} is out, and comes back in only after a scrub has read all of it, which can take hours. If you stop \
-                 waiting, the scrub continues: repeat the change later",
+                "this change includes a scrub of disk {}, which can take hours on a large disk",
                 short_id(disk)
             )
         }));

@@ -80,8 +80,13 @@ pub(crate) async fn run(args: RebuildArgs) -> Result<ExitCode, Failure> {
         ("MISSING FILES", |it| it.missing_segments.to_string()),
         ("LOST PARTITIONS", |it| it.lost_partitions.to_string()),
     ];
-    print_columns(columns, &rebuilt);
-    conclude(&rebuilt)
+    let outcome = conclude(&rebuilt);
+    // A disk that kept its index has not counted its records or its damage.
+    rebuilt.retain(|it| !it.index_kept);
+    if !rebuilt.is_empty() {
+        print_columns(columns, &rebuilt);
+    }
+    outcome
 }
 
 fn conclude(disks: &[RebuiltDisk]) -> Result<ExitCode, Failure> {

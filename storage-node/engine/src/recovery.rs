@@ -37,7 +37,7 @@ mod tail;
 use super::checkpoint::Checkpointer;
 use super::index::facts::SegmentEntry;
 use super::queue::WriteQueue;
-use super::segment::file::{HEADER_LEN, SegmentFile};
+use super::segment::file::{HEADER_LEN, SegmentFile, segment_name};
 use super::segment::location::Position;
 use super::segment::record_format::{COMMIT_ALIGN, Entry, record_len};
 use super::segment::scan::Record;
@@ -212,6 +212,7 @@ impl Recovery {
         if self.must_keep_index(&survey) {
             return Err(Stop::KeepIndex);
         }
+        self.warn_of_losses(cut);
         *self.store.synced.lock() = survey.known;
         self.has_unrecorded_damage =
             !survey.bad_payloads.is_empty() || !self.missing.is_empty() || self.gives_up_all;
@@ -248,6 +249,24 @@ impl Recovery {
         self.name_links_into(&survey.holes)?;
         self.conclude(&survey)?;
         Ok(writer)
+    }
+
+    /// Names the missing files, and the place where the log is about to be cut.
+    fn warn_of_losses(&self, cut: Option<Position>) {
+        let disk = self.store.disk_id;
+        for &number in &self.report.missing_segments {
+            tracing::warn!(
+                %disk, file = %segment_name(number),
+                "a segment file is missing: if you still have it, stop the process and put it back"
+            );
+        }
+        if let Some(cut) = cut {
+            tracing::warn!(
+                %disk, file = %segment_name(cut.segment), offset = cut.offset,
+                "cutting off the unreadable end of the log. A crash during a write causes this, and loses nothing that was \
+                 acknowledged. If the cause is damage instead, this disk loses its last writes"
+            );
+        }
     }
 
     /// Updates the files beside the log. That erases the evidence of damage, so the log must have recorded its consequences.

@@ -481,7 +481,7 @@ pub struct RecoveryReport {
     pub records_replayed: u64,
     /// The number of records at the end of the log that were appended again, because they may not have been synced.
     pub records_moved: u64,
-    /// The number of bytes cut from the end of the log because a crash had interrupted their write. They were never acknowledged.
+    /// The number of bytes cut from the end of the log as a torn write, not counting records of which only the payload was bad.
     pub bytes_cut: u64,
     /// Why the index was rebuilt from the segments, if it was.
     pub index_rebuilt: Option<String>,

@@ -147,7 +147,7 @@ fn quorum(status: &ClusterStatus) -> Option<Finding> {
         remedy,
     );
     let finding = finding.passing().risking(match count >= total {
-        true => "Every request gets 503.",
+        true => "Every request gets 503, or a closed connection.",
         false => "Requests for the keys of these partitions get 503.",
     });
     let mut disks = status.nodes.iter().flat_map(|node| &node.disks);

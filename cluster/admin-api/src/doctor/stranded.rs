@@ -66,7 +66,7 @@ impl Stranded {
         );
         let remedy = remedy(layout, needs_restore(layout, &partitions), &missing);
         let finding = problem(FindingCode::PartitionsWithoutQuorum, "", what, remedy)
-            .risking("Requests for the keys of these partitions get 503.");
+            .risking("Requests for the keys of these partitions get 503, or a closed connection.");
         Some(Self {
             count: partitions.len() as u64,
             finding,
@@ -86,7 +86,7 @@ impl Stranded {
 
 fn remedy(layout: &Layout, needs_restore: bool, missing: &BTreeSet<DiskId>) -> String {
     let first = match missing.is_empty() {
-        true => "Keep the disks:".to_owned(),
+        true => "Keep the disks, and".to_owned(),
         false => format!(
             "Bring back {} first. Only if that is impossible,",
             names(layout, missing)
@@ -102,7 +102,8 @@ fn remedy(layout: &Layout, needs_restore: bool, missing: &BTreeSet<DiskId>) -> S
         )
     };
     format!(
-        "{first} {command}. That brings back all that the disks can still read, but the keys of the damaged records may roll back."
+        "If a node's log names missing segment files, put back any that you still have, and restart it before you go on. \
+         {first} {command}. That brings back all that the disks can still read, but the keys of the damaged records may roll back."
     )
 }
 
