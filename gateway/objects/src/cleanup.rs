@@ -2,12 +2,12 @@
 //! collection frees whatever it misses (docs/internals/design/bodies.md).
 
 use crate::multipart::part::PartMutation;
+use crate::mutation::keeps_versions;
 use crate::{ObjectHandle, PendingChunks, System};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use ringfort_coordinator::ListedPart;
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::condition::WriteCondition;
-use ringfort_s3::versioning::Versioning;
 use ringfort_types::id::{ChunkId, RowKey, UploadId};
 use ringfort_types::manifest::{ChunkRef, KeyState};
 use ringfort_wire::task::spawn_boxed;
@@ -26,7 +26,7 @@ impl ObjectHandle<'_> {
     /// Deletes the chunks of the version that a write has overwritten or removed, once current readers have had time to finish.
     /// `replaced` is the key's state before the write, and `written` is its state afterwards.
     pub(crate) fn free_displaced(&self, written: &KeyState, replaced: &KeyState) {
-        if self.bucket.versioning != Versioning::Unversioned {
+        if keeps_versions(self.bucket, Some(replaced)) {
             let versions = written.versions();
             let Some((removed, newest)) = versions.removed.zip(versions.newest) else {
                 return;

@@ -3,8 +3,13 @@
 use crate::Objects;
 use ringfort_catalog::Bucket;
 use ringfort_coordinator::{
-    ListPage, ListQuery, ReadError, VersionPage, VersionQuery, found_or_done,
+    ListPage, ListQuery, ListedVersion, ReadError, VersionPage, VersionQuery, found_or_done,
 };
+use ringfort_ring::ballot::Ballot;
+use ringfort_s3::versioning::Versioning;
+use ringfort_types::id::{ObjectKey, RowKey};
+use ringfort_types::lost::UNKNOWN_OWNER;
+use ringfort_wire::task::boxed;
 
 impl Objects {
     /// Lists a page of objects. The page is empty only at the end of the listing.
@@ -34,9 +39,44 @@ impl Objects {
     ) -> Result<VersionPage, ReadError> {
         let coordinator = self.coordinator();
         let reference = bucket.reference;
-        match bucket.as_of {
-            Some(at) => coordinator.list_versions_as_of(reference, query, at).await,
-            None => coordinator.list_versions(reference, query).await,
+        let mut page = match bucket.as_of {
+            Some(at) => {
+                coordinator
+                    .list_versions_as_of(reference, query, at)
+                    .await?
+            }
+            None => coordinator.list_versions(reference, query).await?,
+        };
+        for entry in &mut page.entries {
+            if let ListedVersion::Version(it) = entry
+                && it.version.is_null
+                && matches!(it.object, Some((_, UNKNOWN_OWNER)))
+                && let Some(key) = ObjectKey::parse(it.key.as_str())
+            {
+                it.version.is_null = self.is_null_version(bucket, key, it.version.id).await?;
+            }
         }
+        Ok(page)
+    }
+
+    /// Whether `null` really names the version `id`. Disks list a lost key as a null version, but a client that deleted `null`
+    /// could remove an intact one.
+    #[boxed]
+    async fn is_null_version(
+        &self,
+        bucket: &Bucket,
+        key: ObjectKey,
+        id: Ballot,
+    ) -> Result<bool, ReadError> {
+        if bucket.versioning == Versioning::Unversioned {
+            return Ok(true);
+        }
+        let row = RowKey::object(bucket.reference.id, key);
+        let read = self
+            .coordinator()
+            .read_with_placeholder(bucket.reference, &row)
+            .await?;
+        let null = read.state.and_then(|it| it.versions().null_version());
+        Ok(!read.is_lost && null == Some(id))
     }
 }

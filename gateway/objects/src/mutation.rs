@@ -338,7 +338,7 @@ impl CommitRound<'_, KeyState> {
         answer: Vec<u8>,
     ) -> Change<KeyState, R> {
         trim_ended(&mut state, self.now_ms);
-        if self.bucket.versioning == Versioning::Unversioned {
+        if !keeps_versions(self.bucket, self.seen.state) {
             return Change::Write {
                 state,
                 body,
@@ -366,6 +366,12 @@ impl CommitRound<'_, KeyState> {
             },
         )
     }
+}
+
+/// Whether a write must keep the key's versions. A recovery can roll a bucket back to before versioning was enabled. A key that
+/// has versions is then written as if versioning were suspended.
+pub(crate) fn keeps_versions(bucket: &Bucket, state: Option<&KeyState>) -> bool {
+    bucket.versioning != Versioning::Unversioned || state.is_some_and(KeyState::has_noted_versions)
 }
 
 /// Checks a write's condition against the key's current state.

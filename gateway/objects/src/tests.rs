@@ -93,3 +93,29 @@ async fn a_versioned_object_is_stored_read_and_deleted() {
         .unwrap();
     assert_eq!(get_text(object, None).await.unwrap(), "two");
 }
+
+#[tokio::test(start_paused = true)]
+async fn versions_survive_a_bucket_that_forgets_its_versioning() {
+    let catalog = OneNode::default().catalog();
+    let bucket = new_bucket(&catalog, Versioning::Enabled).await;
+    let mut rolled_back = bucket.clone();
+    rolled_back.versioning = Versioning::Unversioned;
+    let (objects, key) = (Objects::new(catalog), ObjectKey::parse("key").unwrap());
+    let versioned = objects.object(&System, &bucket, &key);
+    let plain = objects.object(&System, &rolled_back, &key);
+    let options = PutOptions::default;
+
+    let overwritten = put_text(versioned, "kept", options()).await.unwrap();
+    put_text(plain, "new", options()).await.unwrap();
+    assert_eq!(get_text(plain, None).await.unwrap(), "new");
+
+    let deleted = put_text(versioned, "kept", options()).await.unwrap();
+    plain
+        .delete(None, &WriteCondition::None, false)
+        .await
+        .unwrap();
+    assert_eq!(get_text(plain, None).await, Err(ErrorCode::NoSuchKey));
+    for id in [overwritten.version, deleted.version] {
+        assert_eq!(get_text(versioned, id.as_ref()).await.unwrap(), "kept");
+    }
+}

@@ -2,11 +2,12 @@
 
 use super::{note, problem};
 use crate::claim::{Claim, ClaimKind};
-use crate::damage::{CATALOG, CLOCK_TOLERANCE_MS, DamageCause, DamageGroup, DamageState};
+use crate::damage::{CATALOG, CLOCK_TOLERANCE_MS, DamageCause, DamageGroup, DamageState, METADATA};
 use crate::figures::{moment, quoted, span};
 use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::ClusterStatus;
+use ringfort_ring::level::LOST_ROWS;
 
 /// How long a suspicion may wait for its check before it is worth a note, and before it is a problem.
 const SUSPICION_NOTE_MS: u64 = 60_000;
@@ -112,8 +113,17 @@ fn loss(status: &ClusterStatus, group: &DamageGroup) -> Finding {
     } else {
         "nothing"
     };
+    let ending = if subject == METADATA && status.features.level < LOST_ROWS.0 {
+        format!(
+            "Without versioning, overwriting or deleting the objects is enough. Only a bucket with versioning needs feature level 6, and then `ringfort damage accept {accept}`."
+        )
+    } else {
+        format!(
+            "If they are lost for good, `ringfort damage accept {accept}` ends this problem and deletes {deleted}."
+        )
+    };
     let remedy = format!(
-        "{remedy} `ringfort damage list` names them, and `ringfort damage check` confirms a repair. If they are lost for good, `ringfort damage accept {accept}` ends this problem and deletes {deleted}."
+        "{remedy} `ringfort damage list` names them, and `ringfort damage check` confirms a repair. {ending}"
     );
     let what = format!("{what} Since {}{}.", moment(group.since_ms), names(group));
     let finding = problem(code, subject, what, remedy).risking(risk);
@@ -305,6 +315,23 @@ mod tests {
         check(&status, Unknown, &["verification-overdue"]);
         status.partitions.whole = 3;
         check(&status, Unknown, &[]);
+    }
+
+    #[test]
+    fn lost_metadata_needs_no_higher_level_without_versioning() {
+        let group = DamageGroup {
+            cause: DamageCause::BodyLost,
+            subject: METADATA.to_owned(),
+            ..DamageGroup::default()
+        };
+        let mut status = on_day(12, 9);
+        for (level, advice) in [
+            (5, "deleting the objects is enough"),
+            (6, "ends this problem"),
+        ] {
+            status.features.level = level;
+            assert!(loss(&status, &group).remedy.contains(advice));
+        }
     }
 
     #[test]

@@ -46,7 +46,7 @@ impl RecoveryForecast {
         if self.salvages_catalog() {
             warnings.extend([
                 "buckets, policies and access keys may roll back, so a revoked key may work again: check `ringfort key list` \
-                 afterwards",
+                 afterwards, and each bucket's versioning and other settings",
                 "a whole bucket may vanish, and `doctor` cannot tell: check `ringfort bucket list` afterwards. Its objects stay \
                  on the disks, and `ringfort extract` saves them under the bucket's id",
             ]);

@@ -44,7 +44,13 @@ impl DamageLog {
             .coordinator()
             .read_with_placeholder(bucket.reference, &row)
             .await?;
-        let placeholder = read.state.filter(|_| read.is_lost);
+        let mut placeholder = read.state.filter(|_| read.is_lost);
+        if let Some(state) = &mut placeholder
+            && bucket.versioning != Versioning::Unversioned
+        {
+            // `null` may name an intact version of this key.
+            state.give_version_id(None);
+        }
         let Some(version) = placeholder.as_ref().and_then(VersionId::of_state) else {
             return Ok(Verdict::Unsure(
                 "the metadata of one of the key's versions cannot be read".to_owned(),
@@ -88,9 +94,16 @@ impl DamageLog {
             return Ok(Some(record));
         }
 
+        let is_versioned = bucket.versioning != Versioning::Unversioned;
+        if !is_versioned && !coordinator.may_record_losses() {
+            return Err(CatalogError::Invalid(format!(
+                "the bucket {} has no versioning, so overwrite or delete its lost objects, and run `ringfort damage check`. \
+                 Only accepting their loss needs feature level 6",
+                record.bucket
+            )));
+        }
         let reached = coordinator.layout().map(|it| it.level);
         level::require("accepting lost metadata", level::LOST_ROWS, reached)?;
-        let is_versioned = bucket.versioning != Versioning::Unversioned;
         coordinator
             .store_placeholder(bucket.reference, &row, is_versioned)
             .await?;

@@ -168,9 +168,10 @@ impl DamageLog {
         let (mut selected, mut page) = self.select(LOST, query, AT_ONCE).await?;
         selected.retain(|(_, record)| query.key.is_some() || !record.is_of_catalog());
         let moves = selected.iter().map(|(name, record)| async move {
+            let kept = self.give_up(record.clone()).await?;
             // Store the entry that marks the loss as accepted before removing the unresolved entry. Otherwise a concurrent check
             // could find neither, and report the loss as new.
-            if let Some(record) = &self.give_up(record.clone()).await?
+            if let Some(record) = &kept
                 && let Some(accepted_name) = record.accepted_name()
             {
                 let stored = self.put(&accepted_name, record).await;
@@ -178,7 +179,7 @@ impl DamageLog {
                 // later without an audit entry.
                 stored.inspect_err(|_| drop(self.local().unsaved.lock().remove(&accepted_name)))?;
             }
-            let version = record.describe();
+            let version = record.describe_accepted(kept.as_ref());
             accepted(&version);
             self.remove(name).await.map(|()| version)
         });

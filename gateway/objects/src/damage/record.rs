@@ -155,6 +155,25 @@ impl DamageRecord {
         version.remedy = cause.remedy(subject, &version.disks, &version.remotes);
         version
     }
+
+    /// Describes a loss that has just been accepted. `kept` is the record of what remains. A lost row gets its final id only now.
+    pub(super) fn describe_accepted(&self, kept: Option<&Self>) -> DamagedVersion {
+        let mut version = self.describe();
+        if version.subject != METADATA {
+            return version;
+        }
+        version.remedy = match kept {
+            Some(kept) => {
+                let id = &kept.version_id;
+                version.version_id.clone_from(id);
+                format!(
+                    "Fetch any good copy first. Then delete the version {id}, and upload the data again."
+                )
+            }
+            None => "The damage is gone: delete nothing.".to_owned(),
+        };
+        version
+    }
 }
 
 /// Returns a substring for filtering damage records by name. It matches all records of `bucket`, or only those of `key` if one is

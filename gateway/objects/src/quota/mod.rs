@@ -419,9 +419,10 @@ pub(crate) fn usage_delta(
 /// The usage that is freed when a new object or a delete marker replaces what a key holds.
 pub(crate) fn freed_usage(versioning: Versioning, there: Option<&KeyState>) -> UsageDelta {
     let goes = |state: &&KeyState| match versioning {
-        Versioning::Unversioned => true,
         Versioning::Enabled => false,
-        Versioning::Suspended => state.versions().newest.is_some_and(|newest| newest.is_null),
+        Versioning::Unversioned | Versioning::Suspended => {
+            state.versions().newest.is_some_and(|newest| newest.is_null)
+        }
     };
     let head = there.filter(goes).and_then(|state| state.head.as_ref());
     head.map_or_else(UsageDelta::default, |head| {

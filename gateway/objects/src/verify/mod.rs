@@ -17,9 +17,10 @@ use ringfort_admin_api::verify::{
 };
 use ringfort_catalog::CatalogError;
 use ringfort_catalog::skip::MaybeDamage as _;
-use ringfort_coordinator::ReadError;
+use ringfort_coordinator::{Loss, ReadError};
 use ringfort_kms::KmsError;
 use ringfort_s3::names::VersionId;
+use ringfort_s3::versioning::Versioning;
 use ringfort_types::damage::{FoundBy, Suspicion};
 use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
@@ -126,6 +127,7 @@ async fn scan_page(
 
     let mut scan = Scan {
         cursor,
+        is_versioned: false,
         report: VerifyReport::default(),
     };
     let has_more = match scan.run(objects, depth, budget).await {
@@ -167,6 +169,7 @@ async fn scan_page(
 /// The state of verifying one page. `report` always covers exactly the versions before `cursor`, even after an error.
 struct Scan {
     cursor: Cursor,
+    is_versioned: bool,
     report: VerifyReport,
 }
 
@@ -180,6 +183,7 @@ impl Scan {
     ) -> Result<bool, CatalogError> {
         let catalog = &objects.catalog;
         let bucket = catalog.require_bucket(&self.cursor.bucket).await?;
+        self.is_versioned = bucket.versioning != Versioning::Unversioned;
         let checker = VersionChecker {
             coordinator: catalog.coordinator(),
             keys: &catalog.kms().verifier(),
@@ -281,7 +285,10 @@ impl Scan {
 
     /// Counts a faulty version as checked, and returns a description of it for the caller to add to the report.
     fn count_faulty(&mut self, to_check: &VersionToCheck, reason: String) -> UnreadableVersion {
-        let id = VersionId::of(to_check.version, to_check.original_id.as_deref());
+        let mut version = to_check.version;
+        // A lost key is listed as a null version, but `null` may name an intact one.
+        version.is_null &= !(self.is_versioned && reason.contains(Loss::Value.reason()));
+        let id = VersionId::of(version, to_check.original_id.as_deref());
         self.report.versions += 1;
         UnreadableVersion {
             bucket: self.cursor.bucket.clone(),

@@ -2,12 +2,13 @@
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
-use crate::verify::{CHUNKED, INLINE, Store};
+use crate::verify::{CHUNKED, INLINE, Store, verify};
 use bytes::Bytes;
 use http::Method;
 use ringfort_admin_api::backup::{PageRequest, PostBackupObjects};
-use ringfort_admin_api::damage::{CATALOG, DamageQuery, PostDamageAccept};
-use ringfort_coordinator::{BucketRef, Owned};
+use ringfort_admin_api::damage::{CATALOG, DamageQuery, PostDamageAccept, PostDamageList};
+use ringfort_admin_api::verify::VerifyRequest;
+use ringfort_coordinator::{AfterVersion, BucketRef, Owned, VersionQuery};
 use ringfort_engine::Mutation;
 use ringfort_ring::ballot::Ballot;
 use ringfort_tests::clients::client::Request;
@@ -16,6 +17,7 @@ use ringfort_tests::whole::cluster::Cluster;
 use ringfort_tests::whole::restore::{Backup, options, recoverer, start_from};
 use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::manifest::KeyState;
+use ringfort_wire::message::After;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -166,5 +168,58 @@ fn a_lost_row_holds_up_no_backup() {
                 .await;
             assert_eq!(page.unwrap().objects.len(), 2);
         }
+    });
+}
+
+#[test]
+fn a_lost_version_is_not_called_null() {
+    on_cluster(1, async |cluster| {
+        let mut store = Store::new(&cluster).await;
+        store.put("/versioned/a", INLINE).await;
+        let versioned = store
+            .gateway
+            .catalog()
+            .require_bucket("versioned")
+            .await
+            .unwrap();
+        lose(&cluster, 3, &row(versioned.reference, "a")).await;
+        assert_eq!(status(&mut store, Method::GET, "/versioned/a").await, 500);
+        sleep(SETTLES).await;
+
+        let query = VersionQuery {
+            prefix: String::new(),
+            after: AfterVersion::Key(After::Start),
+            delimiter: None,
+            limit: 1,
+        };
+        let page = store
+            .gateway
+            .objects()
+            .list_versions(&versioned, &query)
+            .await;
+        assert!(
+            !page
+                .unwrap()
+                .take_versions()
+                .next()
+                .unwrap()
+                .version
+                .is_null
+        );
+        let body = DamageQuery::default();
+        let logged = cluster.admin(0).call(PostDamageList { body }).await;
+        assert_ne!(logged.unwrap().versions[0].version_id, "null");
+        let report = verify(&store.gateway, VerifyRequest::default()).await;
+        assert_ne!(report.unwrap().unreadable[0].version_id, "null");
+
+        let body = DamageQuery::default();
+        let accepted = cluster.admin(0).call(PostDamageAccept { body }).await;
+        let accepted = accepted.unwrap().versions.remove(0);
+        assert!(accepted.remedy.contains(&accepted.version_id));
+        let named = [("versionId", accepted.version_id.as_str())];
+        let mut request = Request::new(Method::DELETE, "/versioned/a");
+        request.query = &named;
+        store.client.insist(request).await.unwrap();
+        assert_eq!(status(&mut store, Method::GET, "/versioned/a").await, 404);
     });
 }

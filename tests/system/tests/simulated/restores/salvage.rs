@@ -63,6 +63,10 @@ fn the_printed_command_brings_everything_back() {
                 let preview = obey(&cluster).await.unwrap().unwrap();
                 let warnings = preview.salvage_warnings().join("; ");
                 assert!(warnings.contains("roll back") && warnings.contains("locks"));
+                assert_eq!(
+                    warnings.contains("versioning"),
+                    warnings.contains("buckets")
+                );
                 assert_eq!(served(&cluster).await, before);
                 await_rest(&cluster, false).await.unwrap();
             }
