@@ -141,10 +141,17 @@ async fn switch_amid_writes(here: &Site, there: &Site, is_away: bool) {
     let has_warned = warnings.iter().any(|it| it.contains("replication unsent"));
     assert_eq!(has_warned, is_away, "{warnings:?}");
     network.mend();
-    pass_seconds(3).await;
+    // Every majority must include the holder. Otherwise, a repair may drop its unacknowledged writes before the reads.
+    let [second, third] = others;
     cut_gateways_from(here, 2);
+    for node in [holder, second] {
+        network.cut(node, third);
+        network.cut(third, node);
+    }
+    pass_seconds(3).await;
     for key in HALF_DONE {
-        here.read(key).await;
+        let body = here.read(key).await;
+        assert!(!is_away || body == "late", "{key}: {body}");
     }
     network.mend();
     settle(there).await;
