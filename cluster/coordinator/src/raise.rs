@@ -41,15 +41,22 @@ impl Coordinator {
         })?;
         let places = places_of(bucket, &view);
         let partitions: BTreeSet<_> = places.iter().map(|(_, it)| it.partition).collect();
+        let deadline = Instant::now() + self.inner.options.operation_timeout;
         let checks = partitions.into_iter().map(|partition| async move {
             let key = format!("probe-{}", self.environment().random_below(u64::MAX));
             let key = ObjectKey::parse(&key).expect("the key is short");
             let row = RowKey::object(bucket.id, key);
             let bucket = BucketRef::of_row(bucket.id, bucket.generation, partition);
-            let operation = self.operation(None);
-            self.propose::<KeyState, (), _>(bucket, &row, &operation, |_| Change::Refuse(()))
-                .await
-                .map(drop)
+            loop {
+                let operation = self.operation(None);
+                let proposal = self
+                    .propose::<KeyState, (), _>(bucket, &row, &operation, |_| Change::Refuse(()));
+                match proposal.await {
+                    // A clock that ran ahead has left a birth bound in the future. The next operation starts after that bound.
+                    Err(WriteError::TooOld) if Instant::now() < deadline => {}
+                    outcome => return outcome.map(drop),
+                }
+            }
         });
         try_join_all(checks).await.map(drop)
     }
