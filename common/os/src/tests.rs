@@ -26,6 +26,7 @@ macro_rules! contract {
             assert!(!read_cached_at(file, 4094, &mut read) || &read == b"\0\0ring");
             assert!(!read_cached_at(file, 8190, &mut read));
             drop(reopen_direct(file));
+            drop(keep_access_time(file));
             evict_and_read_at(file, 4098, &mut read).unwrap();
             assert_eq!(&read, b"ngfort");
             assert!(may_be_medium_error(&rustix::io::Errno::IO.into()));
