@@ -182,6 +182,10 @@ impl Recovery {
         for record in &survey.bad_payloads {
             if record.location.position >= known {
                 tear(record.location.position);
+            } else if let Some(file) = self.store.segment(record.location.position.segment) {
+                let wiped = wiped_after(&*self.store.disk, &file, record)
+                    .map_err(io_failure("read a segment"))?;
+                survey.holes.extend(wiped);
             }
         }
 
@@ -214,6 +218,23 @@ fn is_padding_at(disk: &dyn Disk, segment: &SegmentFile, offset: u64) -> io::Res
         read_unless_damaged(disk, &*segment.file, offset, &mut bytes)?
             && bytes.iter().filter(|byte| **byte != 0).count() < MAGIC.len(),
     )
+}
+
+/// Returns the rest of a damaged record's last sector, if that whole sector reads as zeros. The rest then looks like a commit's
+/// padding, but it may have held further records.
+fn wiped_after(
+    disk: &dyn Disk,
+    segment: &SegmentFile,
+    damaged: &Record,
+) -> io::Result<Option<CorruptLocation>> {
+    let from = damaged.location.position.offset + damaged.location.record_len();
+    let to = from.next_multiple_of(COMMIT_ALIGN);
+    let mut sector = vec![0; usize::try_from(COMMIT_ALIGN).unwrap_or(0)];
+    let is_wiped = to - from > HEAD_LEN as u64
+        && read_unless_damaged(disk, &*segment.file, to - COMMIT_ALIGN, &mut sector)?
+        && sector.iter().all(|byte| *byte == 0);
+    let segment = segment.number;
+    Ok(is_wiped.then_some(CorruptLocation { segment, from, to }))
 }
 
 /// Whether the file ends with a damaged end marker at `offset`. No other record is as short, but a file may have been truncated

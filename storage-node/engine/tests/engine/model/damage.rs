@@ -163,3 +163,9 @@ fn run_with_damage(seed: u64) {
 fn damage_costs_what_it_touched_and_is_never_passed_off_as_current() {
     for_each_seed(25, run_with_damage);
 }
+
+/// This seed zeroes a sector that holds the end of one record, and all of the commit's last record.
+#[test]
+fn a_wiped_record_does_not_pass_for_padding() {
+    run_with_damage(1_886_295_310_729_469);
+}
