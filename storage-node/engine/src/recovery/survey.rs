@@ -131,7 +131,7 @@ impl Recovery {
             let next = end.next_multiple_of(COMMIT_ALIGN);
             let lacks_marker = number < known.segment && !is_closed;
             if lacks_marker
-                && is_end_marker_at(&*self.store.disk, segment, next)
+                && is_end_marker_after(&*self.store.disk, segment, end)
                     .map_err(io_failure("read a segment"))?
             {
                 survey.ends.insert(number, (next + HEAD_LEN as u64, true));
@@ -237,11 +237,13 @@ fn wiped_after(
     Ok(is_wiped.then_some(CorruptLocation { segment, from, to }))
 }
 
-/// Whether the file ends with a damaged end marker at `offset`. No other record is as short, but a file may have been truncated
-/// just after another record's head.
-fn is_end_marker_at(disk: &dyn Disk, segment: &SegmentFile, offset: u64) -> io::Result<bool> {
+/// Whether only padding and a damaged end marker follow `end`. No other record is as short, but a file may have been truncated
+/// inside another record.
+fn is_end_marker_after(disk: &dyn Disk, segment: &SegmentFile, end: u64) -> io::Result<bool> {
+    let offset = end.next_multiple_of(COMMIT_ALIGN);
     let mut head = [0; HEAD_LEN];
     Ok(segment.file.len()? == offset + HEAD_LEN as u64
+        && (end == offset || is_padding_at(disk, segment, end)?)
         && read_unless_damaged(disk, &*segment.file, offset, &mut head)?
         && RecordHeader::decode(&head).is_none_or(|head| {
             head.fields_len == 0 || Entry::decode(head.kind, &[]) == Some(Entry::EndMarker)

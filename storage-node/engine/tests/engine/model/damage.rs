@@ -169,3 +169,9 @@ fn damage_costs_what_it_touched_and_is_never_passed_off_as_current() {
 fn a_wiped_record_does_not_pass_for_padding() {
     run_with_damage(1_886_295_310_729_469);
 }
+
+/// This seed cuts a segment inside a record, at a length that an end marker would also give it.
+#[test]
+fn a_cut_record_does_not_pass_for_an_end_marker() {
+    run_with_damage(1_886_295_760_569_026);
+}
