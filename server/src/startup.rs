@@ -6,6 +6,7 @@ mod crashes;
 pub(crate) mod nodes;
 mod plan;
 mod process;
+mod processors;
 mod setup;
 mod surroundings;
 

@@ -24,11 +24,14 @@ pub enum FailureCause {
     NoSuchBucket,
     /// A subscription is stuck. Its bucket follows.
     Undelivered,
+    /// A gateway has refused a request, because it has too many in progress.
+    Overload,
 }
 
 impl FailureCause {
     /// Errors quote each other, so one may name several causes. The first in this list counts.
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
+        Self::Overload,
         Self::Hang,
         Self::Unversioned,
         Self::NoQuorum,
@@ -46,6 +49,7 @@ impl FailureCause {
             Self::NoQuorum => "not enough replicas",
             Self::DisksFull => "the disks are full",
             Self::AnotherCluster => "a process of another cluster answers at this address",
+            Self::Overload => "the gateway is at its limit of concurrent requests",
             Self::Tier => "the tier",
             Self::NoSuchBucket => "NoSuchBucket",
             Self::Undelivered => "cannot deliver events of",
@@ -57,6 +61,7 @@ impl FailureCause {
     pub fn of(error: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|cause| match cause {
             Self::Hang | Self::Unversioned => error == cause.words(),
+            Self::Overload => error.starts_with(cause.words()),
             _ => error.contains(cause.words()),
         })
     }
@@ -83,6 +88,7 @@ mod tests {
     #[test]
     fn each_cause_reads_back_and_keeps_its_words() {
         let released = [
+            "the gateway is at its limit of concurrent requests",
             "its current step neither moves data nor fails",
             "versioning is no longer enabled at the destination",
             "not enough replicas",

@@ -3,6 +3,7 @@
 pub mod config;
 mod exchange;
 pub mod metrics;
+mod occupancy;
 pub mod ops;
 mod outcomes;
 pub mod probe;

@@ -33,6 +33,9 @@ pub(crate) struct Outcome<'a> {
 pub(crate) struct Outcomes {
     reads: Mutex<Series>,
     pub(crate) writes: Mutex<Series>,
+    /// The reads and the writes that were refused at the limit of concurrent requests. They are kept apart from other failures,
+    /// because overload must never take a gateway out of the load balancer.
+    overload: [Mutex<Series>; 2],
     /// The outcomes of the gateway's self-tests. A single success ends their series of failures.
     pub(crate) probes: Mutex<Series>,
     /// The reason why load balancers should avoid this gateway, or `None` if there is none.
@@ -46,13 +49,18 @@ impl Outcomes {
         } else {
             &self.reads
         };
-        // Clients must not be able to make the store look unhealthy. So ignore the 503s that clients can cause themselves. Also
+        // Clients must not be able to make the store look broken. So ignore the 503s that clients can cause themselves. Also
         // ignore 500s for unsigned requests, because anyone might find a request that triggers a bug.
         let is_excused = matches!(it.obstacle, Some(Busy | Contention | RateLimit));
         match it.status {
             // If the lock is taken, skip counting this success rather than make the request wait.
             ..400 => {
                 if let Some(mut series) = series.try_lock() {
+                    series.succeed();
+                }
+                if let Some(mut series) = self.overload[usize::from(it.is_write)].try_lock()
+                    && series.span.is_some()
+                {
                     series.succeed();
                 }
             }
@@ -62,15 +70,24 @@ impl Outcomes {
         }
     }
 
+    /// Records a request that was refused at the limit of concurrent requests.
+    pub(crate) fn record_overload(&self, is_write: bool, cause: &str) {
+        let series = &self.overload[usize::from(is_write)];
+        series.lock().fail(cause, Duration::ZERO);
+    }
+
+    /// Reports lasting failures. A fault of the store comes before overload, which it may well have caused.
     pub(crate) fn report(&self) -> S3Report {
+        let [refused_reads, refused_writes] =
+            self.overload.each_ref().map(|it| it.lock().lasting());
         let probes = self.probes.lock();
         let writes = self.writes.lock();
         S3Report {
             has_passed: probes.is_well(),
             has_written: writes.is_well(),
             probes: probes.lasting(),
-            reads: self.reads.lock().lasting(),
-            writes: writes.lasting(),
+            reads: self.reads.lock().lasting().or(refused_reads),
+            writes: writes.lasting().or(refused_writes),
         }
     }
 }
@@ -181,6 +198,22 @@ mod tests {
             let fails = fails_after(&Outcomes::default(), 20, &[request, OK]).await;
             assert_eq!(fails, counts, "{status} {obstacle:?}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn lasting_overload_shows_but_does_not_count_against_the_gateway() {
+        let outcomes = Outcomes::default();
+        for second in 0..20 {
+            outcomes.record_overload(true, "too many");
+            assert_eq!(fails_after(&outcomes, 1, &[OK, OK]).await, second >= 12);
+        }
+        let report = outcomes.report();
+        assert!(report.has_written && report.reads.is_none());
+        assert_eq!(
+            report.writes.map(|it| (it.failed, it.succeeded)),
+            Some((20, 40))
+        );
+        assert!(!fails_after(&outcomes, 12, &[OK]).await);
     }
 
     #[tokio::test(start_paused = true)]

@@ -2,6 +2,7 @@
 
 use crate::config::GatewayConfig;
 use crate::exchange::TaskRegistry;
+use crate::occupancy::Occupancy;
 use crate::outcomes::Outcomes;
 use crate::rate_limits::RateLimits;
 use ringfort_access::IdentityService;
@@ -38,6 +39,8 @@ pub struct Gateway {
     config: GatewayConfig,
     pub(crate) verifier: Verifier,
     pub(crate) outcomes: Arc<Outcomes>,
+    /// Who holds the permits of `requests`.
+    pub(crate) occupancy: Arc<Occupancy>,
     pub(crate) requests: Arc<Semaphore>,
     /// Limits how many clients may listen for bucket events at once. Each listener also counts towards the limit on concurrent
     /// requests.
@@ -104,6 +107,7 @@ impl Gateway {
             catalog,
             verifier,
             outcomes: Arc::default(),
+            occupancy: Occupancy::new(config.requests_max),
             requests: Arc::new(Semaphore::new(config.requests_max)),
             listeners: Arc::new(Semaphore::new(config.requests_max.div_ceil(8))),
             archives: Semaphore::new(ARCHIVES_MAX),
@@ -140,6 +144,7 @@ impl Gateway {
             },
             verifier: Verifier::new(self.config.region.clone()),
             outcomes: Arc::clone(&self.outcomes),
+            occupancy: Arc::clone(&self.occupancy),
             requests: Arc::clone(&self.requests),
             listeners: Arc::clone(&self.listeners),
             archives: Semaphore::new(0),

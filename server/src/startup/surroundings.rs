@@ -1,7 +1,9 @@
-//! Reports on what lies around a process: its S3 port, its certificates, its clock and its folders.
+//! Reports on what lies around a process: its S3 port, its certificates, its clock, its folders and its processors.
 
+use super::processors::{CpuPressure, CpuTimes};
 use super::{Parts, Process};
 use crate::listen::tls::CLOCK_SET_MIN_S;
+use crate::machine::MACHINE;
 use ringfort_coordinator::JOB_REPORT_EVERY;
 use ringfort_gateway::probe::{PortCheck, ask};
 use ringfort_jobs::report;
@@ -15,10 +17,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// What a process needs to replace its own files.
 const FREE_BYTES_MIN: u64 = 2 << 20;
 const FREE_INODES_MIN: u64 = 4;
+
+/// What the last look at the machine has found.
+#[derive(Default)]
+struct MachineState {
+    folder_error: Option<String>,
+    is_short_of_cpu: bool,
+}
 
 pub(super) fn watch(process: &Process, parts: &Parts) {
     let (coordinator, tls) = (parts.gateway.coordinator(), process.certificates.clone());
@@ -31,8 +41,9 @@ pub(super) fn watch(process: &Process, parts: &Parts) {
     }
     let mut folders = vec![process.plan.data.clone()];
     folders.extend(parts.nodes.iter().flat_map(|it| it.folders()).cloned());
-    let ((found, error), pulse) = (watch::channel(None), Pulse::new(clock.now_ms()));
-    let job = move || watch_folders(folders.clone(), found.clone(), pulse);
+    let (found, latest) = watch::channel(MachineState::default());
+    let pulse = Pulse::new(clock.now_ms());
+    let job = move || watch_machine(folders.clone(), found.clone(), pulse);
     coordinator
         .jobs()
         .spawn("watch-folders", &process.stops, job);
@@ -44,7 +55,11 @@ pub(super) fn watch(process: &Process, parts: &Parts) {
             .map(|it| (is_valid(&it, now_s), it.not_after_s()))
             .min();
         report.is_clock_unset = now_s < CLOCK_SET_MIN_S;
-        report.folder_error.clone_from(&error.borrow());
+        let latest = latest.borrow();
+        report.folder_error.clone_from(&latest.folder_error);
+        if latest.is_short_of_cpu {
+            report.mark_short_of_cpu();
+        }
     });
 }
 
@@ -70,11 +85,18 @@ async fn ask_port(address: SocketAddr, tls: Option<Arc<Served>>, now_s: u64) -> 
     ask(trust.connect("localhost", stream).await?).await
 }
 
-async fn watch_folders(folders: Vec<PathBuf>, found: watch::Sender<Option<String>>, pulse: Pulse) {
+async fn watch_machine(folders: Vec<PathBuf>, found: watch::Sender<MachineState>, pulse: Pulse) {
+    let began = Instant::now();
+    let cores = u32::try_from(MACHINE.cores).unwrap_or(1);
+    let mut pressure = CpuPressure::default();
     loop {
         let folders = folders.clone();
-        let error = spawn_blocking(move || folder_error(&folders)).await;
-        found.send_replace(error.unwrap_or_else(|it| Some(it.to_string())));
+        let looked = spawn_blocking(move || (folder_error(&folders), CpuTimes::read())).await;
+        let (folder_error, times) = looked.unwrap_or_else(|it| (Some(it.to_string()), None));
+        found.send_replace(MachineState {
+            folder_error,
+            is_short_of_cpu: times.is_some_and(|it| pressure.observe(began.elapsed(), it, cores)),
+        });
         report::pass_finished();
         pulse.wait(JOB_REPORT_EVERY).await;
     }

@@ -70,6 +70,26 @@ pub struct ProcessReport {
     pub latencies: Vec<super::DiskLatency>,
 }
 
+/// A kind of latency that belongs to no disk. It marks a process that waits for the CPU. Older releases skip it, because it counts
+/// no calls.
+const CPU_WAIT: &str = "cpu_wait";
+
+impl ProcessReport {
+    /// Records that the process was short of CPU time while it measured its `latencies`.
+    pub fn mark_short_of_cpu(&mut self) {
+        self.latencies.push(super::DiskLatency {
+            kind: CPU_WAIT.to_owned(),
+            ..super::DiskLatency::default()
+        });
+    }
+
+    /// Whether the process was short of CPU time while it measured its `latencies`.
+    #[must_use]
+    pub fn is_short_of_cpu(&self) -> bool {
+        self.latencies.iter().any(|it| it.kind == CPU_WAIT)
+    }
+}
+
 /// How requests to a process's S3 port end.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct S3Report {

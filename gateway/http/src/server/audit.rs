@@ -3,6 +3,7 @@
 //! Text from clients is logged as a quoted string, so a line feed or an escape sequence in it cannot forge a log line. Headers,
 //! queries and bodies are never logged as sent: they carry signatures and secrets.
 
+use crate::occupancy::Occupant;
 use http::Method;
 use ringfort_catalog::AccessKey;
 use ringfort_catalog::audit::{object_name, shortened};
@@ -76,6 +77,8 @@ pub(super) struct RequestLog {
     /// The response's status. For an error inside a 200, this is the status that the error would normally have.
     pub(super) status: u16,
     pub(super) signer: Option<Arc<AccessKey>>,
+    /// Counts the request for its caller, if the gateway was busy when it arrived.
+    pub(super) occupant: Option<Occupant>,
     pub(super) began: Option<Instant>,
     /// The body bytes received and sent so far.
     pub(super) bytes: u64,
@@ -104,6 +107,9 @@ impl RequestLog {
     pub(super) fn record_key(&mut self, key: &Arc<AccessKey>, is_verified: bool) {
         if is_verified {
             self.signer = Some(Arc::clone(key));
+            if let Some(occupant) = &mut self.occupant {
+                occupant.identify(key);
+            }
         } else {
             self.claimed_key_id = Some(key.id.clone());
         }

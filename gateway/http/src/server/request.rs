@@ -145,6 +145,8 @@ async fn respond(
             Ok(acquired) => {
                 let acquired = Arc::new(acquired);
                 permit = Some(Arc::clone(&acquired));
+                let free = gateway.requests.available_permits();
+                audit.occupant = gateway.occupancy.enter(free, audit.origin.address);
                 let request_id = audit.request_id.clone();
                 let timeline = audit.timeline.clone();
                 let handled = Box::pin(handle(
@@ -160,6 +162,10 @@ async fn respond(
             Err(_) => {
                 drop(incoming);
                 audit.timeline.0.lock().obstacle = Some(Obstacle::Busy);
+                let cause = gateway.occupancy.describe();
+                gateway
+                    .outcomes
+                    .record_overload(!parts.method.is_safe(), &cause);
                 Err(S3Error::slow_down("this gateway has too many requests"))
             }
         }
