@@ -1,7 +1,7 @@
 //! How a separate node or gateway process joins a cluster, and how it remembers its membership.
 
 pub(crate) mod join_tokens;
-pub(crate) mod recovery;
+pub mod recovery;
 pub(crate) mod removed;
 
 use crate::drain::Signals;

@@ -142,6 +142,9 @@ impl AdminArgs {
 
     /// The client, for a command that waits, or that tells one refusal from another.
     pub(crate) fn client(&self) -> Result<AdminClient, Failure> {
+        if let Some(host) = crate::embedded::host() {
+            return Ok(host.client());
+        }
         if let Some(client) = self.client.get() {
             return Ok(AdminClient::clone(client));
         }

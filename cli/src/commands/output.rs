@@ -1,12 +1,13 @@
 //! What commands print: JSON, tables, and text that is safe for a terminal.
 
+use crate::embedded::host;
 use crate::failure::{FAILED, Failure};
 use comfy_table::{ContentArrangement, Table, presets};
 pub(crate) use ringfort_admin_api::figures::{bytes, moment, span};
 use serde::Serialize;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::io::{ErrorKind, Write};
+use std::io::{ErrorKind, IsTerminal, Write};
 use std::process::ExitCode;
 
 /// Answers in JSON.
@@ -53,8 +54,16 @@ pub(crate) fn print_warnings(warnings: impl IntoIterator<Item = impl AsRef<str>>
     }
 }
 
+/// Whether somebody can answer a [`prompt`].
+pub(crate) fn can_prompt() -> bool {
+    host().is_some() || std::io::stdin().is_terminal()
+}
+
 /// Asks a question, and returns the trimmed answer.
 pub(crate) fn prompt(question: &str) -> Result<String, Failure> {
+    if let Some(host) = host() {
+        return Ok(host.answer(question));
+    }
     anstream::print!("\n{question} ");
     std::io::stdout().flush().map_err(Failure::failed)?;
     let (input, mut answer) = (std::io::stdin(), String::new());

@@ -13,7 +13,7 @@ use ringfort_control::file::{Secrecy, write_durably};
 use ringfort_server::input::setup_file::{LoadedSetup, read_keys};
 use ringfort_setup::{Setup, file};
 use std::collections::BTreeMap;
-use std::io::{IsTerminal as _, Write as _};
+use std::io::Write as _;
 use std::path::PathBuf;
 
 #[derive(Args)]
@@ -90,7 +90,7 @@ pub(crate) async fn apply(args: ApplyArgs) -> Result<(), Failure> {
             profile.unwrap_or_default()
         );
         print_plan(&report, &file, args.prune);
-        let asks = !args.yes && std::io::stdin().is_terminal() && !report.changes.is_empty();
+        let asks = !args.yes && super::output::can_prompt() && !report.changes.is_empty();
         if args.dry_run {
             return Ok(());
         }

@@ -28,10 +28,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Carries out recoveries for a storage node's admin API.
-pub(crate) struct NodeRecovery {
-    pub(crate) recoverer: Arc<Recoverer>,
-    pub(crate) catalog: Catalog,
-    pub(crate) store: Arc<RecoveryStore>,
+pub struct NodeRecovery {
+    pub recoverer: Arc<Recoverer>,
+    pub catalog: Catalog,
+    pub store: Arc<RecoveryStore>,
 }
 
 impl Recover for NodeRecovery {
@@ -99,7 +99,7 @@ async fn raise_generations(catalog: Catalog, is_restore: bool) {
 }
 
 /// The same at each start of a restored cluster: a merge may outlast the process that began it.
-pub(crate) async fn raise_after_restores(catalog: Catalog, layouts: Arc<LayoutStore>) {
+pub async fn raise_after_restores(catalog: Catalog, layouts: Arc<LayoutStore>) {
     let is_due = |layout: &Option<Arc<Layout>>| layout.as_deref().is_some_and(is_restored);
     if layouts.subscribe().wait_for(is_due).await.is_ok() {
         raise_generations(catalog, true).await;

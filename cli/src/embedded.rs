@@ -1,0 +1,55 @@
+//! Parses and runs a command inside another program. The simulation follows printed advice this way.
+
+use crate::commands::{self, Cli};
+use crate::failure::Failure;
+use crate::input::command_line::{self, Variables};
+use clap::{ArgMatches, FromArgMatches as _};
+use ringfort_admin_api::client::AdminClient;
+use std::process::ExitCode;
+use std::sync::Arc;
+
+/// Takes the place of a command's terminal, network and clock.
+pub trait Host: Send + Sync {
+    /// Takes a line of standard output or standard error.
+    fn print_line(&self, line: &str);
+    /// Answers a prompt.
+    fn answer(&self, question: &str) -> String;
+    /// The admin API, whichever store the command line names.
+    fn client(&self) -> AdminClient;
+    /// The time on the operator's machine.
+    fn now_ms(&self) -> u64;
+}
+
+tokio::task_local! {
+    static HOST: Arc<dyn Host>;
+}
+
+/// The host of the running command, unless it runs in `ringfort` itself.
+pub(crate) fn host() -> Option<Arc<dyn Host>> {
+    HOST.try_with(Arc::clone).ok()
+}
+
+/// A valid command line.
+#[derive(Clone, Debug)]
+pub struct CommandLine(ArgMatches);
+
+impl CommandLine {
+    /// Parses words that begin with `ringfort`. It ignores the environment.
+    pub fn parse(words: &[String]) -> Result<Self, clap::Error> {
+        let words = words.iter().map(Into::into).collect();
+        let (matches, _) = command_line::parse(&commands::tree(), words, &Variables::new())?;
+        Ok(Self(matches))
+    }
+
+    /// Its subcommands and flags.
+    #[must_use]
+    pub fn matches(&self) -> &ArgMatches {
+        &self.0
+    }
+
+    /// Runs the command. The host does not replace files or listeners, so this suits only commands that call the admin API.
+    pub async fn run(&self, host: Arc<dyn Host>) -> Result<ExitCode, Failure> {
+        let cli = Cli::from_arg_matches(&self.0).map_err(Failure::usage)?;
+        HOST.scope(host, Box::pin(commands::run(cli.command))).await
+    }
+}
