@@ -1,6 +1,7 @@
 //! How a command fails: an exit code for scripts and a sentence for people.
 
 use ringfort_admin_api::client::AdminError;
+use ringfort_admin_api::step::{Step, advised};
 use std::error::Error;
 use std::{fmt, io};
 
@@ -23,6 +24,8 @@ pub struct Failure {
     pub code: u8,
     /// What is wrong and what to do.
     pub message: String,
+    /// What to do, in order. `message` contains their text.
+    pub steps: Vec<Step>,
 }
 
 impl Failure {
@@ -31,6 +34,7 @@ impl Failure {
         Self {
             code: FAILED,
             message: message.to_string(),
+            steps: Vec::new(),
         }
     }
 
@@ -47,11 +51,20 @@ impl Failure {
         Self::usage(error)
     }
 
+    /// Adds what to do, also to the message.
+    #[must_use]
+    pub fn with_steps(mut self, steps: Vec<Step>) -> Self {
+        self.message = advised(&self.message, &steps);
+        self.steps.extend(steps);
+        self
+    }
+
     /// Something was asked for that cannot be.
     pub fn usage(message: impl fmt::Display) -> Self {
         Self {
             code: USAGE,
             message: message.to_string(),
+            steps: Vec::new(),
         }
     }
 }
@@ -64,6 +77,10 @@ impl From<AdminError> for Failure {
             {
                 Self::failed(OLDER_RELEASE)
             }
+            AdminError::Refused { ref problem, .. } => Self {
+                steps: problem.steps.clone(),
+                ..Self::failed(&error)
+            },
             error => Self::failed(error),
         }
     }

@@ -201,6 +201,7 @@ fn starting(reason: &str) -> Router {
     let problem = Problem {
         code: STARTING.to_owned(),
         message: format!("the process is starting: {reason}"),
+        steps: Vec::new(),
     };
     Router::new()
         .route("/health/live", get(async move || (ends(), "alive\n")))
@@ -322,6 +323,7 @@ async fn greet(
                 code: "NeedsTls".to_owned(),
                 message: "this port speaks TLS: use an endpoint that begins with https://"
                     .to_owned(),
+                steps: Vec::new(),
             };
             let body = serde_json::to_string(&problem)?;
             let refused = refuse_http(stream, "application/json", &body);

@@ -5,6 +5,7 @@ use axum::extract::{FromRequest, Request};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use ringfort_admin_api::message::Problem;
+use ringfort_admin_api::step::{Step, advised};
 use ringfort_catalog::{CatalogError, DefinitionError};
 use ringfort_coordinator::WriteError;
 use ringfort_ring::level::LevelTooLow;
@@ -15,6 +16,7 @@ pub(crate) struct ApiError {
     pub(crate) status: StatusCode,
     code: &'static str,
     message: String,
+    steps: Vec<Step>,
 }
 
 impl ApiError {
@@ -23,7 +25,16 @@ impl ApiError {
             status,
             code,
             message: message.into(),
+            steps: Vec::new(),
         }
+    }
+
+    /// Adds what to do, also to the message.
+    #[must_use]
+    pub(crate) fn with_steps(mut self, steps: Vec<Step>) -> Self {
+        self.message = advised(&self.message, &steps);
+        self.steps.extend(steps);
+        self
     }
 
     pub(crate) fn invalid(message: impl Into<String>) -> Self {
@@ -103,6 +114,7 @@ impl IntoResponse for ApiError {
         let problem = Problem {
             code: self.code.to_owned(),
             message: self.message,
+            steps: self.steps,
         };
         let mut response = (self.status, Json(problem)).into_response();
         if self.status == StatusCode::UNAUTHORIZED {

@@ -1,4 +1,4 @@
-//! Gathers what the status and the health report rest on. `ringfort_admin_api::doctor` judges it.
+//! Gathers what the status and the health report rest on. `ringfort_doctor` judges it.
 
 pub(crate) mod backlog;
 mod bad_disks;

@@ -3,8 +3,8 @@
 
 use crate::AdminState;
 use crate::health_evidence::gather;
-use ringfort_admin_api::doctor::{SECOND_LOOK, confirmed, report};
 use ringfort_admin_api::health::Diagnosis;
+use ringfort_doctor::{SECOND_LOOK, confirmed, report};
 use ringfort_kms::Freshness;
 use ringfort_wire::foreign::ForeignCalls;
 use ringfort_wire::task::spawn_boxed;

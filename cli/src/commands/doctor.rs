@@ -6,8 +6,8 @@ use crate::failure::{FAILED, Failure};
 use clap::Args;
 use ringfort_admin_api::claim::{Claim, ClaimState};
 use ringfort_admin_api::client::{AdminClient, AdminError};
-use ringfort_admin_api::doctor::{SECOND_LOOK, conclude, confirmed, with_own_clock};
 use ringfort_admin_api::health::{Diagnosis, Finding, GetDiagnosis};
+use ringfort_doctor::{SECOND_LOOK, conclude, confirmed, with_own_clock};
 use ringfort_wire::environment::Environment;
 use std::process::ExitCode;
 

@@ -21,7 +21,7 @@ use ringfort_admin_api::change::{
 use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_admin_api::layout::{Changed, GetLayout};
 use ringfort_admin_api::message::{GetStatus, NodeState};
-use ringfort_admin_api::moves::MoveGoal;
+use ringfort_doctor::moves::MoveGoal;
 use std::io::IsTerminal;
 use std::time::Duration;
 use table::{print_layout, print_plan};

@@ -308,7 +308,7 @@ fn show(admin: &AdminArgs, status: &SiteStatus) -> Result<ExitCode, Failure> {
     let findings = status
         .site
         .as_ref()
-        .map(SiteInfo::findings)
+        .map(ringfort_doctor::site::diagnose)
         .unwrap_or_default();
     if admin.json {
         print_json(status)?;
@@ -395,6 +395,7 @@ mod tests {
             let problem = Problem {
                 code: String::new(),
                 message: message.to_owned(),
+                steps: Vec::new(),
             };
             let error = AdminError::Refused { status, problem };
             assert_eq!(lacks_schedule(&error), is_retried, "{message}");

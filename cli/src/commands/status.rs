@@ -8,12 +8,12 @@ use crate::commands::output::{bytes, moment, print_json, print_table, span};
 use crate::failure::{FAILED, Failure};
 use clap::Args;
 use ringfort_admin_api::client::{AdminClient, AdminError};
-use ringfort_admin_api::doctor::{SECOND_LOOK, confirmed};
 use ringfort_admin_api::health::{
     ControlState, Diagnosis, GetOverview, HealthState, REPORT_TIMEOUT,
 };
 use ringfort_admin_api::layout::LayoutPlan;
 use ringfort_admin_api::message::{ClusterStatus, DiskState, GatewayState, GetStatus, NodeState};
+use ringfort_doctor::{SECOND_LOOK, confirmed};
 use std::process::ExitCode;
 use tokio::time::{Instant, timeout_at};
 
@@ -68,7 +68,7 @@ fn still_to_move(left: &LayoutPlan) -> Option<String> {
     match (left.replicas, left.replicas_without_room) {
         (0, 0) => None,
         (0, waiting) => Some(ringfort_admin_api::layout::no_room(waiting)),
-        _ => Some(ringfort_admin_api::moves::left_in_words(left)),
+        _ => Some(ringfort_doctor::moves::left_in_words(left)),
     }
 }
 
@@ -446,7 +446,7 @@ mod tests {
             ..ClusterStatus::default()
         };
         status.replication.is_whole = answering == 3;
-        let report = ringfort_admin_api::doctor::report(&status);
+        let report = ringfort_doctor::report(&status);
         assert!(answering == 3 || report.needs_second_look());
         (status, Ok(report))
     }

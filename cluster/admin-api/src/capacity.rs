@@ -12,7 +12,7 @@ use std::fmt;
 use utoipa::ToSchema;
 
 /// The command that moves existing objects to their class's present code.
-pub(crate) const CONVERT_COMMAND: &str = "ringfort rewrite relocate";
+pub const CONVERT_COMMAND: &str = "ringfort rewrite relocate";
 
 /// How much fits, and what can fail.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -75,7 +75,7 @@ impl CapacityState {
     }
 
     /// A zone cannot fail if the control set would lose its majority: no node could start until the zone returns.
-    pub(crate) fn count_control(&mut self, layout: &Layout, is_up: impl Fn(&str) -> bool) {
+    pub fn count_control(&mut self, layout: &Layout, is_up: impl Fn(&str) -> bool) {
         let members = (layout.control.iter()).filter_map(|at| layout.nodes.get(usize::from(*at)));
         let zones = members
             .filter(|it| is_up(&it.name))
@@ -84,7 +84,7 @@ impl CapacityState {
     }
 
     /// Of a layout whose members are in these states, and whose disks have this much room.
-    pub(crate) fn measured(
+    pub fn measured(
         layout: &Layout,
         state_of: impl Fn(PartitionId, &Member) -> MemberState,
         room_of: impl Fn(&DiskEntry) -> Option<u64>,
@@ -215,12 +215,13 @@ impl fmt::Display for FaultTolerance {
     }
 }
 
-pub(crate) fn counted(count: u64, noun: &str) -> String {
+/// A number with its noun, in the singular or the plural.
+pub fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// Says how to convert existing objects after a change of code, and where a code would survive less than it does.
-pub(crate) fn code_warnings(before: &Layout, outcome: &Layout) -> Vec<String> {
+pub fn code_warnings(before: &Layout, outcome: &Layout) -> Vec<String> {
     let current = |layout: &Layout| {
         let pools = layout
             .pools

@@ -245,6 +245,7 @@ impl AdminClient {
                     code: "Unauthorised".to_owned(),
                     message: "the admin token contains invalid characters: copy it again"
                         .to_owned(),
+                    steps: Vec::new(),
                 },
             })?;
         let limits = Limits {
@@ -267,6 +268,7 @@ impl AdminClient {
                 problem: Problem {
                     code: "Invalid".to_owned(),
                     message,
+                    steps: Vec::new(),
                 },
             }),
         }

@@ -1,14 +1,15 @@
 //! The cluster's health, as the admin API reports it: each node's state, and which data lacks replicas. Fields
 //! are only ever added.
 
+mod findings;
 mod replicas;
 
-pub use replicas::ReplicationState;
-pub(crate) use replicas::pieces;
+pub use replicas::{ReplicationState, pieces};
 
 use crate::claim::{Claim, ClaimKind};
 use crate::endpoints;
 use crate::message::ClusterStatus;
+use crate::step::Step;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use utoipa::ToSchema;
@@ -193,8 +194,11 @@ pub struct Finding {
     /// Its first clause; empty: the server's release does not say.
     #[serde(default)]
     pub summary: String,
-    /// What to do.
+    /// What to do: the steps as one paragraph.
     pub remedy: String,
+    /// What to do, in order; empty: the server's release does not say.
+    #[serde(default)]
+    pub steps: Vec<Step>,
     /// The kind of claim that it speaks against; `None`: the server's release does not say.
     #[serde(default)]
     pub claim: Option<ClaimKind>,

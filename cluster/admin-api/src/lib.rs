@@ -1,8 +1,8 @@
 //! Endpoints, messages and client of the admin API.
 //!
 //! The API is JSON over HTTP under `/admin/v1/`, with its own listener and its own bearer token. Each module declares its routes with
-//! [`endpoints!`], beside their types. Every refusal is a [`message::Problem`]. Left out: the handlers (admin/server) and how a
-//! table looks (cli).
+//! [`endpoints!`], beside their types. Every refusal is a [`message::Problem`]. Left out: the handlers (admin/server), the health
+//! report (admin/doctor) and how a table looks (cli).
 
 pub mod audit;
 pub mod backup;
@@ -15,7 +15,6 @@ pub mod client;
 pub mod clone;
 pub mod control_set;
 pub mod damage;
-pub mod doctor;
 pub mod endpoint;
 pub mod failover;
 pub mod feed;
@@ -30,7 +29,6 @@ pub mod kms;
 pub mod layout;
 pub mod lifecycle;
 pub mod message;
-pub mod moves;
 pub mod policy;
 pub mod quota;
 pub mod rate_limit;
@@ -45,6 +43,7 @@ pub mod search;
 pub mod setup;
 pub mod site;
 pub mod snapshot;
+pub mod step;
 pub mod target;
 pub mod tier;
 pub mod trace;

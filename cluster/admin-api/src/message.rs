@@ -12,6 +12,7 @@ pub use scrub::*;
 pub use status::*;
 pub use tokens::*;
 
+use crate::step::Step;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -25,6 +26,9 @@ pub struct Problem {
     pub code: String,
     /// What is wrong and what to do.
     pub message: String,
+    /// What to do, in order. `message` ends with their text.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<Step>,
 }
 
 /// A deletion, done.

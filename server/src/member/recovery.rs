@@ -1,10 +1,10 @@
 //! The node's side of `ringfort unsafe-recover`.
 
-use ringfort_admin_api::doctor::Stranded;
 use ringfort_admin_api::recovery::{
     RecoveryDone, RecoveryEntry, RecoveryHistory, RecoveryPlan, RecoveryRequest, RestoreReport,
     SurvivorCount,
 };
+use ringfort_admin_api::redundancy::Stranded;
 use ringfort_admin_server::{Recover, find_stranded};
 use ringfort_catalog::{Catalog, CatalogError};
 use ringfort_control::layout_store::LayoutStore;

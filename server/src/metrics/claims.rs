@@ -82,8 +82,8 @@ fn count<T>(items: impl Iterator<Item = T>) -> u32 {
 mod tests {
     use super::*;
     use metrics_exporter_prometheus::PrometheusBuilder;
-    use ringfort_admin_api::doctor::conclude;
     use ringfort_admin_api::health::Finding;
+    use ringfort_doctor::conclude;
 
     #[test]
     fn gauges_name_no_subject_and_forget_an_old_report() {

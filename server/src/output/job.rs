@@ -2,7 +2,7 @@
 
 use super::queue::Queue;
 use super::{STALL, STDERR};
-use ringfort_admin_api::doctor::LOG_JOB;
+use ringfort_doctor::LOG_JOB;
 use ringfort_jobs::{JobRunner, report};
 use std::time::Duration;
 use tokio::sync::watch;

@@ -2,8 +2,9 @@
 
 use super::{Parts, Plan, Process};
 use crate::settings::minio_variables::MinioVariables;
-use ringfort_admin_api::{doctor::AUDIT_JOB, target::TargetDefinition};
+use ringfort_admin_api::target::TargetDefinition;
 use ringfort_catalog::audit::{AUDIT_SINK, AuditRecord};
+use ringfort_doctor::AUDIT_JOB;
 use ringfort_gateway::config::AuditTarget;
 use tokio::time::{Duration, Instant, sleep};
 

@@ -1,13 +1,14 @@
 //! The cluster's health: what the conductor sees, what nodes measure, and the conclusions drawn from both.
 
 use super::bad_disks::bad_disks;
-use ringfort_admin_api::doctor::Stranded;
 use ringfort_admin_api::figures::moment;
 use ringfort_admin_api::health::{ControlState, DiskHealthState, FeatureState, ReplicationState};
 use ringfort_admin_api::layout::standing_name;
 use ringfort_admin_api::message::{ClusterStatus, DiskState, NodeState};
-use ringfort_admin_api::moves::{return_command, serving_out_disk};
+use ringfort_admin_api::redundancy::Stranded;
 use ringfort_coordinator::Coordinator;
+use ringfort_doctor::moves::{return_command, serving_out_disk};
+use ringfort_doctor::stranded;
 use ringfort_ring::assign::Obstacles;
 use ringfort_ring::change::{LayoutChange, apply_around};
 use ringfort_ring::id::{DiskId, NodeId};
@@ -127,7 +128,7 @@ pub async fn find_stranded(coordinator: &Coordinator, layout: &Layout) -> Option
     let nodes = layout.nodes.iter();
     let asked = Vec::from_iter(nodes.map(|it| coordinator.ask_node(it.id, SyncStatusRequest {})));
     let answers = futures_util::future::join_all(asked).await;
-    Stranded::find(layout, &Vec::from_iter(answers.into_iter().flatten()))
+    stranded::find(layout, &Vec::from_iter(answers.into_iter().flatten()))
 }
 
 /// Whether that holds for most of the nodes that are not out.
@@ -155,7 +156,7 @@ impl Gathered {
         if let Some(stranded) = &self.stranded
             && (is_seen || stranded.missing.is_empty())
         {
-            stranded.correct(&mut status.partitions);
+            stranded::correct(stranded, &mut status.partitions);
         }
         let disks: BTreeMap<String, &DiskEntry> = layout
             .disks

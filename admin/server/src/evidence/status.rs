@@ -9,6 +9,7 @@ use ringfort_admin_api::message::{
     ClusterStatus, DiskState, GarbageState, GatewayState, NodeState, PartitionsStatus,
 };
 use ringfort_coordinator::{Coordinator, is_standard, replicas_on};
+use ringfort_doctor::assessment::assess_redundancy;
 use ringfort_import::Imports;
 use ringfort_ring::id::{DiskId, NodeId, PartitionId};
 use ringfort_ring::layout::{Layout, Member, Members};
@@ -44,7 +45,7 @@ pub(crate) async fn gather(state: &AdminState) -> ClusterStatus {
         ..status
     };
     if let Some(layout) = state.coordinator.layout() {
-        status.assess_redundancy(&layout);
+        assess_redundancy(&mut status, &layout);
     }
     status
 }

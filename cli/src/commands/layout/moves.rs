@@ -6,7 +6,7 @@ use ringfort_admin_api::change::{ChangeRequest, PostLayoutPlan};
 use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_admin_api::layout::LayoutPlan;
 use ringfort_admin_api::message::GetStatus;
-use ringfort_admin_api::moves::{MoveGoal, MoveVerdict};
+use ringfort_doctor::moves::{MoveGoal, MoveVerdict};
 
 /// What is left to move.
 pub(crate) async fn left(client: &AdminClient) -> Result<LayoutPlan, AdminError> {

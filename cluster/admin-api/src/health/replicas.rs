@@ -70,7 +70,7 @@ pub struct ReplicationState {
 }
 
 /// So many replicas or fragments, in words.
-pub(crate) fn pieces(count: u64) -> String {
+pub fn pieces(count: u64) -> String {
     match count {
         1 => "1 replica or fragment".to_owned(),
         _ => format!("{count} replicas or fragments"),
@@ -108,7 +108,7 @@ impl ReplicationState {
     }
 
     /// What is known to be lost or damaged, in a sentence.
-    pub(crate) fn damage(&self) -> Option<String> {
+    pub fn damage(&self) -> Option<String> {
         self.loss().or_else(|| {
             let disks = self.damaged_disks;
             (disks > 0).then(|| {

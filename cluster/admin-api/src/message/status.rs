@@ -122,7 +122,7 @@ pub struct ClusterStatus {
     pub jobs: Option<crate::jobs::JobList>,
     /// The partitions that damaged disks have left without a majority.
     #[serde(skip)]
-    pub stranded: Option<crate::doctor::Stranded>,
+    pub stranded: Option<crate::redundancy::Stranded>,
     /// The nodes that miss most nodes, although this process reaches most.
     #[serde(skip)]
     pub cut_off: Vec<String>,

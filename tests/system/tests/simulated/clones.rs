@@ -8,10 +8,10 @@ use ringfort_admin_api::client::AdminError;
 use ringfort_admin_api::clone::{
     CancelClone, CloneInfo, CloneState, GetClone, GetClones, PostClone, PostCloneCancel, StartClone,
 };
-use ringfort_admin_api::doctor::diagnose;
 use ringfort_admin_api::message::GetStatus;
 use ringfort_admin_api::quota::{PutAccountQuota, QuotaInfo};
 use ringfort_catalog::{Snapshot, SnapshotSchedule};
+use ringfort_doctor::diagnose;
 use ringfort_tests::whole::stores::tier_store::Behaviour;
 
 const PUBLIC: &str = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Principal": "*",

@@ -8,11 +8,11 @@ use ringfort_admin_api::claim::{Claim, ClaimKind, ClaimState};
 use ringfort_admin_api::damage::{
     DamageCause, DamageQuery, DamagedVersion, PostDamageAccept, PostDamageList,
 };
-use ringfort_admin_api::doctor::{SECOND_LOOK, confirmed};
 use ringfort_admin_api::endpoint::Endpoint;
 use ringfort_admin_api::feed::PostFeedGaps;
 use ringfort_admin_api::health::{Diagnosis, GetDiagnosis};
 use ringfort_admin_api::kms::{GetKmsKeys, KmsExported, KmsSource, PostKmsExported};
+use ringfort_doctor::{SECOND_LOOK, confirmed};
 use ringfort_ring::id::Era;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;

@@ -10,10 +10,10 @@ use crate::whole::network::short;
 use crate::whole::settings::DISK_BYTES;
 use ringfort_admin_api::change::{ChangeRequest, PostLayoutChange, PostLayoutPlan, WantedChange};
 use ringfort_admin_api::message::GetStatus;
-use ringfort_admin_api::moves::{MoveGoal, MoveVerdict};
 use ringfort_admin_api::rewrite::{
     GetRewrites, PostRewrite, RewriteKind, RewriteState, StartRewrite,
 };
+use ringfort_doctor::moves::{MoveGoal, MoveVerdict};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 

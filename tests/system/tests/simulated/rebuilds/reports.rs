@@ -4,7 +4,7 @@ use super::{RESERVE_BYTES, Store};
 use ringfort_admin_api::change::{ChangeRequest, PostLayoutChange, PostLayoutPlan, WantedChange};
 use ringfort_admin_api::health::GetDiagnosis;
 use ringfort_admin_api::message::{ClusterStatus, GetStatus};
-use ringfort_admin_api::moves::{MoveGoal, MoveVerdict};
+use ringfort_doctor::moves::{MoveGoal, MoveVerdict};
 use ringfort_engine::disk::Disk as _;
 use ringfort_ring::piece::Piece;
 use ringfort_tests::whole::calm::{on_cluster, on_cluster_with, on_coded_cluster};

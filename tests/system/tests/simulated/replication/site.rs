@@ -115,7 +115,10 @@ fn new_buckets_settings_and_keys_follow_by_themselves() {
         );
 
         here.sync().await;
-        assert!(here.pairing().await.is_confirmed() && there.pairing().await.is_confirmed());
+        assert!(
+            ringfort_doctor::site::is_confirmed(&here.pairing().await)
+                && ringfort_doctor::site::is_confirmed(&there.pairing().await)
+        );
         pass_seconds(15).await;
         here.wire.requests.lock().clear();
         pass_seconds(12).await;
@@ -287,7 +290,7 @@ fn writes_to_an_old_leaders_buckets_without_a_link_are_reported() {
             unsent.is_some_and(|it| it.changes == 1)
         };
         eventually("the count", is_counted).await;
-        let findings = there.pairing().await.findings();
+        let findings = ringfort_doctor::site::diagnose(&there.pairing().await);
         assert!(findings.iter().any(|it| it.code == "site-buckets-unsent"));
     });
 }
@@ -462,7 +465,7 @@ fn each_site_has_its_own_snapshots_and_schedule() {
         })
         .await;
         assert_eq!(list().await.schedule.unwrap().keep, 5);
-        assert!(here.pairing().await.is_confirmed());
+        assert!(ringfort_doctor::site::is_confirmed(&here.pairing().await));
     });
 }
 

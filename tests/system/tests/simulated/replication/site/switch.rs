@@ -451,7 +451,9 @@ fn both_sites_report_a_leader_that_was_rolled_back() {
         here.send("PUT /bucket/lost", "lost").await;
         here.catch_up().await;
         here.sync().await;
-        assert!(is_writable(&here).await && there.pairing().await.is_confirmed());
+        assert!(
+            is_writable(&here).await && ringfort_doctor::site::is_confirmed(&there.pairing().await)
+        );
         for gateway in &here.cluster.gateways.0 {
             gateway.lock().crash();
         }
@@ -461,7 +463,7 @@ fn both_sites_report_a_leader_that_was_rolled_back() {
         here.restart_gateways().await;
         pass_seconds(20).await;
         assert!(!is_writable(&here).await && !is_writable(&there).await);
-        let findings = there.pairing().await.findings();
+        let findings = ringfort_doctor::site::diagnose(&there.pairing().await);
         assert!(
             findings
                 .iter()

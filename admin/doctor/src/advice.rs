@@ -1,0 +1,72 @@
+//! Short ways to write steps.
+
+use ringfort_admin_api::step::{Step, StepAction};
+
+/// What a finding takes as its remedy: steps, or a sentence that becomes one manual step.
+pub trait IntoSteps {
+    /// The steps, in order.
+    fn into_steps(self) -> Vec<Step>;
+}
+
+impl IntoSteps for Vec<Step> {
+    fn into_steps(self) -> Vec<Step> {
+        self
+    }
+}
+
+impl<const N: usize> IntoSteps for [Step; N] {
+    fn into_steps(self) -> Vec<Step> {
+        self.into()
+    }
+}
+
+impl IntoSteps for Step {
+    fn into_steps(self) -> Vec<Step> {
+        vec![self]
+    }
+}
+
+impl IntoSteps for &str {
+    fn into_steps(self) -> Vec<Step> {
+        vec![manual(self)]
+    }
+}
+
+impl IntoSteps for String {
+    fn into_steps(self) -> Vec<Step> {
+        vec![manual(self)]
+    }
+}
+
+/// Something that no command does.
+pub fn manual(text: impl Into<String>) -> Step {
+    Step::new(StepAction::Manual, text)
+}
+
+/// A command that changes nothing.
+pub fn inspect(text: impl Into<String>) -> Step {
+    Step::new(StepAction::Inspect, text)
+}
+
+/// An ordinary command.
+pub fn run(text: impl Into<String>) -> Step {
+    Step::new(StepAction::Run, text)
+}
+
+/// A wait. It has no limit if its length depends on the amount of data.
+pub fn wait(within_s: Option<u64>, text: impl Into<String>) -> Step {
+    Step::new(StepAction::Wait { within_s }, text)
+}
+
+/// The start or restart of a process.
+pub fn restart(node: &str, text: impl Into<String>) -> Step {
+    let node = node.to_owned();
+    Step::new(StepAction::Restart { node }, text)
+}
+
+/// The return of a node's disk or, without a disk, the repair of its network.
+pub fn reconnect(node: &str, disk: Option<&str>, text: impl Into<String>) -> Step {
+    let node = node.to_owned();
+    let disk = disk.map(str::to_owned);
+    Step::new(StepAction::Reconnect { node, disk }, text)
+}

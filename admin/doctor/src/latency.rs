@@ -1,0 +1,63 @@
+//! Findings about disks and links that are much slower than the others. Nodes time calls too, which tells the two apart.
+
+use super::{disks, note};
+use ringfort_admin_api::finding::FindingCode::{self, DiskLagging, LinkLagging};
+use ringfort_admin_api::health::Finding;
+use ringfort_admin_api::message::ClusterStatus;
+use ringfort_wire::message::DiskLatency;
+use std::collections::{BTreeMap, BTreeSet};
+
+fn mean_ms(it: &DiskLatency) -> u64 {
+    it.total_us / it.calls.max(1) / 1_000
+}
+
+pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    let (mut series, mut at_node) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
+    for process in super::processes::running(status) {
+        for it in process.report.latencies.iter().filter(|it| it.calls > 0) {
+            let equals = series.entry((!it.is_at_node, &it.kind)).or_default();
+            equals.push((&process.name, it));
+            at_node.extend(it.is_at_node.then(|| ((it.disk, &it.kind), mean_ms(it))));
+        }
+    }
+    let mut add = |code: FindingCode, about: &str, what| {
+        findings.push(note(code, about, what, code.definition().remedy));
+    };
+    let (mut named, mut links) = (BTreeSet::new(), BTreeMap::<_, (bool, Vec<_>)>::new());
+    for ((_, kind), mut equals) in series {
+        equals.sort_by_key(|it| mean_ms(it.1));
+        let usual = mean_ms(equals[(equals.len() - 1) / 3].1).max(1);
+        for (caller, it) in equals {
+            // One hiccup must not be enough.
+            if !it.is_slow(3) || mean_ms(it) < 5 * usual {
+                continue;
+            }
+            let (id, mean) = (it.disk.to_string(), mean_ms(it));
+            let mut nodes = status.nodes.iter();
+            let found =
+                nodes.find_map(|node| Some(node).zip(node.disks.iter().find(|it| it.id == id)));
+            let Some((node, disk)) = found else { continue };
+            let figures = format!("a {kind} takes {mean} ms, against {usual} ms elsewhere");
+            let own = at_node.get(&(it.disk, kind)).copied().unwrap_or(0);
+            if it.is_at_node && named.insert(it.disk) {
+                let what = format!("{} is slow: {figures}.", disks::name(node, disk));
+                add(DiskLagging, &id, what);
+            } else if !named.contains(&it.disk) && mean >= 3 * own && *caller != node.name {
+                let (is_disk_timed, seen) = links.entry(&node.name).or_default();
+                *is_disk_timed |= at_node.contains_key(&(it.disk, kind));
+                seen.push(format!("From {caller}, {figures}."));
+            }
+        }
+    }
+    for (name, (is_disk_timed, seen)) in links {
+        let seen = seen[..seen.len().min(3)].join(" ");
+        // A full link can keep the node's own figures from arriving, and a restart loses them.
+        let what = match is_disk_timed {
+            true => format!("The network to node {name} is slow, not its disks. {seen}"),
+            false => {
+                format!("The network to node {name} is slow, or that node or its disk is. {seen}")
+            }
+        };
+        add(LinkLagging, name, what);
+    }
+}

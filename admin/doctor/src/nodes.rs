@@ -1,0 +1,360 @@
+//! Findings about a node: whether it is up, its standing, its clock, garbage that it cannot collect.
+
+use super::cluster::is_missed_for_quorum;
+use super::processes::running;
+use super::{note, problem};
+use ringfort_admin_api::figures::{moment, quoted, span};
+use ringfort_admin_api::finding::FindingCode;
+use ringfort_admin_api::health::Finding;
+use ringfort_admin_api::message::{ClusterStatus, DiskState, NodeState};
+
+/// An upgrade and its rollback restart a node twice, which is no fault.
+const FLAPS_MIN: u64 = 3;
+/// What happens to a node that is out but answers.
+pub(crate) const COMES_BACK_IN: &str =
+    "it comes back in by itself when it has been up for long enough";
+
+pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    for node in &status.nodes {
+        let finding = presence(status, node);
+        findings.extend(finding.map(|it| match is_missed_for_quorum(status, node) {
+            true => it.caused_by(FindingCode::PartitionsWithoutQuorum, ""),
+            false => it,
+        }));
+    }
+    clocks(status, findings);
+    horizons(status, findings);
+    garbage(status, findings);
+}
+
+pub(super) fn moving(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    findings.extend(status.processes.iter().filter_map(|process| {
+        let (name, advice) = (&process.name, process.report.arrival.as_ref()?);
+        let what = format!("Node {name} has moved or was reinstalled, and does not serve yet.");
+        Some(
+            problem(
+                FindingCode::NodeMoving,
+                name,
+                what,
+                format!("Node {advice}."),
+            )
+            .passing(),
+        )
+    }));
+}
+
+/// What helps if a silent node still has its disks.
+fn with_its_disks(status: &ClusterStatus, node: &NodeState) -> String {
+    if status.control.answering.len() * 2 <= status.control.members.len() {
+        return "If it has a new address, restart this process with `--peer HOST:PORT`.".to_owned();
+    }
+    format!(
+        "If it has lost only its --data folder, let it join with its disks and a token from `ringfort cluster token --role node \
+         --replace {}`.",
+        quoted(&node.name)
+    )
+}
+
+/// Whether enough disks of other nodes are there to take what a node holds.
+fn can_spare(status: &ClusterStatus, node: &NodeState) -> bool {
+    let others = status
+        .nodes
+        .iter()
+        .filter(|other| other.id != node.id && other.is_reachable && other.watch.standing != "out");
+    let disks = others.flat_map(|other| &other.disks);
+    let is_place = |disk: &&DiskState| {
+        disk.standing == "in" && disk.weight_bytes > 0 && disk.writes_closed.is_none()
+    };
+    let places = disks.filter(is_place);
+    places.count() >= usize::from(status.replicas)
+}
+
+/// The code of the finding about a node that does not answer.
+pub(super) fn absence_code(node: &NodeState) -> FindingCode {
+    match node.watch.standing.as_str() {
+        "out" => FindingCode::NodeOut,
+        "maintenance" => FindingCode::NodeInMaintenance,
+        _ => FindingCode::NodeSilent,
+    }
+}
+
+fn presence(status: &ClusterStatus, node: &NodeState) -> Option<Finding> {
+    let can_spare = can_spare(status, node);
+    match node.watch.standing.as_str() {
+        "out" => Some(out(node, can_spare, status.may_need_old_disks())),
+        "maintenance" => Some(in_maintenance(node)),
+        _ if node.is_reachable => heard(node),
+        _ => Some(silent(status, node, can_spare)),
+    }
+}
+
+/// What helps where too few nodes are left to take the data of one that is out.
+fn add_a_node(node: &NodeState) -> String {
+    format!(
+        "add another node in its place: get a token with `ringfort cluster token --role node`, and run `ringfort node --data \
+         EMPTY_FOLDER --name {} --listen {} --join TOKEN`",
+        quoted(&node.name),
+        quoted(&node.address)
+    )
+}
+
+fn out(node: &NodeState, can_spare: bool, may_be_needed: bool) -> Finding {
+    let (name, word) = (&node.name, quoted(&node.name));
+    let start = format!("Start {name}: it comes back in by itself. If it is lost for good,");
+    let remedy = if !node.disks.is_empty() && node.disks.iter().all(|it| it.is_given_up) {
+        format!(
+            "A recovery gave it up, so it never votes again. Keep its files until you have checked your data. Add other nodes if too \
+             few are left, and run `ringfort layout apply --remove {word}`."
+        )
+    } else if node.is_reachable {
+        format!("Nothing: {COMES_BACK_IN}.")
+    } else if may_be_needed {
+        format!(
+            "Start {name} if you can, and keep its disks: they may hold what could not be rebuilt."
+        )
+    } else if can_spare && name.ends_with(&format!("-replaced-{:.8}", node.id)) {
+        "Wait: another node has replaced it, and it is removed when its data is rebuilt.".to_owned()
+    } else if can_spare {
+        format!(
+            "{start} run `ringfort layout apply --drain {word} --wait`, then `ringfort layout apply --remove {word}`."
+        )
+    } else {
+        format!("{start} {}.", add_a_node(node))
+    };
+    let state = if node.is_reachable {
+        "out"
+    } else {
+        "down and out"
+    };
+    let follows = match can_spare {
+        true => "other nodes take over its data",
+        false => "too few other nodes are left to take its data",
+    };
+    problem(
+        FindingCode::NodeOut,
+        name,
+        format!("Node {name} is {state}: {follows}."),
+        remedy,
+    )
+}
+
+fn in_maintenance(node: &NodeState) -> Finding {
+    let name = &node.name;
+    let (state, start) = match node.is_reachable {
+        true => ("is in", ""),
+        false => ("is down for", "start it, and "),
+    };
+    problem(
+        FindingCode::NodeInMaintenance,
+        name,
+        format!(
+            "Node {name} {state} maintenance: its data is not rebuilt elsewhere, however long it is down."
+        ),
+        format!(
+            "When you have finished, {start}run `ringfort layout apply --in {}`.",
+            quoted(name)
+        ),
+    )
+}
+
+fn silent(status: &ClusterStatus, node: &NodeState, can_spare: bool) -> Finding {
+    let (name, watch) = (node.name.as_str(), &node.watch);
+    let is_down = watch.condition.as_deref() == Some("down");
+    let since = match is_down && watch.since_ms > 0 {
+        true => format!(" since {}", moment(watch.since_ms)),
+        false => String::new(),
+    };
+    let why = node.error.as_deref().map_or(String::new(), |why| {
+        let repeated = format!("unreachable: {}: ", node.address);
+        format!(" ({})", why.strip_prefix(&repeated).unwrap_or(why))
+    });
+    let follows = match (&watch.held, watch.due_ms.filter(|_| is_down)) {
+        (Some(held), _) => format!(" Its data is not rebuilt elsewhere: {held}."),
+        (None, Some(due_ms)) => format!(
+            " If it stays down, its data is rebuilt elsewhere starting at {}.",
+            moment(due_ms)
+        ),
+        (None, None) => String::new(),
+    };
+    let state = match watch.condition.as_deref() {
+        Some("up") => "is down, or cut off from this process",
+        _ => "is down",
+    };
+    let then = match can_spare {
+        true => String::new(),
+        false => format!(", and {}", add_a_node(node)),
+    };
+    problem(
+        FindingCode::NodeSilent,
+        name,
+        format!("Node {name} {state}: {} has not answered{since}{why}.{follows}", node.address),
+        format!(
+            "Start {name}, or check its log and its network. If it is lost for good, run `ringfort layout apply --out {}`{then}. {}",
+            quoted(name), with_its_disks(status, node)
+        ),
+    )
+    .passing()
+}
+
+/// The node answers here, but the others may not agree.
+fn heard(node: &NodeState) -> Option<Finding> {
+    let (name, watch) = (node.name.as_str(), &node.watch);
+    match watch.condition.as_deref()? {
+        "down" | "suspect" => Some(
+            problem(
+                FindingCode::NodeMissed,
+                name,
+                format!("Node {name} answers this process, but not other nodes."),
+                "Check the network between the nodes. If the node was paused or has just started, wait a few seconds.",
+            )
+            .passing(),
+        ),
+        "returning" => {
+            let until = watch.due_ms.map_or(String::new(), |due_ms| {
+                format!(" until {}", moment(due_ms))
+            });
+            let flaps = watch.flaps;
+            Some(match flaps < FLAPS_MIN {
+                true => note(
+                    FindingCode::NodeReturning,
+                    name,
+                    format!("Node {name} is back and is being watched{until}."),
+                    "Nothing.",
+                ),
+                false => problem(
+                    FindingCode::NodeFlaps,
+                    name,
+                    format!(
+                        "Node {name} went down {flaps} times recently. It is back and is being watched{until}, each time for \
+                         twice as long."
+                    ),
+                    format!(
+                        "Find out why it keeps failing: check its log, its memory and its network. Meanwhile, `ringfort layout \
+                         apply --out {}` takes it out.",
+                        quoted(name)
+                    ),
+                ),
+            })
+        }
+        _ => None,
+    }
+}
+
+/// Clocks that differ by more than half of what is borne are astray: gateways' ballots are by their clocks.
+fn clocks(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    let borne = status
+        .nodes
+        .iter()
+        .filter_map(|node| node.watch.max_clock_skew_ms);
+    let Some(borne_ms) = borne.min() else {
+        return;
+    };
+    // The process that answers is one of them.
+    let mut clocks: Vec<(i64, &str)> = vec![(0, "the process that answers")];
+    for node in &status.nodes {
+        if let Some(ahead_ms) = node.watch.clock_ahead_ms {
+            // As near as the time that the answer took allows.
+            let error_ms = i64::try_from(node.watch.clock_error_ms).unwrap_or(i64::MAX);
+            let nearest = ahead_ms
+                .signum()
+                .saturating_mul((ahead_ms.saturating_abs() - error_ms).max(0));
+            clocks.push((nearest, &node.name));
+        }
+    }
+    // A gateway has compared its clock with those of most nodes.
+    clocks[1..].sort_unstable();
+    let usual_ms = clocks[clocks.len() / 2].0;
+    for it in
+        running(status).filter(|it| it.report.nodes.is_empty() && it.report.clock_ahead_ms != 0)
+    {
+        clocks.push((usual_ms.saturating_add(it.report.clock_ahead_ms), &it.name));
+    }
+    let (Some(first), Some(last)) = (clocks.iter().min(), clocks.iter().max()) else {
+        return;
+    };
+    let apart_ms = u64::try_from(last.0.saturating_sub(first.0)).unwrap_or(u64::MAX);
+    if apart_ms <= borne_ms / 2 {
+        return;
+    }
+    let risk = match apart_ms > borne_ms {
+        true => "Writes are refused or delayed.",
+        false => "That is close to the limit, beyond which writes are refused or delayed.",
+    };
+    findings.push(
+        problem(
+            FindingCode::ClocksAstray,
+            "",
+            format!(
+                "Clocks differ by {apart_ms} ms: {} is ahead of {}. Up to {borne_ms} ms are allowed.",
+                last.1, first.1
+            ),
+            "Synchronise all machines with the same time servers (chrony or systemd-timesyncd), and check that it works.",
+        )
+        .risking(risk)
+        .passing(),
+    );
+}
+
+fn horizons(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    /// Far more than any restart leaves behind.
+    const FAR_MS: u64 = 60_000;
+    let ahead_ms = |node: &NodeState| node.watch.horizon_ahead_ms;
+    let nodes = || status.nodes.iter().filter(|node| ahead_ms(node) > FAR_MS);
+    let Some(furthest_ms) = nodes().map(ahead_ms).max() else {
+        return;
+    };
+    let names: Vec<_> = nodes().map(|node| node.name.as_str()).collect();
+    findings.push(note(
+        FindingCode::HorizonAhead,
+        "",
+        format!(
+            "The promise horizon of {} is {} ahead of the clock: a clock was that far ahead, or is that far behind now. Until \
+             then, writes need an extra round, and objects that were written under a later date keep it.",
+            names.join(", "),
+            span(furthest_ms / 1_000)
+        ),
+        "Check the date on all machines, and start Ringfort only after their clocks are synchronised. If the date is right, \
+         nothing: expiry and garbage collection go on.",
+    ));
+}
+
+fn garbage(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    let waiting = status.nodes.iter().filter_map(|node| {
+        let garbage = node.garbage.as_ref()?;
+        Some(garbage.partitions_waiting)
+    });
+    let waiting: u64 = waiting.sum();
+    if waiting == 0 {
+        return;
+    }
+    let is_away = |node: &&NodeState| {
+        !node.is_reachable || node.disks.iter().any(|disk| disk.writes_closed.is_some())
+    };
+    let away: Vec<&str> = status
+        .nodes
+        .iter()
+        .filter(is_away)
+        .map(|node| node.name.as_str())
+        .collect();
+    let what = format!(
+        "{waiting} partitions still keep their deleted rows, which are dropped only when all replicas are available."
+    );
+    findings.push(if away.is_empty() {
+        note(
+            FindingCode::GarbageWaits,
+            "",
+            what,
+            "Nothing: a replica was away or behind during the last collection, and the next one tries again.",
+        )
+    } else {
+        problem(
+            FindingCode::GarbageWaits,
+            "",
+            what,
+            format!(
+                "Bring {} back, or remove lost nodes and disks from the layout.",
+                away.join(", ")
+            ),
+        )
+    });
+}

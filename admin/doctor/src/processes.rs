@@ -1,0 +1,91 @@
+//! Findings from what a process reports about itself: its certificates, clock, folders, crashes and jobs.
+
+use super::serving::SET_THE_CLOCK;
+use super::{note, problem};
+use ringfort_admin_api::figures::{moment, span};
+use ringfort_admin_api::finding::FindingCode::*;
+use ringfort_admin_api::health::Finding;
+use ringfort_admin_api::message::ClusterStatus;
+use ringfort_wire::message::{ProcessReport, ProcessState};
+
+/// A gateway has missed three reports by then.
+pub(super) const SILENT_AFTER_S: u64 = 16;
+/// So many crashes are a problem, until the process has stayed up for so long.
+const CRASHES_MIN: usize = 3;
+const STABLE_AFTER_S: u64 = 60;
+/// The failures of these jobs have findings of their own.
+const JUDGED_ELSEWHERE: &str = "write-log send-audit-log check-keys watch-keys renew-vault-token sweep scrub fetch-chunks \
+                                rebuild-fragments move-partitions fetch-layout";
+
+/// The processes whose reports are current.
+pub(super) fn running(status: &ClusterStatus) -> impl Iterator<Item = &ProcessState> {
+    let all = status.processes.iter();
+    all.filter(|it| it.age_s <= SILENT_AFTER_S)
+}
+
+pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    for it in running(status) {
+        let looks = [clock, certificate, folder, crashes, jobs];
+        findings.extend(looks.iter().filter_map(|look| look(&it.name, &it.report)));
+    }
+    for it in status.processes.iter().filter(|it| it.report.s3.is_some()) {
+        let (id, name, age) = (it.id, &it.name, span(it.age_s));
+        // A gateway that keeps no folder may come back under its name, with a new id.
+        if !running(status).any(|it| it.name == *name) {
+            let what = format!("Gateway {name} has been silent for {age}.");
+            let remedy = format!(
+                "Start it, or check its network. If it is gone for good, run `ringfort cluster revoke-certificate {id}`, or wait ten minutes."
+            );
+            findings.push(problem(GatewaySilent, name, what, remedy).passing());
+        }
+    }
+    let removed = running(status).flat_map(|it| &it.report.removed_callers);
+    if let Some(address) = removed.min() {
+        let what = format!("A removed node runs again, at {address}: it never becomes ready.");
+        let remedy = "Stop it. To use it again, empty its folders (in Kubernetes, delete its claim), and join with a new token.";
+        findings.push(problem(RemovedNodeRunning, "", what, remedy).passing());
+    }
+}
+
+fn clock(name: &str, report: &ProcessReport) -> Option<Finding> {
+    let what = format!("The clock of {name} is not set: signed requests get 403 there.");
+    let finding = problem(ClockWrong, name, what, SET_THE_CLOCK);
+    report.is_clock_unset.then_some(finding)
+}
+
+fn certificate(name: &str, report: &ProcessReport) -> Option<Finding> {
+    let (is_valid, end_s) = report.certificate?;
+    let end = moment(end_s.saturating_mul(1_000));
+    let remedy = "Renew the files of --tls-cert: the process reloads them. With --tls-self-signed, restart it.";
+    if is_valid {
+        let what = format!("A TLS certificate of {name} expires at {end}.");
+        return Some(note(CertificateExpiring, name, what, remedy));
+    }
+    let what = format!("A TLS certificate of {name} has expired or not begun: its end is {end}.");
+    Some(problem(CertificateInvalid, name, what, remedy).risking("Clients reject it."))
+}
+
+fn folder(name: &str, report: &ProcessReport) -> Option<Finding> {
+    let why = report.folder_error.as_ref()?;
+    let what = format!("Process {name} cannot create files: {why}.");
+    let remedy = "Make room there (see `df` and `df -i`), or mount it for writing. Restart no node until then.";
+    let finding = problem(FolderUnwritable, name, what, remedy);
+    Some(finding.risking("Writes may fail, and nodes that restart may not serve."))
+}
+
+fn crashes(name: &str, report: &ProcessReport) -> Option<Finding> {
+    let (count, up_s) = (report.crashes_s_ago.len(), *report.crashes_s_ago.last()?);
+    let what = format!("Process {name} has crashed or was killed {count} times in the last hour.");
+    let remedy = "Read its log and the kernel's, and check its memory limit.";
+    let finding = if up_s < STABLE_AFTER_S { problem } else { note };
+    (count >= CRASHES_MIN).then(|| finding(ProcessCrashing, name, what, remedy))
+}
+
+fn jobs(name: &str, report: &ProcessReport) -> Option<Finding> {
+    let is_judged = |job: &str| JUDGED_ELSEWHERE.split(' ').any(|it| it == job);
+    let mut failing = report.failing_jobs.iter();
+    let (job, _, error) = failing.find(|(job, panics, _)| *panics || !is_judged(job))?;
+    let what = format!("The job `{job}` keeps failing on {name} ({error}).");
+    let remedy = "Remove that cause; the job then goes on by itself. `ringfort jobs --errors` shows all that fail.";
+    Some(problem(JobFailing, name, what, remedy).passing())
+}

@@ -1,0 +1,211 @@
+//! Findings and the claim about a site that follows another. Each bucket's objects have a claim of their own.
+
+use super::{note, problem};
+use ringfort_admin_api::claim::{Claim, ClaimKind};
+use ringfort_admin_api::figures::span;
+use ringfort_admin_api::finding::FindingCode;
+use ringfort_admin_api::health::Finding;
+use ringfort_admin_api::message::ClusterStatus;
+use ringfort_admin_api::replication::{LinkInfo, LinkProblem};
+use ringfort_admin_api::site::{REPLACED, SITE_REMOTE, SiteDifferenceKind, SiteInfo, SiteRole};
+
+const KIND: ClaimKind = ClaimKind::RemoteCopy;
+pub(super) const ABOUT: &str = "the site";
+const RISK: &str = "After a switch, clients would meet other keys, rights or settings.";
+/// How late a comparison may be, beyond twice its period.
+const GRACE_MS: u64 = 60_000;
+const NAMES_MAX: usize = 3;
+
+pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    findings.extend(status.site.iter().flat_map(|site| judge(status, site)));
+}
+
+pub(super) fn claims(status: &ClusterStatus) -> Vec<Claim> {
+    let unread = status.site_error.iter().map(|why| {
+        let why = format!("The pairing with another site could not be read: {why}.");
+        Claim::unknown(KIND, ABOUT, why, None, false)
+    });
+    let paired = status.site.iter().filter(|it| it.role != SiteRole::Invited);
+    let paired = paired.map(|site| claim(site, judge(status, site)));
+    unread.chain(paired).collect()
+}
+
+/// Links to the other site wait for its identities, so they fail for as long as the pairing does.
+pub(super) fn with_cause(
+    status: &ClusterStatus,
+    link: &LinkInfo,
+    problem: LinkProblem,
+    finding: Finding,
+) -> Finding {
+    let waits = link.remote == SITE_REMOTE
+        && matches!(problem, LinkProblem::Failing | LinkProblem::Unchecked);
+    match status.site.as_ref().filter(|_| waits) {
+        Some(site) if site.is_rolled_back => finding.caused_by(FindingCode::SiteRolledBack, ABOUT),
+        Some(site) if site.error.is_some() => finding.caused_by(FindingCode::SiteFailing, ABOUT),
+        _ => finding,
+    }
+}
+
+/// A cluster that has just started could not have made the comparison that is late.
+fn judge(status: &ClusterStatus, site: &SiteInfo) -> Vec<Finding> {
+    let uptime_s = status.longest_uptime_s();
+    let has_run = uptime_s.is_none_or(|it| it > grace_ms(site) / 1_000);
+    let mut findings = diagnose(site);
+    findings.retain(|it| has_run || it.code != FindingCode::SiteCheckOverdue);
+    findings
+}
+
+fn claim(site: &SiteInfo, findings: Vec<Finding>) -> Claim {
+    let unknown = |why, is_overdue| Claim::unknown(KIND, ABOUT, why, site.compared_ms, is_overdue);
+    let problem = findings.into_iter().find(|it| it.is_problem);
+    match (problem, site.compared_ms) {
+        (Some(late), _) if late.code == FindingCode::SiteCheckOverdue => unknown(late.what, true),
+        (Some(worst), _) => Claim::broken(KIND, ABOUT, worst.what, None),
+        (None, Some(at_ms)) if is_confirmed(site) => {
+            let found = format!(
+                "Both sites have the same {} identities, and the same settings in {} buckets.",
+                site.identities, site.buckets
+            );
+            Claim::confirmed(KIND, ABOUT, found, at_ms)
+        }
+        (None, _) => unknown(
+            "The sites have not been compared in full lately.".to_owned(),
+            false,
+        ),
+    }
+}
+
+/// Whether a recent comparison has found the sites alike, and every bucket has its link.
+#[must_use]
+pub fn is_confirmed(site: &SiteInfo) -> bool {
+    site.compared_ms.is_some()
+        && site.age_ms.is_some_and(|it| it <= grace_ms(site))
+        && site.buckets_unlinked == 0
+        && !diagnose(site).iter().any(|it| it.is_problem)
+}
+
+/// What is wrong, the worst first.
+#[must_use]
+pub fn diagnose(site: &SiteInfo) -> Vec<Finding> {
+    if site.role == SiteRole::Invited {
+        let what = "This site has consented to follow another, which has not called yet.";
+        let remedy = "Run `ringfort site create` there, or withdraw the invitation with `ringfort site delete`.";
+        return vec![note(
+            FindingCode::SiteInvited,
+            ABOUT,
+            what.to_owned(),
+            remedy,
+        )];
+    }
+    if site.is_rolled_back {
+        let what = "This site was recovered or rolled back, so it may have lost revocations. It sends and accepts no identities or settings.";
+        let remedy = "Promote the other site, run `ringfort site delete` here, and pair them again from there with `ringfort site create --existing remove`. If the other site is lost, `ringfort site delete` alone makes `/health/writable` pass.";
+        return vec![
+            problem(FindingCode::SiteRolledBack, ABOUT, what.to_owned(), remedy).risking(RISK),
+        ];
+    }
+    let late = site.age_ms.filter(|it| *it > grace_ms(site));
+    let stuck = match (&site.error, late) {
+        (Some(why), _) if site.role == SiteRole::Following => {
+            let what = format!("This copy is no longer updated: {why}.");
+            let remedy = "Run `ringfort replication promote --all` here and `ringfort site delete` there. Then pair them again from here with `ringfort site create --existing remove`.";
+            let risk = "Only this site may have the writes and revocations that the leader has lost.";
+            Some(problem(FindingCode::SiteFailing, ABOUT, what, remedy).risking(risk))
+        }
+        (Some(why), _) => Some(
+            problem(
+                FindingCode::SiteFailing,
+                ABOUT,
+                format!("Identities and settings do not arrive: {}.", why.trim_end_matches('.')),
+                "Remove that cause, then run `ringfort site sync`. If the other site was rebuilt, repeat `ringfort site create` with its consent.",
+            )
+            .risking("Revocations do not arrive there, and later objects wait for them.")
+            .passing(),
+        ),
+        (None, Some(age_ms)) => Some(
+            problem(
+                FindingCode::SiteCheckOverdue,
+                ABOUT,
+                format!("The sites have not been compared for {}.", span(age_ms / 1_000)),
+                "Run `ringfort site sync` at the leading site. If that is lost, or none leads, run `ringfort replication promote --all` here.",
+            )
+            .risking(RISK),
+        ),
+        (None, None) => None,
+    };
+    let differences = DIFFERENCES.iter().filter_map(|(kind, code, what, remedy)| {
+        let what = format!("{what}: {}.", names_of(site, *kind)?);
+        Some(match kind.is_problem() {
+            true => problem(*code, ABOUT, what, *remedy).risking(RISK),
+            false => note(*code, ABOUT, what, *remedy),
+        })
+    });
+    let names = site.differences.iter().map(|it| &it.name);
+    let replaced = some_of(names.filter_map(|it| it.strip_prefix(REPLACED)).collect()).map(|names| {
+        let what = format!("Both sites had changed these, and the follower's change is lost: {names}.");
+        let remedy = "If it was a revocation, repeat it at the leader. Once nothing else differs, `ringfort site sync --overwrite` ends this note.";
+        note(FindingCode::SiteReplaced, ABOUT, what, remedy)
+    });
+    let findings = stuck.into_iter().chain(differences).chain(replaced);
+    findings.chain(unsent_buckets(site)).collect()
+}
+
+/// After a switch, the follower has led. So a bucket that only it has was never sent, or was created at the wrong site.
+fn unsent_buckets(site: &SiteInfo) -> Option<Finding> {
+    let differences = site.differences.iter();
+    let own = differences.filter(|it| it.kind == SiteDifferenceKind::Own);
+    let buckets = own.filter_map(|it| it.name.strip_prefix("bucket/"));
+    let unsent = buckets.filter(|it| site.term > 1 && !site.options.excludes(it));
+    let what = format!(
+        "Only the follower has these buckets, and it accepts writes to them: {}.",
+        some_of(unsent.collect())?
+    );
+    let remedy = "They follow after a switch back. Otherwise, save their objects and delete them there, or repeat `ringfort site create` with `--exclude`.";
+    let risk = "Clients of the leading site lack their objects, which have no copy.";
+    Some(problem(FindingCode::SiteBucketsUnsent, ABOUT, what, remedy).risking(risk))
+}
+
+fn grace_ms(site: &SiteInfo) -> u64 {
+    site.compare_every_ms.saturating_mul(2) + GRACE_MS
+}
+
+fn names_of(site: &SiteInfo, kind: SiteDifferenceKind) -> Option<String> {
+    let found = site.differences.iter().filter(|it| it.kind == kind);
+    some_of(found.map(|it| it.name.as_str()).collect())
+}
+
+fn some_of(mut names: Vec<&str>) -> Option<String> {
+    if names.len() > NAMES_MAX {
+        names.truncate(NAMES_MAX);
+        names.push("and more");
+    }
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
+/// The kind, its code, what has happened, and the remedy.
+const DIFFERENCES: [(SiteDifferenceKind, FindingCode, &str, &str); 4] = [
+    (
+        SiteDifferenceKind::Conflict,
+        FindingCode::SiteConflict,
+        "These do not follow, because the follower has something else under their names",
+        "Save what you need from the follower's, and delete it there; a bucket's snapshots go first, with `ringfort snapshot delete`. Then run `ringfort site sync` at the leading site.",
+    ),
+    (
+        SiteDifferenceKind::Changed,
+        FindingCode::SiteChanged,
+        "These were changed at the follower, and the leading site lacks the change",
+        "Repeat the change at the leading site, or undo it from there with `ringfort site sync --overwrite`.",
+    ),
+    (
+        SiteDifferenceKind::Refused,
+        FindingCode::SiteRefused,
+        "One site lacks all or part of these",
+        "`ringfort site show` gives the reasons. Define the missing targets, tiers or KMS keys there, then run `ringfort site sync` at the leading site.",
+    ),
+    (
+        SiteDifferenceKind::Closed,
+        FindingCode::SiteBucketsClosed,
+        "The follower keeps these buckets closed, because they no longer follow but still hold objects or snapshots",
+        "At the follower, delete each one's bucket policy with an admin key. Then save or delete its objects and snapshots, and delete it.",
+    ),
+];

@@ -1,0 +1,103 @@
+//! The finding for partitions that damaged disks have left without a majority (docs/internals/design/salvage.md).
+
+use super::problem;
+use ringfort_admin_api::finding::FindingCode;
+use ringfort_admin_api::message::PartitionsStatus;
+use ringfort_admin_api::redundancy::Stranded;
+use ringfort_ring::id::DiskId;
+use ringfort_ring::layout::{DiskStanding, Layout};
+use ringfort_ring::quorum::Replica;
+use ringfort_ring::recover::Loss;
+use ringfort_ring::salvage::{needs_restore, stranded};
+use ringfort_wire::message::SyncStatusReply;
+use std::collections::BTreeSet;
+
+/// Judges the reports of the nodes that answer, by the rule that `unsafe-recover` uses. Returns `None` if nothing is stranded.
+#[must_use]
+pub fn find(layout: &Layout, reports: &[SyncStatusReply]) -> Option<Stranded> {
+    let mut loss = Loss::default();
+    for report in reports {
+        let open = report.used.iter().map(|(disk, _)| *disk);
+        loss.serving
+            .extend(open.filter(|disk| report.closed.iter().all(|it| it.0 != *disk)));
+        for &(disk, partition, joined) in &report.lost {
+            loss.unwell.insert((partition, Replica { disk, joined }));
+        }
+    }
+    let in_use = layout
+        .disks
+        .iter()
+        .filter(|it| it.standing == DiskStanding::In);
+    loss.disks = &BTreeSet::from_iter(in_use.map(|it| it.id)) - &loss.serving;
+    let partitions = stranded(layout, &loss);
+    if partitions.is_empty() {
+        return None;
+    }
+
+    let mut damaged = BTreeSet::new();
+    let mut missing = BTreeSet::new();
+    for &partition in &partitions {
+        for member in layout.replicas_of(layout.row(partition)?.deciders()) {
+            if loss.disks.contains(&member.disk) {
+                missing.insert(member.disk);
+            } else if loss.unwell.contains(&(partition, member)) {
+                damaged.insert(member.disk);
+            }
+        }
+    }
+    let what = format!(
+        "{} of {} partitions have no quorum: damage has destroyed records on {}, and too few intact replicas are left to \
+             tell what they held.",
+        partitions.len(),
+        layout.partition_count(),
+        names(layout, &damaged)
+    );
+    let remedy = remedy(layout, needs_restore(layout, &partitions), &missing);
+    let finding = problem(FindingCode::PartitionsWithoutQuorum, "", what, remedy)
+        .risking("Requests for the keys of these partitions get 503, or a closed connection.");
+    Some(Stranded {
+        count: partitions.len() as u64,
+        finding,
+        missing,
+    })
+}
+
+/// Corrects counts that take every open disk for a voter.
+pub fn correct(stranded: &Stranded, counts: &mut PartitionsStatus) {
+    let overlooked = stranded.count.saturating_sub(counts.without_quorum);
+    let degraded = overlooked.min(counts.degraded);
+    counts.without_quorum += overlooked;
+    counts.degraded -= degraded;
+    counts.whole = counts.whole.saturating_sub(overlooked - degraded);
+}
+
+fn remedy(layout: &Layout, needs_restore: bool, missing: &BTreeSet<DiskId>) -> String {
+    let first = match missing.is_empty() {
+        true => "Keep the disks, and".to_owned(),
+        false => format!(
+            "Bring back {} first. Only if that is impossible,",
+            names(layout, missing)
+        ),
+    };
+    let command = if needs_restore {
+        "stop every server or node, run `ringfort cluster restore` with the --data of each, and do what it prints".to_owned()
+    } else {
+        let give_up = String::from_iter(missing.iter().map(|it| format!(" --give-up {it}")));
+        format!(
+            "run `ringfort unsafe-recover{give_up}` with the --data of a running server or node (in a script, add --confirm {})",
+            layout.cluster
+        )
+    };
+    format!(
+        "If a node's log names missing segment files, put back any that you still have, and restart it before you go on. \
+         {first} {command}. That brings back all that the disks can still read, but the keys of the damaged records may roll back."
+    )
+}
+
+fn names(layout: &Layout, disks: &BTreeSet<DiskId>) -> String {
+    let names = disks.iter().filter_map(|disk| {
+        let node = &layout.node_of(*disk)?.name;
+        Some(format!("disk {:.8} of node {node}", disk.to_string()))
+    });
+    Vec::from_iter(names).join(", ")
+}
