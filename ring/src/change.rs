@@ -7,7 +7,7 @@
 use crate::assign::{self, Obstacles};
 use crate::class::{self, ClassName, ClassRule};
 use crate::code::Code;
-use crate::id::{DiskId, Epoch, NodeId};
+use crate::id::{DiskId, Epoch, Era, NodeId};
 use crate::layout::{DiskEntry, DiskStanding, Layout, LayoutError, NodeEntry, NodeStanding};
 use crate::level::Level;
 use crate::pool::{self, ChunkHome};
@@ -104,6 +104,8 @@ pub enum Change<Inner> {
         /// Which disk.
         disk: DiskId,
     },
+    /// Ends the deletion hold of this era. The caller must have shown the operator what is due.
+    ReleaseDeletions(Era),
 }
 
 /// What is drained.
@@ -290,6 +292,10 @@ impl<Inner: Step> Step for Change<Inner> {
             Self::SetLevel(level) => set_level(layout, *level)?,
             Self::SetClass { name, rule } => class::define(layout, *name, rule)?,
             Self::SetCode { class, code, zones } => pool::set_code(layout, *class, *code, zones)?,
+            Self::ReleaseDeletions(era) => {
+                layout.check_release(*era)?;
+                layout.deletions_held_since_ms = None;
+            }
             Self::Revoke(id) => {
                 layout.revoked.insert(*id);
             }
@@ -324,6 +330,7 @@ impl<Inner: Step> Step for Change<Inner> {
             | Self::Pause
             | Self::Resume
             | Self::Revoke(_)
+            | Self::ReleaseDeletions(_)
             | Self::SetLevel(_) => false,
             Self::Apply(changes) => changes.iter().any(Step::needs_room),
         }

@@ -65,6 +65,9 @@ pub struct Layout {
     pub pools: Vec<Pool>,
     /// The nodes and gateways whose certificates are revoked.
     pub revoked: BTreeSet<NodeId>,
+    /// When a restore or a recovery began to hold the deletions of background jobs, rounded down to the hour. `None` once an
+    /// operator has released them.
+    pub deletions_held_since_ms: Option<u64>,
 }
 
 /// A storage node.
@@ -315,6 +318,7 @@ impl Layout {
             classes: Vec::new(),
             pools: Vec::new(),
             revoked: BTreeSet::new(),
+            deletions_held_since_ms: None,
         }
     }
 

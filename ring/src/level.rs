@@ -130,6 +130,9 @@ pub const WIDE_POLICY_NAMES: Level = Level(5);
 
 // Level 6 has not shipped yet: add the capabilities of release 0.6.0 here.
 
+/// After a restore or a recovery, the layout holds the deletions of background jobs until an operator releases them
+/// (`Change::ReleaseDeletions`).
+pub const DELETION_HOLD: Level = Level(6);
 /// A disk that is out can come back in (`Change::DiskIn`, `CheckDiskRequest`).
 pub const DISK_RETURNS: Level = Level(6);
 /// A recovery can merge the copies of damaged disks. An older node would misread the join epochs that ask for this, and vote

@@ -12,6 +12,7 @@ pub mod class;
 pub mod code;
 pub mod control;
 pub mod hlc;
+mod hold;
 pub mod id;
 pub mod invariant;
 pub mod layout;

@@ -114,6 +114,8 @@ pub struct Loss {
     pub serving: BTreeSet<DiskId>,
     /// When each disk last joined each partition, by its own account. Only a salvage needs this.
     pub joined: BTreeMap<DiskId, Vec<Epoch>>,
+    /// When the operator declares the loss. The deletion hold dates from then.
+    pub declared_ms: u64,
 }
 
 /// What the surviving nodes report about their ability to vote on layout changes.
@@ -283,6 +285,7 @@ pub fn recover(
     let mut next = layout.clone();
     next.era = era;
     next.version = version;
+    next.hold_deletions(loss.declared_ms);
     // Resume balancing. The recovery may leave partitions with too few members. Adding members does not count as a repair, so it
     // would not happen while balancing is paused.
     next.is_balancing_paused = false;

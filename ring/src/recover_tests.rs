@@ -473,3 +473,29 @@ fn a_second_salvage_trusts_only_the_members_that_have_merged() {
         assert_eq!(CopyState::of(members[0].joined), Some(state));
     }
 }
+
+#[test]
+fn each_era_holds_deletions_until_its_own_release() {
+    use crate::change::{LayoutChange, apply};
+
+    let mut before = layout(vec![Members::Stable([0, 1, 2].map(member).to_vec())]);
+    let mut loss = lost(&[5]);
+    loss.declared_ms = 7_200_001;
+    let next_era = |layout: &Layout, era| recover(layout, Era(era), &loss, None).unwrap().layout;
+    let release = |layout: &Layout, era| apply(layout, &LayoutChange::ReleaseDeletions(Era(era)));
+
+    // Release 0.5.0 could not read a hold, and a later raise begins none.
+    before.level = crate::level::CLUSTER_RESTORE;
+    let old = next_era(&before, 1);
+    let raised = apply(&old, &LayoutChange::SetLevel(crate::level::DELETION_HOLD)).unwrap();
+    assert_eq!(raised.deletions_held_since_ms, None);
+
+    let held = next_era(&raised, 2);
+    assert_eq!(held.deletions_held_since_ms, Some(7_200_000));
+    let released = release(&held, 2).unwrap();
+    assert_eq!(released.deletions_held_since_ms, None);
+
+    let held_again = next_era(&released, 3);
+    assert!(held_again.deletions_held_since_ms.is_some());
+    assert!(release(&held_again, 2).is_err());
+}

@@ -26,3 +26,15 @@ fn the_frames_of_checksummed_files_are_pinned() {
     }
     pins.check("file-frames");
 }
+
+#[test]
+fn a_layout_with_a_deletion_hold_is_pinned() {
+    let mut layout = Layout::new(ringfort_ring::id::ClusterId([7; 16]), 3);
+    layout.level = ringfort_ring::level::DELETION_HOLD;
+    layout.hold_deletions(3_600_000);
+    let bytes = postcard::to_allocvec(&layout).expect("a layout is plain data");
+    assert_eq!(postcard::from_bytes(&bytes), Ok(layout));
+    let mut pins = Pins::default();
+    pins.add_bytes("an empty layout", "held since 3600000", &bytes);
+    pins.check("file-layout-hold");
+}

@@ -3,6 +3,7 @@
 //! - The number of replicas and the feature level share one byte.
 //! - Storage classes are written only if the feature level supports them.
 //! - Pools are written only if there are any. The list of revoked ids is written only if it is not empty, or pools follow it.
+//! - The time of a deletion hold is written only during the hold. It comes last, after all three lists, even if they are empty.
 //!
 //! The shared byte locks out Ringfort's first release, which knows no feature levels. That release reads the whole byte as the
 //! number of replicas, and requires 1, 3 or 5. So it refuses every layout above level 0.
@@ -23,6 +24,7 @@ const REPLICAS_MASK: u8 = (1 << LEVEL_SHIFT) - 1;
 const IS_BALANCING_PAUSED: u8 = 1;
 const HAS_REVOKED: u8 = 2;
 const HAS_POOLS: u8 = 4;
+const HAS_HOLD: u8 = 8;
 
 #[derive(Deserialize)]
 struct Fields {
@@ -65,6 +67,7 @@ impl From<Fields> for Layout {
             classes: Vec::new(),
             pools: Vec::new(),
             revoked: BTreeSet::new(),
+            deletions_held_since_ms: None,
         }
     }
 }
@@ -75,7 +78,8 @@ impl Serialize for Layout {
         let has_pools = !self.pools.is_empty();
         let flags = u8::from(self.is_balancing_paused) * IS_BALANCING_PAUSED
             + u8::from(has_revoked) * HAS_REVOKED
-            + u8::from(has_pools) * HAS_POOLS;
+            + u8::from(has_pools) * HAS_POOLS
+            + u8::from(self.deletions_held_since_ms.is_some()) * HAS_HOLD;
         let fields = (
             self.cluster,
             self.era,
@@ -90,7 +94,15 @@ impl Serialize for Layout {
             &self.rows,
         );
 
-        if has_pools {
+        if let Some(since_ms) = self.deletions_held_since_ms {
+            (
+                fields,
+                &self.classes,
+                &self.revoked,
+                (&self.pools, since_ms),
+            )
+                .serialize(serializer)
+        } else if has_pools {
             (fields, &self.classes, &self.revoked, &self.pools).serialize(serializer)
         } else if has_revoked {
             (fields, &self.classes, &self.revoked).serialize(serializer)
@@ -114,23 +126,30 @@ impl<'de> Visitor<'de> for LayoutVisitor {
     fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<Layout, A::Error> {
         let missing = |at| A::Error::invalid_length(at, &self);
         let fields: Fields = parts.next_element()?.ok_or_else(|| missing(0))?;
-        if fields.flags & !(IS_BALANCING_PAUSED | HAS_REVOKED | HAS_POOLS) != 0 {
+        if fields.flags & !(IS_BALANCING_PAUSED | HAS_REVOKED | HAS_POOLS | HAS_HOLD) != 0 {
             return Err(A::Error::custom("unknown flags"));
         }
         let has_revoked = fields.flags & HAS_REVOKED != 0;
         let has_pools = fields.flags & HAS_POOLS != 0;
+        let has_hold = fields.flags & HAS_HOLD != 0;
 
         let mut layout = Layout::from(fields);
-        if has_revoked || has_pools || layout.level >= level::STORAGE_CLASSES {
+        if has_revoked || has_pools || has_hold || layout.level >= level::STORAGE_CLASSES {
             layout.classes = parts.next_element()?.ok_or_else(|| missing(1))?;
         }
-        if has_revoked || has_pools {
+        if has_revoked || has_pools || has_hold {
             layout.revoked = parts.next_element()?.ok_or_else(|| missing(2))?;
             if layout.revoked.is_empty() == has_revoked {
                 return Err(missing(2));
             }
         }
-        if has_pools {
+        if has_hold {
+            let last = parts.next_element::<(Vec<_>, u64)>()?;
+            let last = last.filter(|(pools, _)| pools.is_empty() != has_pools);
+            let (pools, since_ms) = last.ok_or_else(|| missing(3))?;
+            layout.pools = pools;
+            layout.deletions_held_since_ms = Some(since_ms);
+        } else if has_pools {
             let pools = parts
                 .next_element::<Vec<_>>()?
                 .filter(|pools| !pools.is_empty());

@@ -34,6 +34,7 @@ impl Recoverer {
     pub async fn look(&self, wanted: &RecoveryOptions) -> Result<RecoveryForecast, String> {
         let (base, survey) = self.survey().await?;
         let (mut loss, confirmed) = self.assess_loss(&survey, wanted).await;
+        loss.declared_ms = self.environment.now_ms();
         let stranded = stranded(&base, &loss);
         let merges = wanted.is_restore || (base.level >= level::SALVAGE && !stranded.is_empty());
         let left = left_of(&base, wanted);

@@ -208,6 +208,7 @@ impl Filling {
             classes: Vec::new(),
             pools: Vec::new(),
             revoked: [].into(),
+            deletions_held_since_ms: None,
             is_balancing_paused: false,
             nodes: vec![NodeEntry::new(
                 NodeId(self.id),
