@@ -390,8 +390,8 @@ fn a_disk_that_is_out_but_serves_keeps_partitions_available_and_adds_no_margin()
             true => MemberState::Down,
             false => MemberState::Complete,
         };
-        let found = capacity::with_members(&with_a_disk_out(), state_of)[0];
-        (found.unavailable, found.tolerance.disks)
+        let found = capacity::with_members(&with_a_disk_out(), state_of).remove(0);
+        (found.unreadable.len(), found.tolerance.disks)
     };
     assert_eq!(without(&[]), (0, 0));
     assert_eq!(without(&[1]), (0, 0));

@@ -71,21 +71,6 @@ impl Layout {
             is_closed: pool.state == PoolState::Closed,
         })
     }
-
-    /// Whether a partition can be read and written with only the members that satisfy `serves`.
-    #[must_use]
-    pub fn is_available(&self, partition: PartitionId, serves: impl Fn(Replica) -> bool) -> bool {
-        let Some(slots) = self.slots(partition) else {
-            return self.rule(partition).is_some_and(|rule| rule.holds(serves));
-        };
-        let is_serving = |slot: &&Slot| serves(slot.replica);
-        let copies: Vec<_> = slots
-            .all()
-            .filter(is_serving)
-            .map(|slot| (slot.replica, Held::Whole))
-            .collect();
-        slots.old().iter().filter(is_serving).count() >= slots.code.k() && slots.is_stored(&copies)
-    }
 }
 
 impl Slots {
@@ -177,10 +162,9 @@ impl SlotSet {
                 zone: members.iter().position(is_in_zone)?,
             })
         });
-        let failures = layout.failures_max();
         Self {
             slots: slots.collect(),
-            promised: Tolerance::of(layout, members, code.k()).min(Tolerance::of_each(failures)),
+            promised: Tolerance::promised(layout, members, code.k()),
         }
     }
 

@@ -42,6 +42,35 @@ impl Tolerance {
         }
     }
 
+    /// Returns the failures that a chunk must be able to survive on `members` before its write is acknowledged. The chunk has `k`
+    /// data fragments.
+    pub(crate) fn promised(layout: &Layout, members: &[Member], k: usize) -> Self {
+        Self::of(layout, members, k).min(Self::of_each(layout.failures_max()))
+    }
+
+    /// Returns how many disks, nodes or zones can fail while whole copies on the remaining `members` would still survive the
+    /// `promised` failures. Gateways write such copies if too few members take fragments.
+    pub(crate) fn of_whole_copies(layout: &Layout, members: &[Member], promised: Self) -> Self {
+        let node = |member: &Member| layout.domains_of(member).0;
+        let zone = |member: &Member| layout.domains_of(member).1;
+        let mut one_per_node = members.to_vec();
+        one_per_node.sort_unstable_by_key(node);
+        one_per_node.dedup_by_key(|it| node(it));
+        let zones = domain_sizes(members.iter().map(zone)).len();
+
+        let enough_disks = Self::of(layout, members, promised.disks + 1);
+        let enough_nodes = Self {
+            disks: spare_beside(promised.nodes, members.iter().map(node)),
+            ..Self::of(layout, &one_per_node, promised.nodes + 1)
+        };
+        let enough_zones = Self {
+            disks: spare_beside(promised.zones, members.iter().map(zone)),
+            nodes: spare_beside(promised.zones, one_per_node.iter().map(zone)),
+            zones: zones.saturating_sub(promised.zones + 1),
+        };
+        enough_disks.min(enough_nodes).min(enough_zones)
+    }
+
     /// Returns the lower of the two tolerances for each kind of failure.
     #[must_use]
     pub fn min(self, other: Self) -> Self {
@@ -117,6 +146,13 @@ fn domains_within<D: Ord>(spare: usize, domains: impl Iterator<Item = D>) -> usi
         Some(*lost)
     });
     lost.take_while(|lost| *lost <= spare).count()
+}
+
+/// Returns how many members can fail while the rest are still in more than `count` nodes or zones. `domains` yields the node or
+/// zone of each member.
+fn spare_beside<D: Ord>(count: usize, domains: impl Iterator<Item = D>) -> usize {
+    let outside_largest: usize = domain_sizes(domains).into_iter().skip(count).sum();
+    outside_largest.saturating_sub(1)
 }
 
 /// Counts how often each node or zone occurs in `domains`, and returns the counts in descending order.

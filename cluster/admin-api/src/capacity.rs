@@ -188,7 +188,7 @@ impl From<&Capacity> for FaultTolerance {
             disks: section.tolerance.disks as u64,
             nodes: section.tolerance.nodes as u64,
             zones: section.tolerance.zones as u64,
-            partitions_unavailable: section.unavailable,
+            partitions_unavailable: section.unreadable.len() as u64,
         }
     }
 }

@@ -395,7 +395,7 @@ impl Coordinator {
         // layout keeps listing such a disk until another disk replaces it, which may never happen.
         let is_lost = matches!(cause, Cause::TimedOut | Cause::Other)
             && place.view.layout.pool_of(place.partition).is_some()
-            && place.view.is_given_up(to);
+            && self.inner.health.is_gone(&place.view, to);
         Err(FetchFailure {
             cause: if is_lost { Cause::Missing } else { cause },
             why: format!("{node}: {what}"),

@@ -3,14 +3,13 @@
 //! Nothing here affects correctness: a suspect node's answer counts like any other.
 
 use super::{BucketRef, Coordinator, ReadError};
-use crate::metrics::PartitionCounts;
 use crate::readiness::{Outage, Readiness, TrafficGate};
 use crate::view::{ClusterView, Place};
 use parking_lot::{Mutex, RwLock};
 use ringfort_jobs::report;
+use ringfort_ring::capacity::{self, MemberState, PartitionCounts, is_standard};
 use ringfort_ring::id::{DiskId, NodeId, PartitionId, Shard};
-use ringfort_ring::layout::Layout;
-use ringfort_ring::pool::ChunkHome;
+use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_ring::quorum::Replica;
 use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::manifest::KeyState;
@@ -170,14 +169,28 @@ impl Health {
 
     /// Whether a replica is likely to answer. All of these must hold:
     ///
-    /// - The layout does not mark the replica as lost for good.
+    /// - The replica is not gone for good.
     /// - Its disk was serving at the last round of pings.
     /// - Its node has not just failed a call.
     pub(super) fn is_serving(&self, view: &ClusterView, replica: Replica) -> bool {
-        let serves = |known: &CachedCounts| known.serving.contains(&replica.disk);
-        !view.is_given_up(replica)
-            && self.counted.lock().as_ref().is_none_or(serves)
+        !self.is_gone(view, replica)
+            && self.was_serving(replica.disk) != Some(false)
             && view.node(replica).is_some_and(|it| !self.is_suspect(it))
+    }
+
+    /// Whether a replica is gone for good, so that no read should wait for its data. Either its membership has ended, or its disk
+    /// is out and was not serving at the last round of pings. The node's standing is ignored, because a node that is out may return.
+    pub(super) fn is_gone(&self, view: &ClusterView, replica: Replica) -> bool {
+        view.layout.disk(replica.disk).is_none_or(|(_, disk)| {
+            let is_out = disk.standing == DiskStanding::Out;
+            replica.joined <= disk.given_up || is_out && self.was_serving(disk.id) != Some(true)
+        })
+    }
+
+    /// Whether a disk was serving at the last round of pings. Returns `None` before the first round.
+    fn was_serving(&self, disk: DiskId) -> Option<bool> {
+        let counted = self.counted.lock();
+        counted.as_ref().map(|known| known.serving.contains(&disk))
     }
 
     /// Whether the node failed to answer a moment ago.
@@ -309,12 +322,14 @@ impl Coordinator {
         serving: &HashSet<DiskId>,
         silent: &[NodeId],
     ) -> Outage {
-        let serves = replicas_on(&view.layout, |disk| serving.contains(disk));
+        let serves = |replica: Replica| serving.contains(&replica.disk);
         let catalog = view.place_shard(BucketRef::SYSTEM, Shard(0));
         let Some(catalog) = catalog else {
             return Outage::Catalog;
         };
-        if !catalog.rule.holds(&serves) && !self.can_read_catalog(&catalog, silent).await {
+        if !view.layout.is_available(catalog.partition, serves)
+            && !self.can_read_catalog(&catalog, silent).await
+        {
             return Outage::Catalog;
         }
 
@@ -331,7 +346,7 @@ impl Coordinator {
             .filter(|it| is_standard(layout, *it));
         if !cut_off.is_empty()
             && standard.any(|it| {
-                !layout.is_available(it, &serves) && layout.is_available(it, serves_others)
+                !layout.is_available(it, serves) && layout.is_available(it, serves_others)
             })
             && self.does_another_reach_more().await
         {
@@ -459,50 +474,12 @@ impl Coordinator {
     }
 }
 
-/// Whether a partition holds metadata rows, or takes new `STANDARD` chunks.
-#[must_use]
-pub fn is_standard(layout: &Layout, partition: PartitionId) -> bool {
-    let pool = layout
-        .pool_of(partition)
-        .map(|pool| ChunkHome::Pool(pool.id));
-    partition.0 < layout.standard_partitions() || pool == Some(layout.home_for(None))
-}
-
-/// Returns a filter for replicas. A replica passes if `is_chosen` accepts its disk. Replicas that the layout marks as lost for
-/// good never pass.
-pub fn replicas_on(
-    layout: &Layout,
-    is_chosen: impl Fn(&DiskId) -> bool,
-) -> impl Fn(Replica) -> bool {
-    let disks = layout.disks.iter().filter(|disk| is_chosen(&disk.id));
-    let given_up: HashMap<_, _> = disks.map(|disk| (disk.id, disk.given_up)).collect();
-    move |replica| {
-        given_up
-            .get(&replica.disk)
-            .is_some_and(|epoch| replica.joined > *epoch)
-    }
-}
-
 /// Counts partitions by how many of their members serve.
 fn count_partitions(layout: &Layout, serving: &HashSet<DiskId>) -> PartitionCounts {
-    let mut counts = PartitionCounts::default();
-    let serves = replicas_on(layout, |disk| serving.contains(disk));
-    for number in 0..layout.partition_count() {
-        let Some(rule) = layout.rule(PartitionId(number)) else {
-            continue;
-        };
-        counts.moving += u32::from(rule.is_joint());
-        if rule.members().into_iter().all(&serves) {
-            counts.whole += 1;
-        } else if layout.is_available(PartitionId(number), &serves) {
-            counts.degraded += 1;
-        } else {
-            counts.without_quorum += 1;
-            counts.of_classes_without_quorum +=
-                u32::from(!is_standard(layout, PartitionId(number)));
-        }
-    }
-    counts
+    capacity::count(layout, |_, member| {
+        let disk = layout.disks.get(usize::from(member.disk));
+        MemberState::up_if(disk.is_some_and(|it| serving.contains(&it.id)))
+    })
 }
 
 #[cfg(test)]
@@ -524,6 +501,37 @@ mod tests {
         assert!(!health.is_asked_last(replica(2), node));
         health.note::<()>(node, &Err(CallError::TimedOut));
         assert!(health.is_asked_last(replica(2), node));
+    }
+
+    #[test]
+    fn a_disk_that_is_out_is_not_gone_while_it_serves() {
+        let disk = DiskId([1; 16]);
+        let node = NodeEntry::new(
+            NodeId::from_u128(1),
+            String::new(),
+            String::new(),
+            String::new(),
+        );
+        let layout = Layout {
+            nodes: vec![node],
+            disks: vec![DiskEntry {
+                standing: DiskStanding::Out,
+                given_up: Epoch(1),
+                ..DiskEntry::new(disk, 0, 1)
+            }],
+            ..Layout::new(ClusterId::from_u128(1), 1)
+        };
+        let view = Arc::new(ClusterView::new(Arc::new(layout), None));
+        let health = Health::default();
+        for (answers, joined, serves) in [(true, 2, true), (true, 1, false), (false, 2, false)] {
+            health.count(&view, &HashSet::from_iter(answers.then_some(disk)));
+            let replica = Replica {
+                disk,
+                joined: Epoch(joined),
+            };
+            assert_eq!(health.is_serving(&view, replica), serves);
+            assert_eq!(health.is_gone(&view, replica), !serves);
+        }
     }
 
     #[test]

@@ -67,7 +67,6 @@ pub use catalog_digest::CatalogDigest;
 pub use clocks::ClockBounds;
 pub use copy::{CopyDestination, CopyError, MoveReason};
 pub use destination::CODED_MIN_BYTES;
-pub use health::{is_standard, replicas_on};
 pub use jobs::JOB_REPORT_EVERY;
 pub use latency::CallTimer;
 pub use list::found_or_done;

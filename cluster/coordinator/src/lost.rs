@@ -97,7 +97,7 @@ impl Coordinator {
                     }
                 }
                 Ok((ReadReply::Refused(_), _)) => best.is_uncertain = true,
-                Err(_) => best.is_uncertain |= !place.view.is_given_up(from),
+                Err(_) => best.is_uncertain |= !self.inner.health.is_gone(&place.view, from),
             }
         }
         best

@@ -2,6 +2,7 @@
 
 use crate::MoveReason;
 use metrics::{counter, describe_counter, describe_gauge, gauge};
+use ringfort_ring::capacity::PartitionCounts;
 use ringfort_ring::id::DiskId;
 
 /// Rows and chunks that replicas missed while this process wrote them, and have not been given yet, by `kind`.
@@ -130,17 +131,6 @@ pub(crate) fn degraded_read() {
 pub(crate) fn hints_waiting(rows: usize, chunks: usize) {
     gauge!(HINTS_WAITING, "kind" => "rows").set(rows as f64);
     gauge!(HINTS_WAITING, "kind" => "chunks").set(chunks as f64);
-}
-
-/// Partition counts by state.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct PartitionCounts {
-    pub(crate) whole: u32,
-    pub(crate) degraded: u32,
-    pub(crate) without_quorum: u32,
-    /// How many of the partitions in `without_quorum` serve only storage classes other than `STANDARD`.
-    pub(crate) of_classes_without_quorum: u32,
-    pub(crate) moving: u32,
 }
 
 /// Publishes the partition counts.

@@ -3,9 +3,10 @@
 //! The probe is a ping with a payload. Nodes of every release discard that payload, so no disk takes part, and slow or full
 //! disks cannot fail the probe.
 
-use crate::{Coordinator, is_standard};
+use crate::Coordinator;
 use bytes::Bytes;
 use futures_util::future::join_all;
+use ringfort_ring::capacity::is_standard;
 use ringfort_ring::id::{NodeId, PartitionId};
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::PingRequest;

@@ -3,7 +3,7 @@
 use super::{BucketRef, Coordinator, DiskShares, WriteError};
 use parking_lot::Mutex;
 use ringfort_ring::id::{DiskId, Epoch, NodeId, PartitionId, Shard};
-use ringfort_ring::layout::{DiskStanding, Layout};
+use ringfort_ring::layout::Layout;
 use ringfort_ring::placement;
 use ringfort_ring::quorum::{QuorumRule, Replica};
 use ringfort_ring::slots::Slots;
@@ -76,7 +76,7 @@ impl Place {
 }
 
 impl ClusterView {
-    fn new(layout: Arc<Layout>, zone: Option<&String>) -> Self {
+    pub(super) fn new(layout: Arc<Layout>, zone: Option<&String>) -> Self {
         let in_zone = layout.nodes.iter().filter(|node| Some(&node.zone) == zone);
         let neighbours = in_zone.map(|node| node.id).collect();
         let node_of_disk = layout
@@ -105,14 +105,6 @@ impl ClusterView {
     /// Whether a node is known to be in another zone.
     pub(super) fn is_far(&self, node: NodeId) -> bool {
         !self.neighbours.is_empty() && !self.neighbours.contains(&node)
-    }
-
-    /// Whether a replica is gone for good, according to its disk's entry in the layout. The node's state is ignored, because a
-    /// node that is marked out may return.
-    pub(super) fn is_given_up(&self, replica: Replica) -> bool {
-        self.layout.disk(replica.disk).is_none_or(|(_, disk)| {
-            disk.standing == DiskStanding::Out || replica.joined <= disk.given_up
-        })
     }
 
     pub(super) fn place(self: &Arc<Self>, partition: PartitionId) -> Option<Place> {

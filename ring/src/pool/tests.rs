@@ -224,9 +224,10 @@ fn what_can_fail_counts_what_members_hold() {
         let found = capacity::with_members(&layout, |_, member| {
             let state = states.get(usize::from(member.disk));
             state.copied().unwrap_or(Complete)
-        })[1];
+        })
+        .remove(1);
         assert_eq!(
-            (found.tolerance.nodes, found.unavailable),
+            (found.tolerance.nodes, found.unreadable.len()),
             (nodes, unavailable),
             "{states:?}"
         );

@@ -8,10 +8,11 @@ use futures_util::future::try_join;
 use ringfort_admin_api::message::{
     ClusterStatus, DiskState, GarbageState, GatewayState, NodeState, PartitionsStatus,
 };
-use ringfort_coordinator::{Coordinator, is_standard, replicas_on};
 use ringfort_doctor::assessment::assess_redundancy;
+use ringfort_coordinator::Coordinator;
 use ringfort_import::Imports;
-use ringfort_ring::id::{DiskId, NodeId, PartitionId};
+use ringfort_ring::capacity::{self, MemberState};
+use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{Layout, Member, Members};
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
@@ -302,24 +303,21 @@ fn partitions_by_disk(layout: &Layout) -> BTreeMap<DiskId, u64> {
 /// The counts, and whether every standard partition has a quorum. A disk that is not in the layout, or takes no writes, does not
 /// count: its partitions are one replica short.
 fn judge_partitions(layout: &Layout, serving: &BTreeSet<DiskId>) -> (PartitionsStatus, bool) {
-    let (mut status, mut is_ready) = (PartitionsStatus::default(), true);
-    let serves = replicas_on(layout, |disk| serving.contains(disk));
-    for partition in (0..layout.partition_count()).map(PartitionId) {
-        let Some(rule) = layout.rule(partition) else {
-            continue;
-        };
-        status.total += 1;
-        status.moving += u64::from(rule.is_joint());
-        if rule.members().into_iter().all(&serves) {
-            status.whole += 1;
-        } else if layout.is_available(partition, &serves) {
-            status.degraded += 1;
-        } else {
-            status.without_quorum += 1;
-            is_ready &= !is_standard(layout, partition);
-        }
-    }
-    (status, is_ready)
+    let counts = capacity::count(layout, |_, member| {
+        MemberState::up_if(serving.contains(&layout.disks[usize::from(member.disk)].id))
+    });
+    let status = PartitionsStatus {
+        total: (counts.whole + counts.degraded + counts.without_quorum).into(),
+        whole: counts.whole.into(),
+        degraded: counts.degraded.into(),
+        without_quorum: counts.without_quorum.into(),
+        without_room: 0,
+        moving: counts.moving.into(),
+    };
+    (
+        status,
+        counts.without_quorum == counts.of_classes_without_quorum,
+    )
 }
 
 /// How many partitions have a quorum only with disks that are full.

@@ -8,6 +8,7 @@
 //! A disk that is out counts towards quorums for as long as it serves. It is no copy to rely on, so its partitions stay short.
 
 use super::reports::Reports;
+use ringfort_ring::capacity::{self, Access, MemberState};
 use ringfort_ring::id::{DiskId, Epoch, Era, NodeId, PartitionId};
 use ringfort_ring::layout::{DiskStanding, Layout, Member, NodeStanding};
 use ringfort_ring::liveness::{Health, Liveness};
@@ -157,7 +158,7 @@ impl Census {
                 return found.clone();
             }
         }
-        let found = count_short(layout, reports, &present_disks);
+        let found = missing_copies(layout, reports, &present_disks);
         self.last = is_quiet.then(|| (present_disks, found.clone()));
         found
     }
@@ -378,7 +379,8 @@ fn holders(layout: &Layout) -> BTreeSet<NodeId> {
         .collect()
 }
 
-fn count_short(layout: &Layout, reports: &Reports, present_disks: &PresentDisks) -> Shortage {
+/// Finds the copies that partitions lack, and estimates how many bytes their rebuild takes.
+fn missing_copies(layout: &Layout, reports: &Reports, present_disks: &PresentDisks) -> Shortage {
     let (lost, synced) = (reports.lost(), reports.synced());
     let serves = |disk: u16| present_disks.serving.get(usize::from(disk)) == Some(&true);
     let is_in = |disk: u16| {
@@ -387,10 +389,10 @@ fn count_short(layout: &Layout, reports: &Reports, present_disks: &PresentDisks)
     };
     let disk_id = |disk: u16| layout.disks.get(usize::from(disk)).map(|disk| disk.id);
     // Whether a disk still has the identity with which it joined a partition.
-    let is_still = |disk: u16, partition: PartitionId, joined: Epoch| {
-        let entry = layout.disks.get(usize::from(disk));
+    let is_still = |member: &Member, partition: PartitionId| {
+        let entry = layout.disks.get(usize::from(member.disk));
         entry.is_some_and(|entry| {
-            joined > entry.given_up && !lost.contains(&(entry.id, partition, joined))
+            member.joined > entry.given_up && !lost.contains(&(entry.id, partition, member.joined))
         })
     };
     let mut found = Replication::default();
@@ -398,7 +400,7 @@ fn count_short(layout: &Layout, reports: &Reports, present_disks: &PresentDisks)
     let (mut coming_count, mut copying) = (0_u128, 0_u128);
     for (number, row) in (0_u32..).zip(&layout.rows) {
         let partition = PartitionId(number);
-        let is_member = |member: &Member| is_still(member.disk, partition, member.joined);
+        let is_member = |member: &Member| is_still(member, partition);
         let holds =
             |member: &Member| serves(member.disk) && is_in(member.disk) && is_member(member);
         let (settled, coming) = row.members.sets();
@@ -428,12 +430,10 @@ fn count_short(layout: &Layout, reports: &Reports, present_disks: &PresentDisks)
         }
         found.partitions_short += 1;
         found.replicas_short += u64::try_from(short).unwrap_or(u64::MAX);
-        let at = |disk: DiskId| layout.disk(disk).and_then(|(at, _)| u16::try_from(at).ok());
-        let has_quorum = layout.is_available(partition, |replica| {
-            let holds = |disk| serves(disk) && is_still(disk, partition, replica.joined);
-            at(replica.disk).is_some_and(holds)
-        });
-        found.without_quorum += u32::from(!has_quorum);
+        let state_of =
+            |member: &Member| MemberState::up_if(serves(member.disk) && is_member(member));
+        let access = capacity::access(layout, partition, state_of);
+        found.without_quorum += u32::from(!access.is_some_and(Access::is_writable));
         // Take the size from the disks that hold it; if none does, from those that should.
         let all: Vec<u16> = settled.iter().map(|member| member.disk).collect();
         let known = if copies.is_empty() { &all } else { &copies };

@@ -208,7 +208,7 @@ proptest! {
         }
         finish_moves(&mut layout);
         let (pool, found) = (&layout.pools[0], newest_pool(&layout));
-        if layout.has_room_for(pool) && found.unavailable == 0 {
+        if layout.has_room_for(pool) && found.unreadable.is_empty() {
             prop_assert!(found.tolerance.covers(layout.coding(pool).required), "{:?}", found);
             prop_assert_eq!(found.tolerance.disks, pool.code.m());
             let mut members = layout.rows[P as usize..].iter().flat_map(|row| row.holders());
