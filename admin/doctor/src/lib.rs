@@ -21,6 +21,7 @@ mod kms;
 mod kms_risks;
 mod latency;
 mod log;
+pub mod margin;
 pub mod moves;
 mod nodes;
 mod processes;

@@ -1,12 +1,11 @@
 //! Usable capacity and fault tolerance, as the admin API shows them. Fields are only ever added.
 
 use crate::figures::bytes;
-use ringfort_ring::capacity::{self, Capacity, MemberState};
+use ringfort_ring::capacity::{self, Capacity};
 use ringfort_ring::class::{ClassName, STANDARD};
-use ringfort_ring::id::PartitionId;
-use ringfort_ring::layout::{DiskEntry, Layout, Member};
+use ringfort_ring::layout::Layout;
 use ringfort_ring::pool::{ChunkHome, PoolState};
-use ringfort_ring::tolerance::control_zones;
+use ringfort_ring::tolerance::{Tolerance, control_zones};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use utoipa::ToSchema;
@@ -21,7 +20,7 @@ pub struct CapacityState {
     pub rows: FaultTolerance,
     /// Each way in which bodies are stored, beginning with that of new `STANDARD` objects.
     pub bodies: Vec<BodyStorage>,
-    /// What every object survives now: the least of all the above, and nothing while a body is lost. Only the status has it.
+    /// What can fail now without stopping any gateway's reads or writes; nothing while a body is lost. Only the status has it.
     #[serde(default)]
     pub can_fail: Option<FaultTolerance>,
 }
@@ -83,14 +82,23 @@ impl CapacityState {
         self.rows.zones = (self.rows.zones).min(control_zones(layout.control.len(), zones) as u64);
     }
 
-    /// Of a layout whose members are in these states, and whose disks have this much room.
-    pub fn measured(
-        layout: &Layout,
-        state_of: impl Fn(PartitionId, &Member) -> MemberState,
-        room_of: impl Fn(&DiskEntry) -> Option<u64>,
-    ) -> Self {
-        let sections = capacity::with_members(layout, state_of);
-        Self::of_sections(layout, &sections, &capacity::free_bytes(layout, room_of))
+    /// Of a running cluster. `free_bytes` has the room in each of the `sections`.
+    #[must_use]
+    pub fn measured(layout: &Layout, sections: &[Capacity], free_bytes: &[u64]) -> Self {
+        let is_written = |section: &&Capacity| match section.home {
+            ChunkHome::Standard => true,
+            ChunkHome::Class(name) => layout.home_for(Some(name)) == section.home,
+            ChunkHome::Pool(id) => layout
+                .pool(id)
+                .is_some_and(|it| it.state == PoolState::Current),
+        };
+        let written = sections.iter().filter(is_written);
+        Self {
+            can_fail: written
+                .map(FaultTolerance::of_writes)
+                .reduce(FaultTolerance::least),
+            ..Self::of_sections(layout, sections, free_bytes)
+        }
     }
 
     fn of_sections(layout: &Layout, sections: &[Capacity], free_bytes: &[u64]) -> Self {
@@ -103,9 +111,10 @@ impl CapacityState {
         let mut bodies: Vec<_> = sections.iter().enumerate().filter_map(storage).collect();
         bodies.sort_by_key(|it| (it.class != STANDARD, it.class.clone(), !it.is_current));
         Self {
+            // Reading a row may take a repair, which a full disk refuses in the end.
             rows: sections
                 .first()
-                .map(FaultTolerance::from)
+                .map(FaultTolerance::of_writes)
                 .unwrap_or_default(),
             bodies,
             can_fail: None,
@@ -116,16 +125,35 @@ impl CapacityState {
     #[must_use]
     pub fn weakest(&self) -> FaultTolerance {
         let bodies = self.bodies.iter().map(|storage| storage.can_fail);
-        bodies.fold(self.can_fail.unwrap_or(self.rows), |one, other| {
-            FaultTolerance {
-                disks: one.disks.min(other.disks),
-                nodes: one.nodes.min(other.nodes),
-                zones: one.zones.min(other.zones),
-                partitions_unavailable: one
-                    .partitions_unavailable
-                    .max(other.partitions_unavailable),
-            }
-        })
+        bodies
+            .chain(self.can_fail)
+            .fold(self.rows, FaultTolerance::least)
+    }
+}
+
+impl FaultTolerance {
+    fn new(section: &Capacity, tolerance: Tolerance) -> Self {
+        Self {
+            disks: tolerance.disks as u64,
+            nodes: tolerance.nodes as u64,
+            zones: tolerance.zones as u64,
+            partitions_unavailable: section.unreadable.len() as u64,
+        }
+    }
+
+    fn of_writes(section: &Capacity) -> Self {
+        Self::new(section, section.write_tolerance)
+    }
+
+    fn least(self, other: Self) -> Self {
+        Self {
+            disks: self.disks.min(other.disks),
+            nodes: self.nodes.min(other.nodes),
+            zones: self.zones.min(other.zones),
+            partitions_unavailable: self
+                .partitions_unavailable
+                .max(other.partitions_unavailable),
+        }
     }
 }
 
@@ -184,12 +212,7 @@ impl BodyStorage {
 
 impl From<&Capacity> for FaultTolerance {
     fn from(section: &Capacity) -> Self {
-        Self {
-            disks: section.tolerance.disks as u64,
-            nodes: section.tolerance.nodes as u64,
-            zones: section.tolerance.zones as u64,
-            partitions_unavailable: section.unreadable.len() as u64,
-        }
+        Self::new(section, section.tolerance)
     }
 }
 

@@ -6,12 +6,12 @@ use super::nodes;
 use crate::{AdminState, scrub};
 use futures_util::future::try_join;
 use ringfort_admin_api::message::{
-    ClusterStatus, DiskState, GarbageState, GatewayState, NodeState, PartitionsStatus,
+    ClusterStatus, DiskState, GarbageState, GatewayState, NodeState,
 };
-use ringfort_doctor::assessment::assess_redundancy;
 use ringfort_coordinator::Coordinator;
+use ringfort_doctor::assessment::assess_redundancy;
+use ringfort_doctor::margin::count_partitions;
 use ringfort_import::Imports;
-use ringfort_ring::capacity::{self, MemberState};
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{Layout, Member, Members};
 use ringfort_wire::error::CallError;
@@ -99,7 +99,6 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
             status.revoked = layout.revoked.iter().map(NodeId::to_string).collect();
             nodes::hints_waiting(coordinator, &mut status.replication);
             gathered.add_to(&mut status, &layout);
-            status.partitions.without_room = without_room(&layout, &status.nodes);
             status
         }
         None => empty(),
@@ -160,7 +159,6 @@ fn empty() -> ClusterStatus {
 fn of_layout(layout: &Layout, replies: Replies) -> ClusterStatus {
     let mut replies: BTreeMap<NodeId, _> = replies.into_iter().collect();
     let held = partitions_by_disk(layout);
-    let mut serving = BTreeSet::new();
     let mut nodes = Vec::new();
     for (index, node) in layout.nodes.iter().enumerate() {
         let own = layout
@@ -177,44 +175,22 @@ fn of_layout(layout: &Layout, replies: Replies) -> ClusterStatus {
             ..NodeState::default()
         };
         match replies.remove(&node.id) {
-            Some(Ok(reply)) => {
-                for disk in &reply.disks {
-                    if own.contains(&disk.id) && disk.writes_closed.is_none() {
-                        serving.insert(disk.id);
-                    }
-                }
-                answered(&mut state, reply, &own, &held);
-            }
+            Some(Ok(reply)) => answered(&mut state, reply, &own, &held),
             Some(Err(error)) => silent(&mut state, error.to_string(), &own, &held),
             None => silent(&mut state, "not asked".to_owned(), &own, &held),
         }
         nodes.push(state);
     }
-    let (partitions, is_ready) = judge_partitions(layout, &serving);
-    ClusterStatus {
-        is_ready,
-        reason: reason(&partitions, is_ready),
+    let mut status = ClusterStatus {
         cluster_id: Some(layout.cluster.to_string()),
         era: layout.era.0,
         layout_version: layout.version,
         replicas: layout.replicas,
-        partitions,
         nodes,
         ..empty()
-    }
-}
-
-fn reason(partitions: &PartitionsStatus, is_ready: bool) -> String {
-    match partitions.without_quorum {
-        0 => "every partition has a quorum".to_owned(),
-        lacking if is_ready => {
-            format!("only {lacking} partitions of storage classes lack a quorum")
-        }
-        lacking => format!(
-            "{lacking} of {} partitions lack a quorum; `ringfort doctor` says what to do",
-            partitions.total
-        ),
-    }
+    };
+    count_partitions(&mut status, layout);
+    status
 }
 
 fn answered(
@@ -298,47 +274,6 @@ fn partitions_by_disk(layout: &Layout) -> BTreeMap<DiskId, u64> {
         }
     }
     held
-}
-
-/// The counts, and whether every standard partition has a quorum. A disk that is not in the layout, or takes no writes, does not
-/// count: its partitions are one replica short.
-fn judge_partitions(layout: &Layout, serving: &BTreeSet<DiskId>) -> (PartitionsStatus, bool) {
-    let counts = capacity::count(layout, |_, member| {
-        MemberState::up_if(serving.contains(&layout.disks[usize::from(member.disk)].id))
-    });
-    let status = PartitionsStatus {
-        total: (counts.whole + counts.degraded + counts.without_quorum).into(),
-        whole: counts.whole.into(),
-        degraded: counts.degraded.into(),
-        without_quorum: counts.without_quorum.into(),
-        without_room: 0,
-        moving: counts.moving.into(),
-    };
-    (
-        status,
-        counts.without_quorum == counts.of_classes_without_quorum,
-    )
-}
-
-/// How many partitions have a quorum only with disks that are full.
-fn without_room(layout: &Layout, nodes: &[NodeState]) -> u64 {
-    let disks = || {
-        let reachable = nodes.iter().filter(|node| node.is_reachable);
-        let disks = reachable.flat_map(|node| &node.disks);
-        disks.filter(|disk| disk.writes_closed.is_none())
-    };
-    let is_full = |disk: &DiskState| disk.health.as_ref().is_some_and(|it| it.is_full);
-    if !disks().any(is_full) {
-        return 0;
-    }
-    let without_quorum = |counts_full: bool| {
-        let counted = disks().filter(|disk| counts_full || !is_full(disk));
-        let counted: BTreeSet<_> = counted.map(|disk| &disk.id).collect();
-        let ids = layout.disks.iter().map(|disk| disk.id);
-        let serving = ids.filter(|id| counted.contains(&id.to_string())).collect();
-        judge_partitions(layout, &serving).0.without_quorum
-    };
-    without_quorum(false).saturating_sub(without_quorum(true))
 }
 
 #[cfg(test)]
@@ -433,10 +368,14 @@ mod tests {
     #[test]
     fn a_partition_lacks_room_once_most_of_its_disks_are_full() {
         let replies = (0..4).map(|number| reply(number, None)).collect();
-        let mut nodes = of_layout(&layout(), replies).nodes;
+        let mut status = of_layout(&layout(), replies);
         for (at, wanted) in [(0, 0), (1, 2), (2, 4)] {
-            nodes[at].disks[0].health.get_or_insert_default().is_full = true;
-            assert_eq!(without_room(&layout(), &nodes), wanted);
+            status.nodes[at].disks[0]
+                .health
+                .get_or_insert_default()
+                .is_full = true;
+            assess_redundancy(&mut status, &layout());
+            assert_eq!(status.partitions.without_room, wanted);
         }
     }
 
