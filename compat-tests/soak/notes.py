@@ -8,7 +8,7 @@ from .journal import EACH, Disturbance
 
 # The chores and the clients cause these, or a busy machine does. They blame nothing.
 OF_CHORES = ("clone-running", "import-waiting", "tier-backup-outdated")
-OF_LOAD = ("replicas-differ", "chunks-missing", "tiers-unchecked", "replication-unchecked")
+OF_LOAD = ("replicas-differ", "chunks-missing", "tiers-unchecked", "replication-unchecked", "processors-busy")
 # Latencies are summed for a minute, and a report may be 16 s old.
 LINGERS_SECONDS = 80
 CRASHES_COUNT_SECONDS = 3600

@@ -1,14 +1,22 @@
-//! Findings about disks and links that are much slower than the others. Nodes time calls too, which tells the two apart.
+//! Findings about disks, links and processors that make some calls much slower than others. Nodes time calls too, which tells a slow
+//! disk from the rest.
 
 use super::{disks, note};
-use ringfort_admin_api::finding::FindingCode::{self, DiskLagging, LinkLagging};
+use ringfort_admin_api::finding::FindingCode::{self, DiskLagging, LinkLagging, ProcessorsBusy};
 use ringfort_admin_api::health::Finding;
-use ringfort_admin_api::message::ClusterStatus;
+use ringfort_admin_api::message::{ClusterStatus, NodeState};
 use ringfort_wire::message::DiskLatency;
 use std::collections::{BTreeMap, BTreeSet};
 
 fn mean_ms(it: &DiskLatency) -> u64 {
     it.total_us / it.calls.max(1) / 1_000
+}
+
+/// Returns the name of a process that is short of CPU time, and that is `caller` or runs `node`.
+fn busy_end<'a>(status: &'a ClusterStatus, caller: &str, node: &NodeState) -> Option<&'a str> {
+    let mut busy = super::processes::running(status).filter(|it| it.report.is_short_of_cpu());
+    busy.find(|it| it.name == caller || it.report.nodes.iter().any(|id| id.to_string() == node.id))
+        .map(|it| it.name.as_str())
 }
 
 pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
@@ -24,6 +32,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         findings.push(note(code, about, what, code.definition().remedy));
     };
     let (mut named, mut links) = (BTreeSet::new(), BTreeMap::<_, (bool, Vec<_>)>::new());
+    let mut busy = BTreeMap::new();
     for ((_, kind), mut equals) in series {
         equals.sort_by_key(|it| mean_ms(it.1));
         let usual = mean_ms(equals[(equals.len() - 1) / 3].1).max(1);
@@ -43,11 +52,22 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 let what = format!("{} is slow: {figures}.", disks::name(node, disk));
                 add(DiskLagging, &id, what);
             } else if !named.contains(&it.disk) && mean >= 3 * own && *caller != node.name {
+                if let Some(name) = busy_end(status, caller, node) {
+                    busy.insert(name, format!("From {caller} to {}, {figures}.", node.name));
+                    continue;
+                }
                 let (is_disk_timed, seen) = links.entry(&node.name).or_default();
                 *is_disk_timed |= at_node.contains_key(&(it.disk, kind));
                 seen.push(format!("From {caller}, {figures}."));
             }
         }
+    }
+    for (name, seen) in busy {
+        add(
+            ProcessorsBusy,
+            name,
+            format!("The processors of {name} are busy. {seen}"),
+        );
     }
     for (name, (is_disk_timed, seen)) in links {
         let seen = seen[..seen.len().min(3)].join(" ");

@@ -24,6 +24,7 @@ mod log;
 pub mod margin;
 pub mod moves;
 mod nodes;
+mod overload;
 mod processes;
 mod redundancy;
 mod replication;

@@ -1,7 +1,7 @@
 //! Whether clients are served, judged by how requests end.
 
 use super::processes::{SILENT_AFTER_S, running};
-use super::{conclude, problem};
+use super::{conclude, overload, problem};
 use ringfort_admin_api::claim::{Claim, ClaimKind::Serving};
 use ringfort_admin_api::figures::{moment, span};
 use ringfort_admin_api::finding::FindingCode::{
@@ -38,9 +38,10 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             let remedy = "Read its log, and check its network. If that shows nothing, restart it.";
             findings.push(problem(ProbeFailing, name, what, remedy).passing());
         }
+        findings.extend(overload::finding(name, s3));
         let kinds = [("Reads", &s3.reads), ("Writes", &s3.writes)];
         let said = kinds.into_iter().filter_map(|(kind, failures)| {
-            let it = failures.as_ref()?;
+            let it = failures.as_ref().filter(|it| !overload::is_overload(it))?;
             let (failed, age) = (it.failed, span(it.since_s));
             let all = failed.saturating_add(it.succeeded);
             let cause = it.cause.trim_end_matches('.');

@@ -116,6 +116,8 @@ findings! {
     /// Clients' requests keep failing with 500 or 503.
     RequestsFailing = "requests-failing", Serving, [SameSubject(&[ProbeFailing]), Any(QUORUM), Any(FAIL_REQUESTS), Any(&[ClocksAstray])],
         "Remove the cause that it quotes. The log of that process names the requests.";
+    /// A gateway keeps refusing requests with 503, because it has too many in progress. It is a note below one request in a hundred.
+    Overloaded = "overloaded", Serving, [Any(QUORUM)], "Give the caller that it names a rate limit on bytes, or add a gateway.";
     /// A TLS certificate has expired, or is not valid yet.
     CertificateInvalid = "certificate-invalid", Serving, [SameSubject(&[ClockWrong])], "Renew it. The process reloads its files.";
     /// A clock is so far off that signatures are refused.
@@ -386,6 +388,8 @@ findings! {
     DiskLagging = "disk-lagging", Cluster, [SameSubject(&[DiskSlow])], "Check the device, and what else uses it. `ringfort trace` shows who waits.";
     /// Calls to a node take five times as long as others, and it reports no slow disk.
     LinkLagging = "link-lagging", Cluster, [], "Check the link at both ends. `ringfort trace --by caller` shows who uses the bandwidth.";
+    /// Calls take five times as long as others, and a process at one of their ends is short of CPU time.
+    ProcessorsBusy = "processors-busy", Cluster, [], "Check with `top` what uses that machine's processors. Reduce the load, or add cores or gateways.";
     /// Objects are encrypted with keys that exist only on the nodes.
     KmsKeyNotExported = "kms-key-not-exported", Cluster, [], "Run `ringfort kms export`, and keep the file elsewhere.";
     /// The disks are pinned for a backup, and free no space.

@@ -17,7 +17,7 @@ use ringfort_admin_api::site::{SITE_REMOTE, SiteDifferenceKind, SiteRole};
 use ringfort_jobs::ItemName;
 use ringfort_jobs::report::STALLED_UNIT;
 use ringfort_ring::id::DiskId;
-use ringfort_wire::cause::FailureCause::AnotherCluster;
+use ringfort_wire::cause::FailureCause::{AnotherCluster, Overload};
 use ringfort_wire::message::DiskLatency;
 use ringfort_wire::message::{PinState, PinStatus};
 
@@ -63,6 +63,7 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
         WritesRefused => it.partitions.without_room = 1,
         S3NotServed => stop_s3(it),
         ProbeFailing => port(it).probes = failures(error),
+        Overloaded => port(it).reads = failures(&Overload.to_string()),
         RequestsFailing => port(it).writes = failures(error),
         CertificateInvalid => process(it).report.certificate = Some((false, 1)),
         CertificateExpiring => process(it).report.certificate = Some((true, 1)),
@@ -258,6 +259,12 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
         AuditTargetFailing => job(it, AUDIT_JOB, "siem", STALLED_UNIT, error),
         DiskLagging => lag(it, true),
         LinkLagging => lag(it, false),
+        ProcessorsBusy => {
+            lag(it, false);
+            let caller = it.processes.last_mut().unwrap();
+            caller.name = "busy".into();
+            caller.report.mark_short_of_cpu();
+        }
         LogFailing => job(it, LOG_JOB, "", STALLED_UNIT, error),
         LogLinesDropped => job(it, LOG_JOB, "", "lines", error),
         KmsKeyNotExported => master_key(it).is_exported = false,
@@ -343,6 +350,20 @@ fn only_a_nodes_own_figures_clear_its_disk() {
         total_us: 9_000,
     });
     assert!(clears(&status));
+}
+
+#[test]
+fn load_is_not_reported_as_a_fault() {
+    for (load, fault) in [(ProcessorsBusy, LinkLagging), (Overloaded, RequestsFailing)] {
+        let findings = diagnose(&with(&[load], ""));
+        assert!(findings.iter().any(|it| it.code == load));
+        assert!(findings.iter().all(|it| it.code != fault));
+    }
+
+    let mut status = with(&[Overloaded], "");
+    assert!(find(&report(&status), Overloaded).unwrap().is_problem);
+    port(&mut status).reads.as_mut().unwrap().succeeded = 1_000;
+    assert!(!find(&report(&status), Overloaded).unwrap().is_problem);
 }
 
 #[test]
