@@ -361,9 +361,9 @@ fn load_is_not_reported_as_a_fault() {
     }
 
     let mut status = with(&[Overloaded], "");
-    assert!(find(&report(&status), Overloaded).unwrap().is_problem);
+    assert!(find(&report(&status), Overloaded).is_problem);
     port(&mut status).reads.as_mut().unwrap().succeeded = 1_000;
-    assert!(!find(&report(&status), Overloaded).unwrap().is_problem);
+    assert!(!find(&report(&status), Overloaded).is_problem);
 }
 
 #[test]

@@ -2,14 +2,16 @@
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
+use futures_util::future::join_all;
+use http::Method;
 use ringfort_admin_api::claim::ClaimKind;
 use ringfort_admin_api::health::Diagnosis;
-use ringfort_tests::clients::client::create_bucket;
+use ringfort_tests::clients::client::{Client, Request, create_bucket};
 use ringfort_tests::clients::witness::{SHOWS_WITHIN, flood};
 use ringfort_tests::whole::calm::on_cluster;
 use ringfort_tests::whole::health::{Checker, Unserved};
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 const BUCKET: &str = "served";
 
@@ -82,5 +84,45 @@ fn a_conductor_that_cannot_call_out_is_not_believed() {
             !format!("{report:?}").contains("unsafe-recover"),
             "{found:?}"
         );
+    });
+}
+
+#[test]
+fn lasting_overload_names_the_limit_and_the_key_that_fills_it() {
+    on_cluster(1, async |cluster| {
+        {
+            let mut gateway = cluster.gateways.0[1].lock();
+            gateway.crash();
+            gateway.config.requests_max = 4;
+            gateway.start();
+        }
+        let (clients, checker) = (cluster.clients(1), Checker::new(&cluster));
+        create_bucket(&clients, BUCKET).await.unwrap();
+        checker.await_green(SHOWS_WITHIN).await.unwrap();
+
+        cluster
+            .world
+            .network
+            .delay("Accept", Duration::from_millis(300));
+        let write = async |writer: u32| {
+            let mut client = Client::new(&clients, SHOWS_WITHIN);
+            let path = format!("/{BUCKET}/{writer}");
+            let began = Instant::now();
+            while began.elapsed() < Duration::from_secs(25) {
+                client.ask(1, Request::new(Method::PUT, &path)).await;
+                sleep(Duration::from_millis(100)).await;
+            }
+        };
+        join_all((0..8).map(write)).await;
+
+        let report = checker.report().await.unwrap();
+        assert_eq!(causes(&report), ["overloaded"], "{:#?}", report.findings);
+        let what = &report.findings[0].what;
+        assert!(
+            what.contains("(4). The busiest caller is the key "),
+            "{what}"
+        );
+        assert!(cluster.gateways.running(1).unwrap().takes_traffic().0);
+        checker.await_green(Duration::from_secs(90)).await.unwrap();
     });
 }
