@@ -390,16 +390,8 @@ fn set_weight(layout: &mut Layout, disk: DiskId, bytes: u64) -> Result<(), Layou
 fn put_out(layout: &mut Layout, disk: DiskId) -> Result<(), LayoutError> {
     let is_in = disk_mut(layout, disk)?.standing == DiskStanding::In;
     if is_in && !layout.can_lose(disk) {
-        let if_lost = match readmit::command_to_spare(layout, disk) {
-            Some(command) => format!(
-                "first bring back what is out with `{command}`, which loses nothing. Only if that is impossible, \
-                 `ringfort unsafe-recover --give-up {disk} --dry-run` shows what would be lost"
-            ),
-            None => format!("run `ringfort unsafe-recover --give-up {disk}`"),
-        };
         return Err(format!(
-            "too few others hold the partitions of disk {disk}: without it, they could never be moved or repaired again. \
-             Empty it instead (--drain), or wait until other lost replicas are rebuilt. If it is lost for good, {if_lost}"
+            "too few others hold the partitions of disk {disk}: without it, they could never be moved or repaired again"
         )
         .into());
     }

@@ -196,10 +196,7 @@ fn a_disk_that_others_cannot_do_without_is_not_put_out() {
     let out = |number| LayoutChange::DiskOut { disk: disk(number) };
     let one = apply(&layout, &out(10)).unwrap();
     let sentence = refusal(&one, &out(20));
-    assert!(
-        sentence.contains("--drain") && sentence.contains("unsafe-recover"),
-        "{sentence}"
-    );
+    assert!(sentence.contains("too few others hold"), "{sentence}");
     assert!(refusal(&one, &out(10)).contains(UNCHANGED));
     // Marking both disks out in one change is refused too.
     let both = LayoutChange::Apply(vec![
@@ -369,17 +366,14 @@ fn a_disk_that_a_recovery_gave_up_cannot_return() {
     };
     let recovered = recover(&with_a_disk_out(), Era(1), &loss, None).unwrap();
     assert!(refusal(&recovered.layout, &BACK).contains("may hold the last copy"));
-    let second = LayoutChange::DiskOut { disk: disk(20) };
-    assert!(!refusal(&recovered.layout, &second).contains("--use"));
 }
 
 #[test]
-fn a_refusal_to_take_a_disk_out_names_the_return_that_allows_it() {
+fn the_return_of_one_disk_lets_another_go_out() {
     let mut out = with_a_disk_out();
     out.disks[3].standing = DiskStanding::Out;
     let second = LayoutChange::DiskOut { disk: disk(20) };
-    let command = format!("`ringfort layout apply --use {}`", disk(10));
-    assert!(refusal(&out, &second).contains(&command));
+    assert!(refusal(&out, &second).contains("too few others hold"));
     apply(&apply(&out, &BACK).unwrap(), &second).unwrap();
 }
 

@@ -9,7 +9,7 @@ use crate::id::DiskId;
 use crate::layout::{DiskEntry, DiskStanding, Layout, LayoutError};
 use crate::level::{self, Level};
 use alloc::format;
-use alloc::string::{String, ToString as _};
+use alloc::string::ToString as _;
 use alloc::vec::Vec;
 
 /// How a refusal begins if the change only has to wait for a disk's check. Never change this text: other releases recognise the
@@ -70,27 +70,4 @@ pub fn why_unusable(disk: &DiskEntry) -> LayoutError {
         ),
     };
     why.into()
-}
-
-/// Returns a command that brings back enough disks for the cluster to do without `lost`, if there are such disks.
-pub(crate) fn command_to_spare(layout: &Layout, lost: DiskId) -> Option<String> {
-    let mut trial = layout.clone();
-    for disk in trial.disks.iter_mut().filter(|disk| !disk.is_given_up()) {
-        disk.standing = DiskStanding::In;
-    }
-    if !trial.can_lose(lost) {
-        return None;
-    }
-
-    // Leave out the disks that make no difference, such as those that were replaced long ago.
-    let mut flags = String::new();
-    for id in returning(layout, &trial) {
-        let (at, _) = layout.disk(id)?;
-        trial.disks[at].standing = DiskStanding::Out;
-        if !trial.can_lose(lost) {
-            trial.disks[at].standing = DiskStanding::In;
-            flags += &format!(" --use {id}");
-        }
-    }
-    Some(format!("ringfort layout apply{flags}"))
 }

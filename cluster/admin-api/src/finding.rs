@@ -98,7 +98,7 @@ findings! {
     NotFormed = "not-formed", Serving, [], "Start the missing nodes with their join tokens.";
     /// Some partitions have too few working replicas, so requests for their keys get 503.
     PartitionsWithoutQuorum = "partitions-without-quorum", Serving, [Named(&[ClassLost, DiskClosed])],
-        "Start the nodes that are down. If they are lost for good, run `ringfort unsafe-recover --dry-run`.";
+        "Start the nodes that are down. If they are lost for good, follow the finding's steps.";
     /// `cluster restore` has prepared copies, which do not serve yet.
     RestorePending = "restore-pending", Serving, [], "Start all nodes, and run `ringfort unsafe-recover --restored`.";
     /// The restored copies are being merged.
@@ -200,7 +200,7 @@ findings! {
     /// A disk has only its reserve left.
     DiskFull = "disk-full", Redundant, [], "Free space, or add a disk or a node.";
     /// A disk that is out held the only replicas of some objects.
-    ClassLost = "class-lost", Redundant, [], "Accept their loss with `ringfort unsafe-recover`.";
+    ClassLost = "class-lost", Redundant, [], "Bring the disk back. Otherwise, accept their loss with `ringfort unsafe-recover`.";
     /// Fewer disks have a weight than there are replicas.
     TooFewDisksUsed = "too-few-disks-used", Redundant, [], "Run `ringfort layout apply --use`.";
     /// An erasure code needs more disks, nodes or zones than are left.
@@ -372,6 +372,8 @@ findings! {
     GarbageWaits = "garbage-waits", Cluster, [Outage], "Bring it back, or remove it from the layout.";
     /// Some disks have no weight, and get no data.
     DisksUnused = "disks-unused", Cluster, [], "Run `ringfort layout apply` with `--use` or `--remove`.";
+    /// A disk is much larger than its weight, as after it has replaced a smaller one.
+    DiskUnderweight = "disk-underweight", Cluster, [], "Run `ringfort layout apply --use`, unless you chose that weight.";
     /// Less than a tenth of a disk is free, or less than twice its reserve.
     DiskNearlyFull = "disk-nearly-full", Cluster, [], "Free space, or add a disk or a node.";
     /// A disk may have spun down, so nothing checks that it works.

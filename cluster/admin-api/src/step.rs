@@ -48,7 +48,7 @@ pub enum StepAction {
         /// The disk. An error at the start gives its folder. `None`: the network.
         disk: Option<String>,
     },
-    /// Add empty disks, or new nodes with an empty disk each.
+    /// Add empty disks, or new nodes. A node that replaces another gets as many disks as that one had.
     AddHardware {
         /// How many.
         count: u64,
@@ -56,7 +56,7 @@ pub enum StepAction {
         node: Option<String>,
         /// The zone of the new nodes; `None`: each has a zone of its own.
         zone: Option<String>,
-        /// The disk whose place a new disk takes. An error at the start gives its folder. `None`: keep all disks.
+        /// The disk or node whose place the new one takes. An error at the start gives a folder. `None`: keep all.
         replaces: Option<String>,
     },
     /// Change the layout.

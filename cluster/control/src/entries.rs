@@ -215,17 +215,9 @@ pub fn announce(layout: &Layout, node: NodeId, found: &FoundDisks) -> AnnouncedD
     for (at, (id, size_bytes)) in gone.into_iter().zip(&fresh) {
         let missing = next.disks[at].id;
         if next.disks[at].standing == DiskStanding::In && !next.can_lose(missing) {
-            let if_lost = match next.replicas {
-                1 => format!(
-                    "so is its data: run `ringfort unsafe-recover --give-up {missing}`, then `ringfort layout apply --use {id}`"
-                ),
-                _ => format!(
-                    "bring back the others first, then run `ringfort layout apply --out {missing}`"
-                ),
-            };
             announced.notes.push(format!(
                 "disk {missing} is missing, and too few others hold its partitions to give it up: is its file system mounted? \
-                 If it is lost, {if_lost}"
+                 `ringfort doctor` says what to do"
             ));
             continue;
         }
@@ -461,20 +453,9 @@ mod tests {
             "{:?}",
             seen.notes
         );
-        // No other disk can bring the data back.
-        let advice = format!(
-            "--give-up {}`, then `ringfort layout apply --use {}`",
-            disk(1),
-            disk(2)
-        );
-        assert!(seen.notes[0].contains(&advice), "{:?}", seen.notes);
         let next = seen.next.unwrap();
         assert_eq!(next.disks[0].standing, DiskStanding::In);
         assert_eq!(next.disks[1].capacity_bytes, 0);
-        let mut replicated = base();
-        replicated.replicas = 3;
-        let seen = announce(&replicated, NodeId::from_u128(1), &found(&[(2, 300)], 0));
-        assert!(seen.notes[0].contains("apply --out"), "{:?}", seen.notes);
     }
 
     #[test]

@@ -39,11 +39,7 @@ pub fn remove_node(layout: &Layout, node: NodeId) -> Result<Layout, LayoutError>
     };
     let held = held_by(layout, is_of_node);
     if held > 0 {
-        return Err(format!(
-            "{name} still holds {held} partitions: empty it first with --drain. If it is lost, give it up with --out, and \
-             remove it when its replicas are rebuilt elsewhere"
-        )
-        .into());
+        return Err(format!("{name} still holds {held} partitions").into());
     }
 
     let mut next = without(layout, |at| at == index, is_of_node);
@@ -61,11 +57,7 @@ pub fn remove_disk(layout: &Layout, disk: DiskId) -> Result<Layout, LayoutError>
     };
     let held = held_by(layout, |at| at == index);
     if held > 0 {
-        return Err(format!(
-            "disk {disk} still holds {held} partitions: empty it first with --drain. If it is lost, give it up with --out, \
-             and remove it when its replicas are rebuilt elsewhere"
-        )
-        .into());
+        return Err(format!("disk {disk} still holds {held} partitions").into());
     }
     Ok(without(layout, |_| false, |at| at == index))
 }

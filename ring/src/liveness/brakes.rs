@@ -33,7 +33,7 @@ impl fmt::Display for Brake {
             Self::OnlyCopy => "it holds the only copies of its partitions, so bring it back",
             Self::OtherZone => "nodes of another zone are out and not replaced yet",
             Self::TooManyOut => {
-                "too few nodes would stay in; bring nodes back, or give this one up by hand"
+                "too few nodes would stay in"
             }
             Self::TooFewPlaces => {
                 "too few nodes or zones are left to keep copies apart; add a node, or bring this one back"

@@ -145,8 +145,7 @@ fn give_up(layout: &Layout, disk: DiskId) -> Result<One, String> {
     match layout.single_copies_on(disk) {
         None => Ok(Change::DiskOut { disk }),
         Some(class) => Err(format!(
-            "disk {disk} holds the only replicas of objects of the class {class}. Empty it instead (--drain). If it is lost \
-             for good, run `ringfort unsafe-recover --give-up {disk}`"
+            "disk {disk} holds the only replicas of objects of the class {class}"
         )),
     }
 }

@@ -108,6 +108,12 @@ pub struct ClusterStatus {
     /// Why they could not be read.
     #[serde(default)]
     pub clones_error: Option<String>,
+    /// What brings the nodes and disks back to health, in order. Empty if they need nothing, and from older releases.
+    #[serde(default)]
+    pub steps: Vec<crate::step::Step>,
+    /// The layout that this status describes.
+    #[serde(skip)]
+    pub layout: Option<std::sync::Arc<ringfort_ring::layout::Layout>>,
     /// What this process knows about the encryption keys. Gathered only for the health report.
     #[serde(skip)]
     pub keys: Option<crate::kms::KeyEvidence>,
