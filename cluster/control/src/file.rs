@@ -131,7 +131,8 @@ pub(crate) fn write_twice(
 }
 
 /// The same path with a suffix appended.
-pub(crate) fn beside(path: &Path, ending: &str) -> PathBuf {
+#[must_use]
+pub fn beside(path: &Path, ending: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".");
     name.push(ending);

@@ -7,8 +7,8 @@
 //! from it as rot would. `admin-token` and `root-key.json` have no copy, because deleting them must remove their secrets.
 
 use super::{CHECKSUM_LEN, checksum_line, has_wrong_checksum};
-use ringfort_control::file::{self, FileError, Secrecy};
-use std::path::{Path, PathBuf};
+use ringfort_control::file::{self, FileError, Secrecy, beside};
+use std::path::Path;
 
 const FILES: &[(&str, Secrecy)] = &[
     ("identity.json", Secrecy::Plain),
@@ -29,12 +29,12 @@ type Contents = Result<Option<Vec<u8>>, FileError>;
 /// Reads a file, or its copy if the file is damaged. Writes nothing.
 pub(crate) fn read(path: &Path) -> Contents {
     let found = file::read(path);
-    match read_copy(path) {
-        Some(copy) if is_rotten(&found, &copy) && !may_be_edited(path, &found, &copy) => {
-            Ok(Some(copy))
-        }
-        _ => found,
-    }
+    stand_in(path, &found).map_or(found, |copy| Ok(Some(copy)))
+}
+
+/// Returns the contents of the file's copy, if what was `found` in the file is damaged.
+fn stand_in(path: &Path, found: &Contents) -> Option<Vec<u8>> {
+    read_copy(path).filter(|copy| is_rotten(found, copy) && !may_be_edited(path, found, copy))
 }
 
 /// Repairs the files of a locked folder from their copies, and brings the copies up to date. A failure is only logged, because a
@@ -48,17 +48,18 @@ pub(crate) fn mend(folder: &Path) {
 }
 
 fn mend_file(path: &Path, secrecy: Secrecy) -> Result<(), FileError> {
-    let copy = beside(path, ".new");
-    let Some(bytes) = read(path)? else {
-        return file::remove(&copy).map(drop);
-    };
-    if !file::read(path).is_ok_and(|found| found.as_ref() == Some(&bytes)) {
+    let found = file::read(path);
+    if let Some(bytes) = stand_in(path, &found) {
         tracing::error!(path = %path.display(), "a file is damaged; its intact second copy replaces it");
         // Writing the file directly would first remove its only intact copy.
-        let mended = beside(path, ".next");
+        let mended = beside(path, "next");
         file::write_durably(&mended, &bytes, secrecy)?;
         return file::rename(&mended, path);
     }
+    let copy = beside(path, "new");
+    let Some(bytes) = found? else {
+        return file::remove(&copy).map(drop);
+    };
     if has_wrong_checksum(&bytes) || read_copy(path).as_ref() == Some(&bytes) {
         return Ok(());
     }
@@ -66,15 +67,9 @@ fn mend_file(path: &Path, secrecy: Secrecy) -> Result<(), FileError> {
     file::write_durably(&copy, &[bytes, line].concat(), secrecy)
 }
 
-fn beside(path: &Path, ending: &str) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(ending);
-    name.into()
-}
-
 /// Returns what the file's copy holds, if that is intact.
 fn read_copy(path: &Path) -> Option<Vec<u8>> {
-    let mut bytes = file::read(&beside(path, ".new")).ok()??;
+    let mut bytes = file::read(&beside(path, "new")).ok()??;
     let line = bytes.split_off(bytes.len().checked_sub(CHECKSUM_LEN + 1)?);
     (line == checksum_line(&bytes)).then_some(bytes)
 }
@@ -150,7 +145,7 @@ mod tests {
         for (errno, expected) in [(Errno::IO, true), (Errno::ACCESS, false)] {
             let error = FileError::Io {
                 what: "read",
-                path: PathBuf::new(),
+                path: "file".into(),
                 source: errno.into(),
             };
             assert_eq!(is_rotten(&Err(error), b"text"), expected);
