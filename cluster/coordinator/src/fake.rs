@@ -44,7 +44,7 @@ pub(super) struct FakeNode {
     pub(super) behind_ms: u64,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct FakeRow {
     pub(super) slot: Slot,
     pub(super) state: Bytes,

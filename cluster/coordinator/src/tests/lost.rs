@@ -135,14 +135,20 @@ async fn a_stale_replica_never_stands_in_for_a_lost_value() {
 
 #[tokio::test(start_paused = true)]
 async fn a_lost_value_that_was_never_chosen_gives_way() {
-    let rig = Rig::holding_one(LOST_ROWS).await;
-    rig.cluster
-        .script(|node, request| (node != 0 && is_accept(request)).then(|| Err(full())));
-    rig.put("k", "two").await.unwrap_err();
-    rig.lose(Loss::Value, &[0]);
-    rig.cluster.script(|_, _| None);
-    rig.coordinator.repair_row(BUCKET, &row("k")).await.unwrap();
-    assert_eq!(rig.body_of_k().await.unwrap(), "one");
+    for only in 0..3 {
+        let rig = Rig::holding_one(LOST_ROWS).await;
+        let chosen = rig.cluster.nodes.lock()[0].rows[&row("k")].clone();
+        rig.put("k", "two").await.unwrap();
+        until(|| !rig.ballots_of_k().contains(&chosen.slot.durable)).await;
+        for other in (0..3).filter(|it| *it != only) {
+            rig.cluster.nodes.lock()[other]
+                .rows
+                .insert(row("k"), chosen.clone());
+        }
+        rig.lose(Loss::Value, &[only]);
+        rig.coordinator.repair_row(BUCKET, &row("k")).await.unwrap();
+        assert_eq!(rig.body_of_k().await.unwrap(), "one");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -101,8 +101,23 @@ fn below_level_6_a_checkpoint_passes_the_hole_and_no_list_is_written() {
     let disk = filled(false);
     flip(&disk, &header_of(&disk, "c"));
     join(&open(&disk, options()).0, 2);
-    assert!(!have_ended(&open(&disk, options()).0, 2));
+    let (engine, report) = open(&disk, options());
+    assert!(!have_ended(&engine, 2));
+    // Only the new identities lie above the checkpoint.
+    assert!(
+        report.records_replayed <= u64::from(PARTITIONS),
+        "{report:?}"
+    );
     assert_eq!(disk.bytes("holes"), None);
+}
+
+#[test]
+fn the_number_of_a_missing_newest_segment_is_not_reused() {
+    let disk = filled(true);
+    let newest = segments(&disk).into_iter().max().unwrap();
+    disk.rename(&newest, "aside").unwrap();
+    join(&open(&disk, in_layout(1)).0, 2);
+    assert!(!segments(&disk).contains(&newest));
 }
 
 #[test]

@@ -153,7 +153,7 @@ impl Run {
     /// Polls from outside the runtime, which may have no thread left.
     fn until(&self, what: &str, is_so: impl Fn() -> bool) {
         let seed = self.seed;
-        for _ in 0..120_000 {
+        for _ in 0..60_000 {
             let held = self.rig.gate.state.lock().held_max;
             assert!(
                 held <= HELD_MAX,

@@ -282,3 +282,30 @@ fn the_check_repairs_damage_that_the_page_cache_hides() {
         store.rely_on_returned_disk(&[]).await;
     });
 }
+
+#[test]
+fn the_check_refuses_an_index_whose_damage_the_page_cache_hides() {
+    on_cluster_with(1, Settings::calm(), async |cluster| {
+        let store = Store::new(&cluster, 8).await;
+        let disk = store.engine(AWAY).disk_id();
+        cluster
+            .operator
+            .change(LayoutChange::DiskOut { disk })
+            .await
+            .unwrap();
+        sleep(Duration::from_secs(30)).await;
+        store.engine(AWAY).checkpoint().await.unwrap();
+        let platter = store.device(AWAY).platter;
+        let index = platter
+            .list()
+            .unwrap()
+            .into_iter()
+            .find(|it| it.ends_with(".redb"))
+            .unwrap();
+        let len = platter.bytes(&index).unwrap().len() as u64;
+        platter.spoil_behind_cache(&index, 0..len);
+
+        let why = store.bring_back().await.unwrap_err();
+        assert!(why.contains("index"), "{why}");
+    });
+}
