@@ -31,6 +31,7 @@ DOCUMENTS = {
     "POST tokens/revoked": {"token": "none"},
     "POST layout/plan": {"changes": [{"zone": {"node": "n2", "zone": "z"}}, {"replicas": {"count": 1}}], "node_bytes_per_s": 9},
     "POST recovery/plan": {"give_up": ["n3"], "control": ["n1"]},
+    "POST jobs/release": {"era": 0, "up_to": 5, "place": "00000000"},
     "POST scrub": {"node": "n1", "rate_mib": 5, "is_mending": True},
 }
 

@@ -15,6 +15,7 @@ mod damage;
 mod disks;
 mod feeds;
 mod foreign;
+pub mod hold;
 mod imports;
 mod jobs;
 mod kms;
@@ -71,6 +72,7 @@ const LOOKS: &[fn(&ClusterStatus, &mut Vec<Finding>)] = &[
     snapshots::look,
     clones::look,
     backup_pin::look,
+    hold::look,
     jobs::look,
     log::look,
     control::restored,

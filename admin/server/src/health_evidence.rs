@@ -15,7 +15,10 @@ pub(crate) async fn gather(
     freshness: Freshness,
 ) -> ClusterStatus {
     let pins = crate::backup::pin::evidence(state);
-    let (mut status, jobs, pins) = tokio::join!(status::gather(state), jobs::gather(state), pins);
+    let hold = crate::hold::evidence(state, freshness);
+    let (mut status, jobs, pins, hold) =
+        tokio::join!(status::gather(state), jobs::gather(state), pins, hold);
+    status.deletion_hold = hold;
     status.pins = pins;
     // Jobs are unknown only without a layout.
     status.jobs = jobs.ok();
@@ -32,10 +35,12 @@ pub(crate) async fn gather_until(
 ) -> (ClusterStatus, bool) {
     let jobs = timeout_at(deadline, jobs::gather(state));
     let pins = timeout_at(deadline, crate::backup::pin::evidence(state));
-    let (mut status, jobs, pins) = tokio::join!(status::gather(state), jobs, pins);
-    let (Ok(jobs), Ok(pins)) = (jobs, pins) else {
+    let hold = timeout_at(deadline, crate::hold::evidence(state, Freshness::Now));
+    let (mut status, jobs, pins, hold) = tokio::join!(status::gather(state), jobs, pins, hold);
+    let (Ok(jobs), Ok(pins), Ok(hold)) = (jobs, pins, hold) else {
         return (status, false);
     };
+    status.deletion_hold = hold;
     (status.jobs, status.pins) = (jobs.ok(), pins);
     let rest = complete(state, &mut status, foreign, Freshness::Now);
     let is_complete = timeout_at(deadline, rest).await.is_ok();

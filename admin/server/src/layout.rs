@@ -106,11 +106,7 @@ pub(crate) async fn change(
     let change = request.resolve(&layout).map_err(ApiError::invalid)?;
     tiers::check_layout_change(&state, &request).await?;
     // Leave validation to the deciding node: the layout known here may be slightly stale and lack the previous change.
-    let change_layout = state.change_layout.ok_or_else(|| {
-        ApiError::refused(
-            "this process cannot change the layout: ask the admin API of a storage node",
-        )
-    })?;
+    let change_layout = state.layout_changer()?;
     let nodes_out = nodes_out(&change);
     let changed = change_layout(change).await;
     let version = changed.map_err(|why| match is_pending(&why) {

@@ -25,6 +25,7 @@ mod handler;
 mod health;
 mod health_evidence;
 mod health_sampler;
+mod hold;
 mod identities;
 mod import;
 mod keys;

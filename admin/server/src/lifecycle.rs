@@ -20,7 +20,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// A page ends after this long, well before its client times out.
-const PAGE_BUDGET: Duration = Duration::from_secs(2);
+pub(crate) const PAGE_BUDGET: Duration = Duration::from_secs(2);
 
 pub(crate) async fn rules(
     state: AdminState,

@@ -184,6 +184,7 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::ReadCluster), recovery::history)
         .add(Operator(Right::Recover), recovery::plan)
         .add(Operator(Right::Recover), recovery::carry_out)
+        .add(Operator(Right::Recover), hold::release)
 }
 
 /// The admin API and the console. The listener adds a [`ringfort_s3::origin::Peer`] to each request's extensions. A storage node

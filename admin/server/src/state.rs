@@ -1,6 +1,7 @@
 //! What a process hands to the admin API.
 
 use crate::AdminAccess;
+use crate::error::ApiError;
 use parking_lot::Mutex;
 use ringfort_access::IdentityService;
 use ringfort_admin_api::message::TokenRole;
@@ -75,6 +76,13 @@ impl AdminState {
         objects
             .with_tier_stores(self.tiers.stores().clone())
             .with_lifecycle_day(self.lifecycle_day)
+    }
+
+    pub(crate) fn layout_changer(&self) -> Result<ChangeLayout, ApiError> {
+        let why = "this process cannot change the layout: ask the admin API of a storage node";
+        self.change_layout
+            .clone()
+            .ok_or_else(|| ApiError::refused(why))
     }
 
     pub(crate) fn now_ms(&self) -> u64 {

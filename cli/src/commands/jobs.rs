@@ -1,14 +1,19 @@
 //! `ringfort jobs`: the background jobs of all processes, with their progress and last errors.
 
+mod release;
+
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{bytes, print_table, printable, span};
 use crate::failure::Failure;
-use clap::Args;
+use clap::{Args, Subcommand};
 use ringfort_admin_api::jobs::{GetJobs, JobInfo, JobProgress};
 
 /// Which jobs to show.
 #[derive(Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct JobsArgs {
+    #[command(subcommand)]
+    command: Option<JobsCommand>,
     /// Only jobs that have had an error
     #[arg(long)]
     errors: bool,
@@ -16,8 +21,17 @@ pub(crate) struct JobsArgs {
     admin: AdminArgs,
 }
 
+#[derive(Subcommand)]
+enum JobsCommand {
+    /// After a restore or a recovery, show what background jobs would delete, and let them go on
+    Release(Box<release::ReleaseArgs>),
+}
+
 /// Runs the command.
 pub(crate) async fn run(args: JobsArgs) -> Result<(), Failure> {
+    if let Some(JobsCommand::Release(args)) = args.command {
+        return release::run(*args).await;
+    }
     let mut list = args.admin.call(GetJobs {}).await?;
     for process in &mut list.processes {
         process

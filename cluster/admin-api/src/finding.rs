@@ -398,6 +398,8 @@ findings! {
     BackupPinned = "backup-pinned", Cluster, [], "Once the copy has ended, run `ringfort backup unpin`.";
     /// A backup's pin has expired, or a full disk has broken it.
     BackupPinEnded = "backup-pin-ended", Cluster, [], "Run `ringfort backup unpin`. Then pin and copy again.";
+    /// Background jobs delete nothing after a restore, a recovery, or a start with a backup's pin.
+    DeletionsHeld = "deletions-held", Cluster, [], "Run `ringfort jobs release --dry-run`, save what you need, and do what it prints.";
     /// Some nodes lack built-in keys.
     KmsKeyNotCopied = "kms-key-not-copied", Cluster, [Any(NODE_AWAY)], "If it lasts, check that their `--data` folders can be written.";
     /// Keys share a device with the data that they encrypt.

@@ -21,6 +21,7 @@ pub mod feed;
 pub mod figures;
 pub mod finding;
 pub mod health;
+pub mod hold;
 pub mod identity;
 pub mod import;
 pub mod jobs;

@@ -13,6 +13,7 @@ mod clocks;
 mod coded;
 mod congestion;
 mod copy;
+mod deletion_hold;
 mod destination;
 mod downloads;
 #[cfg(test)]
@@ -66,6 +67,7 @@ pub use body_writer::BodyWriter;
 pub use catalog_digest::CatalogDigest;
 pub use clocks::ClockBounds;
 pub use copy::{CopyDestination, CopyError, MoveReason};
+pub use deletion_hold::DeletionHold;
 pub use destination::CODED_MIN_BYTES;
 pub use jobs::JOB_REPORT_EVERY;
 pub use latency::CallTimer;

@@ -72,6 +72,14 @@ impl Bucket {
         self.site_schedule().or(self.snapshot_schedule)
     }
 
+    /// When the snapshots of the site's schedule go: once the bucket has led for as long as that schedule keeps them.
+    #[must_use]
+    pub fn site_snapshots_end_ms(&self, site: Option<SnapshotSchedule>) -> Option<u64> {
+        let (site, role) = site.zip(self.role.as_ref())?;
+        let end_ms = role.since_ms + site.every_seconds * u64::from(site.keep) * 1000;
+        (self.accepts_writes() && !self.snapshots.notes.of_site.is_empty()).then_some(end_ms)
+    }
+
     /// The snapshots that this schedule has taken, oldest first.
     pub fn scheduled_snapshots(&self) -> impl DoubleEndedIterator<Item = &Snapshot> {
         let (of_site, runs) = (&self.snapshots.notes.of_site, self.site_schedule());
@@ -153,6 +161,7 @@ impl Catalog {
     }
 
     /// Deletes the schedule's oldest surplus snapshot, if there is one. The same write checks the schedule, the role and the pins.
+    /// Deletes nothing while deletions are held.
     ///
     /// # Errors
     /// As [`Catalog::set_setting`].
@@ -162,6 +171,9 @@ impl Catalog {
         bucket: &Bucket,
         ends_site: bool,
     ) -> Result<Option<Snapshot>, SnapshotError> {
+        if self.coordinator.deletion_hold().await.is_some() {
+            return Ok(None);
+        }
         let now_ms = self.coordinator.environment().now_ms();
         self.change_snapshots(bucket, raising, |record, snapshots| {
             let current = to_bucket(&bucket.name, record)?;
@@ -170,6 +182,26 @@ impl Catalog {
             Ok(surplus.inspect(|it| snapshots.remove(it.generation)))
         })
         .await
+    }
+
+    /// Returns the bucket as it will be once the schedules have deleted their surplus snapshots. Changes nothing.
+    ///
+    /// # Errors
+    /// If the site's schedule could not be read.
+    #[boxed]
+    pub async fn preview_pruning(&self, bucket: &Bucket) -> Result<Bucket, CatalogError> {
+        let now_ms = self.coordinator.environment().now_ms();
+        let end_ms = match bucket.snapshots.notes.of_site.is_empty() {
+            true => None,
+            false => bucket.site_snapshots_end_ms(self.site_schedule().await?),
+        };
+        let mut pruned = bucket.clone();
+        for ends_site in [false, end_ms.is_some_and(|end_ms| end_ms < now_ms)] {
+            while let Some(surplus) = pruned.surplus_snapshot(now_ms, ends_site).cloned() {
+                std::sync::Arc::make_mut(&mut pruned.snapshots).remove(surplus.generation);
+            }
+        }
+        Ok(pruned)
     }
 
     /// Creates the register of a schedule's job, unless it exists.

@@ -42,6 +42,11 @@ impl LossBudget {
         taken.is_ok()
     }
 
+    /// Allows no more losses, because a deletion hold has begun since the survey.
+    pub(crate) fn withdraw(&self) {
+        self.left.store(0, Ordering::Relaxed);
+    }
+
     /// Says what the walk has left for a later pass.
     pub(crate) fn item(&self, goal: Goal) -> Option<ImportItem> {
         if let Some(why) = &self.refusal {
@@ -88,7 +93,16 @@ impl Pass {
         let copies = continuity == Continuity::Same && tally.allows_copying();
         let codes = &self.consent.deletions;
         let has_consent = codes.iter().any(|it| tally.is_covered_by(*it));
-        let (left, refusal) = match tally.refusal(copies).filter(|_| !has_consent) {
+        let mut refusal = tally.refusal(copies).filter(|_| !has_consent);
+        if tally.lost > 0
+            && let Some(hold) = self.worker.catalog.coordinator().deletion_hold().await
+        {
+            let lost = tally.lost;
+            refusal = Some(format!(
+                "the source lacks {lost} of the versions here, but {hold}. Then repeat the command"
+            ));
+        }
+        let (left, refusal) = match refusal {
             Some(why) if copies => (0, Some(why)),
             Some(why) => return Err(WorkError::Rejected(why)),
             None => (tally.lost, None),

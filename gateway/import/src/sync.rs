@@ -135,6 +135,9 @@ impl KeyTask {
     fn may_lose_versions(&self) -> bool {
         let budget = &self.walk.budget;
         let lost = losses(&self.source, &self.local, budget.continuity).len() as u64;
+        if self.walk.pass.worker.catalog.coordinator().awaits_release() {
+            budget.withdraw();
+        }
         let more = lost.saturating_sub(self.losses_allowed.load(Ordering::Relaxed));
         let is_allowed = budget.take(more);
         if is_allowed {

@@ -99,6 +99,10 @@ impl BucketPass for ExpiryPass<'_> {
             page = self.survey.hidden_page(scan_cursor.clone()).await;
         }
         let page = page.map_err(OperationError::from)?;
+        // A hold may have begun during the pass. The cursor stays, so this page is visited again after the release.
+        if !page.found.is_empty() && self.survey.coordinator.deletion_hold().await.is_some() {
+            return Err(Interrupted::Superseded);
+        }
         // An expiration deals with all versions of its key, but a transition only with one.
         let judged = if self.survey.lifecycle.has_transitions() {
             &[]
@@ -217,6 +221,10 @@ impl Worker {
         let Some(job) = job else {
             return Ok(Step::Done);
         };
+        // The day's work stays open, so every poll looks for the release.
+        if objects.coordinator().deletion_hold().await.is_some() {
+            return Ok(Step::Done);
+        }
         let survey = ExpiryScan {
             coordinator: self.objects.coordinator(),
             bucket,
@@ -364,6 +372,10 @@ async fn apply(
     key: &ObjectKey,
     found: &[ExpiryCandidate],
 ) -> Result<Removed, OperationError> {
+    // A recovery may have begun a new era since this page was listed.
+    if expiry.objects.coordinator().awaits_release() {
+        return Err(OperationError::BucketChanged);
+    }
     let what: BTreeSet<ExpiryKind> = found.iter().map(|it| it.what).collect();
     let mut removed = Removed::default();
     if what.contains(&ExpiryKind::OlderVersion) || what.contains(&ExpiryKind::DeleteMarker) {

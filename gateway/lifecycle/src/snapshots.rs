@@ -173,11 +173,7 @@ impl Worker {
         if bucket.running_schedule().is_some() || (site.is_some() && bucket.follows_site()) {
             self.catalog.add_schedule_job(&bucket.name).await?;
         }
-        // The site's snapshots go once the bucket has led for as long as that schedule keeps them.
-        while let Some((site, role)) = site.zip(bucket.role.as_ref())
-            && bucket.accepts_writes()
-            && !bucket.snapshots.notes.of_site.is_empty()
-            && let end_ms = role.since_ms + site.every_seconds * u64::from(site.keep) * 1000
+        while let Some(end_ms) = bucket.site_snapshots_end_ms(site)
             && end_ms < self.now_ms()
             && end_ms < self.catalog.nodes_now_ms().await
         {

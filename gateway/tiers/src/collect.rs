@@ -98,6 +98,9 @@ impl Tiers {
                 sleep(POLL_EVERY).await;
                 continue;
             }
+            while self.coordinator().deletion_hold().await.is_some() {
+                sleep(RETRY_AFTER).await;
+            }
             let due = self.postpone_held(tier, due).await;
             if due.is_empty() {
                 continue;

@@ -95,7 +95,9 @@ impl Tiers {
             };
             if skip_damaged(self.was_deleted(client.name(), id).await)? == Some(true) {
                 // The store may refuse this key alone, for example because of a lock.
-                if let Err(error) = client.delete(key).await {
+                if self.coordinator().deletion_hold().await.is_none()
+                    && let Err(error) = client.delete(key).await
+                {
                     progress.note_failure(&error.into());
                 }
             } else if key.ends_with(".0") {

@@ -330,7 +330,10 @@ impl BucketPass for TierScan {
     type Record = Stored<ScanRecord>;
 
     async fn visit(&self, cursor: &mut ScanCursor) -> Result<Step, Interrupted> {
-        if !self.tiers.has_room_for_garbage(self.tier) {
+        // During a hold, the scan must still look for losses. A later scan finds the garbage that does not fit now.
+        if !self.tiers.has_room_for_garbage(self.tier)
+            && self.tiers.coordinator().deletion_hold().await.is_none()
+        {
             let why = "the scan waits until more of the tier's garbage is deleted";
             return Err(Interrupted::Failed(why.to_owned()));
         }

@@ -2,6 +2,7 @@
 
 use metrics::{describe_gauge, gauge};
 use ringfort_admin_api::claim::{Claim, ClaimKind, ClaimState};
+use ringfort_admin_api::finding::FindingCode;
 use ringfort_admin_api::health::{Diagnosis, HealthState};
 use std::collections::BTreeSet;
 
@@ -9,8 +10,13 @@ const STATE: &str = "ringfort_health_state";
 const CLAIMS: &str = "ringfort_health_claims";
 const PROBLEMS: &str = "ringfort_health_problems";
 const FAILURES_SURVIVED: &str = "ringfort_health_failures_survived";
+const DELETIONS_HELD: &str = "ringfort_deletions_held";
 
 pub(super) fn describe() {
+    describe_gauge!(
+        DELETIONS_HELD,
+        "1 while the health report says that background jobs delete nothing, for example after a restore."
+    );
     describe_gauge!(
         FAILURES_SURVIVED,
         "How many more failures every object survives; 0 also if that is unknown. Labels: `of` (`disk`, `node`, `zone`)."
@@ -65,6 +71,8 @@ impl HealthGauges {
         ] {
             gauge!(FAILURES_SURVIVED, "of" => of).set(super::float(failures));
         }
+        let held = FindingCode::DeletionsHeld.name();
+        gauge!(DELETIONS_HELD).set(count(report.findings.iter().filter(|it| it.code == held)));
         let problems = || report.causes().filter(|finding| finding.is_problem);
         self.codes.extend(problems().map(|it| it.code.clone()));
         for code in &self.codes {

@@ -269,6 +269,7 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
         LogFailing => job(it, LOG_JOB, "", STALLED_UNIT, error),
         LogLinesDropped => job(it, LOG_JOB, "", "lines", error),
         KmsKeyNotExported => master_key(it).is_exported = false,
+        DeletionsHeld => it.deletion_hold = Some(ringfort_admin_api::hold::HoldEvidence::BootedPin),
         BackupPinned => it.pins.push(pin(PinState::Held)),
         BackupPinEnded => it.pins.push(pin(PinState::Expired)),
         KmsKeyNotCopied => master_key(it).missing_on.push("n2".into()),

@@ -120,6 +120,9 @@ pub struct ClusterStatus {
     /// The last pin of each disk. Gathered only for the health report.
     #[serde(skip)]
     pub pins: Vec<ringfort_wire::message::PinStatus>,
+    /// What holds the deletions of background jobs. Gathered only for the health report.
+    #[serde(skip)]
+    pub deletion_hold: Option<crate::hold::HoldEvidence>,
     /// The snapshots of all buckets. Gathered only for the health report.
     #[serde(skip)]
     pub snapshots: Option<crate::snapshot::SnapshotEvidence>,

@@ -14,6 +14,7 @@ use ringfort_objects::System;
 use ringfort_objects::tier_store::TierClient;
 use ringfort_objects::walk::{Position, VersionWalk, WalkedVersion};
 use ringfort_ring::id::{ClusterId, Era};
+use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_types::id::UploadId;
 use ringfort_types::tier::RemoteName;
 use std::collections::BTreeSet;
@@ -217,6 +218,13 @@ impl TierScan {
         if matches!(verdict, EntryVerdict::Busy) {
             obstacle = tiers.clear_obstacle(&entry).await?;
             verdict = tiers.judge(&entry).await?;
+        }
+        // Tell the operator who waits for an empty tier why it cannot become empty.
+        if is_draining
+            && matches!(verdict, EntryVerdict::Garbage)
+            && let Some(hold) = tiers.coordinator().deletion_hold().await
+        {
+            return Err(S3Error::with_message(ErrorCode::InvalidRequest, hold.to_string()).into());
         }
         match verdict {
             EntryVerdict::Busy if is_draining && obstacle == BusyReason::Retirement => {

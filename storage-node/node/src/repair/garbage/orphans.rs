@@ -126,7 +126,7 @@ impl Pass<'_> {
                     }
                 }
             }
-            if chunks.is_empty() {
+            if chunks.is_empty() || self.keeps_orphans().await {
                 continue;
             }
 
@@ -142,7 +142,10 @@ impl Pass<'_> {
             tokio::time::sleep(self.collector.pace.pause).await;
         }
 
-        self.delete(dead);
+        // A hold may have begun while the chunks were judged.
+        if !dead.is_empty() && !self.keeps_orphans().await {
+            self.delete(dead);
+        }
     }
 
     /// Whether an older version of the object, as stored on this disk, refers to the chunk. Searches only the versions most
@@ -269,9 +272,6 @@ impl Pass<'_> {
 
     /// Requests deletion of the chunks on all their replicas, after the grace period for readers.
     fn delete(&mut self, chunks: Vec<ChunkRef>) {
-        if chunks.is_empty() {
-            return;
-        }
         let grace = self.collector.pace.delete_grace;
         let until = Instant::now() + grace + DELETION;
         for chunk in &chunks {

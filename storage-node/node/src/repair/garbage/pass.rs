@@ -164,6 +164,8 @@ pub(super) struct Pass<'a> {
     /// Listing the buckets failed, and is not retried in this pass.
     are_buckets_unknown: bool,
     pub(super) judged: OwnerVerdicts,
+    /// Whether deletions are held, if the current step has asked.
+    is_held: Option<bool>,
 }
 
 /// Runs one pass of garbage collection over a disk.
@@ -196,6 +198,7 @@ pub(crate) async fn collect_disk(
         removed: HashSet::new(),
         are_buckets_unknown: false,
         judged: OwnerVerdicts::default(),
+        is_held: None,
     };
 
     while pass.step().await {
@@ -208,6 +211,7 @@ pub(crate) async fn collect_disk(
 impl Pass<'_> {
     /// Does a bounded piece of work, and returns whether there is more.
     async fn step(&mut self) -> bool {
+        self.is_held = None;
         match std::mem::replace(&mut self.stage, Stage::Done) {
             Stage::Rows(after) => self.step_rows(after).await,
             Stage::Tombstones(behind) => {
@@ -226,6 +230,15 @@ impl Pass<'_> {
             Stage::Done => {}
         }
         !matches!(self.stage, Stage::Done)
+    }
+
+    /// Whether orphans must stay. A restore or a recovery may have lost their rows, so they may be all that is left of an object.
+    pub(super) async fn keeps_orphans(&mut self) -> bool {
+        let coordinator = &self.collector.coordinator;
+        if self.is_held.is_none() {
+            self.is_held = Some(coordinator.deletion_hold().await.is_some());
+        }
+        self.is_held == Some(true) || coordinator.awaits_release()
     }
 
     fn begin_chunks(&mut self) -> Stage {
@@ -421,7 +434,7 @@ impl Pass<'_> {
             return false;
         }
         self.look_for(bucket).await;
-        self.removed.contains(&bucket)
+        self.removed.contains(&bucket) && !self.keeps_orphans().await
     }
 
     /// Finds out whether a bucket exists, unless that is known already. Afterwards its id is in `self.buckets` or
@@ -456,6 +469,9 @@ impl Pass<'_> {
             state.is_some_and(|state| needs_parts(&state, upload))
         };
         if !is_suspicious && is_open_here() {
+            return;
+        }
+        if self.keeps_orphans().await {
             return;
         }
         let held = self.disk.generation_of(row.key.bucket);
