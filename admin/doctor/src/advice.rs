@@ -53,6 +53,11 @@ pub fn run(text: impl Into<String>) -> Step {
     Step::new(StepAction::Run, text)
 }
 
+/// A command that accepts a loss.
+pub fn accept(text: impl Into<String>) -> Step {
+    Step::new(StepAction::Accept, text)
+}
+
 /// A wait. It has no limit if its length depends on the amount of data.
 pub fn wait(within_s: Option<u64>, text: impl Into<String>) -> Step {
     Step::new(StepAction::Wait { within_s }, text)

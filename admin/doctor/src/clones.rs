@@ -1,6 +1,7 @@
 //! Findings and claims about unfinished clones.
 
 use super::{note, problem};
+use crate::advice::{manual, run, wait};
 use ringfort_admin_api::claim::{Claim, ClaimKind};
 use ringfort_admin_api::clone::{CloneInfo, CloneState};
 use ringfort_admin_api::finding::FindingCode;
@@ -28,22 +29,37 @@ fn judge(clone: &CloneInfo) -> Finding {
             FindingCode::CloneIncomplete,
             name,
             format!("The clone {name} is incomplete: {why}."),
-            clone.remedy(),
+            clone.steps(),
         )
         .risking("The bucket lacks objects, and stays read-only."),
         (_, Some(why)) => problem(
             FindingCode::CloneWaiting,
             name,
-            format!("The clone {name} cannot go on: {}.", why.trim_end_matches('.')),
-            format!("Remove that cause; it then goes on by itself. `ringfort bucket clones cancel {name} --delete` gives it up."),
+            format!(
+                "The clone {name} cannot go on: {}.",
+                why.trim_end_matches('.')
+            ),
+            [
+                manual("Remove that cause; it then goes on by itself."),
+                run(format!(
+                    "If you cannot, `ringfort bucket clones cancel {name} --delete` gives it up."
+                ))
+                .fallback(),
+            ],
         )
         .risking("The bucket lacks objects, and stays read-only.")
         .passing(),
         (_, None) => note(
             FindingCode::CloneRunning,
             name,
-            format!("The clone {name} is being filled, and is read-only until then: {}.", clone.progress()),
-            format!("Wait for it: `ringfort bucket clones show {name} --wait`."),
+            format!(
+                "The clone {name} is being filled, and is read-only until then: {}.",
+                clone.progress()
+            ),
+            wait(
+                None,
+                format!("Wait for it: `ringfort bucket clones show {name} --wait`."),
+            ),
         ),
     }
 }

@@ -1,15 +1,16 @@
 //! The claim that every version can be read, and the findings of the damage log.
 
 use super::{note, problem};
+use crate::advice::{inspect, run};
 use ringfort_admin_api::claim::{Claim, ClaimKind};
 use ringfort_admin_api::damage::{
-    CATALOG, CLOCK_TOLERANCE_MS, DamageCause, DamageGroup, DamageState, METADATA,
+    CATALOG, CLOCK_TOLERANCE_MS, DamageCause, DamageGroup, DamageState,
 };
-use ringfort_admin_api::figures::{moment, quoted, span};
+use ringfort_admin_api::figures::{moment, span};
 use ringfort_admin_api::finding::FindingCode;
 use ringfort_admin_api::health::Finding;
 use ringfort_admin_api::message::ClusterStatus;
-use ringfort_ring::level::LOST_ROWS;
+use ringfort_admin_api::step::{Step, StepAction};
 
 /// How long a suspicion may wait for its check before it is worth a note, and before it is a problem.
 const SUSPICION_NOTE_MS: u64 = 60_000;
@@ -95,38 +96,7 @@ fn loss(status: &ClusterStatus, group: &DamageGroup) -> Finding {
             "They can be read, but would not survive the loss of a disk.",
         ),
     };
-    let disks: Vec<_> = group.disks.iter().map(|id| disk(status, id)).collect();
-    let remedy = group.cause.remedy(subject, &disks, &group.remotes);
-    let accept = match &group.examples[..] {
-        examples if subject == CATALOG => {
-            let key = examples.first().map_or("RECORD", |it| &it.key);
-            format!("--bucket {CATALOG} --key={}", quoted(key))
-        }
-        [only] if group.versions == 1 && !only.key.contains(char::is_control) => format!(
-            "--bucket {} --key={} --version-id={}",
-            quoted(&only.bucket),
-            quoted(&only.key),
-            quoted(&only.version_id)
-        ),
-        _ => "--all".to_owned(),
-    };
-    let deleted = if subject == CATALOG {
-        "that record"
-    } else {
-        "nothing"
-    };
-    let ending = if subject == METADATA && status.features.level < LOST_ROWS.0 {
-        format!(
-            "Without versioning, overwriting or deleting the objects is enough. Only a bucket with versioning needs feature level 6, and then `ringfort damage accept {accept}`."
-        )
-    } else {
-        format!(
-            "If they are lost for good, `ringfort damage accept {accept}` ends this problem and deletes {deleted}."
-        )
-    };
-    let remedy = format!(
-        "{remedy} `ringfort damage list` names them, and `ringfort damage check` confirms a repair. {ending}"
-    );
+    let remedy = crate::rescue::steps(status, group);
     let what = format!("{what} Since {}{}.", moment(group.since_ms), names(group));
     let finding = problem(code, subject, what, remedy).risking(risk);
     match subject.rsplit_once(':') {
@@ -144,7 +114,7 @@ fn doubt(status: &ClusterStatus, damage: &DamageState) -> Option<(String, Option
         status.partitions.total > 0 && status.partitions.whole == status.partitions.total;
     if let Some(why) = &damage.error {
         let what = format!("The damage log cannot be read: {why}.");
-        let remedy = "Run `ringfort damage list`.";
+        let remedy = inspect("Run `ringfort damage list`.");
         let finding = note(FindingCode::DamageUnchecked, "", what.clone(), remedy).passing();
         return Some((what, is_whole.then_some(finding)));
     }
@@ -154,7 +124,13 @@ fn doubt(status: &ClusterStatus, damage: &DamageState) -> Option<(String, Option
     }
     if !damage.is_durable {
         let what = "Below feature level 4, no schedule verifies the objects, and only the process that meets damage remembers it, until it restarts.";
-        let remedy = "Once all processes are upgraded, run `ringfort layout apply --level 4`. Until then, run `ringfort verify --objects`.";
+        let remedy = [
+            Step::new(
+                StepAction::Change,
+                "Once all processes are upgraded, run `ringfort layout apply --level 4`.",
+            ),
+            inspect("Until then, run `ringfort verify --objects`.").fallback(),
+        ];
         let finding = note(FindingCode::DamageUnchecked, "", what.to_owned(), remedy);
         return Some((what.to_owned(), Some(finding)));
     }
@@ -174,7 +150,7 @@ fn suspicion(
     let what = format!("{versions} may be damaged: {why}.");
     let age_ms = status.at_ms.saturating_sub(group.since_ms);
     let finding = (group.since_ms > 0 && age_ms >= SUSPICION_NOTE_MS).then(|| {
-        let remedy = "Bring back what the check waits for, and run `ringfort damage check`.";
+        let remedy = run("Bring back what the check waits for, and run `ringfort damage check`.");
         let mut finding = note(FindingCode::DamageSuspected, "", what.clone(), remedy);
         finding.is_problem = is_whole && waited_ms(status, age_ms) >= SUSPICION_OVERDUE_MS;
         let finding = finding.risking("Reads of them may fail.");
@@ -218,8 +194,9 @@ fn verification(
     let why = pass.error.as_deref().unwrap_or("no gateway works on it");
     let still = span(still_ms / 1_000);
     let what = format!("The verification of all versions has stood still for {still}: {why}.");
-    let remedy =
-        "Check that a gateway runs, and what `ringfort jobs --errors` says about the job `verify`.";
+    let remedy = inspect(
+        "Check that a gateway runs, and what `ringfort jobs --errors` says about the job `verify`.",
+    );
     let finding = problem(FindingCode::VerificationOverdue, "", what.clone(), remedy)
         .risking("A lost object would go unnoticed until a client reads it.")
         .caused_by(FindingCode::JobStalled, "");
@@ -256,19 +233,11 @@ fn names(group: &DamageGroup) -> String {
     }
 }
 
-fn disk(status: &ClusterStatus, id: &str) -> String {
-    let mut nodes = status.nodes.iter();
-    match nodes.find(|node| node.disks.iter().any(|disk| disk.id == id)) {
-        Some(node) => format!("{id} of {}", node.name),
-        None => id.to_owned(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use ringfort_admin_api::claim::ClaimState::{self, Broken, Confirmed, Unknown};
-    use ringfort_admin_api::damage::{DamagedVersion, VerificationState};
+    use ringfort_admin_api::damage::{DamagedVersion, METADATA, VerificationState};
     use ringfort_admin_api::message::NodeState;
 
     const DAY_MS: u64 = 86_400_000;
@@ -348,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn a_suspicion_is_unknown_and_a_loss_names_its_version_and_disk() {
+    fn a_suspicion_is_unknown_and_a_loss_names_its_version() {
         let with = |cause, since_ms| {
             let mut status = on_day(12, 9);
             let group = DamageGroup {
@@ -382,7 +351,7 @@ mod tests {
             &["versions-lost"],
         )[0];
         assert!(lost.what.contains("s3://photos/-a b"), "{lost:?}");
-        assert!(lost.remedy.contains("old disk d1"), "{lost:?}");
+        assert!(lost.remedy.contains("ringfort extract"), "{lost:?}");
         assert!(
             lost.remedy.contains("--key='-a b' --version-id=null"),
             "{lost:?}"

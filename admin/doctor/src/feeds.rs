@@ -1,6 +1,7 @@
 //! Findings and claims about the consumers of change feeds.
 
 use super::{note, problem};
+use crate::advice::{accept, inspect, manual, run, wait};
 use ringfort_admin_api::claim::{Claim, ClaimKind};
 use ringfort_admin_api::feed::{LAG_SHOWN_MS, SubscriptionInfo};
 use ringfort_admin_api::figures::{moment, quoted, span};
@@ -53,9 +54,10 @@ fn judge(subscription: &SubscriptionInfo) -> Vec<Finding> {
             "Events of bucket {bucket} never reached {name}: they expired unsent, were damaged, or were lost in a recovery, last noticed at {}.",
             moment(at_ms)
         );
-        let remedy = format!(
-            "Let the receiver catch up from a listing of the bucket. Then run `ringfort bucket feed accept-gaps {argument}`."
-        );
+        let remedy = [
+            manual("Let the receiver catch up from a listing of the bucket."),
+            accept(format!("Then run `ringfort bucket feed accept-gaps {argument}`.")),
+        ];
         problem(FindingCode::FeedGap, &about, what, remedy).risking("The receiver does not know of those changes.")
     });
     let what = format!(
@@ -68,15 +70,20 @@ fn judge(subscription: &SubscriptionInfo) -> Vec<Finding> {
     let delay = match &subscription.last_error {
         Some(why) => {
             let target = quoted(name.split_once('/').map_or(name.as_str(), |it| it.1));
-            let mut remedy = format!(
-                "Repair the receiver, until `ringfort target test {target}` passes. If its address or password has changed, repeat its \
-                 definition: `ringfort target create {target} URL --replace`, with its other flags. The waiting events then follow."
-            );
+            let mut remedy = vec![
+                inspect(format!("Repair the receiver, until `ringfort target test {target}` passes. The waiting events then follow.")),
+                run(format!("If its address or password has changed, repeat its definition: `ringfort target create {target} URL --replace`, with its other flags.")).fallback(),
+            ];
             remedy.extend(subscription.stuck_event.as_ref().map(|event| {
-                format!(
-                    " If the receiver refuses only the {} of {:?}, give that event up: `ringfort target skip {target} {}`.",
-                    event.name, event.key, event.id
-                )
+                let skip = format!(
+                    "Give that event up: `ringfort target skip {target} {}`.",
+                    event.id
+                );
+                // A client chooses the key, so it belongs in the condition, which is never searched for a command.
+                accept(skip).only_if(&format!(
+                    "the receiver refuses only the {} of {:?}",
+                    event.name, event.key
+                ))
             }));
             Some(Finding {
                 may_pass: *lag_ms < LAG_SHOWN_MS,
@@ -97,7 +104,7 @@ fn judge(subscription: &SubscriptionInfo) -> Vec<Finding> {
             FindingCode::FeedBehind,
             &about,
             format!("{what}."),
-            "Delivery goes on by itself.",
+            wait(None, "Delivery goes on by itself."),
         )),
         None => None,
     };

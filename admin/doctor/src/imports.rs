@@ -1,6 +1,7 @@
 //! Findings and claims about unfinished imports. [`ImportInfo::outcome`] judges each.
 
 use super::{note, problem};
+use crate::advice::{inspect, manual, run};
 use ringfort_admin_api::claim::{Claim, ClaimKind};
 use ringfort_admin_api::figures::quoted;
 use ringfort_admin_api::finding::FindingCode;
@@ -43,19 +44,28 @@ fn judge(import: &ImportInfo) -> Option<Finding> {
             FindingCode::ImportWaiting,
             name,
             format!("The import {name} waits for its last pass, and its buckets are read-only."),
-            format!("Stop the source's writers, and run `ringfort import finish {option}`."),
+            [
+                manual("Stop the source's writers."),
+                run(format!("Then run `ringfort import finish {option}`.")),
+            ],
         ),
         (ImportState::Ready, Some(why)) if *failed == 0 => problem(
             FindingCode::ImportBlocked,
             name,
             format!("The import {name} has stopped: {why}."),
-            format!("Do that, and give the command `{option}`. `ringfort import cancel {option}` gives it up."),
+            [
+                manual(format!("Do that, and give the command `{option}`.")),
+                run(format!("If you cannot, `ringfort import cancel {option}` gives it up.")).fallback(),
+            ],
         ),
         (ImportState::Ready, _) => problem(
             FindingCode::ImportItemsFailed,
             name,
             format!("The import {name} is incomplete: {failed} of its items failed, and its buckets are read-only."),
-            format!("`ringfort import show {option}` groups them by cause. Remove the causes, then run `ringfort import sync {option}`."),
+            [
+                inspect(format!("`ringfort import show {option}` groups them by cause.")),
+                run(format!("Remove the causes, then run `ringfort import sync {option}`.")),
+            ],
         ),
         (_, Some(why)) => problem(
             FindingCode::ImportFailing,

@@ -1,6 +1,7 @@
 //! Whether the shared jobs of all processes make progress.
 
 use super::{AUDIT_JOB, LOG_JOB, problem, site};
+use crate::advice::{inspect, restart};
 use ringfort_admin_api::claim::{Claim, ClaimKind};
 use ringfort_admin_api::figures::span;
 use ringfort_admin_api::finding::FindingCode;
@@ -90,8 +91,16 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     for stall in status.jobs.iter().flat_map(stalls) {
         let (failure, features) = (FailureCause::of(stall.cause), stall.features());
         let remedy = match failure {
-            Some(FailureCause::Hang) => format!("Restart {}: the job resumes where it stopped.", stall.process),
-            _ => "Remove that cause; the job then goes on by itself. `ringfort jobs --errors` shows its attempts on each gateway.".to_owned(),
+            Some(FailureCause::Hang) => restart(
+                stall.process,
+                format!(
+                    "Restart {}: the job resumes where it stopped.",
+                    stall.process
+                ),
+            ),
+            _ => inspect(
+                "Remove that cause; the job then goes on by itself. `ringfort jobs --errors` shows its attempts on each gateway.",
+            ),
         };
         let about = format!("{} {}", stall.job, stall.item);
         let mut finding = problem(FindingCode::JobStalled, &about, stall.sentence(), remedy)

@@ -1,11 +1,13 @@
 //! The claim that every generation of every key is at its source, or was retired.
 
 use super::{note, problem};
+use crate::advice::{accept, inspect, manual, run, wait};
 use ringfort_admin_api::claim::{Claim, ClaimKind};
 use ringfort_admin_api::finding::FindingCode;
 use ringfort_admin_api::health::Finding;
 use ringfort_admin_api::kms::{KeyEvidence, KmsKeyStatus, KmsSource, MASTER_KEY};
 use ringfort_admin_api::message::ClusterStatus;
+use ringfort_admin_api::step::Step;
 use std::collections::BTreeMap;
 
 const RISK: &str = "Requests that need it get 503 once it has left a gateway's cache.";
@@ -111,27 +113,27 @@ fn generations_missing(keys: &KeyEvidence, name: &str, missing: &[&KmsKeyStatus]
         _ => format!("Generations {numbers} of the KMS key {name} are unavailable: {why}."),
     };
     let bring_back = match missing.first().map(|it| it.key.source) {
-        Some(KmsSource::File) => {
-            "Add its line to every gateway's --kms-key-file, and keep the other lines. No restart is needed"
-        }
-        Some(KmsSource::Vault) => {
-            "In Vault, lower the transit key's min_decryption_version or restore its backup"
-        }
+        Some(KmsSource::File) => manual(
+            "Add its line to every gateway's --kms-key-file, and keep the other lines. No restart is needed.",
+        ),
+        Some(KmsSource::Vault) => manual(
+            "In Vault, lower the transit key's min_decryption_version or restore its backup.",
+        ),
         Some(KmsSource::BuiltIn) | None => {
-            "Run `ringfort kms import FILE` with an export that has it"
+            run("Run `ringfort kms import FILE` with an export that has it.")
         }
     };
-    let give_up = give_up_command(keys, name, missing);
-    let remedy = format!("{bring_back}. If it is gone for good, run {give_up}.");
+    let remedy = [vec![bring_back], give_up(keys, name, missing)].concat();
     let finding = problem(FindingCode::KmsKeyUnavailable, name, what, remedy);
     finding.risking(RISK).passing()
 }
 
 /// The names of keys need no quotes.
-fn give_up_command(keys: &KeyEvidence, name: &str, missing: &[&KmsKeyStatus]) -> String {
+fn give_up(keys: &KeyEvidence, name: &str, missing: &[&KmsKeyStatus]) -> Vec<Step> {
+    let gone = "it is gone for good";
     let all = || keys.list.keys.iter().filter(|it| it.key.name == name);
     if name != MASTER_KEY && missing.len() == all().count() {
-        return format!("`ringfort kms retire {name}`");
+        return vec![accept(format!("Run `ringfort kms retire {name}`.")).only_if(gone)];
     }
     let flags = missing.iter().map(|status| {
         let number = status.key.generation;
@@ -141,10 +143,11 @@ fn give_up_command(keys: &KeyEvidence, name: &str, missing: &[&KmsKeyStatus]) ->
         }
     });
     let flags = flags.collect::<Vec<_>>().concat();
-    let retire = format!("`ringfort kms retire {name}{flags}`");
+    let retire = accept(format!("Run `ringfort kms retire {name}{flags}`."));
+    let rotate = run(format!("Run `ringfort kms rotate {name} --force` first."));
     match missing.iter().any(|it| it.is_current) {
-        true => format!("`ringfort kms rotate {name} --force` and {retire}"),
-        false => retire,
+        true => vec![rotate.only_if(gone), retire],
+        false => vec![retire.only_if(gone)],
     }
 }
 
@@ -178,14 +181,16 @@ fn of_other_processes(keys: &KeyEvidence) -> Vec<Trouble> {
         };
         if !is_known {
             let what = format!("{name} has not yet confirmed that it has all KMS keys again.");
-            let remedy = "It does so within seconds.";
+            let remedy = wait(Some(60), "It does so within seconds.");
             troubles.push(unproven(
                 note(FindingCode::KmsUnchecked, name, what, remedy).passing(),
             ));
             continue;
         }
-        let remedy = "Give it the same keys and settings as the other gateways; a corrected key file needs no restart. If the \
-                      generation is gone for good, run `ringfort kms retire KEY --generation NUMBER`.";
+        let remedy = [
+            manual("Give it the same keys and settings as the other gateways; a corrected key file needs no restart."),
+            accept("If no gateway has the generation, and it is gone for good, run `ringfort kms retire KEY --generation NUMBER`.").fallback(),
+        ];
         let finding = problem(FindingCode::KmsKeyUnavailable, name, what, remedy)
             .risking(RISK)
             .passing();
@@ -213,7 +218,7 @@ fn unchecked(keys: &KeyEvidence) -> Option<Finding> {
         return None;
     };
     let what = format!("The KMS keys were not checked: {why}.");
-    let remedy = "Run `ringfort kms list` against a gateway.";
+    let remedy = inspect("Run `ringfort kms list` against a gateway.");
     let finding = match keys.error.is_some() && keys.is_overdue {
         true => problem(FindingCode::KmsUnchecked, "", what, remedy)
             .risking("A lost key would go unnoticed."),

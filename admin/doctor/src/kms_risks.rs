@@ -1,6 +1,7 @@
 //! Findings about keys that are there, but in danger or less protected than they seem.
 
 use super::{note, problem};
+use crate::advice::{manual, run, wait};
 use ringfort_admin_api::finding::FindingCode;
 use ringfort_admin_api::health::Finding;
 use ringfort_admin_api::kms::{KmsKeyList, KmsKeyStatus, KmsSource, MASTER_KEY, ProcessKeys};
@@ -26,7 +27,7 @@ fn look_at_list(list: &KmsKeyList, findings: &mut Vec<Finding>) {
             FindingCode::KmsKeyNotExported,
             "",
             format!("Objects are encrypted with generations of KMS keys that were never exported ({keys})."),
-            "Run `ringfort kms export --output ringfort.keys`, with a name that is not taken. Keep the file away from the cluster.",
+            run("Run `ringfort kms export --output ringfort.keys`, with a name that is not taken. Keep the file away from the cluster."),
         ).risking("Those objects are lost if the nodes' --data folders are."));
     }
     if let Some(keys) = names(|it| it.shares_device) {
@@ -43,7 +44,10 @@ fn look_at_list(list: &KmsKeyList, findings: &mut Vec<Finding>) {
             FindingCode::KmsKeyNotCopied,
             "",
             format!("Some nodes lack built-in KMS keys ({nodes})."),
-            "They copy them within seconds. If this stays, check that their --data folders can be written.",
+            [
+                wait(Some(60), "They copy them within seconds."),
+                manual("If this stays, check that their --data folders can be written.").fallback(),
+            ],
         );
         findings.push(finding.passing());
     }
@@ -59,7 +63,10 @@ fn look_at_list(list: &KmsKeyList, findings: &mut Vec<Finding>) {
             FindingCode::MasterKeyBuiltIn,
             MASTER_KEY,
             format!("This process has an external source of keys ({source}), but the master key is still on the nodes."),
-            format!("Give every gateway the same settings, then run `ringfort kms rotate master --source {source}`."),
+            [
+                manual("Give every gateway the same settings."),
+                run(format!("Then run `ringfort kms rotate master --source {source}`.")),
+            ],
         ));
     }
 }

@@ -29,6 +29,7 @@ mod overload;
 mod processes;
 mod redundancy;
 mod replication;
+mod rescue;
 mod roles;
 mod serving;
 pub mod site;

@@ -1,6 +1,7 @@
 //! Findings about processes that cannot write their log, or have lost lines of it.
 
 use super::{note, problem};
+use crate::advice::{manual, restart};
 use ringfort_admin_api::figures::span;
 use ringfort_admin_api::finding::FindingCode;
 use ringfort_admin_api::health::Finding;
@@ -39,10 +40,12 @@ fn judge(name: &str, job: &JobInfo) -> Option<Finding> {
     let cause = &error.message;
     if progress.unit == STALLED_UNIT {
         let what = format!("The log of {name} cannot be written: {cause}.");
-        let remedy = format!(
-            "Free space where the standard error of {name} goes, or repair the program that reads it. If that program has ended, \
-             restart {name}."
-        );
+        let remedy = [
+            manual(format!(
+                "Free space where the standard error of {name} goes, or repair the program that reads it."
+            )),
+            restart(name, format!("If that program has ended, restart {name}.")).fallback(),
+        ];
         let finding = problem(FindingCode::LogFailing, name, what, remedy);
         return Some(finding.risking("Requests are served, but may leave no audit record."));
     }

@@ -2,6 +2,7 @@
 
 use super::serving::SET_THE_CLOCK;
 use super::{note, problem};
+use crate::advice::{inspect, restart, run, wait};
 use ringfort_admin_api::figures::{moment, span};
 use ringfort_admin_api::finding::FindingCode::*;
 use ringfort_admin_api::health::Finding;
@@ -33,9 +34,11 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         // A gateway that keeps no folder may come back under its name, with a new id.
         if !running(status).any(|it| it.name == *name) {
             let what = format!("Gateway {name} has been silent for {age}.");
-            let remedy = format!(
-                "Start it, or check its network. If it is gone for good, run `ringfort cluster revoke-certificate {id}`, or wait ten minutes."
-            );
+            let remedy = [
+                restart(name, "Start it, or check its network."),
+                wait(Some(600), "If it is gone for good, wait ten minutes.").fallback(),
+                run(format!("If you cannot wait, run `ringfort cluster revoke-certificate {id}`: that gateway can then never return.")).fallback(),
+            ];
             findings.push(problem(GatewaySilent, name, what, remedy).passing());
         }
     }
@@ -86,6 +89,8 @@ fn jobs(name: &str, report: &ProcessReport) -> Option<Finding> {
     let mut failing = report.failing_jobs.iter();
     let (job, _, error) = failing.find(|(job, panics, _)| *panics || !is_judged(job))?;
     let what = format!("The job `{job}` keeps failing on {name} ({error}).");
-    let remedy = "Remove that cause; the job then goes on by itself. `ringfort jobs --errors` shows all that fail.";
+    let remedy = inspect(
+        "Remove that cause; the job then goes on by itself. `ringfort jobs --errors` shows all that fail.",
+    );
     Some(problem(JobFailing, name, what, remedy).passing())
 }

@@ -1,6 +1,7 @@
 //! Findings and claims about the copies in other stores. [`LinkInfo::problems`] judges each link.
 
 use super::{note, problem};
+use crate::advice::{accept, inspect, manual, run, wait};
 use ringfort_admin_api::claim::{Claim, ClaimKind};
 use ringfort_admin_api::figures::{moment, quoted, span};
 use ringfort_admin_api::finding::FindingCode;
@@ -8,6 +9,7 @@ use ringfort_admin_api::health::Finding;
 use ringfort_admin_api::message::ClusterStatus;
 use ringfort_admin_api::replication::{CopyEvidence, LAG_MAX_MS, LinkInfo, LinkProblem, LinkState};
 use ringfort_admin_api::site::SITE_REMOTE;
+use ringfort_admin_api::step::{Step, StepAction};
 use ringfort_wire::cause::FailureCause;
 
 const KIND: ClaimKind = ClaimKind::RemoteCopy;
@@ -22,7 +24,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         .filter(|_| status.is_ready)
     {
         let what = format!("The replication to other stores was not checked: {why}.");
-        let remedy = "Run `ringfort replication show`.";
+        let remedy = inspect("Run `ringfort replication show`.");
         findings.push(note(FindingCode::ReplicationUnchecked, "", what, remedy).passing());
     }
     for link in &status.bucket_replication {
@@ -34,9 +36,14 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             let what = format!(
                 "Keys of {bucket} that read differently at the follower: at least {count}."
             );
-            let remedy = format!(
-                "There, `ringfort replication unsent {bucket}` lists the changes that only a switch would bring here. With `--erased`, it lists the copies of what was erased here, which can block a switch. Here, `ringfort replication repair {bucket}` sends what the follower erased while it led."
-            );
+            let remedy = [
+                manual(format!(
+                    "There, `ringfort replication unsent {bucket}` lists the changes that only a switch would bring here. With `--erased`, it lists the copies of what was erased here, which can block a switch."
+                )),
+                run(format!(
+                    "Here, `ringfort replication repair {bucket}` sends what the follower erased while it led."
+                )),
+            ];
             findings.push(note(
                 FindingCode::ReplicationKeysDiffer,
                 &about(link),
@@ -53,7 +60,13 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     let mut evidence = status.bucket_replication.iter().flat_map(|it| &it.evidence);
     if evidence.any(|it| !it.is_recorded) {
         let what = format!("The copies in other stores are not confirmed: {UNRECORDED}.");
-        let remedy = "Once all processes are upgraded, run `ringfort layout apply --level 4`. Until then, `ringfort replication show --wait` checks them.";
+        let remedy = [
+            Step::new(
+                StepAction::Change,
+                "Once all processes are upgraded, run `ringfort layout apply --level 4`.",
+            ),
+            inspect("Until then, `ringfort replication show --wait` checks them.").fallback(),
+        ];
         findings.push(note(FindingCode::ReplicationUnconfirmed, "", what, remedy));
     }
 }
@@ -120,26 +133,41 @@ fn describe(link: &LinkInfo, found: LinkProblem) -> Finding {
     let names = format!("{bucket} --to {}", quoted(&link.destination()));
     let error = link.last_error().unwrap_or("no gateway has tried");
     let error = error.trim_end_matches('.');
-    let finding =
-        |code, what, risk: &str, remedy: String| problem(code, &about, what, remedy).risking(risk);
+    let finding = |code, what, risk: &str, remedy: Vec<Step>| {
+        problem(code, &about, what, remedy).risking(risk)
+    };
+    let confirm = wait(
+        None,
+        format!("Then run `ringfort replication show {bucket} --wait`."),
+    );
     match found {
         LinkProblem::Paused => finding(
             FindingCode::ReplicationPaused,
             format!("The replication of {about} is paused, because this cluster was recovered. The destination may have versions that were lost here."),
             LATE,
-            format!("Run `ringfort replication compare {bucket}`, copy back what you need, then run `ringfort replication resume {bucket}`."),
+            vec![
+                inspect(format!("Run `ringfort replication compare {bucket}`.")),
+                manual("Copy back what you need."),
+                run(format!("Then run `ringfort replication resume {bucket}`.")),
+            ],
         ),
         LinkProblem::NoDestination => finding(
             FindingCode::ReplicationFailing,
             format!("The replication of {about} has lost its destination: {error}."),
             INCOMPLETE,
-            format!("Run `ringfort replication repair {names}`. It creates the bucket, enables versioning and copies what is missing; `ringfort replication show {bucket} --wait` waits for that."),
+            vec![
+                run(format!("Run `ringfort replication repair {names}`. It creates the bucket, enables versioning and copies what is missing.")),
+                confirm,
+            ],
         ),
         LinkProblem::Failing if link.remote == SITE_REMOTE => finding(
             FindingCode::ReplicationFailing,
             format!("The replication of {about} is failing: {error}."),
             LATE,
-            format!("Run `ringfort site sync`, and remove the cause that it names. Then run `ringfort replication show {bucket} --wait`."),
+            vec![
+                run("Run `ringfort site sync`, and remove the cause that it names."),
+                confirm,
+            ],
         )
         .failing_with(FailureCause::of(error))
         .passing(),
@@ -147,7 +175,11 @@ fn describe(link: &LinkInfo, found: LinkProblem) -> Finding {
             FindingCode::ReplicationFailing,
             format!("The replication of {about} is failing: {error}."),
             LATE,
-            format!("Repair the remote, until `ringfort remote test {remote}` passes. If its address or key has changed, repeat what `ringfort remote list` shows: `ringfort remote create {remote} URL --remote-access-key KEY --remote-secret-key-file FILE --replace`. Then run `ringfort replication show {bucket} --wait`."),
+            vec![
+                inspect(format!("Repair the remote, until `ringfort remote test {remote}` passes.")),
+                confirm,
+                run(format!("If its address or key has changed, run `ringfort remote create {remote} URL --remote-access-key KEY --remote-secret-key-file FILE --replace`, with the other settings that `ringfort remote list` shows.")).fallback(),
+            ],
         )
         .failing_with(FailureCause::of(error))
         .passing(),
@@ -155,57 +187,77 @@ fn describe(link: &LinkInfo, found: LinkProblem) -> Finding {
             FindingCode::ReplicationStalled,
             format!("The copy of {about} has stood still for {}.", span(evidence.idle_ms / 1_000)),
             INCOMPLETE,
-            "Start a gateway. If one runs, `ringfort jobs --errors` shows what holds it up.".to_owned(),
+            vec![inspect("Start a gateway. If one runs, `ringfort jobs --errors` shows what holds it up.")],
         )
         .passing(),
         LinkProblem::Behind => finding(
             FindingCode::ReplicationBehind,
             format!("The replication of {about} is {} behind.", span(link.lag_ms.unwrap_or(0) / 1_000)),
             LATE,
-            "Check that a gateway runs, and that the remote's bandwidth is enough for what clients write.".to_owned(),
+            vec![manual("Check that a gateway runs, and that the remote's bandwidth is enough for what clients write.")],
         ),
         LinkProblem::FailingKeys => finding(
             FindingCode::ReplicationKeysFailing,
             format!("Some keys of {} cannot be replicated to {}: {}.", link.bucket, link.destination(), link.parked_keys),
             LATE,
-            format!("`ringfort replication show {bucket}` names them and the reasons. Then run `ringfort replication repair {bucket}`."),
+            vec![
+                inspect(format!("`ringfort replication show {bucket}` names them and the reasons.")),
+                run(format!("Remove those, then run `ringfort replication repair {bucket}`.")),
+            ],
         ),
         LinkProblem::Faults => finding(
             FindingCode::ReplicationIncomplete,
             format!("The copy of {about} is incomplete: {}.", evidence.faults.sentence()),
             INCOMPLETE,
-            remedy_for_faults(link, &evidence, &names),
+            remedy_for_faults(link, &evidence, &names, confirm),
         ),
         LinkProblem::Gap => finding(
             FindingCode::ReplicationGap,
             format!("Deletions of {about} may be missing: their events had expired by {}.", moment(evidence.gap_ms.unwrap_or(0))),
             "The destination may show objects that were deleted here.",
-            format!("`ringfort replication compare {names}` notes the keys that have more versions there: delete those that you do not want. Then repeat it with `--accept`."),
+            vec![
+                inspect(format!("`ringfort replication compare {names}` notes the keys that have more versions there: delete those that you do not want.")),
+                accept(format!("Then run `ringfort replication compare {names} --accept`.")),
+            ],
         ),
         LinkProblem::WithheldDeletes => finding(
             FindingCode::ReplicationDeletesWithheld,
             format!("The replication of {about} leaves out deletions: a rule asks for them, but the remote does not allow them."),
             "Versions that are deleted here for good stay at the destination.",
-            format!("Repeat `ringfort remote create {remote} URL --replace` with `--allow-version-deletes`. Or repeat `ringfort replication create {names}` with its filter, and without `--version-deletes`."),
+            vec![
+                run(format!("Repeat `ringfort replication create {names}` with its filter, and without `--version-deletes`.")),
+                run(format!("If the destination should delete them too, repeat `ringfort remote create {remote} URL --remote-access-key KEY --remote-secret-key-file FILE --replace --allow-version-deletes` instead.")).giving_up_data().fallback(),
+            ],
         ),
         LinkProblem::Unchecked => finding(
             FindingCode::ReplicationCheckOverdue,
             format!("The copy of {about} has been unchecked for {}: {error}.", span(evidence.unchecked_ms / 1_000)),
             "A loss at the destination would go unnoticed.",
-            format!("See that a gateway runs, that `ringfort remote test {remote}` passes, and that the key may list the bucket's versions. Then run `ringfort replication show {bucket} --wait`."),
+            vec![
+                inspect(format!("See that a gateway runs, that `ringfort remote test {remote}` passes, and that the key may list the bucket's versions.")),
+                confirm,
+            ],
         ),
     }
 }
 
-fn remedy_for_faults(link: &LinkInfo, evidence: &CopyEvidence, names: &str) -> String {
+fn remedy_for_faults(
+    link: &LinkInfo,
+    evidence: &CopyEvidence,
+    names: &str,
+    confirm: Step,
+) -> Vec<Step> {
     let bucket = quoted(&link.bucket);
     if link.is_mending() {
-        return format!(
-            "It is being copied and compared again. `ringfort replication show {bucket} --wait` waits for that."
-        );
+        return vec![wait(
+            None,
+            format!(
+                "It is being copied and compared again. `ringfort replication show {bucket} --wait` waits for that."
+            ),
+        )];
     }
     let faults = evidence.faults;
-    let run = match faults.missing_keys {
+    let start = match faults.missing_keys {
         0 => "Run",
         _ => "Unless clients have deleted those versions there on purpose, run",
     };
@@ -215,9 +267,11 @@ fn remedy_for_faults(link: &LinkInfo, evidence: &CopyEvidence, names: &str) -> S
             " If lifecycle rules remove older versions there, first allow the remote's key s3:GetLifecycleConfiguration."
         }
     };
-    format!(
-        "{run} `ringfort replication repair {names}`, then `ringfort replication show {bucket} --wait`. If this stays, `ringfort replication compare {names} --accept` names the keys that differ, and accepts them as they are there.{hint}"
-    )
+    vec![
+        run(format!("{start} `ringfort replication repair {names}`.{hint}")),
+        confirm,
+        accept(format!("If this stays, `ringfort replication compare {names} --accept` names the keys that differ, and accepts them as they are there.")).fallback(),
+    ]
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Findings about the roles of buckets in a pair of sites.
 
 use super::{note, problem};
+use crate::advice::{accept, inspect, manual, run, wait};
 use ringfort_admin_api::failover::{BucketRoleInfo, BucketRoleKind};
 use ringfort_admin_api::figures::{quoted, span};
 use ringfort_admin_api::finding::FindingCode;
@@ -28,7 +29,11 @@ fn judge(role: &BucketRoleInfo, has_listened: bool) -> Option<Finding> {
                 FindingCode::ReplicationUnsent,
                 name,
                 format!("{peer} has taken over from {name}, which is now read-only; {}{}.", unsent.sentence(), stuck.unwrap_or_default()),
-                format!("`ringfort replication unsent {bucket}` lists them, and `--fetch FOLDER` saves them. Then repeat it with `--keep` or `--discard`."),
+                [
+                    inspect(format!("`ringfort replication unsent {bucket}` lists them, and `--fetch FOLDER` saves them.")),
+                    run(format!("Then run `ringfort replication unsent {bucket} --keep`.")),
+                    accept(format!("If you do not want them, run `ringfort replication unsent {bucket} --discard` instead.")).fallback(),
+                ],
             )
             .risking("Only this site has those changes. Until you decide, its lifecycle rules wait, and it cannot take over again.")
         }
@@ -36,13 +41,17 @@ fn judge(role: &BucketRoleInfo, has_listened: bool) -> Option<Finding> {
             FindingCode::ReplicationHandingOver,
             name,
             format!("{name} is read-only while it hands over to {peer}."),
-            "Wait. If `ringfort replication failover` has died, writes resume within two minutes.",
+            wait(None, "Wait. If the failover command has died, writes resume within two minutes."),
         ),
         BucketRoleKind::Primary if role.is_contested => problem(
             FindingCode::ReplicationTwoPrimaries,
             name,
             format!("{name} is the leader here, but another site claims to have taken over."),
-            format!("Define that site with `ringfort remote create`. If it should keep the bucket, run `ringfort replication standby {bucket} --of REMOTE` here. Otherwise, run `ringfort replication promote {bucket} --to REMOTE`."),
+            [
+                manual("Define that site with `ringfort remote create`."),
+                run(format!("If it should keep the bucket, run `ringfort replication standby {bucket} --of REMOTE` here.")),
+                run(format!("Otherwise, run `ringfort replication promote {bucket} --to REMOTE`.")).fallback(),
+            ],
         )
         .risking("Both sites may accept writes, and neither gets those of the other.")
         .passing(),
@@ -50,7 +59,10 @@ fn judge(role: &BucketRoleInfo, has_listened: bool) -> Option<Finding> {
             FindingCode::ReplicationPrimarySilent,
             name,
             format!("{name} is a follower, and no leader has reported for {}.", span(silent_ms / 1_000)),
-            format!("Run `ringfort replication show` at the site of {peer}. If that site is lost, run `ringfort replication promote {bucket}` here."),
+            [
+                manual(format!("Run `ringfort replication show` at the site of {peer}.")),
+                run(format!("If that site is lost, run `ringfort replication promote {bucket}` here.")).giving_up_data().fallback(),
+            ],
         )
         .risking("This copy may be out of date."),
         BucketRoleKind::Copy | BucketRoleKind::Primary | BucketRoleKind::Secondary | BucketRoleKind::Retired => return None,

@@ -2,6 +2,7 @@
 
 use super::processes::{SILENT_AFTER_S, running};
 use super::{conclude, overload, problem};
+use crate::advice::{inspect, reconnect, restart, wait};
 use ringfort_admin_api::claim::{Claim, ClaimKind::Serving};
 use ringfort_admin_api::figures::{moment, span};
 use ringfort_admin_api::finding::FindingCode::{
@@ -35,7 +36,10 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         if let Some(it) = &s3.probes {
             let (age, cause) = (span(it.since_s), &it.cause);
             let what = format!("S3 has not worked at {name} for {age}: {cause}.");
-            let remedy = "Read its log, and check its network. If that shows nothing, restart it.";
+            let remedy = [
+                reconnect(name, None, "Read its log, and check its network."),
+                restart(name, "If that shows nothing, restart it.").fallback(),
+            ];
             findings.push(problem(ProbeFailing, name, what, remedy).passing());
         }
         findings.extend(overload::finding(name, s3));
@@ -49,7 +53,10 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 "{kind} fail at {name}: {failed} of {all} in the last {age} ({cause})."
             ))
         });
-        let remedy = "Remove that cause; `ringfort trace` shows the requests. This clears within 90 s of the last failure.";
+        let remedy = [
+            inspect("Remove that cause; `ringfort trace` shows the requests."),
+            wait(Some(90), "This clears within 90 s of the last failure."),
+        ];
         let what = said.reduce(|reads, writes| format!("{reads} {writes}"));
         findings.extend(what.map(|what| problem(RequestsFailing, name, what, remedy)));
     }

@@ -1,6 +1,7 @@
 //! Findings and the claim about a site that follows another. Each bucket's objects have a claim of their own.
 
 use super::{note, problem};
+use crate::advice::{manual, run};
 use ringfort_admin_api::claim::{Claim, ClaimKind};
 use ringfort_admin_api::figures::span;
 use ringfort_admin_api::finding::FindingCode;
@@ -89,7 +90,10 @@ pub fn is_confirmed(site: &SiteInfo) -> bool {
 pub fn diagnose(site: &SiteInfo) -> Vec<Finding> {
     if site.role == SiteRole::Invited {
         let what = "This site has consented to follow another, which has not called yet.";
-        let remedy = "Run `ringfort site create` there, or withdraw the invitation with `ringfort site delete`.";
+        let remedy = [
+            manual("Run `ringfort site create` there."),
+            run("If you have changed your mind, withdraw the invitation with `ringfort site delete`.").fallback(),
+        ];
         return vec![note(
             FindingCode::SiteInvited,
             ABOUT,
@@ -99,7 +103,12 @@ pub fn diagnose(site: &SiteInfo) -> Vec<Finding> {
     }
     if site.is_rolled_back {
         let what = "This site was recovered or rolled back, so it may have lost revocations. It sends and accepts no identities or settings.";
-        let remedy = "Promote the other site, run `ringfort site delete` here, and pair them again from there with `ringfort site create --existing remove`. If the other site is lost, `ringfort site delete` alone makes `/health/writable` pass.";
+        let remedy = [
+            manual("Promote the other site, unless it is lost."),
+            run("Run `ringfort site delete` here. That makes `/health/writable` pass."),
+            manual("Pair them again from there with `ringfort site create --existing remove`.")
+                .giving_up_data(),
+        ];
         return vec![
             problem(FindingCode::SiteRolledBack, ABOUT, what.to_owned(), remedy).risking(RISK),
         ];
@@ -108,7 +117,11 @@ pub fn diagnose(site: &SiteInfo) -> Vec<Finding> {
     let stuck = match (&site.error, late) {
         (Some(why), _) if site.role == SiteRole::Following => {
             let what = format!("This copy is no longer updated: {why}.");
-            let remedy = "Run `ringfort replication promote --all` here and `ringfort site delete` there. Then pair them again from here with `ringfort site create --existing remove`.";
+            let remedy = [
+                run("Run `ringfort replication promote --all` here."),
+                manual("Run `ringfort site delete` there."),
+                manual("Then pair them again from here with `ringfort site create --existing remove`.").giving_up_data(),
+            ];
             let risk = "Only this site may have the writes and revocations that the leader has lost.";
             Some(problem(FindingCode::SiteFailing, ABOUT, what, remedy).risking(risk))
         }
@@ -117,7 +130,10 @@ pub fn diagnose(site: &SiteInfo) -> Vec<Finding> {
                 FindingCode::SiteFailing,
                 ABOUT,
                 format!("Identities and settings do not arrive: {}.", why.trim_end_matches('.')),
-                "Remove that cause, then run `ringfort site sync`. If the other site was rebuilt, repeat `ringfort site create` with its consent.",
+                [
+                    run("Remove that cause, then run `ringfort site sync`."),
+                    manual("If the other site was rebuilt, repeat `ringfort site create` with its consent.").fallback(),
+                ],
             )
             .risking("Revocations do not arrive there, and later objects wait for them.")
             .passing(),
@@ -127,7 +143,10 @@ pub fn diagnose(site: &SiteInfo) -> Vec<Finding> {
                 FindingCode::SiteCheckOverdue,
                 ABOUT,
                 format!("The sites have not been compared for {}.", span(age_ms / 1_000)),
-                "Run `ringfort site sync` at the leading site. If that is lost, or none leads, run `ringfort replication promote --all` here.",
+                [
+                    run("Run `ringfort site sync` at the leading site."),
+                    run("If that is lost, or none leads, run `ringfort replication promote --all` here.").giving_up_data().fallback(),
+                ],
             )
             .risking(RISK),
         ),

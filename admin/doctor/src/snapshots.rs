@@ -1,12 +1,14 @@
 //! Findings and claims about snapshots, their schedules, and the hold after a recovery.
 
 use super::{note, problem};
+use crate::advice::{inspect, manual, run};
 use ringfort_admin_api::claim::{Claim, ClaimKind};
 use ringfort_admin_api::figures::{moment, span};
 use ringfort_admin_api::finding::FindingCode;
 use ringfort_admin_api::health::Finding;
 use ringfort_admin_api::message::ClusterStatus;
 use ringfort_admin_api::snapshot::SnapshotList;
+use ringfort_admin_api::step::{Step, StepAction};
 
 const KIND: ClaimKind = ClaimKind::Snapshots;
 /// A snapshot becomes final within seconds, unless a node is restarting.
@@ -70,10 +72,10 @@ fn recovery_hold(bucket: &str, list: &SnapshotList) -> Option<Finding> {
             FindingCode::SnapshotRecoveryHold,
             bucket,
             format!("A recovery may have lost snapshots of the bucket {bucket}, so the versions that they could show are held."),
-            format!(
-                "Check `ringfort snapshot list {bucket}`, and copy what you need of any snapshot that it lacks. Then run \
-                 `ringfort snapshot release {bucket}`."
-            ),
+            [
+                inspect(format!("Check `ringfort snapshot list {bucket}`, and copy what you need of any snapshot that it lacks.")),
+                Step::new(StepAction::Release, format!("Then run `ringfort snapshot release {bucket}`.")).giving_up_data(),
+            ],
         );
         Finding {
             is_problem: list.is_in_use(),
@@ -92,9 +94,10 @@ fn stopped_schedule(bucket: &str, list: &SnapshotList, now_ms: u64) -> Option<Fi
             FindingCode::SnapshotScheduleBlocked,
             bucket,
             format!("The schedule of the bucket {bucket} cannot take its next snapshot: {why}."),
-            format!(
-                "Remove that cause, or end the schedule with `ringfort snapshot schedule delete {bucket}`."
-            ),
+            [
+                manual("Remove that cause."),
+                run(format!("If you cannot, end the schedule with `ringfort snapshot schedule delete {bucket}`.")).fallback(),
+            ],
         )
     } else if late_ms > LATE_MS_MAX {
         problem(
@@ -104,7 +107,9 @@ fn stopped_schedule(bucket: &str, list: &SnapshotList, now_ms: u64) -> Option<Fi
                 "The scheduled snapshot of the bucket {bucket} is {} late.",
                 span(late_ms / 1000)
             ),
-            "Check that a gateway runs, and look for the job snapshot-schedule in `ringfort jobs --errors`.",
+            inspect(
+                "Check that a gateway runs, and look for the job snapshot-schedule in `ringfort jobs --errors`.",
+            ),
         )
     } else {
         return None;
@@ -128,7 +133,7 @@ fn not_final(bucket: &str, list: &SnapshotList, now_ms: u64) -> Option<Finding> 
                 oldest.name,
                 span(age_ms / 1000)
             ),
-            "It waits for every disk that holds keys of the bucket. Bring back the nodes and disks that are away, or take them out.",
+            "It waits for every disk that holds keys of the bucket. Bring back the nodes and disks that are away; their own findings say how.",
         )
         .passing()
         .risking("A write that was under way when it was taken may still join it.")
@@ -141,7 +146,7 @@ fn piling_up(bucket: &str, list: &SnapshotList) -> Option<Finding> {
             FindingCode::SnapshotVersionsPileUp,
             bucket,
             format!("No rule expires all older versions of the bucket {bucket}, so deleting a snapshot may free no space."),
-            format!("Unless you want every version, run `ringfort snapshot expire {bucket} --days DAYS`."),
+            run(format!("Unless you want every version, run `ringfort snapshot expire {bucket} --days DAYS`.")).giving_up_data(),
         )
     })
 }

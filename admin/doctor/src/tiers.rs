@@ -1,11 +1,13 @@
 //! The claim that a tier holds every body that was moved to it, and other findings about tiers.
 
 use super::{note, problem};
+use crate::advice::{accept, inspect, manual, run, wait};
 use ringfort_admin_api::claim::{Claim, ClaimKind};
 use ringfort_admin_api::damage::DamageCause;
 use ringfort_admin_api::finding::FindingCode;
 use ringfort_admin_api::health::Finding;
 use ringfort_admin_api::message::ClusterStatus;
+use ringfort_admin_api::step::Step;
 use ringfort_admin_api::tier::{ScanVerdict, TierInfo, WAITING_MAX};
 use ringfort_wire::cause::FailureCause;
 
@@ -17,7 +19,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 FindingCode::TiersUnchecked,
                 "",
                 what,
-                "Run `ringfort tier list`.",
+                inspect("Run `ringfort tier list`."),
             )
             .passing(),
         );
@@ -29,7 +31,8 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         // Only a note: a node need not have the key file or Vault.
         if let Some(why) = &tier.definition_error {
             let what = format!("The definition of the tier {name} was not checked: {why}.");
-            let remedy = "Run `ringfort tier list` against a process that has the master key.";
+            let remedy =
+                inspect("Run `ringfort tier list` against a process that has the master key.");
             findings.push(note(FindingCode::TiersUnchecked, name, what, remedy).passing());
         }
         if !tier.unsaved_buckets.is_empty() {
@@ -38,7 +41,10 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 FindingCode::TierBackupOutdated,
                 name,
                 format!("Earlier metadata backups cannot restore the objects that were encrypted in the tier {name}, or came from another tier. Buckets: {buckets}."),
-                format!("Run `ringfort tier sweep {name} --wait`, and then `ringfort backup create`."),
+                [
+                    run(format!("Run `ringfort tier sweep {name} --wait`.")),
+                    run("Then run `ringfort backup create --output FILE`."),
+                ],
             ));
         }
         if tier.stranded > 0 {
@@ -46,7 +52,10 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 FindingCode::TierStranded,
                 name,
                 format!("The tier {name} holds bodies that no version of this cluster names: {}.", tier.stranded),
-                "They are kept. After a recovery or a rollback, `ringfort backup restore --tiered-objects` can bring their versions back. Otherwise, look for a copy of this cluster that is running.",
+                [
+                    run("They are kept. After a recovery or a rollback, `ringfort backup restore --tiered-objects --buckets-and-keys FILE` can bring their versions back."),
+                    manual("Otherwise, look for a copy of this cluster that is running.").fallback(),
+                ],
             ));
         }
     }
@@ -98,11 +107,12 @@ fn loss(status: &ClusterStatus, tier: &TierInfo) -> Option<(Finding, Option<u64>
         format!(
             "The tier {name} has lost bodies: {count}. `ringfort damage list` names their objects."
         ),
-        format!(
-            "Put the objects back into {}, and run `ringfort tier sweep {name} --wait`. If they are gone for good, delete their \
-             versions or run `ringfort damage accept`.",
-            tier.place()
-        ),
+        [
+            manual(format!("Put the objects back into {}.", tier.place())),
+            sweep(name),
+            accept("Delete their versions, or run `ringfort damage accept --all`.")
+                .only_if("they are gone for good"),
+        ],
     );
     let finding =
         finding.risking("Those objects cannot be read, unless they have a restored copy.");
@@ -120,9 +130,12 @@ fn trouble(tier: &TierInfo) -> Option<Finding> {
             FindingCode::TierFailing,
             name,
             format!("The tier {name} is failing: {error}."),
-            format!(
-                "Run `ringfort tier test {name}`. Once the cause is gone, run `ringfort tier sweep {name} --wait`."
-            ),
+            [
+                inspect(format!(
+                    "Run `ringfort tier test {name}`, and remove the cause."
+                )),
+                sweep(name),
+            ],
         );
         let risk = format!("Objects of the class {name} may be unreadable, or unable to move.");
         let finding = finding.failing_with(FailureCause::of(error));
@@ -133,7 +146,7 @@ fn trouble(tier: &TierInfo) -> Option<Finding> {
             FindingCode::TierBehind,
             name,
             format!("The tier {name} has not been scanned for three days."),
-            format!("Check that a gateway runs, and run `ringfort tier sweep {name} --wait`."),
+            [manual("Check that a gateway runs."), sweep(name)],
         );
         let risk = "A loss of its bodies would go unnoticed, and deleted objects may still take space there.";
         return Some(finding.risking(risk).passing());
@@ -146,12 +159,19 @@ fn trouble(tier: &TierInfo) -> Option<Finding> {
         format!(
             "The lifecycle rules in the store of the tier {name} cannot be checked ({refusal})."
         ),
-        format!(
-            "Allow the tier's key s3:GetLifecycleConfiguration on the bucket {}, or remove the rule that is not understood. Then run `ringfort tier sweep {name} --wait`.",
-            tier.settings.bucket
-        ),
+        [
+            manual(format!(
+                "Allow the tier's key s3:GetLifecycleConfiguration on the bucket {}, or remove the rule that is not understood.",
+                tier.settings.bucket
+            )),
+            sweep(name),
+        ],
     );
     Some(finding.risking("A rule that expires the bodies may be noticed too late."))
+}
+
+fn sweep(name: &str) -> Step {
+    run(format!("Then run `ringfort tier sweep {name} --wait`."))
 }
 
 fn backlog(tier: &TierInfo) -> Option<Finding> {
@@ -162,7 +182,10 @@ fn backlog(tier: &TierInfo) -> Option<Finding> {
             FindingCode::TierBusy,
             name,
             format!("At least {WAITING_MAX} versions wait to move to or from the tier {name}."),
-            format!("`ringfort tier show {name}` shows the progress."),
+            wait(
+                None,
+                format!("`ringfort tier show {name}` shows the progress."),
+            ),
         )
     })
 }

@@ -1,6 +1,7 @@
 //! Draws the conclusions from findings and claims: their order, the state and the headline.
 
 use super::{causes, problem};
+use crate::advice::inspect;
 use ringfort_admin_api::claim::{Claim, ClaimKind, ClaimState};
 use ringfort_admin_api::finding::FindingCode;
 use ringfort_admin_api::health::{Diagnosis, Finding, HealthState};
@@ -86,7 +87,8 @@ fn break_claims(findings: &[Finding], claims: &mut Vec<Claim>) {
 
 /// The problem for a claim that needs action although no finding says why.
 fn unexplained(claim: &Claim) -> Finding {
-    let remedy = "Run `ringfort status --verbose` and `ringfort jobs --errors` to find the cause.";
+    let remedy =
+        inspect("Run `ringfort status --verbose` and `ringfort jobs --errors` to find the cause.");
     let finding = problem(
         FindingCode::ClaimUnmet,
         &claim.subject,

@@ -8,6 +8,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use ringfort_admin_api::clone::{
     CancelClone, CloneInfo, CloneState, GetClone, GetClones, PostClone, PostCloneCancel, StartClone,
 };
+use ringfort_admin_api::step::in_words;
 use std::time::Duration;
 
 /// For how long a command waits for a clone that cannot go on.
@@ -146,7 +147,7 @@ async fn report(admin: &AdminArgs, mut clone: CloneInfo, waits: bool) -> Result<
         )),
         CloneState::Incomplete if waits => Err(Failure::failed(format!(
             "the clone is incomplete, and its bucket stays read-only. {}",
-            printable(&clone.remedy())
+            printable(&in_words(&clone.steps()))
         ))),
         CloneState::Cancelled if waits => Err(Failure::failed("the clone was cancelled")),
         _ => Ok(()),

@@ -2,6 +2,7 @@
 
 use crate::endpoints;
 use crate::figures::{bytes, quoted};
+use crate::step::{Step, StepAction};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -111,17 +112,24 @@ impl CloneInfo {
 
     /// What an operator can do about it while it is incomplete.
     #[must_use]
-    pub fn remedy(&self) -> String {
+    pub fn steps(&self) -> Vec<Step> {
         let (name, source, snapshot) = (&self.bucket, &self.source, &self.snapshot);
         let prefix = match self.prefix.as_str() {
             "" => String::new(),
             prefix => format!(" --prefix={}", quoted(prefix)),
         };
-        format!(
-            "`ringfort bucket clones show {name}` says what is missing. Remove the cause, and run \
-             `ringfort bucket clone {source} {name} --snapshot {snapshot}{prefix}` again. Or give it up: \
-             `ringfort bucket clones cancel {name} --keep` opens the bucket as it is, and `--delete` deletes it."
-        )
+        let show = format!("`ringfort bucket clones show {name}` says what is missing.");
+        let repeat = format!(
+            "Remove the cause, and run `ringfort bucket clone {source} {name} --snapshot {snapshot}{prefix}` again."
+        );
+        let cancel = format!(
+            "Or give it up: `ringfort bucket clones cancel {name} --keep` opens the bucket as it is, and `--delete` deletes it."
+        );
+        vec![
+            Step::new(StepAction::Inspect, show),
+            Step::new(StepAction::Run, repeat),
+            Step::new(StepAction::Run, cancel).fallback(),
+        ]
     }
 }
 
