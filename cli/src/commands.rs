@@ -28,7 +28,7 @@ mod lifecycle;
 mod node;
 mod operator;
 mod order;
-mod output;
+pub(crate) mod output;
 mod policy;
 mod profile;
 mod quota;

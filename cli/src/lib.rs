@@ -3,6 +3,7 @@
 //! Exit codes: 0 done; 1 failed; 2 the command line, a setting or a folder is invalid, and nothing was
 //! started; 3 stopped without waiting for every request.
 
+mod advice;
 mod commands;
 mod embedded;
 mod input;
@@ -66,7 +67,7 @@ fn execute(cli: Cli, matches: &ArgMatches, notes: &Notes) -> ExitCode {
         .and_then(|()| run(cli.command));
     ended.unwrap_or_else(|failure| {
         let failure = notes.explain(failure);
-        output::eprint_line(&format!("ringfort: {failure}"));
+        output::eprint_line(&format!("ringfort: {}", advice::explain(&failure)));
         ExitCode::from(failure.code)
     })
 }

@@ -21,4 +21,5 @@ pub mod run_as;
 pub mod secrets;
 pub mod server;
 pub mod settings;
+pub mod start_advice;
 mod startup;

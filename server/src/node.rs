@@ -131,13 +131,7 @@ impl ProcessKind for NodeProcess {
         let settings = &self.settings;
         let layouts = &folder.layouts;
         let data = process.plan.data.clone();
-        let open = open_node(
-            data,
-            folder.config,
-            process.plan.environment.clone(),
-            layouts,
-        )
-        .await?;
+        let open = open_node(data, folder.config, &process.plan, layouts).await?;
         disks::remember(settings)?;
         let id = open.node().id();
         let applicant = Applicant {

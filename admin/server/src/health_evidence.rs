@@ -1,6 +1,7 @@
 //! All the evidence for the health report.
 
 use crate::AdminState;
+use crate::evidence::deadline::TOO_SLOW;
 use crate::evidence::{jobs, status};
 use ringfort_admin_api::message::ClusterStatus;
 use ringfort_kms::Freshness;
@@ -55,10 +56,19 @@ async fn complete(
     freshness: Freshness,
 ) {
     // The records of keys and buckets need a quorum, and its loss is reported already.
-    if status.partitions.total > 0 && status.partitions.without_quorum == 0 {
+    let has_quorum = status.partitions.total > 0 && status.partitions.without_quorum == 0;
+    if has_quorum && is_catalog_silent(status) {
+        status.snapshots = Some(Err(TOO_SLOW.to_owned()));
+    } else if has_quorum {
         let keys = crate::kms::evidence(state, status.jobs.as_ref(), freshness);
         let (keys, snapshots) = tokio::join!(keys, crate::snapshots::evidence(state));
         (status.keys, status.snapshots) = (Some(keys), Some(snapshots));
     }
     status.foreign_caller = foreign.and_then(|calls| calls.caller(Instant::now()));
+}
+
+/// Whether two unrelated reads of the catalog have just failed, so that further ones would only wait for their timeouts.
+fn is_catalog_silent(status: &ClusterStatus) -> bool {
+    let is_log_unread = status.damage.as_ref().is_some_and(|it| it.error.is_some());
+    is_log_unread && status.imports_error.as_deref() == Some(TOO_SLOW)
 }

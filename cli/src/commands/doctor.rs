@@ -1,5 +1,6 @@
 //! `ringfort doctor`: prints the health report. Exit code 1 if it has a problem.
 
+use crate::advice::to_do;
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{print_table, printable, span};
 use crate::failure::{FAILED, Failure};
@@ -27,9 +28,10 @@ pub(crate) struct DoctorArgs {
 /// Runs the command.
 pub(crate) async fn run(args: DoctorArgs) -> Result<ExitCode, Failure> {
     let client = args.admin.client()?;
+    let began = tokio::time::Instant::now();
     let mut report = look(&client).await?;
     if report.findings.iter().any(|finding| finding.may_pass) {
-        tokio::time::sleep(SECOND_LOOK).await;
+        tokio::time::sleep_until(began + SECOND_LOOK).await;
         report = confirmed(&report, look(&client).await?);
     }
     let report = with_own_clock(report, Environment::os().now_ms());
@@ -139,7 +141,12 @@ fn paragraph(report: &Diagnosis, cause: &Finding, is_verbose: bool) -> Vec<Strin
     };
     for it in report.consequences(cause) {
         if is_verbose {
-            let parts = [it.what.as_str(), &it.risk, &it.remedy];
+            let remedy = if it.remedy == cause.remedy {
+                ""
+            } else {
+                &it.remedy
+            };
+            let parts = [it.what.as_str(), &it.risk, remedy];
             let parts: Vec<_> = parts.into_iter().filter(|it| !it.is_empty()).collect();
             lines.push(format!("   Also: {}", parts.join(" ")));
         } else if it.is_problem && !is_named(it) {
@@ -152,7 +159,18 @@ fn paragraph(report: &Diagnosis, cause: &Finding, is_verbose: bool) -> Vec<Strin
     if let Some(worst) = risky.min_by_key(|it| it.claim) {
         lines.push(format!("   At risk: {}", worst.risk));
     }
-    lines.extend([format!("   To do: {}", cause.remedy), String::new()]);
+    // One plan covers all faults of nodes and disks.
+    let mut earlier = report.causes().take_while(|it| *it != cause);
+    match earlier.find(|it| it.steps.len() > 1 && it.steps == cause.steps) {
+        Some(first) => lines.push(format!(
+            "   To do: Follow the steps under \"{}\".",
+            first.first_clause()
+        )),
+        // Releases before 0.6.0 send no steps.
+        None if cause.steps.is_empty() => lines.push(format!("   To do: {}", cause.remedy)),
+        None => lines.extend(to_do(&cause.steps)),
+    }
+    lines.push(String::new());
     lines
 }
 

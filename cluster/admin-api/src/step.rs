@@ -133,6 +133,7 @@ pub fn in_words(steps: &[Step]) -> String {
 pub fn advised(message: &str, steps: &[Step]) -> String {
     match steps {
         [] => message.to_owned(),
+        _ if message.ends_with('?') => format!("{message} {}", in_words(steps)),
         _ => format!("{}. {}", message.trim_end_matches('.'), in_words(steps)),
     }
 }

@@ -5,6 +5,7 @@ use crate::failure::Failure;
 use crate::folder::probe;
 use crate::folder::{self, remembered_path};
 use crate::settings::absolute;
+use crate::start_advice::wrong_folders;
 use ringfort_control::file::Secrecy;
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::Layout;
@@ -30,14 +31,7 @@ pub(super) fn settle(
         false => &settings.disks,
     };
     let chosen = choose(&settings.data, named, &kept, (layout, node));
-    let (disks, awaited) = chosen.map_err(|error| match error {
-        FoldersError::LeftOut(_) => Failure::usage(error),
-        // A file system may be mounted in a moment, and a disk put back.
-        FoldersError::Gone { .. }
-        | FoldersError::Strange { .. }
-        | FoldersError::Needed { .. }
-        | FoldersError::SingleCopies { .. } => Failure::failed(error),
-    })?;
+    let (disks, awaited) = chosen.map_err(|error| wrong_folders(&error, layout, "--disk"))?;
     settings.disks = disks;
     Ok(awaited)
 }

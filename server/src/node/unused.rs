@@ -3,12 +3,11 @@
 use super::NodeSettings;
 use crate::failure::Failure;
 use crate::folder;
-use ringfort_admin_api::figures::quoted;
+use crate::start_advice::lost_node_folder;
 use ringfort_engine::Engine;
 use ringfort_engine::disk::read_only::ReadOnlyDisk;
 use ringfort_storage_node::folders::{Held, look_into};
 use ringfort_wire::authority::Authority as CertificateAuthority;
-use std::path::Path;
 
 /// A new layout over an earlier cluster's disks would drop their rows.
 pub fn check_unused(settings: &NodeSettings) -> Result<(), Failure> {
@@ -19,10 +18,8 @@ pub fn check_unused(settings: &NodeSettings) -> Result<(), Failure> {
         let disk = ReadOnlyDisk::open(path).map_err(|error| failed(&error))?;
         if Engine::exists(&disk).map_err(|error| failed(&error))? {
             return Err(Failure::usage(format!(
-                "{shown} holds a disk of an earlier cluster, whose objects a new cluster would lose: give an empty --disk folder. \
-                 {}",
-                way_back(settings)
-            )));
+                "{shown} holds a disk of an earlier cluster, whose objects a new cluster would lose: give an empty --disk folder."
+            )).with_steps(lost_node_folder(&settings.data, &settings.disks)));
         }
     }
     // The authority holds the cluster's id, so the other nodes could join with their old disks. An interrupted `init` has saved
@@ -47,25 +44,10 @@ pub(super) fn lost_folder(settings: &NodeSettings) -> Option<Failure> {
         .disks
         .iter()
         .find(|it| matches!(look_into(it), Held::Disk(_)))?;
-    let (used, data, advice) = (used.display(), settings.data.display(), way_back(settings));
+    let (used, data) = (used.display(), settings.data.display());
     Some(Failure::usage(format!(
-        "{used} is a disk of a cluster, but {data} lacks the node's own files, and there is no --join TOKEN. {advice}"
-    )))
-}
-
-fn way_back(settings: &NodeSettings) -> String {
-    let shown = |path: &Path| quoted(&path.to_string_lossy());
-    let disks: String = settings
-        .disks
-        .iter()
-        .map(|it| format!(" --disk {}", shown(it)))
-        .collect();
-    format!(
-        "If this machine was reinstalled and the cluster still runs, start with --join and a token from `ringfort cluster token --role \
-         node --replace NAME`. If most system disks are lost, run `ringfort cluster restore --atomic --data {}{disks}`, and the like \
-         on every node. `ringfort extract{disks} --to FOLDER` reads the objects without a cluster",
-        shown(&settings.data)
-    )
+        "{used} is a disk of a cluster, but {data} lacks the node's own files, and there is no --join TOKEN"
+    )).with_steps(lost_node_folder(&settings.data, &settings.disks)))
 }
 
 #[cfg(test)]

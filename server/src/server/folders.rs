@@ -1,6 +1,7 @@
 //! Tells from their files what the folders of `--data` are, and refuses those that do not fit together.
 
 use crate::failure::Failure;
+use crate::start_advice::lost_server_files;
 use ringfort_engine::disk::os::NEW_DISK;
 use std::path::{Path, PathBuf};
 
@@ -44,11 +45,11 @@ pub(super) fn check_new(folders: &[PathBuf]) -> Result<(), Failure> {
     let disk = first.join("disk1");
     if is_disk(&disk) {
         return Err(Failure::usage(format!(
-            "{0} is a disk of a store, but {1} does not contain that store's own files: name the store's other folders with \
-             --data, too. If the files are lost, run `ringfort cluster restore --atomic --data {1}`",
+            "{0} is a disk of a store, but {1} does not contain that store's own files",
             disk.display(),
             first.display()
-        )));
+        ))
+        .with_steps(lost_server_files(first)));
     }
     if let Some(new) = [&disk, first]
         .into_iter()

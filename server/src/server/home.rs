@@ -8,6 +8,7 @@ use crate::folder::probe;
 use crate::folder::{self, remembered_path};
 use crate::node::NodeArgs;
 use crate::settings::{absolute, data_folder};
+use crate::start_advice::missing_majority;
 use ringfort_control::acceptor::ControlAcceptor;
 use ringfort_control::file::{self, FileError, Secrecy};
 use ringfort_control::layout_store::LayoutStore;
@@ -151,9 +152,8 @@ impl ServerHome {
             return Ok(());
         }
         Err(Failure::failed(format!(
-            "the layout is on only {present} of the server's {total} disks, and a missing one may have newer data. {}",
-            remedy()
-        )))
+            "the layout is on only {present} of the server's {total} disks, and a missing one may have newer data"
+        )).with_steps(missing_majority(awaited)))
     }
 
     /// Keeps the layout on a majority of the first folder and the `further` disks from now on. Blocks.
@@ -181,18 +181,14 @@ impl ServerHome {
             .clone()
             .unwrap_or_else(|| LayoutCopy::first((*layout).clone()));
         base.layout = (*layout).clone();
-        let mirror = Mirror::begin(mirror_folders, &home, node, base)
-            .map_err(|error| Failure::failed(format!("{error}. {}", remedy())))?;
+        let mirror = Mirror::begin(mirror_folders, &home, node, base).map_err(|error| {
+            Failure::failed(format!(
+                "{error}. Mount the missing disks, make them writable, and start again"
+            ))
+        })?;
         layouts.mirror_with(mirror);
         Ok(())
     }
-}
-
-fn remedy() -> String {
-    format!(
-        "Mount the missing disks and start again. Only if all of them are lost for good, replace them: create an empty file \
-         {NEW_DISK} in the folder of each (in disk1/ of the first folder)"
-    )
 }
 
 /// The folder in which a command finds the admin token: the first of `--data`, or else a further disk's copy.

@@ -6,6 +6,7 @@ use crate::failure::Failure;
 use crate::listen::{self, ReservedListener};
 use crate::machine::MACHINE;
 use crate::member::{Connections, certify};
+use crate::start_advice::expected_node;
 use crate::startup::Process;
 use crate::startup::nodes::ClusterNetwork;
 use ringfort_admin_server::JoinTokens;
@@ -37,12 +38,10 @@ pub(super) async fn check_unclaimed(
     };
     // Not a usage error: the next start succeeds if the file system was only mounted late.
     Err(Failure::failed(format!(
-        "not creating a second, empty store in {}: another cluster calls from {} and expects one of its nodes at {listen}. Is the \
-         folder's file system mounted? If that node is lost, run `ringfort layout apply --out NODE` and `ringfort cluster token \
-         --role node` on a surviving node, then `ringfort node --join TOKEN` here. For a separate store, choose another --node-listen",
+        "not creating a second, empty store in {}: another cluster calls from {} and expects one of its nodes at {listen}",
         data.display(),
         caller.map_err(Failure::failed)?
-    )))
+    )).with_steps(expected_node(data)))
 }
 
 /// Refuses join tokens for a store that no other machine can reach.

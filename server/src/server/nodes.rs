@@ -44,7 +44,7 @@ pub(super) async fn open(
         };
         let mut config = settings.node(*id, name, cluster, disks)?;
         config.awaited = store.map(Store::awaited).unwrap_or_default().to_vec();
-        let node = open_node(folder, config, process.plan.environment.clone(), layouts);
+        let node = open_node(folder, config, &process.plan, layouts);
         opening.push(spawn_boxed(node));
     }
     let mut nodes = Vec::new();

@@ -8,14 +8,13 @@ use super::folders::{FOLDER, has_copy};
 use super::manifest::ServerManifest;
 use crate::failure::Failure;
 use crate::folder;
+use crate::start_advice::missing_disk;
 use ringfort_control::acceptor::ControlAcceptor;
 use ringfort_control::file::{self, FileError, Secrecy};
 use ringfort_control::layout_store::look_at_layout;
 use ringfort_control::mirror::{LayoutCopy, is_majority};
-use ringfort_engine::disk::os::NEW_DISK;
 use ringfort_jobs::report;
-use ringfort_ring::id::DiskId;
-use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout};
+use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_storage_node::folders::{Held, look_into};
 use ringfort_wire::blocking::spawn_blocking;
 use std::path::{Path, PathBuf};
@@ -91,18 +90,12 @@ pub(super) fn recover_files(folders: &[PathBuf]) -> Result<(), Failure> {
         )));
     }
     if held == Held::Nothing {
-        let create = match layout.replicas {
-            1 => "echo lost >",
-            _ => "touch",
-        };
         // A file system may be mounted in a moment.
         return Err(Failure::failed(format!(
-            "{} is empty, but it was the first folder of the server that {} belongs to: is its file system mounted? If the \
-             disk is lost or was replaced, run `mkdir -p {disk} && {create} {disk}/{NEW_DISK}` and start again",
+            "{} is empty, but it was the first folder of the server that {} belongs to: is its file system mounted?",
             data.display(),
             copy.display(),
-            disk = disk.display(),
-        )));
+        )).with_steps(missing_disk(&disk, layout.replicas == 1, "--data")));
     }
     if keeps_vote(&layout, &folders[1..]) {
         ControlAcceptor::reset(data).map_err(Failure::start)?;
@@ -112,10 +105,7 @@ pub(super) fn recover_files(folders: &[PathBuf]) -> Result<(), Failure> {
     }
     ControlAcceptor::mark_lost(data).map_err(Failure::start)?;
     copy_files(&copy, data).map_err(Failure::start)?;
-    let disks = std::iter::once(&disk).chain(&folders[1..]);
-    let held: Vec<Held> = disks.map(|folder| look_into(folder)).collect();
-    let next = operator_advice(&layout, lost(&layout, &held).as_deref());
-    tracing::warn!(from = %copy.display(), "restored the server's own files. {next}");
+    tracing::warn!(from = %copy.display(), "restored the server's own files, but not its vote on the layout: `ringfort doctor` says what to do");
     Ok(())
 }
 
@@ -148,43 +138,6 @@ pub(super) fn count_mirrored<'a>(
 fn look_at_copy(copy: &Path) -> Result<Option<Layout>, Failure> {
     folder::read_json::<ServerManifest>(&copy.join("server.json"))?;
     look_at_layout(copy).map_err(Failure::start)
-}
-
-/// The disks of this node that are lost, by what its folders hold; `None`: some may be whole, in a folder that is not mounted,
-/// cannot be read or was not named.
-fn lost(layout: &Layout, held: &[Held]) -> Option<Vec<DiskId>> {
-    let is_held = |disk: &&DiskEntry| held.contains(&Held::Disk(disk.id));
-    let node = layout.disks.iter().find(is_held)?.node;
-    let own = layout.disks.iter().filter(|disk| disk.node == node);
-    let missing = own.filter(|disk| disk.standing == DiskStanding::In && !is_held(disk));
-    let missing: Vec<DiskId> = missing.map(|disk| disk.id).collect();
-    let is_new = |held: &&Held| matches!(held, Held::NewDisk { .. });
-    let is_clear = held
-        .iter()
-        .all(|it| is_new(&it) || matches!(it, Held::Disk(_)));
-    (is_clear && missing.len() <= held.iter().filter(is_new).count()).then_some(missing)
-}
-
-/// What an operator has to do after the server's own files were recovered. `lost`: the disks that are lost, if that is known.
-fn operator_advice(layout: &Layout, lost: Option<&[DiskId]>) -> String {
-    match (layout.control.len(), layout.replicas) {
-        (0 | 1, 1) => match lost {
-            None => "Some disks of the store are missing or cannot be read: first make them usable and start again. Then give up \
-                     only the lost disk, with `ringfort unsafe-recover --give-up DISK`: its data has no other replica"
-                .to_owned(),
-            Some([]) => "Run `ringfort unsafe-recover` without --give-up: nothing is lost".to_owned(),
-            Some(lost) => {
-                let flags: String = lost.iter().map(|disk| format!(" --give-up {disk}")).collect();
-                format!("The data of the lost disk has no other replica: give it up with `ringfort unsafe-recover{flags}`")
-            }
-        },
-        (0 | 1, _) => {
-            "Run `ringfort unsafe-recover` without --give-up: then the new disk is filled from the others, and nothing is lost".to_owned()
-        }
-        _ => {
-            "This node has lost its vote on the layout: replace it in the control set with `ringfort layout apply --control`".to_owned()
-        }
-    }
 }
 
 /// Copies all files to a first folder that was replaced.
@@ -279,7 +232,9 @@ pub(super) mod tests {
     use super::*;
     use crate::server::folders::{ANCHOR, check_new, check_order};
     use ringfort_control::layout_store::LayoutStore;
-    use ringfort_ring::id::{ClusterId, NodeId};
+    use ringfort_engine::disk::os::NEW_DISK;
+    use ringfort_ring::id::{ClusterId, DiskId, NodeId};
+    use ringfort_ring::layout::DiskEntry;
 
     #[test]
     fn a_replaced_first_disk_gets_back_what_another_one_knows() {
@@ -360,52 +315,6 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn only_a_store_with_replicas_loses_nothing_with_its_first_disk() {
-        let mut layout = layout(ClusterId::from_u128(7));
-        let lost = DiskId::from_u128(1);
-        let said = operator_advice(&layout, Some(&[lost]));
-        assert!(
-            said.contains(&format!("recover --give-up {lost}`")),
-            "{said}"
-        );
-        assert!(operator_advice(&layout, Some(&[])).contains("nothing is lost"));
-        layout.replicas = 3;
-        assert!(operator_advice(&layout, None).contains("nothing is lost"));
-        layout.control = vec![0, 1, 2];
-        assert!(operator_advice(&layout, None).contains("--control"));
-    }
-
-    #[test]
-    fn a_disk_counts_as_lost_only_where_no_folder_can_hold_it() {
-        let mut layout = layout(ClusterId::from_u128(7));
-        let disk = DiskId::from_u128;
-        for id in [2, 3] {
-            layout.disks.push(DiskEntry::new(disk(id), 0, 1));
-        }
-        let new = Held::NewDisk { is_lost: true };
-        let held = |id| Held::Disk(disk(id));
-        assert_eq!(lost(&layout, &[new, held(2), held(3)]), Some(vec![disk(1)]));
-        assert_eq!(
-            lost(&layout, &[new, held(2), new]),
-            Some(vec![disk(1), disk(3)])
-        );
-        // The store's own files alone were lost.
-        assert_eq!(lost(&layout, &[held(1), held(2), held(3)]), Some(vec![]));
-        // Not readable, not mounted, not named.
-        for unclear in [
-            &[new, held(2), Held::Unknown][..],
-            &[new, held(2), Held::Nothing],
-            // One of the new disks may be a further one.
-            &[new, held(2), new, Held::Unknown],
-            &[new, held(2)],
-        ] {
-            assert_eq!(lost(&layout, unclear), None, "{unclear:?}");
-        }
-        let said = operator_advice(&layout, None);
-        assert!(said.contains("first make them usable"), "{said}");
-    }
-
-    #[test]
     fn a_store_that_was_there_is_not_begun_anew() {
         let parent = tempfile::tempdir().unwrap();
         let [a, b] = ["a", "b"].map(|name| parent.path().join(name));
@@ -433,7 +342,6 @@ pub(super) mod tests {
 
     /// That of a store with one disk.
     pub(in crate::server) fn layout(cluster: ClusterId) -> Layout {
-        use ringfort_ring::id::DiskId;
         use ringfort_ring::topology::{DiskSpec, NodeSpec, Topology};
         let node = NodeSpec {
             id: NodeId::from_u128(1),

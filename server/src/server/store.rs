@@ -8,10 +8,11 @@ use crate::folder::probe;
 use crate::folder::{self, remembered_path};
 use crate::node::{NodeArgs, advertised, choose_disks};
 use crate::settings::absolute;
+use crate::start_advice::wrong_folders;
 use ringfort_control::file::{self, Secrecy};
 use ringfort_control::layout_store::look_at_layout;
-use ringfort_engine::disk::os::{NEW_DISK, NOT_OF_A_DISK};
-use ringfort_ring::id::{DiskId, NodeId};
+use ringfort_engine::disk::os::NOT_OF_A_DISK;
+use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::{DiskEntry, Layout};
 use ringfort_storage_node::folders::{FoldersError, counted_on};
 use std::collections::BTreeSet;
@@ -46,7 +47,7 @@ impl Store {
                 // The first folder alone names the store, not its disks.
                 let named: &[PathBuf] = if folders.len() > 1 { &named } else { &[] };
                 choose_disks(&data, named, &kept, (layout, node))
-                    .map_err(|error| in_words(error, layout))?
+                    .map_err(|error| wrong_folders(&error, layout, "--data"))?
             }
         };
         let kept = NodeArgs {
@@ -145,7 +146,7 @@ pub(super) fn check(folders: &[PathBuf], args: &ServerArgs) -> Result<(), Failur
         let names = file::names_in(&disk).map_err(Failure::start)?;
         let is_of_a_disk = |name: &OsString| NOT_OF_A_DISK.iter().all(|other| name != other);
         if names.is_some_and(|names| names.iter().any(is_of_a_disk)) {
-            return Err(in_words(FoldersError::LeftOut(disk), None));
+            return Err(wrong_folders(&FoldersError::LeftOut(disk), None, "--data"));
         }
     }
     Ok(())
@@ -196,54 +197,12 @@ fn reached_at(
     advertised(listen, said).map(|advertised| Some((listen, advertised)))
 }
 
-/// The error in the words of `ringfort server`, with advice that fits the number of replicas.
-fn in_words(error: FoldersError, layout: Option<&Layout>) -> Failure {
-    let keeps_one = layout.is_some_and(|layout| layout.replicas == 1);
-    let if_lost = |folder: &Path, disk: DiskId| {
-        let folder = folder.display();
-        format!(
-            "If the disk is lost, so is its data, because each object has one replica: run `mkdir -p {folder} && echo lost > \
-             {folder}/{NEW_DISK}`, start again, and run `ringfort unsafe-recover --give-up {disk}`. Then use the new disk: \
-             `ringfort layout show` lists it, and `ringfort layout apply --use DISK` gives it data"
-        )
-    };
-    match error {
-        FoldersError::LeftOut(disk) => Failure::usage(format!(
-            "this server also has the disk folder {}: name all of its folders with --data, or only the first",
-            disk.display()
-        )),
-        // A file system may be mounted in a moment, and a disk put back.
-        FoldersError::Gone { folder, disk, .. } if keeps_one => Failure::failed(format!(
-            "{} is empty or missing, but disk {disk} of this server was there: is its file system mounted? If the disk is in \
-             another folder now, name that with --data. {}",
-            folder.display(),
-            if_lost(&folder, disk)
-        )),
-        FoldersError::Needed { folder, disk } if keeps_one => Failure::failed(format!(
-            "disk {disk} of this server still holds data: put it back, and empty it with `ringfort layout apply --drain \
-             {disk}` before you replace it. {}",
-            if_lost(&folder, disk)
-        )),
-        FoldersError::Gone { .. }
-        | FoldersError::Strange { .. }
-        | FoldersError::Needed { .. }
-        | FoldersError::SingleCopies { .. } => {
-            let said = error.to_string().replace("--disk", "--data");
-            let is_alone = layout.is_some_and(|layout| layout.nodes.len() == 1);
-            Failure::failed(match is_alone {
-                true => said.replace("the other nodes", "the other disks"),
-                false => said,
-            })
-        }
-    }
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
     use ringfort_control::layout_store::LayoutStore;
-    use ringfort_ring::id::ClusterId;
+    use ringfort_ring::id::{ClusterId, DiskId};
     use ringfort_ring::layout::DiskStanding;
 
     #[test]
@@ -321,27 +280,18 @@ mod tests {
 
     #[test]
     fn the_advice_for_a_lost_disk_fits_the_number_of_replicas() {
-        let mut layout = crate::server::spare::tests::layout(ClusterId::from_u128(7));
-        let disk = DiskId::from_u128(1);
-        let gone = || FoldersError::Gone {
-            folder: "/b".into(),
+        let layout = crate::server::spare::tests::layout(ClusterId::from_u128(7));
+        let gone = FoldersError::Gone {
+            folder: "/b c".into(),
             is_there: true,
-            disk,
+            disk: DiskId::from_u128(1),
         };
-        let needed = || FoldersError::Needed {
-            folder: "/b".into(),
-            disk,
-        };
-        for error in [gone(), needed()] {
-            let said = in_words(error, Some(&layout)).message;
-            assert!(said.contains("--give-up") && !said.contains("replicated YES"));
-            assert!(said.contains("apply --use"), "{said}");
-        }
-        layout.replicas = 3;
-        let said = in_words(gone(), Some(&layout)).message;
-        assert!(said.contains("filled from the other disks"), "{said}");
-        let said = in_words(needed(), Some(&layout)).message;
-        assert!(said.contains("replicated YES"), "{said}");
+        let only = wrong_folders(&gone, Some(&layout), "--data");
+        assert!(
+            only.message.contains("echo lost > '/b c/new-disk'"),
+            "{only}"
+        );
+        assert!(only.steps[1].gives_up_data && !only.message.contains("is filled"));
     }
 
     #[test]

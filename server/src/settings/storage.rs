@@ -4,17 +4,19 @@ use crate::drain::DrainOptions;
 use crate::failure::Failure;
 use crate::machine::MACHINE;
 use crate::settings::DurationArg;
+use crate::start_advice::damaged_disk;
+use crate::startup::Plan;
 use clap::Args;
 use ringfort_control::conductor::ConductorSettings;
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_engine::EngineError;
 use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_storage_node::assembly::{OpenError, OpenNode};
+use ringfort_storage_node::folders::counted_on;
 use ringfort_storage_node::node::{NodeConfig, NodeStartError};
 use ringfort_storage_node::repair::{GarbagePace, JoinPace, ScrubPace, SweepPace};
 use ringfort_wire::blocking::spawn_blocking;
-use ringfort_wire::environment::Environment;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -258,29 +260,38 @@ fn at_least(
 pub(crate) fn open_node(
     folder: PathBuf,
     config: NodeConfig,
-    environment: Environment,
+    plan: &Plan,
     layouts: &Arc<LayoutStore>,
 ) -> impl Future<Output = Result<OpenNode, Failure>> + use<> {
+    let environment = plan.environment.clone();
+    let data = plan.data.clone();
+    let own = counted_on(layouts.current().as_deref(), config.id);
+    let has_others = layouts.current().is_some_and(|it| it.nodes.len() > 1);
+    let has_other_replicas = has_others
+        && own
+            .iter()
+            .all(|it| it.can_be_lost && it.single_copies.is_none());
     let layouts = Arc::clone(layouts);
     async move {
         spawn_blocking(move || OpenNode::open(&folder, config, environment, &layouts))
             .await
             .map_err(Failure::failed)?
-            .map_err(not_opened)
+            .map_err(|error| not_opened(error, &data, has_other_replicas))
     }
 }
 
-fn not_opened(error: OpenError) -> Failure {
+fn not_opened(error: OpenError, data: &Path, has_other_replicas: bool) -> Failure {
     match error {
         OpenError::Folder(error) => Failure::start(error),
-        OpenError::Disks(
-            error @ NodeStartError::Disk {
-                error: EngineError::Corrupt { .. },
-                ..
-            },
-        ) => Failure::usage(format!(
-            "{error}. If the store comes from a backup, run `ringfort cluster restore` with the same --data first"
-        )),
+        OpenError::Disks(NodeStartError::Disk {
+            folder,
+            error: EngineError::Corrupt { what, place },
+        }) => {
+            // The steps replace the engine's general advice.
+            let place = place.split(". ").next().unwrap_or_default();
+            Failure::usage(format!("disk {folder}: corrupt: {what} at {place}"))
+                .with_steps(damaged_disk(data, Path::new(&folder), has_other_replicas))
+        }
         OpenError::Disks(
             error @ (NodeStartError::OtherCluster { .. } | NodeStartError::NoDisk),
         ) => Failure::usage(error),

@@ -68,20 +68,18 @@ pub struct DiskFolders<'a> {
     pub says_new: &'a dyn Fn(&Path) -> bool,
 }
 
-/// Why a node refuses to start with these folders.
+/// Why a node refuses to start with these folders. The caller adds what to do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FoldersError {
     /// The operator has left out a disk folder that the node used before.
     #[error(
-        "this node also has the disk folder {}: name all of its folders with --disk, or leave the flag out",
+        "this node also has the disk folder {}",
         .0.display()
     )]
     LeftOut(PathBuf),
     /// A disk is not where it was.
     #[error(
-        "{folder} {}, but disk {disk} of this node was there: is its file system mounted? If the disk is in another folder \
-         now, name that with --disk. If it is lost or was replaced, create the folder and an empty file \
-         {folder}/{NEW_DISK}, and start again: the new disk is then filled from the other nodes",
+        "{folder} {}, but disk {disk} of this node was there: is its file system mounted?",
         if *.is_there { "is empty" } else { "is missing" },
         folder = .folder.display(),
     )]
@@ -96,8 +94,7 @@ pub enum FoldersError {
     /// A folder holds a different disk than before.
     #[error(
         "{folder} contains disk {found}, which is not in the layout, and disk {disk} of this node is missing: is the file system \
-         of {folder} mounted? If disk {disk} is lost, create an empty file {folder}/{NEW_DISK}, and start again: disk {found} \
-         then replaces it",
+         of {folder} mounted?",
         folder = .folder.display(),
     )]
     Strange {
@@ -110,11 +107,7 @@ pub enum FoldersError {
     },
     /// The old disk cannot be replaced yet, because too few other disks hold its data. For example, the replacement for another
     /// disk may still be filling up.
-    #[error(
-        "disk {disk} of this node cannot be replaced now: too few others hold its data. Put it back, and replace it when \
-         `ringfort status` says `replicated YES`. If it is lost, run `echo lost > {}/{NEW_DISK}` and start again",
-        .folder.display()
-    )]
+    #[error("disk {disk} of this node cannot be replaced now: too few others hold its data")]
     Needed {
         /// The new disk's folder.
         folder: PathBuf,
@@ -122,12 +115,7 @@ pub enum FoldersError {
         disk: DiskId,
     },
     /// A new disk would replace one that holds the only replicas of a storage class.
-    #[error(
-        "disk {disk} of this node holds the only replicas of objects of the class {class}. If it still works, put it back and \
-         empty it with `ringfort layout apply --drain {disk}`. If it is lost, so are those objects: run `echo lost > \
-         {}/{NEW_DISK}`, start again, and run `ringfort unsafe-recover`",
-        .folder.display()
-    )]
+    #[error("disk {disk} of this node holds the only replicas of objects of the class {class}")]
     SingleCopies {
         /// The new disk's folder.
         folder: PathBuf,

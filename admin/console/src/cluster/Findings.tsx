@@ -4,6 +4,7 @@ import { useSession } from "../session/session";
 import { findSection } from "../shell/sections";
 import { Notice, Prose } from "../ui/status";
 import { causes, type Report } from "./health";
+import { Steps } from "./Steps";
 
 type Cause = ReturnType<typeof causes>[number];
 
@@ -40,7 +41,7 @@ export function Findings({ report }: { report: Report }) {
   );
 }
 
-function Finding({ cause: { code, claim, is_problem, what, risk, remedy }, consequences }: Cause) {
+function Finding({ cause: { code, claim, is_problem, what, risk, remedy, steps = [] }, consequences }: Cause) {
   const { can } = useSession();
   const isElsewhere = claim === "cluster" && !/^(node|disk)-/.test(code);
   const page = is_problem && !isElsewhere ? findSection(PAGES[claim ?? ""]) : undefined;
@@ -53,7 +54,7 @@ function Finding({ cause: { code, claim, is_problem, what, risk, remedy }, conse
         <Detail label="Also" text={consequences.map(({ summary }) => `${summary}.`).join(" ")} />
       )}
       {risk && <Detail label="At risk" text={risk} />}
-      <Detail label="To do" text={remedy} />
+      {steps.length > 0 ? <Steps steps={steps} /> : <Detail label="To do" text={remedy} />}
       {page?.right && can(page.right) && (
         <p>
           <a href={href([page.path])}>Go to {page.label}</a>

@@ -127,7 +127,6 @@ fn a_folder_that_held_a_disk_is_not_made_a_new_one_in_silence() {
     };
     let refusal = chosen(&case, &[1, 2]).unwrap_err().to_string();
     assert!(refusal.contains("/mnt/a is missing"), "{refusal}");
-    assert!(refusal.contains("/mnt/a/new-disk"), "{refusal}");
     // Naming the empty folder explicitly and adding a third folder makes no difference: the disk is reported missing.
     let named = Case {
         named: &["/mnt/a", "/mnt/b", "/mnt/c"],
