@@ -9,7 +9,7 @@ mod health;
 mod pools;
 mod reports;
 mod space;
-mod step;
+pub mod step;
 #[cfg(test)]
 mod testing;
 mod view;

@@ -16,32 +16,32 @@ use std::collections::BTreeSet;
 
 /// What is known when a step is taken.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct StepInputs {
+pub struct StepInputs {
     /// The layout that the verdicts were given for.
-    pub(super) version: u64,
-    pub(super) verdicts: Vec<Verdict>,
+    pub version: u64,
+    pub verdicts: Vec<Verdict>,
     /// Disks that have copied a partition in an epoch of its row.
-    pub(super) synced: BTreeSet<(DiskId, PartitionId, Epoch)>,
+    pub synced: BTreeSet<(DiskId, PartitionId, Epoch)>,
     /// Replicas that have lost their state.
-    pub(super) lost: Vec<(PartitionId, Replica)>,
+    pub lost: Vec<(PartitionId, Replica)>,
     /// Nodes that do not answer.
-    pub(super) silent: Vec<NodeId>,
+    pub silent: Vec<NodeId>,
     /// Which members of retired pools hold nothing.
-    pub(super) emptiness: Emptiness,
+    pub emptiness: Emptiness,
     /// What moves must get around.
-    pub(super) obstacles: Obstacles,
-    pub(super) joint_max: usize,
+    pub obstacles: Obstacles,
+    pub joint_max: usize,
 }
 
 /// A version to propose, and why, for the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Step {
-    pub(super) layout: Layout,
-    pub(super) what: String,
+pub struct Step {
+    pub layout: Layout,
+    pub what: String,
 }
 
 /// The next version; `None`: all is as it should be, or nothing can be done now.
-pub(super) fn next_step(layout: &Layout, facts: &StepInputs) -> Option<Step> {
+pub fn next_step(layout: &Layout, facts: &StepInputs) -> Option<Step> {
     let some = |layout, what: &str| Step {
         layout,
         what: what.to_owned(),

@@ -75,3 +75,50 @@ proptest! {
         }
     }
 }
+
+/// Tries every set of failed disks, nodes and zones against the rule by which gateways acknowledge a chunk.
+#[test]
+fn the_margin_for_writes_is_exactly_what_the_write_rule_survives() {
+    for (disks, zones, replicas, code, full) in [
+        (&[2, 1, 1][..], 1, 3, "2+2", 0),
+        (&[2, 2], 2, 3, "2+2", 0),
+        (&[1; 4], 3, 3, "2+2", 0),
+        (&[1; 5], 1, 5, "2+2", 0),
+        (&[1; 6], 3, 3, "3+3", 0),
+        (&[2; 3], 3, 3, "4+2", 0),
+        (&[1; 3], 1, 3, "2+1", 1),
+    ] {
+        let layout = after(&cluster(disks, zones, replicas), &set(code));
+        let survived = |domain: fn(u128, u128) -> u128| {
+            let of_disks = layout.disks.iter().map(|it| u128::from_be_bytes(it.id.0));
+            let mut domains = Vec::from_iter(of_disks.map(|it| domain(it, zones)));
+            domains.sort_unstable();
+            domains.dedup();
+            let is_fatal = |failed: &u32| {
+                let is_up = |slot: &&Slot| {
+                    let own = domain(u128::from_be_bytes(slot.replica.disk.0), zones);
+                    failed & (1 << domains.binary_search(&own).unwrap()) == 0
+                };
+                let has_room = |slot: &&Slot| layout.disk(slot.replica.disk).unwrap().0 >= full;
+                layout.pools[0].partition_ids().any(|partition| {
+                    let slots = layout.slots(partition).unwrap();
+                    let writers = slots.all().filter(is_up).filter(has_room);
+                    let held = Vec::from_iter(writers.map(|it| (it.replica, Held::Whole)));
+                    slots.all().filter(is_up).count() < slots.code().k() || !slots.is_stored(&held)
+                })
+            };
+            let fatal = (0..1_u32 << domains.len()).filter(is_fatal);
+            fatal.map(u32::count_ones).min().unwrap() as usize - 1
+        };
+        let wanted = crate::tolerance::Tolerance {
+            disks: survived(|disk, _| disk),
+            nodes: survived(|disk, _| disk / 100),
+            zones: survived(|disk, zones| disk / 100 % zones),
+        };
+        let found = capacity::with_members(&layout, |_, it| match usize::from(it.disk) < full {
+            true => MemberState::Full,
+            false => MemberState::Complete,
+        });
+        assert_eq!(found[1].write_tolerance, wanted, "{disks:?} with {code}");
+    }
+}
