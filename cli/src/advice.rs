@@ -7,7 +7,7 @@ use ringfort_admin_api::step::{Step, in_words};
 /// The lines from "To do" on.
 pub(crate) fn to_do(steps: &[Step]) -> Vec<String> {
     let line = |step: &Step| match step.gives_up_data {
-        true => format!("{} [gives up data]", step.text),
+        true => format!("{} [may lose data]", step.text),
         false => step.text.clone(),
     };
     let mut lines = Vec::new();

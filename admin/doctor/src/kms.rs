@@ -271,6 +271,7 @@ mod tests {
         };
         let (claim, mut findings) = (claims(&status).remove(0), Vec::new());
         look(&status, &mut findings);
+        findings.iter().for_each(crate::tests::steps::check_steps);
         findings.retain(|it| it.is_problem);
         assert_eq!(claim.needs_action(), !findings.is_empty());
         let remedies = findings.into_iter().map(|it| it.remedy);

@@ -5,6 +5,7 @@ pub(crate) mod evidence;
 mod redundancy;
 mod report;
 mod serving;
+pub(crate) mod steps;
 mod table;
 
 use super::*;
@@ -99,6 +100,7 @@ fn found(change: impl FnOnce(&mut ClusterStatus)) -> (Vec<String>, Vec<Finding>)
     let mut status = healthy();
     change(&mut status);
     let findings = diagnose(&status);
+    findings.iter().for_each(steps::check_steps);
     let words = findings.iter().map(|finding| {
         let star = if finding.is_problem { "" } else { "*" };
         format!("{star}{} {}", finding.code, finding.about)

@@ -24,7 +24,7 @@ fn alternatives_are_numbered_and_losses_are_marked() {
             "   To do: try these in order, and stop at the first that works.",
             "       1. Start n3.",
             "       2. If it is lost, add a node.",
-            "          Accept. [gives up data]"
+            "          Accept. [may lose data]"
         ]
     );
     assert_eq!(explain(&Failure::failed("no")), "no");

@@ -234,7 +234,6 @@ pub(super) mod tests {
     use ringfort_control::layout_store::LayoutStore;
     use ringfort_engine::disk::os::NEW_DISK;
     use ringfort_ring::id::{ClusterId, DiskId, NodeId};
-    use ringfort_ring::layout::DiskEntry;
 
     #[test]
     fn a_replaced_first_disk_gets_back_what_another_one_knows() {

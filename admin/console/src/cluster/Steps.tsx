@@ -20,7 +20,7 @@ export function Steps({ steps }: { steps: Step[] }) {
         <>
           {" "}
           Try these in order, and stop at the first that works.
-          <ol>
+          <ol className="alternatives">
             {alternatives.map((alternative) => (
               <li key={alternative[0]?.text}>{alternative.map(show)}</li>
             ))}
@@ -34,7 +34,7 @@ export function Steps({ steps }: { steps: Step[] }) {
 function show({ text = "", gives_up_data }: Step, position: number) {
   return (
     <p key={position}>
-      <Prose text={withLocalTimes(text)} /> {gives_up_data && <strong>This gives up data.</strong>}
+      <Prose text={withLocalTimes(text)} /> {gives_up_data && <strong>This may lose data.</strong>}
     </p>
   );
 }

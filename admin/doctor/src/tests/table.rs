@@ -299,6 +299,7 @@ fn with(codes: &[FindingCode], error: &str) -> ClusterStatus {
 
 fn find(report: &Diagnosis, code: FindingCode) -> &Finding {
     let found = report.findings.iter().find(|it| it.code == code);
+    found.into_iter().for_each(super::steps::check_steps);
     found.unwrap_or_else(|| panic!("no {code:?} in {:#?}", report.findings))
 }
 
