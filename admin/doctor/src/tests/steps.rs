@@ -9,7 +9,6 @@ use ringfort_admin_api::step::{Step, StepAction, in_words};
 use ringfort_cli::CommandLine;
 use ringfort_ring::id::{ClusterId, DiskId, Epoch};
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout};
-use ringfort_ring::recover::VERSIONS_OF_AN_ERA;
 use std::sync::Arc;
 
 /// Checks that the finding's remedy consists of steps, and that the real parser takes their commands.
@@ -105,7 +104,8 @@ fn only_extract_reads_a_disk_that_a_recovery_gave_up() {
     let mut layout = Layout::new(ClusterId::from_u128(1), 3);
     layout.disks.push(DiskEntry {
         standing: DiskStanding::Out,
-        given_up: Epoch(VERSIONS_OF_AN_ERA),
+        // The first version of an era.
+        given_up: Epoch(1_000_000_000),
         ..DiskEntry::new(id, 1, 0)
     });
     status.layout = Some(Arc::new(layout));
