@@ -30,6 +30,7 @@ mod operator;
 mod order;
 pub(crate) mod output;
 mod policy;
+mod preview;
 mod profile;
 mod quota;
 mod rate_limit;

@@ -22,6 +22,7 @@ pub trait Host: Send + Sync {
 
 tokio::task_local! {
     static HOST: Arc<dyn Host>;
+    static WORDS: Vec<String>;
 }
 
 /// The host of the running command, unless it runs in `ringfort` itself.
@@ -29,27 +30,40 @@ pub(crate) fn host() -> Option<Arc<dyn Host>> {
     HOST.try_with(Arc::clone).ok()
 }
 
+/// The words of the running command, beginning with the program's name.
+pub(crate) fn words() -> Vec<String> {
+    let own = || std::env::args_os().map(|it| it.to_string_lossy().into_owned());
+    WORDS
+        .try_with(Vec::clone)
+        .unwrap_or_else(|_| own().collect())
+}
+
 /// A valid command line.
 #[derive(Clone, Debug)]
-pub struct CommandLine(ArgMatches);
+pub struct CommandLine {
+    matches: ArgMatches,
+    words: Vec<String>,
+}
 
 impl CommandLine {
     /// Parses words that begin with `ringfort`. It ignores the environment.
     pub fn parse(words: &[String]) -> Result<Self, clap::Error> {
-        let words = words.iter().map(Into::into).collect();
-        let (matches, _) = command_line::parse(&commands::tree(), words, &Variables::new())?;
-        Ok(Self(matches))
+        let given = words.iter().map(Into::into).collect();
+        let (matches, _) = command_line::parse(&commands::tree(), given, &Variables::new())?;
+        let words = words.to_vec();
+        Ok(Self { matches, words })
     }
 
     /// Its subcommands and flags.
     #[must_use]
     pub fn matches(&self) -> &ArgMatches {
-        &self.0
+        &self.matches
     }
 
     /// Runs the command. The host does not replace files or listeners, so this suits only commands that call the admin API.
     pub async fn run(&self, host: Arc<dyn Host>) -> Result<ExitCode, Failure> {
-        let cli = Cli::from_arg_matches(&self.0).map_err(Failure::usage)?;
-        HOST.scope(host, Box::pin(commands::run(cli.command))).await
+        let cli = Cli::from_arg_matches(&self.matches).map_err(Failure::usage)?;
+        let running = HOST.scope(host, Box::pin(commands::run(cli.command)));
+        WORDS.scope(self.words.clone(), running).await
     }
 }

@@ -194,6 +194,7 @@ pub fn apply_around(
     }
     if change.needs_room() {
         check_room(layout, &next)?;
+        check_drains(layout, &next, change)?;
     }
 
     // Save the previous weights, so that an abort can restore them. An abort itself saves nothing. Otherwise it would save the
@@ -239,6 +240,41 @@ fn check_room(before: &Layout, after: &Layout) -> Result<(), LayoutError> {
         }
     }
     pool::check_room(before, after)
+}
+
+/// Refuses to drain a disk that is out if its partitions cannot leave it. Such a drain would only erase the weight that a
+/// replacement inherits.
+fn check_drains(before: &Layout, after: &Layout, change: &LayoutChange) -> Result<(), LayoutError> {
+    let mut as_if_in = None;
+    for (at, disk) in before.disks.iter().enumerate() {
+        let id = disk.id;
+        let is_drained = match change {
+            Change::Apply(changes) => changes.iter().any(|it| drains(it, before, id)),
+            change => drains(change, before, id),
+        };
+        if !is_drained || !before.is_disk_out(disk) || !after.has_partitions(id) {
+            continue;
+        }
+        let stays_out = after.disk(id).is_some_and(|(_, it)| after.is_disk_out(it));
+        if stays_out && !after.can_lose(id) {
+            return Err(format!(
+                "disk {id} cannot be drained: it is out, and too few other disks hold its partitions"
+            )
+            .into());
+        }
+        let layout = as_if_in.get_or_insert_with(|| before.clone());
+        layout.disks[at].standing = DiskStanding::In;
+        layout.nodes[usize::from(disk.node)].standing = NodeStanding::In;
+    }
+    as_if_in.map_or(Ok(()), |layout| check_room(&layout, after))
+}
+
+fn drains<Inner>(change: &Change<Inner>, layout: &Layout, id: DiskId) -> bool {
+    match change {
+        Change::SetWeight { disk, bytes: 0 } | Change::Drain(Drained::Disk(disk)) => *disk == id,
+        Change::Drain(Drained::Node(node)) => layout.node_of(id).is_some_and(|it| it.id == *node),
+        _ => false,
+    }
 }
 
 fn no_room(needed: usize, left: usize) -> LayoutError {

@@ -130,6 +130,24 @@ fn the_feature_level_rises_by_a_change_and_never_goes_down() {
 }
 
 #[test]
+fn a_node_that_is_out_is_drained_only_if_its_partitions_can_leave() {
+    let mut layout = layout();
+    layout.nodes[0].standing = NodeStanding::Out;
+    let drain = Change::Drain(Drained::Node(node(1)));
+    let weigh = |id, bytes| Change::SetWeight {
+        disk: disk(id),
+        bytes,
+    };
+    for change in [drain.clone(), weigh(10, 0)] {
+        assert!(refusal(&layout, &Change::Apply(vec![change])).contains("need 3 disks"));
+    }
+    let replace = Change::Apply(vec![weigh(40, 100), drain]);
+    apply(&layout, &replace).unwrap();
+    layout.nodes[1].standing = NodeStanding::Out;
+    assert!(refusal(&layout, &replace).contains("cannot be drained"));
+}
+
+#[test]
 fn refusals_say_what_to_do() {
     let layout = layout();
     let refused = |change: LayoutChange, says: &str| {

@@ -413,6 +413,14 @@ impl Layout {
         self.rows.iter().any(|row| row.holders().any(is_own))
     }
 
+    /// Whether a disk is a member of a partition, or is to become one.
+    #[must_use]
+    pub fn has_partitions(&self, disk: DiskId) -> bool {
+        let at = self.disk(disk).map(|(at, _)| at);
+        let mut members = self.rows.iter().flat_map(Row::holders);
+        members.any(|it| Some(usize::from(it.disk)) == at)
+    }
+
     /// Whether a member is in service. Neither its disk nor its node may be marked out.
     ///
     /// The member must also have joined after `DiskEntry::given_up`, because the disk's earlier replicas are no longer trusted.

@@ -10,6 +10,7 @@ pub mod capacity;
 pub mod change;
 pub mod class;
 pub mod code;
+pub mod consent;
 pub mod control;
 pub mod hlc;
 mod hold;

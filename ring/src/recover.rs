@@ -12,6 +12,10 @@
 //! Layout versions jump ahead in each era, beyond any that the lost nodes could have reached on their own. So comparing versions,
 //! or partitions' epochs, is enough to tell older from newer, even across eras.
 
+mod checks;
+
+pub use checks::{check_has_work, disk_obstacles, merge_obstacles, node_obstacles, plan};
+
 use crate::assign::desired_rows;
 use crate::control::ControlSets;
 use crate::id::{DiskId, Epoch, Era, NodeId, PartitionId};
@@ -152,6 +156,14 @@ pub enum Fate {
     /// The partition is erasure-coded, and only this number of members survives: too few to decode a chunk. A chunk is lost
     /// unless a survivor stores it whole.
     Fragments(usize),
+}
+
+impl Fate {
+    /// Whether the partition may lose acknowledged writes.
+    #[must_use]
+    pub const fn may_lose(self) -> bool {
+        !matches!(self, Self::Untouched | Self::TurnedBack)
+    }
 }
 
 /// The planned result of `unsafe-recover`.

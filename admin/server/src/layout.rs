@@ -2,10 +2,11 @@
 
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::{AdminState, ChangeLayout, tiers};
+use crate::{AdminState, ChangeLayout, layout_loss, tiers};
 use ringfort_admin_api::change::{
     CHECK_PENDING, PostLayoutChange, PostLayoutPlan, nodes_out, short_id,
 };
+use ringfort_admin_api::effect::PREVIEW_OUTDATED;
 use ringfort_admin_api::layout::{Changed, GetLayout, LayoutPlan, LayoutState, NODE_BYTES_PER_S};
 use ringfort_coordinator::Coordinator;
 use ringfort_ring::change::apply;
@@ -64,6 +65,7 @@ pub(crate) async fn plan(
         let change = request.resolve(&layout).map_err(ApiError::invalid)?;
         apply(&layout, &change).map_err(|why| ApiError::refused(why.to_string()))?
     };
+    let loss = layout_loss::assess(&state, &layout, &next).await?;
     let statuses = state.coordinator.node_statuses().await;
     let disks = survey_disks(&state.coordinator, &layout, &statuses).await;
     let replica_bytes = replica_bytes(&layout, &statuses);
@@ -72,6 +74,10 @@ pub(crate) async fn plan(
     off_thread(move || {
         let preview = preview_in(&layout, &next, &Space::new(&layout, &disks));
         let mut plan = LayoutPlan::new(&layout, &preview, replica_bytes, rate);
+        if let Some(loss) = loss {
+            plan.given_up = loss.given_up;
+            plan.effect = Some(loss.effect);
+        }
         let warnings = present.iter().map(|name| {
             format!(
                 "{name} still works: if you give it up, its partitions lack a replica until they are rebuilt, and a node \
@@ -105,6 +111,13 @@ pub(crate) async fn change(
     let layout = current(&state)?;
     let change = request.resolve(&layout).map_err(ApiError::invalid)?;
     tiers::check_layout_change(&state, &request).await?;
+    if request.preview.is_some() {
+        let next = apply(&layout, &change).map_err(|why| ApiError::refused(why.to_string()))?;
+        if let Some(loss) = layout_loss::assess(&state, &layout, &next).await? {
+            let checked = loss.id.check(request.preview.as_deref());
+            checked.map_err(|why| ApiError::conflict(PREVIEW_OUTDATED, why))?;
+        }
+    }
     // Leave validation to the deciding node: the layout known here may be slightly stale and lack the previous change.
     let change_layout = state.layout_changer()?;
     let nodes_out = nodes_out(&change);
@@ -133,7 +146,7 @@ fn current(state: &AdminState) -> Result<Arc<Layout>, ApiError> {
 }
 
 /// Runs `think` off the threads that serve requests: a large layout takes a second to compute.
-async fn off_thread<T: Send + 'static>(
+pub(crate) async fn off_thread<T: Send + 'static>(
     think: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
     let answer = spawn_blocking(think).await;

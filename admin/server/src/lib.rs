@@ -34,6 +34,7 @@ mod kms_gateways;
 mod kms_retire;
 mod layers;
 mod layout;
+mod layout_loss;
 mod lifecycle;
 mod openapi;
 mod permissions;

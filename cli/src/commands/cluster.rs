@@ -397,7 +397,7 @@ async fn revoke_certificate(args: RevokeCertificateArgs) -> Result<(), Failure> 
     if !status.revoked.contains(&id) {
         let request = ChangeRequest {
             changes: vec![WantedChange::Revoke { id: id.clone() }],
-            node_bytes_per_s: None,
+            ..ChangeRequest::default()
         };
         changed = args.admin.call(PostLayoutChange { body: request }).await?;
         if !status.gateways.iter().any(|gateway| gateway.id == id) {

@@ -1,12 +1,13 @@
 //! `ringfort damage`: the versions that cannot be read. `list` and `check` exit with 1 while any record is open.
 
+mod accept;
+
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{moment, printable, success_if};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
 use ringfort_admin_api::damage::{
-    DamageCause, DamagePage, DamageQuery, DamagedVersion, PostDamageAccept, PostDamageCheck,
-    PostDamageList,
+    DamageCause, DamagePage, DamageQuery, DamagedVersion, PostDamageCheck, PostDamageList,
 };
 use ringfort_admin_api::endpoint::Endpoint;
 use std::process::ExitCode;
@@ -36,6 +37,8 @@ pub(crate) enum DamageCommand {
         /// Accept every loss that is known now
         #[arg(long, required_unless_present = "bucket", conflicts_with = "bucket")]
         all: bool,
+        #[command(flatten)]
+        consent: accept::Consent,
         #[command(flatten)]
         selection: Selection,
     },
@@ -73,8 +76,10 @@ pub(crate) async fn run(command: DamageCommand) -> Result<ExitCode, Failure> {
             let summary = format!("repaired or gone: {}; left: {}", all.page.ended, all.count);
             (all, summary, !accepted)
         }
-        DamageCommand::Accept { .. } => {
-            let all = pages(selection, false, |body| PostDamageAccept { body }).await?;
+        DamageCommand::Accept { ref consent, .. } => {
+            let Some(all) = accept::run(selection, consent).await? else {
+                return Ok(ExitCode::SUCCESS);
+            };
             let summary = format!("accepted as lost: {}", all.count);
             (all, summary, false)
         }
@@ -97,30 +102,42 @@ struct AllPages {
     count: usize,
 }
 
+impl AllPages {
+    fn add(&mut self, page: DamagePage, is_json: bool) {
+        self.count += page.versions.len();
+        self.page.ended += page.ended;
+        self.page.is_durable = page.is_durable;
+        if is_json {
+            self.page.versions.extend(page.versions);
+        } else {
+            page.versions.iter().for_each(print_version);
+        }
+    }
+}
+
+impl Selection {
+    fn query(&self, is_accepted: bool) -> DamageQuery {
+        DamageQuery {
+            bucket: self.bucket.clone(),
+            key: self.key.clone(),
+            version_id: self.version_id.clone(),
+            is_accepted,
+            ..DamageQuery::default()
+        }
+    }
+}
+
 async fn pages<E: Endpoint<Response = DamagePage>>(
     selection: &Selection,
     is_accepted: bool,
     request: impl Fn(DamageQuery) -> E,
 ) -> Result<AllPages, Failure> {
     let mut all = AllPages::default();
-    let mut query = DamageQuery {
-        bucket: selection.bucket.clone(),
-        key: selection.key.clone(),
-        version_id: selection.version_id.clone(),
-        is_accepted,
-        cursor: None,
-    };
+    let mut query = selection.query(is_accepted);
     loop {
-        let page = selection.admin.call(request(query.clone())).await?;
-        all.count += page.versions.len();
-        all.page.ended += page.ended;
-        all.page.is_durable = page.is_durable;
-        if selection.admin.json {
-            all.page.versions.extend(page.versions);
-        } else {
-            page.versions.iter().for_each(print_version);
-        }
-        query.cursor = page.next;
+        let mut page = selection.admin.call(request(query.clone())).await?;
+        query.cursor = page.next.take();
+        all.add(page, selection.admin.json);
         if query.cursor.is_none() {
             return Ok(all);
         }

@@ -9,7 +9,8 @@ pub(super) mod table;
 mod values;
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{print_json, prompt};
+use crate::commands::output::{can_prompt, print_json, prompt};
+use crate::commands::preview::print_bound_command;
 use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
@@ -22,7 +23,6 @@ use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_admin_api::layout::{Changed, GetLayout};
 use ringfort_admin_api::message::{GetStatus, NodeState};
 use ringfort_doctor::moves::MoveGoal;
-use std::io::IsTerminal;
 use std::time::Duration;
 use table::{print_layout, print_plan};
 use values::{Class, Size, Weight, Zone};
@@ -115,6 +115,9 @@ pub(crate) struct ApplyArgs {
     /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
+    /// Stop if the loss has grown since the preview that printed this id
+    #[arg(long, value_name = "ID", requires = "yes")]
+    preview: Option<String>,
     /// Return when everything has moved, and fail if it cannot. Without a change, wait until every partition is complete
     #[arg(long)]
     wait: bool,
@@ -165,6 +168,7 @@ impl ChangeArgs {
         ChangeRequest {
             changes,
             node_bytes_per_s: rate.map(|rate| rate.0),
+            preview: None,
         }
     }
 }
@@ -272,7 +276,7 @@ pub(crate) async fn run(command: LayoutCommand) -> Result<(), Failure> {
 fn only(change: WantedChange) -> ChangeRequest {
     ChangeRequest {
         changes: vec![change],
-        node_bytes_per_s: None,
+        ..ChangeRequest::default()
     }
 }
 
@@ -295,7 +299,12 @@ async fn plan(args: &PlanArgs) -> Result<(), Failure> {
     complete(&args.changes, &mut request, &client, args.admin.json).await?;
     let body = request.clone();
     let plan = client.call(PostLayoutPlan { body }).await?;
-    args.admin.print(&plan, print_plan)
+    args.admin.print(&plan, |plan| {
+        print_plan(plan);
+        if let Some(effect) = &plan.effect {
+            print_bound_command("--yes", &effect.preview);
+        }
+    })
 }
 
 async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
@@ -316,7 +325,7 @@ async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
             "no change given: see `ringfort layout apply --help`",
         ));
     }
-    if !args.yes && (args.admin.json || !std::io::stdin().is_terminal()) {
+    if !args.yes && (args.admin.json || !can_prompt()) {
         return Err(Failure::usage(
             "cannot ask for confirmation: check the change with `ringfort layout plan` and the same flags, then add --yes",
         ));
@@ -326,12 +335,15 @@ async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
     let body = request.clone();
     let plan = client.call(PostLayoutPlan { body }).await;
     if args.yes {
+        request.preview.clone_from(&args.preview);
         // The process that is asked may know an older layout, and is not the one that judges the change.
         for warning in plan.iter().flat_map(|plan| &plan.warnings) {
             anstream::eprintln!("warning: {warning}");
         }
     } else {
-        print_plan(&plan?);
+        let plan = plan?;
+        print_plan(&plan);
+        request.preview = plan.effect.map(|it| it.preview);
         if !is_agreed()? {
             anstream::println!("nothing was changed");
             return Ok(());

@@ -3,7 +3,8 @@
 //! It says first what may be lost, and does nothing without a typed phrase or the cluster's id.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{moment, printable, prompt};
+use crate::commands::output::{can_prompt, moment, printable, prompt};
+use crate::commands::preview::{print_bound_command, print_effect};
 use crate::failure::Failure;
 use clap::Args;
 use ringfort_admin_api::figures::quoted;
@@ -11,7 +12,6 @@ use ringfort_admin_api::recovery::{
     GetRecoveries, PostRecovery, PostRecoveryPlan, RecoveryDone, RecoveryHistory, RecoveryPlan,
     RecoveryRequest, RestoreReport,
 };
-use std::io::IsTerminal;
 
 /// What is given up; nothing, where everybody is there and the control set still cannot decide. Ask a storage node that is
 /// left (--admin-endpoint is its --admin-listen).
@@ -42,6 +42,9 @@ pub(crate) struct RecoverArgs {
     /// Confirm with the cluster's id instead of answering the prompt
     #[arg(long, value_name = "CLUSTER_ID")]
     confirm: Option<String>,
+    /// Stop if the loss has grown since the preview that printed this id
+    #[arg(long, value_name = "ID", requires = "confirm")]
+    preview: Option<String>,
     /// List earlier recoveries, and do nothing else
     #[arg(long, conflicts_with_all = ["give_up", "confirm", "dry_run"])]
     history: bool,
@@ -63,11 +66,22 @@ pub(crate) async fn run(args: RecoverArgs) -> Result<(), Failure> {
         raise_level: args.raise_level,
         keep: args.keep.clone(),
         confirm: args.confirm.clone(),
+        preview: args.preview.clone(),
     };
     if args.confirm.is_none() || args.dry_run {
         let body = wanted.clone();
         let plan = args.admin.call(PostRecoveryPlan { body }).await?;
         args.admin.print(&plan, print_plan)?;
+        if let Some(effect) = plan
+            .effect
+            .as_ref()
+            .filter(|_| !plan.is_done && !args.admin.json)
+        {
+            print_effect(effect);
+            if plan.obstacles.is_empty() && (args.dry_run || !can_prompt()) {
+                print_bound_command(&format!("--confirm {}", plan.cluster_id), &effect.preview);
+            }
+        }
         if args.dry_run || plan.is_done {
             return Ok(());
         }
@@ -76,7 +90,7 @@ pub(crate) async fn run(args: RecoverArgs) -> Result<(), Failure> {
                 "nothing was done: solve the problems above first",
             ));
         }
-        if args.admin.json || !std::io::stdin().is_terminal() {
+        if args.admin.json || !can_prompt() {
             return Err(Failure::usage(
                 "nothing was done, because this run cannot prompt: read the above, then confirm with --confirm and the \
                  cluster's id",
@@ -87,14 +101,7 @@ pub(crate) async fn run(args: RecoverArgs) -> Result<(), Failure> {
             anstream::println!("nothing was done");
             return Ok(());
         }
-        // The prompt may have waited for a long time.
-        let body = wanted.clone();
-        let now = args.admin.call(PostRecoveryPlan { body }).await?;
-        if salvage_lines(&now) != salvage_lines(&plan) || disk_lines(&now) != disk_lines(&plan) {
-            return Err(Failure::failed(
-                "nothing was done, because the preview is outdated: run the command again",
-            ));
-        }
+        wanted.preview = plan.effect.map(|it| it.preview);
         wanted.confirm = Some(plan.cluster_id);
     }
     let done = args.admin.call(PostRecovery { body: wanted }).await?;

@@ -32,6 +32,9 @@ pub struct ChangeRequest {
     /// For a plan: the rate at which a node takes in, in bytes a second; `None`: the storage nodes' default.
     #[serde(default)]
     pub node_bytes_per_s: Option<u64>,
+    /// The id of the preview that the operator has confirmed. The request is refused if its loss has grown since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub preview: Option<String>,
 }
 
 /// One change.

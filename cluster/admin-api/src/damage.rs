@@ -44,6 +44,12 @@ pub struct DamageQuery {
     pub is_accepted: bool,
     /// The `next` of the previous page; `None` for the first.
     pub cursor: Option<String>,
+    /// When accepting: only returns the page that would be accepted.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_dry_run: bool,
+    /// When accepting: the `preview` of this page's dry run. The request is refused if the page has changed since.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub preview: Option<String>,
 }
 
 /// One page of the damage log.
@@ -57,6 +63,9 @@ pub struct DamagePage {
     pub is_durable: bool,
     /// Where to continue; `None` after the last page.
     pub next: Option<String>,
+    /// After a dry run: the id of this page's preview.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub preview: Option<String>,
 }
 
 /// Why a version is in the damage log.

@@ -125,6 +125,8 @@ findings! {
 
     /// Some versions have too few intact replicas or fragments.
     VersionsLost = "versions-lost", Readable, [], "`ringfort damage list` names them. Restore them, or run `ringfort damage accept`.";
+    /// A recovery has lost a bucket's record, but not its objects.
+    BucketVanished = "bucket-vanished", Readable, [Outage], "Save the objects with `ringfort extract`, then run `ringfort jobs release`.";
     /// A tier has lost the only copies of some versions.
     TieredBodiesLost = "tiered-bodies-lost", Readable, [], "Put them back into the tier's store, or run `ringfort damage accept`.";
     /// Some versions cannot be decrypted.

@@ -1,6 +1,7 @@
 //! The layout, and the effects of changing it, as the admin API shows them. Fields are only ever added.
 
 use crate::capacity::{CapacityState, code_warnings};
+use crate::effect::PartitionEffect;
 use crate::endpoints;
 use crate::figures::bytes;
 use ringfort_ring::assign::shares;
@@ -155,6 +156,12 @@ pub struct LayoutPlan {
     pub disks: Vec<PlannedDisk>,
     /// What to think about first.
     pub warnings: Vec<String>,
+    /// The disks and replicas that the change gives up, in words.
+    #[serde(default)]
+    pub given_up: Vec<String>,
+    /// If it gives up any: what can be read and written with and without them.
+    #[serde(default)]
+    pub effect: Option<PartitionEffect>,
     /// How much will fit, and what can fail then.
     #[serde(default)]
     pub capacity: CapacityState,
@@ -330,6 +337,8 @@ impl LayoutPlan {
                 })
                 .collect(),
             capacity: CapacityState::new(outcome),
+            given_up: Vec::new(),
+            effect: None,
             warnings: level_warning(before, outcome)
                 .into_iter()
                 .chain(replicas_warning(before, outcome))

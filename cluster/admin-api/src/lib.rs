@@ -15,6 +15,7 @@ pub mod client;
 pub mod clone;
 pub mod control_set;
 pub mod damage;
+pub mod effect;
 pub mod endpoint;
 pub mod failover;
 pub mod feed;

@@ -1,6 +1,7 @@
 //! Permanently giving up what is lost: the plan and its execution.
 
 use crate::change::resolve::{node_named, what_named};
+use crate::effect::PartitionEffect;
 use crate::endpoints;
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::Layout;
@@ -46,6 +47,9 @@ pub struct RecoveryRequest {
     /// To carry it out: the cluster's id.
     #[serde(default)]
     pub confirm: Option<String>,
+    /// The id of the preview that the operator has confirmed. The request is refused if its loss has grown since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub preview: Option<String>,
 }
 
 /// The effects of giving up.
@@ -116,6 +120,12 @@ pub struct RecoveryPlan {
     /// Only with `restored`.
     #[serde(default)]
     pub restore: Option<RestoreReport>,
+    /// The numbers of the partitions that may lose acknowledged writes. A restore can roll back all others too.
+    #[serde(default)]
+    pub at_risk: Vec<u32>,
+    /// What can be read and written, before and after. Older releases do not say.
+    #[serde(default)]
+    pub effect: Option<PartitionEffect>,
 }
 
 /// What restored copies hold.

@@ -6,11 +6,13 @@
 //! have, it is chosen. Left out: what happens to each row (`ringfort_ring::recover`).
 
 mod copies;
+mod effect;
 mod outlook;
 mod salvage;
 
 use crate::layout_store::LayoutStore;
 use crate::plane::ControlPlane;
+use ringfort_ring::consent::Availability;
 use ringfort_ring::control::place;
 use ringfort_ring::id::{DiskId, Era, NodeId};
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeStanding, Row};
@@ -25,7 +27,6 @@ use ringfort_wire::message::{
 use ringfort_wire::task::boxed;
 use ringfort_wire::transport::{Lane, Transport, call};
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem::discriminant;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,6 +48,8 @@ pub struct RecoveryOptions {
     pub is_restore: bool,
     /// Whether a restore may raise the feature level.
     pub raises_level: bool,
+    /// The id of the preview that the operator has confirmed.
+    pub preview: Option<String>,
 }
 
 /// A preview of a recovery, before anything is done.
@@ -72,6 +75,10 @@ pub struct RecoveryForecast {
     pub copies: copies::Copies,
     /// If damaged copies of the catalog are merged: the ids of all access keys that may work afterwards.
     pub access_keys: Vec<String>,
+    /// What clients can do now.
+    pub before: Availability,
+    /// What they can do afterwards.
+    pub after: Availability,
     /// Era and version of the layout that the recovery was made from.
     made_from: (Era, u64),
 }
@@ -139,6 +146,7 @@ impl Recoverer {
         if !outlook.obstacles.is_empty() {
             return Err(outlook.obstacles.join("; "));
         }
+        outlook.preview_id().check(wanted.preview.as_deref())?;
         let layout = match outlook.is_by_control {
             true => self.decide(&outlook, wanted).await?,
             false => self.have_taken(&outlook, wanted).await?,
@@ -288,16 +296,22 @@ fn left_of(layout: &Layout, wanted: &RecoveryOptions) -> Vec<NodeId> {
     nodes.filter(|node| !wanted.nodes.contains(node)).collect()
 }
 
-/// Whether each partition either loses nothing, or has the kind of fate that `preview` shows. A salvage must also merge the same
-/// copies, because only those were checked.
+/// Whether no further disk is given up, and each partition either loses nothing, or continues as `preview` shows.
 fn stays_within(recovery: &Recovery, preview: &Recovery) -> bool {
-    recovery.fates.iter().enumerate().all(|(at, fate)| {
-        let [members, shown] =
-            [recovery, preview].map(|it| it.layout.rows.get(at).map(Row::deciders));
-        let is_shown = preview.fates.get(at).map(discriminant) == Some(discriminant(fate));
-        matches!(fate, Fate::Untouched | Fate::TurnedBack)
-            || (is_shown && (*fate != Fate::Salvaged || members == shown))
-    })
+    let is_named = |id| {
+        preview
+            .layout
+            .disk(id)
+            .is_some_and(|(_, it)| it.is_given_up())
+    };
+    let mut given_up = recovery.layout.disks.iter().filter(|it| it.is_given_up());
+    given_up.all(|it| is_named(it.id))
+        && recovery.fates.iter().enumerate().all(|(at, fate)| {
+            let [members, shown] =
+                [recovery, preview].map(|it| it.layout.rows.get(at).map(Row::deciders));
+            let is_shown = preview.fates.get(at) == Some(fate);
+            !fate.may_lose() || (is_shown && (*fate == Fate::Empty || members == shown))
+        })
 }
 
 /// Whether a layout already has everything that is wanted.

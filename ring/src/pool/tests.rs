@@ -306,6 +306,14 @@ fn an_outgrown_pool_is_replaced_by_a_larger_one() {
 }
 
 #[test]
+fn a_dead_node_that_the_code_needs_cannot_be_drained() {
+    let mut layout = coded(&[1; 6], "4+2");
+    layout.nodes[5].standing = crate::layout::NodeStanding::Out;
+    let drain = Change::Drain(Drained::Node(layout.nodes[5].id));
+    assert_refused(&layout, &drain, "needs 6 disks");
+}
+
+#[test]
 fn only_an_empty_pool_is_dropped_and_then_frees_its_disks() {
     let current = coded(&[1; 6], "4+2");
     assert_eq!(remove_empty(&current, |_, _| Some(true)), None);

@@ -1,5 +1,6 @@
 //! The node's side of `ringfort unsafe-recover`.
 
+use ringfort_admin_api::effect::PartitionEffect;
 use ringfort_admin_api::recovery::{
     RecoveryDone, RecoveryEntry, RecoveryHistory, RecoveryPlan, RecoveryRequest, RestoreReport,
     SurvivorCount,
@@ -59,8 +60,7 @@ impl Recover for NodeRecovery {
             }
             let era_before = recoverer.layouts.current().map(|it| it.era.0);
             let done = recoverer.carry_out(&resolved).await?;
-            // A salvage skips eras like a restore, and every node raises its buckets. A second raise would reach into the next
-            // era. If that era's recovery then lost a bucket's record, garbage collection would take the bucket for removed.
+            // A salvage skips eras like a restore, and every node raises its buckets. They need no second raise.
             let skips_eras = era_before.is_some_and(|it| done.account.era.saturating_sub(it) > 1);
             spawn_boxed(raise_generations(catalog, wanted.restored || skips_eras));
             let layout = recoverer
@@ -189,6 +189,7 @@ fn resolve(recoverer: &Recoverer, wanted: &RecoveryRequest) -> Result<RecoveryOp
         abandons: wanted.abandon,
         is_restore: wanted.restored,
         raises_level: wanted.raise_level,
+        preview: wanted.preview.clone(),
     })
 }
 
@@ -223,9 +224,7 @@ fn plan_of(outlook: &RecoveryForecast, wanted: &RecoveryRequest) -> RecoveryPlan
             Fate::Untouched | Fate::TurnedBack | Fate::Salvaged => {}
         }
     }
-    let short = (0..).map(PartitionId).zip(fates);
-    let short = short
-        .filter(|(_, fate)| !matches!(fate, Fate::Untouched | Fate::TurnedBack | Fate::Salvaged));
+    let short = outlook.at_risk().filter(|(_, it)| *it != Fate::Salvaged);
     // `None` stands for the standard partitions.
     let class_name = |at| {
         let of_pool = base.pool_of(at).map(|pool| pool.class_name());
@@ -237,6 +236,7 @@ fn plan_of(outlook: &RecoveryForecast, wanted: &RecoveryRequest) -> RecoveryPlan
         .iter()
         .zip(&next.pools)
         .filter(|(was, is)| was.state != is.state);
+    let effect = PartitionEffect::new(&outlook.before, &outlook.after, outlook.preview_id());
     RecoveryPlan {
         classes: classes.iter().flatten().map(ToString::to_string).collect(),
         are_keys_kept: !classes.contains(&None)
@@ -275,6 +275,8 @@ fn plan_of(outlook: &RecoveryForecast, wanted: &RecoveryRequest) -> RecoveryPlan
         resumes: outlook.resumes,
         is_done: outlook.is_done,
         restore: None,
+        at_risk: outlook.at_risk().map(|(it, _)| it.0).collect(),
+        effect: Some(effect),
     }
 }
 

@@ -1,6 +1,7 @@
 //! How the layout and a plan look on a terminal.
 
 use crate::commands::output::{Column, bytes, print_columns, print_table, span};
+use crate::commands::preview::print_effect;
 use ringfort_admin_api::capacity::CapacityState;
 use ringfort_admin_api::layout::{
     Evenness, LayoutClass, LayoutDisk, LayoutNode, LayoutPlan, LayoutState, PlannedDisk,
@@ -173,6 +174,10 @@ pub(crate) fn print_plan(plan: &LayoutPlan) {
     anstream::println!("afterwards  {}", balance(&plan.after));
     anstream::println!("copies      {}", apart(&plan.after));
     print_capacity(&plan.capacity);
+    if let Some(effect) = &plan.effect {
+        anstream::println!("gives up    {}", plan.given_up.join(", "));
+        print_effect(effect);
+    }
     for warning in &plan.warnings {
         anstream::println!("WARNING     {warning}");
     }

@@ -3,6 +3,7 @@
 use super::failover::{self, Buckets, print_roles};
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{moment, printable, success_if};
+use crate::commands::preview::print_bound_command;
 use crate::failure::Failure;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -13,6 +14,7 @@ use ringfort_admin_api::failover::{
     UnsentRead, UnsentRequest,
 };
 use ringfort_admin_api::site::SITE_REMOTE;
+use ringfort_ring::consent::PreviewId;
 use serde::Serialize;
 use serde_json::json;
 use std::fs::{DirBuilder, File};
@@ -42,6 +44,9 @@ pub(crate) struct UnsentArgs {
     /// Delete the objects and delete markers here for good
     #[arg(long)]
     discard: bool,
+    /// Stop if the loss has grown since the preview that printed this id
+    #[arg(long, value_name = "ID", requires = "discard")]
+    preview: Option<String>,
     #[command(flatten)]
     admin: AdminArgs,
 }
@@ -67,11 +72,22 @@ pub(super) async fn run(args: UnsentArgs) -> Result<ExitCode, Failure> {
     if buckets.is_empty() {
         return Err(Failure::failed("no bucket here follows another site"));
     }
+    let mut previewed = Vec::new();
+    for bucket in buckets.iter().filter(|_| args.preview.is_some()) {
+        previewed.push(list(&args, bucket, None).await?);
+    }
+    let id = preview_id(previewed.iter().flatten());
+    id.check(args.preview.as_deref()).map_err(Failure::failed)?;
+    let mut previewed = previewed.into_iter();
+
     // Nothing of a bucket is given up unless all of it has been saved.
     let is_clean = |entries: &[Entry]| entries.iter().all(|it| it.change.error.is_none());
     let (mut entries, mut roles) = (Vec::new(), Vec::new());
     for bucket in buckets {
-        let mut found = list(&args, &bucket, None).await?;
+        let mut found = match previewed.next() {
+            Some(found) => found,
+            None => list(&args, &bucket, None).await?,
+        };
         if let Some(mut folder) = args.fetch.clone() {
             folder.extend(named.is_none().then_some(&bucket));
             fetch_all(&client, &bucket, &mut found, &folder).await?;
@@ -92,19 +108,28 @@ pub(super) async fn run(args: UnsentArgs) -> Result<ExitCode, Failure> {
         true => "versions that were erased only at the leader",
         false => "changes that were never sent",
     };
-    let report = json!({ "changes": entries, "roles": roles });
+    let is_handled = args.keep || args.discard || args.fetch.is_some() || entries.is_empty();
+    let id = preview_id(entries.iter()).to_string();
+    let report = json!({ "changes": entries, "roles": roles, "preview": id });
     args.admin.print(report, |_| {
         for entry in &entries {
             print_entry(entry, named.is_none());
         }
         anstream::println!("{what}: {}", entries.len());
         print_roles(&roles);
+        if !is_handled {
+            print_bound_command("--discard", &id);
+        }
     })?;
-    let is_handled = args.keep || args.discard || args.fetch.is_some() || entries.is_empty();
     Ok(success_if(is_handled && is_clean(&entries)))
 }
 
-/// Given an `earlier` listing, it discards. With `--fetch`, the server spares every key that has changed since.
+fn preview_id<'a>(entries: impl Iterator<Item = &'a Entry>) -> PreviewId {
+    let names = entries.map(|it| [&it.bucket, &it.change.version_id, &it.change.receipt]);
+    PreviewId::new(&Vec::from_iter(names), 0)
+}
+
+/// Given an `earlier` listing, it discards. With `--fetch` or `--preview`, the server spares every key that has changed since.
 async fn list(
     args: &UnsentArgs,
     name: &str,
@@ -113,7 +138,8 @@ async fn list(
     let (mut entries, mut after) = (Vec::new(), None::<String>);
     // 0.4.0 gives no receipts, and takes none.
     let has_receipts = |all: &[Entry]| all.iter().any(|it| !it.change.receipt.is_empty());
-    let fetched = earlier.filter(|all| args.fetch.is_some() && has_receipts(all));
+    let is_bound = args.fetch.is_some() || args.preview.is_some();
+    let fetched = earlier.filter(|all| is_bound && has_receipts(all));
     loop {
         let saved = fetched.map(|all| {
             let start = all.partition_point(|it| Some(&it.change.key) <= after.as_ref());

@@ -72,6 +72,9 @@ pub struct ClusterStatus {
     /// Lost versions, and the scheduled verification; `None` from older releases.
     #[serde(default)]
     pub damage: Option<crate::damage::DamageState>,
+    /// After a recovery: the ids of the buckets that have objects but no record, or why that is not known.
+    #[serde(skip)]
+    pub vanished_buckets: Option<Result<Vec<String>, String>>,
     /// Who decides the layout.
     #[serde(default)]
     pub control: ControlState,

@@ -1,16 +1,19 @@
 //! Asks the remaining nodes what a recovery would do and what stands in its way.
 
 use super::copies::unready;
-use super::{Recoverer, RecoveryForecast, RecoveryOptions, is_done, left_of, name};
+use super::{Recoverer, RecoveryForecast, RecoveryOptions, is_done, left_of};
 use crate::recovery::AcceptedRecovery;
+use ringfort_ring::consent::Availability;
 use ringfort_ring::control::place;
-use ringfort_ring::id::{DiskId, Era, NodeId, PartitionId};
+use ringfort_ring::id::{DiskId, Era, NodeId};
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
 use ringfort_ring::level;
 use ringfort_ring::quorum::Replica;
-use ringfort_ring::recover::{Deciders, Fate, Loss, recover, suggest_control};
+use ringfort_ring::recover::{
+    Deciders, Loss, check_has_work, disk_obstacles, node_obstacles, recover, suggest_control,
+};
 use ringfort_ring::restore::{earliest_era, is_restored, restore};
-use ringfort_ring::salvage::{needs_restore, stranded};
+use ringfort_ring::salvage::stranded;
 use ringfort_wire::message::{
     ControlStandingReply, ControlStandingRequest, SurveyRecoveryReply, SurveyRecoveryRequest,
     SyncStatusRequest,
@@ -50,10 +53,10 @@ impl Recoverer {
         let has_control = loss.leaves_control(&base, &deciders);
         // A node that has accepted a recovery no longer takes part in the control register.
         let is_by_control = has_control && begun.is_empty();
-        let mut obstacles = answering_though_given_up(&base, wanted, &survey);
-        if !is_by_control {
-            obstacles.extend(silent.iter().map(|node| must_answer(&base, *node)));
-        }
+        let answering = survey.keys().copied().collect();
+        let working = BTreeSet::from_iter(survey.values().flat_map(|it| &it.serving).copied());
+        let mut obstacles = node_obstacles(&base, &loss, &answering, is_by_control);
+        obstacles.extend(disk_obstacles(&loss, &working));
         let asked: &[NodeId] = if merges { &left } else { &[] };
         let copies = self.copies(&base, asked).await;
         loss.joined
@@ -75,12 +78,7 @@ impl Recoverer {
             .iter()
             .find(|taken| !wanted.abandons && is_of(&base, &taken.layout, wanted));
         obstacles.extend(unfinished(&base, &begun, resumed, wanted, &survey));
-        // An era that the control register has accepted somewhere may be in effect, or come into effect there.
-        let accepted = standings.values().filter_map(|standing| standing.accepted);
-        let accepted = accepted.filter(|_| !is_by_control);
-        let newest = begun.iter().map(|taken| taken.layout.era);
-        let newest = newest.chain(accepted).max();
-        let era = Era(newest.unwrap_or_default().max(base.era).0.saturating_add(1));
+        let era = next_era(&base, &begun, Some(&standings).filter(|_| !is_by_control));
         let earliest = Some(earliest_era(self.environment.now_ms())).filter(|_| merges);
         let era = era.max(earliest.unwrap_or(era));
         let control = match wanted.control.is_empty() {
@@ -106,8 +104,8 @@ impl Recoverer {
             if !is_restored(&base) || !is_done(&base, wanted, &recovery) {
                 return Err("no restore is waiting: run `ringfort cluster restore` on every stopped node first, or leave out --restored".to_owned());
             }
-        } else if is_by_control && wanted.nodes.is_empty() && wanted.disks.is_empty() {
-            check_has_work(&base, &recovery.fates, &stranded)?;
+        } else if is_by_control {
+            check_has_work(&base, &loss, &recovery.fates)?;
         }
         if let Some(taken) = resumed {
             recovery.layout = taken.layout.clone();
@@ -126,7 +124,11 @@ impl Recoverer {
             obstacles,
             is_done,
             access_keys: Vec::new(),
+            before: Availability::default(),
+            after: Availability::default(),
         };
+        self.preview_effect(&mut forecast, &working, &confirmed)
+            .await;
         if !wanted.is_restore {
             self.preview_salvage(&mut forecast, &confirmed).await;
         }
@@ -201,35 +203,13 @@ impl Recoverer {
     }
 }
 
-/// Refuses a recovery that gives up nothing although the control set can decide, unless it helps some partition.
-fn check_has_work(base: &Layout, fates: &[Fate], stranded: &[PartitionId]) -> Result<(), String> {
-    if needs_restore(base, stranded) {
-        return Err(format!(
-            "below feature level {}, this command cannot merge damaged disks: stop every server or node, run `ringfort cluster \
-             restore` with the --data of each, and do what it prints",
-            level::SALVAGE
-        ));
-    }
-    // A storage class with one replica is left behind by disks that the cluster has replaced or refilled by itself.
-    let mut fates = (0..).zip(fates);
-    let mends_class =
-        fates.any(|(at, fate)| at >= base.standard_partitions() && *fate != Fate::Untouched);
-    if mends_class || !stranded.is_empty() {
-        return Ok(());
-    }
-    Err(
-        "there is nothing to do: the control set can decide, and nothing is to be given up. If something is lost, `ringfort \
-         doctor` says what to do"
-            .to_owned(),
-    )
-}
-
-fn must_answer(base: &Layout, node: NodeId) -> String {
-    format!(
-        "{} does not answer. The control set cannot decide, so every remaining node has to take part: bring it back, or give it \
-         up, too",
-        name(base, node)
-    )
+/// The first era that no recovery has used. Pass `bypassed` if the control register does not decide: an era that it has accepted
+/// somewhere may be in effect, or come into effect there.
+fn next_era(base: &Layout, begun: &[AcceptedRecovery], bypassed: Option<&Standings>) -> Era {
+    let standings = bypassed.into_iter().flat_map(Standings::values);
+    let accepted = standings.filter_map(|standing| standing.accepted);
+    let used = begun.iter().map(|taken| taken.layout.era).chain(accepted);
+    Era(used.fold(base.era, Era::max).0.saturating_add(1))
 }
 
 /// The obstacles that unfinished recoveries pose. `resumed` is the one that this request would finish.
@@ -253,30 +233,6 @@ fn unfinished(
         }
     }
     obstacles
-}
-
-/// Nodes and disks that are named as lost but still answer.
-fn answering_though_given_up(
-    base: &Layout,
-    wanted: &RecoveryOptions,
-    survey: &Survey,
-) -> Vec<String> {
-    let nodes = wanted.nodes.iter().filter(|node| survey.contains_key(node));
-    let nodes = nodes.map(|node| {
-        format!(
-            "{} answers, so it is not lost: stop it first, or do not give it up",
-            name(base, *node)
-        )
-    });
-    let serving: BTreeSet<DiskId> = survey
-        .values()
-        .flat_map(|reply| reply.serving.iter().copied())
-        .collect();
-    let disks = wanted.disks.iter().filter(|disk| serving.contains(disk));
-    let disks = disks.map(|disk| {
-        format!("disk {disk} works, so it is not lost: remove it first, or do not give it up")
-    });
-    nodes.chain(disks).collect()
 }
 
 /// The nodes that answer but cannot decide, and those that must agree besides the control set.

@@ -5,7 +5,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{DiskId, NodeId, PartitionId, Shard};
 use ringfort_ring::placement::partition_of_shard;
 use ringfort_ring::quorum::Replica;
-use ringfort_ring::recover::Fate;
+use ringfort_ring::recover::{Fate, merge_obstacles};
 use ringfort_ring::restore::ANY_EPOCH;
 use ringfort_types::catalog::KEY_PREFIX;
 use ringfort_types::id::{BucketId, ObjectKey, RowKey};
@@ -47,7 +47,7 @@ impl RecoveryForecast {
             warnings.extend([
                 "buckets, policies and access keys may roll back, so a revoked key may work again: check `ringfort key list` \
                  afterwards, and each bucket's versioning and other settings",
-                "a whole bucket may vanish, and `doctor` cannot tell: check `ringfort bucket list` afterwards. Its objects stay \
+                "a whole bucket may vanish, which `doctor` reports afterwards unless the bucket was empty. Its objects stay \
                  on the disks, and `ringfort extract` saves them under the bucket's id",
             ]);
         }
@@ -80,18 +80,10 @@ impl Recoverer {
         forecast: &mut RecoveryForecast,
         confirmed: &BTreeSet<DiskId>,
     ) {
-        // A merge waits for every member, so it must not begin without one.
-        let merged = forecast
-            .salvaged()
-            .filter(|it| forecast.base.pool_of(*it).is_none());
-        let members = merged.flat_map(|it| forecast.members_of(it));
-        for disk in BTreeSet::from_iter(members.map(|it| it.disk)) {
-            if !forecast.loss.serving.contains(&disk) {
-                forecast.obstacles.push(format!(
-                    "disk {disk} does not serve, but may hold what the damaged disks have lost: bring it back, or add --give-up \
-                     {disk}"
-                ));
-            } else if forecast.is_by_control && !confirmed.contains(&disk) {
+        let absent = merge_obstacles(&forecast.loss, &forecast.recovery);
+        forecast.obstacles.extend(absent);
+        for disk in &forecast.recovery.merging_disks() & &forecast.loss.serving {
+            if forecast.is_by_control && !confirmed.contains(&disk) {
                 let why = format!("disk {disk} is still starting: try again in a moment");
                 forecast.obstacles.push(why);
             }

@@ -66,7 +66,7 @@ impl Service for Behind {
                     serving,
                 }),
                 // Nobody has lost state; who does not say is asked no further.
-                Request::SyncStatus(_) | Request::ListProcesses(_) => {
+                Request::SyncStatus(_) | Request::NodeHealth(_) | Request::ListProcesses(_) => {
                     return Err(NodeError::new(NodeErrorCode::Unavailable, "not now"));
                 }
                 other => panic!("{}", other.name()),
@@ -458,4 +458,34 @@ async fn a_recovery_stops_if_a_newer_layout_would_lose_more() {
     mark_out(&cluster, 4).await;
     let why = recoverer.decide(&preview, &wanted).await.unwrap_err();
     assert!(why.contains("more may be lost"), "{why}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recovery_stops_if_the_loss_has_grown_since_its_preview() {
+    let cluster = five_nodes();
+    cluster.silence(&[5]);
+    let mut wanted = RecoveryOptions {
+        nodes: [id(5)].into(),
+        ..RecoveryOptions::default()
+    };
+    let recoverer = &cluster.at(1).recoverer;
+    let preview = recoverer.look(&wanted).await.unwrap();
+    assert_eq!(preview.after.readable, 2);
+    wanted.preview = Some(preview.preview_id().to_string());
+
+    cluster.silence(&[4]);
+    let why = recoverer.carry_out(&wanted).await.unwrap_err();
+    assert!(why.contains("unreadable instead of 0"), "{why}");
+    cluster.wake(4);
+    // Every partition keeps its majority, but the recovery would give up this disk too.
+    cluster.silence(&[2]);
+    mark_out(&cluster, 2).await;
+    let why = recoverer.carry_out(&wanted).await.unwrap_err();
+    assert!(why.contains("given up now"), "{why}");
+    assert_eq!(cluster.place_at(1).0, 0);
+
+    cluster.wake(2);
+    for _ in 0..2 {
+        assert_eq!(recoverer.carry_out(&wanted).await.unwrap().account.era, 1);
+    }
 }

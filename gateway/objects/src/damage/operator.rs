@@ -8,6 +8,7 @@ use ringfort_admin_api::damage::{
     CATALOG, DamageGroup, DamagePage, DamageQuery, DamageState, DamagedVersion,
 };
 use ringfort_catalog::CatalogError;
+use ringfort_ring::consent::PreviewId;
 use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -167,6 +168,17 @@ impl DamageLog {
         }
         let (mut selected, mut page) = self.select(LOST, query, AT_ONCE).await?;
         selected.retain(|(_, record)| query.key.is_some() || !record.is_of_catalog());
+
+        // A record's name includes its cause, and so says what accepting it does.
+        let id = PreviewId::new(&Vec::from_iter(selected.iter().map(|(name, _)| name)), 0);
+        if query.is_dry_run {
+            page.versions = selected.iter().map(|(_, it)| it.describe()).collect();
+            page.preview = Some(id.to_string());
+            return Ok(page);
+        }
+        id.check(query.preview.as_deref())
+            .map_err(CatalogError::Invalid)?;
+
         let moves = selected.iter().map(|(name, record)| async move {
             let kept = self.give_up(record.clone()).await?;
             // Store the entry that marks the loss as accepted before removing the unresolved entry. Otherwise a concurrent check

@@ -77,7 +77,7 @@ pub(super) async fn bring_in(
         changes: vec![WantedChange::Use {
             what: disk.to_string(),
         }],
-        node_bytes_per_s: None,
+        ..ChangeRequest::default()
     };
     let changed = admin.call(PostLayoutChange { body }).await.map(drop);
     trace.note("operator", &[], || format!("--use {disk}: {changed:?}"));

@@ -135,7 +135,7 @@ impl Stage<'_> {
         self.note(&format!("{changes:?}"));
         let body = ChangeRequest {
             changes: changes.to_vec(),
-            node_bytes_per_s: None,
+            ..ChangeRequest::default()
         };
         match self.checker.call(PostLayoutChange { body }).await {
             Ok(changed) => Ok(Some(MoveGoal {

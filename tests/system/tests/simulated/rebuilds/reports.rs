@@ -45,7 +45,7 @@ impl Store {
         let changes = [WantedChange::Drain { what }];
         let body = ChangeRequest {
             changes: changes.to_vec(),
-            node_bytes_per_s: None,
+            ..ChangeRequest::default()
         };
         let version = admin.call(PostLayoutChange { body }).await.unwrap().version;
         let (goal, began) = (

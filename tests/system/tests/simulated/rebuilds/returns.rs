@@ -57,7 +57,7 @@ impl Store {
         let what = self.engine(AWAY).disk_id().to_string();
         let body = ChangeRequest {
             changes: vec![WantedChange::Use { what }],
-            node_bytes_per_s: None,
+            ..ChangeRequest::default()
         };
         let changed = self.cluster.admin(0).call(PostLayoutChange { body }).await;
         changed.map(drop).map_err(|error| error.to_string())
