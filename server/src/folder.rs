@@ -19,6 +19,7 @@
 pub mod admin_endpoint;
 pub mod admin_token;
 pub(crate) mod copies;
+mod exposed;
 pub(crate) mod first_key;
 pub(crate) mod first_secret;
 pub mod leading_slash;
@@ -43,6 +44,7 @@ pub fn open(path: &Path) -> Result<FolderLock, Failure> {
     let refusal = |error| with_remedy(path, error);
     file::create_folder(path).map_err(refusal)?;
     let lock = file::lock_folder(path).map_err(refusal)?;
+    exposed::warn(path);
     lock.inspect(|_| copies::mend(path)).ok_or_else(|| {
         Failure::usage(format!(
             "{} is in use by another process: stop it, or choose another --data folder",

@@ -12,6 +12,7 @@ mod manifest;
 mod minio;
 mod network;
 pub(crate) mod nodes;
+mod promotion;
 pub(crate) mod restored;
 mod settings;
 mod spare;

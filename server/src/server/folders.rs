@@ -13,7 +13,6 @@ pub(super) const ANCHOR: &str = "anchor";
 /// Refuses folders in the wrong order: a further disk cannot be the first folder, nor the other way round.
 pub(super) fn check_order(folders: &[PathBuf]) -> Result<(), Failure> {
     let first = &folders[0];
-    let further = &folders[1..];
     let is_further = is_disk(first) || has_copy(first);
     if is_further && !first.join("server.json").exists() {
         return Err(Failure::usage(format!(
@@ -21,6 +20,11 @@ pub(super) fn check_order(folders: &[PathBuf]) -> Result<(), Failure> {
             first.display()
         )));
     }
+    check_further(&folders[1..])
+}
+
+/// Refuses a first folder among the further ones.
+pub(super) fn check_further(further: &[PathBuf]) -> Result<(), Failure> {
     let is_first = |folder: &&PathBuf| {
         let files = ["server.json", "membership.json"];
         files.iter().any(|name| folder.join(name).exists())

@@ -2,7 +2,7 @@
 //! unreadable, read-only or hung.
 
 use super::folders::{ANCHOR, FOLDER, check_order};
-use super::spare;
+use super::{promotion, spare};
 use crate::failure::Failure;
 use crate::folder::probe;
 use crate::folder::{self, remembered_path};
@@ -34,12 +34,19 @@ impl ServerHome {
     /// Chooses it. If `is_check`, writes nothing. Blocks.
     pub(super) fn find(named: &[PathBuf], is_check: bool) -> Result<Self, Failure> {
         let first = named[0].clone();
+        let mut folders = named.to_vec();
+        if probe::one(&first, promotion::is_candidate) == Some(true) {
+            promotion::check(named)?;
+            match is_check {
+                true => folders[0] = first.join(FOLDER),
+                false => promotion::promote(named)?,
+            }
+        }
         let further = if named.len() > 1 {
             named[1..].to_vec()
         } else {
             remembered(&first)
         };
-        let mut folders = named.to_vec();
         let mut copies = Vec::new();
         let found = probe::each(&further, |disk| LayoutCopy::read(&disk.join(FOLDER)));
         let mut hung = Vec::new();

@@ -112,7 +112,7 @@ impl Store {
 }
 
 /// The store's own folder, and those of its disks, by the folders of `--data`.
-fn named(folders: &[PathBuf]) -> Result<(PathBuf, Vec<PathBuf>), Failure> {
+pub(super) fn named(folders: &[PathBuf]) -> Result<(PathBuf, Vec<PathBuf>), Failure> {
     let data = absolute(&folders[0])?;
     let mut disks = vec![data.join("disk1")];
     for folder in &folders[1..] {

@@ -1,0 +1,110 @@
+//! Makes a further folder of a server its first one, once the old first disk is drained (docs/internals/design/previews.md).
+//!
+//! ```text
+//! FOLDER/*        -> FOLDER/disk1.moving/* -> FOLDER/disk1/*
+//! FOLDER/store/*  -> FOLDER/*
+//! ```
+//!
+//! Files are only renamed, and the next start finishes an interrupted promotion. The result is an ordinary first folder.
+
+use super::folders::{ANCHOR, FOLDER, check_further, has_copy};
+use crate::failure::Failure;
+use crate::folder::{self, remembered_path};
+use crate::node::NodeArgs;
+use ringfort_control::acceptor::ControlAcceptor;
+use ringfort_control::disk_layout;
+use ringfort_control::file::{self, FileError, Secrecy};
+use ringfort_control::layout_store::look_at_layout;
+use ringfort_engine::disk::os::NOT_OF_A_DISK;
+use ringfort_ring::layout::Layout;
+use ringfort_storage_node::folders::{Held, look_into};
+use std::path::{Path, PathBuf};
+
+const STAGING: &str = "disk1.moving";
+const MADE: &str = "server.json";
+
+/// Whether a folder has only a further disk's copy of the server's own files.
+pub(super) fn is_candidate(folder: &Path) -> bool {
+    has_copy(folder) && !folder.join(MADE).exists()
+}
+
+/// Refuses to promote the first of `folders` unless the server needs no other folders. Blocks.
+pub(super) fn check(folders: &[PathBuf]) -> Result<(), Failure> {
+    check_further(&folders[1..])?;
+    let first = &folders[0];
+    if first.join(STAGING).exists() || first.join("disk1").join(ANCHOR).exists() {
+        return Ok(());
+    }
+    let layout = look_at_layout(&first.join(FOLDER)).map_err(Failure::start)?;
+    let held = folder::probe::each(folders, look_into);
+    let held = Vec::from_iter(held.into_iter().map(|it| it.unwrap_or(Held::Unknown)));
+    let advice = match layout {
+        Some(layout) if is_complete(&layout, &held) => return Ok(()),
+        Some(layout) if layout.nodes.len() == 1 => "drain its disk, and stop the server",
+        _ => "stop the server, and copy that folder to another disk",
+    };
+    Err(Failure::usage(format!(
+        "{} is a further disk of a server: name the first folder of that server before it. To do without the first folder, {advice}",
+        first.display()
+    )))
+}
+
+/// Whether `held` has every disk that holds or gets data. In a cluster, the first folder also has the node's vote.
+fn is_complete(layout: &Layout, held: &[Held]) -> bool {
+    let mut disks = layout.disks.iter();
+    layout.nodes.len() == 1
+        && matches!(held[0], Held::Disk(_))
+        && disks.all(|disk| {
+            let is_drained = layout.weight_bytes(disk) == 0 && !layout.has_partitions(disk.id);
+            is_drained || held.contains(&Held::Disk(disk.id))
+        })
+}
+
+/// Promotes the first of `folders`, which have passed [`check`]. Blocks.
+pub(super) fn promote(folders: &[PathBuf]) -> Result<(), Failure> {
+    let first = &folders[0];
+    let _lock = folder::open(first)?;
+    let refusal = |error| folder::with_remedy(first, error);
+    move_disk(first).map_err(refusal)?;
+
+    let copy = first.join(FOLDER);
+    let path = remembered_path(&copy);
+    if let Some(mut kept) = folder::read_json::<NodeArgs>(&path)? {
+        let (data, disks) = super::store::named(folders)?;
+        kept.data = Some(data);
+        kept.disk = disks;
+        folder::write_json(&path, &kept, Secrecy::Plain)?;
+    }
+    move_own_files(&copy, first).map_err(refusal)?;
+    tracing::warn!(folder = %first.display(), "this is now the server's first folder; the old one is no longer used");
+    Ok(())
+}
+
+fn move_disk(first: &Path) -> Result<(), FileError> {
+    let disk = first.join("disk1");
+    if disk.join(ANCHOR).exists() {
+        return Ok(());
+    }
+    let staging = first.join(STAGING);
+    file::create_folder(&staging)?;
+    let mut names = file::names_in(first)?.unwrap_or_default();
+    names.retain(|name| NOT_OF_A_DISK.iter().all(|it| name != it));
+    names.retain(|name| name == disk_layout::FOLDER || !first.join(name).is_dir());
+    // The anchor leaves first, so that the old command line cannot open half a disk after a crash.
+    names.sort_by_key(|name| name != ANCHOR);
+    for name in names {
+        file::rename(&first.join(&name), &staging.join(&name))?;
+    }
+    file::rename(&staging, &disk)
+}
+
+fn move_own_files(copy: &Path, first: &Path) -> Result<(), FileError> {
+    for name in file::names_in(copy)?.unwrap_or_default() {
+        if name != "lock" && !name.to_string_lossy().starts_with(MADE) {
+            file::rename(&copy.join(&name), &first.join(&name))?;
+        }
+    }
+    ControlAcceptor::reset(first)?;
+    // This file ends the promotion.
+    file::rename(&copy.join(MADE), &first.join(MADE))
+}
