@@ -36,6 +36,7 @@ pub mod site;
 mod snapshots;
 pub mod stranded;
 mod tiers;
+mod vanished;
 mod verdict;
 
 pub(crate) use cluster::quorum_obstacle;
@@ -58,6 +59,7 @@ const LOOKS: &[fn(&ClusterStatus, &mut Vec<Finding>)] = &[
     serving::look,
     processes::look,
     damage::look,
+    vanished::look,
     codes::look,
     nodes::look,
     disks::look,

@@ -6,3 +6,4 @@ pub(crate) mod deadline;
 pub(crate) mod jobs;
 pub(crate) mod nodes;
 pub(crate) mod status;
+mod vanished;

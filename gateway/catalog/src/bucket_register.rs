@@ -76,8 +76,16 @@ fn next(generation: Generation) -> Generation {
 }
 
 /// The record with a generation of this era, higher than any that a node may hold for the bucket.
+///
+/// A repeated raise must stay within the era. If it reached a later one, and that era's recovery lost the record, garbage collection
+/// would take the bucket for removed. But earlier releases did raise records that far, so a record of this era still gets a step.
 fn overtaking(record: &BucketRecord, era: Era) -> BucketRecord {
-    let past = record.generation.0.saturating_add(GENERATIONS_OF_AN_ERA);
+    let step = match record.generation.0.checked_sub(first_generation(era).0) {
+        None => GENERATIONS_OF_AN_ERA,
+        Some(used) if used % GENERATIONS_OF_AN_ERA < GENERATIONS_OF_AN_ERA / 2 => 4_096,
+        Some(_) => 1,
+    };
+    let past = record.generation.0.saturating_add(step);
     let phase = match record.phase {
         BucketPhase::Live | BucketPhase::Raising => BucketPhase::Raising,
         BucketPhase::Deleting => BucketPhase::Deleting,
@@ -304,6 +312,12 @@ mod tests {
             ..record()
         };
         assert_eq!(live(&back), expected);
+    }
+
+    #[test]
+    fn repeated_raises_stay_within_their_era() {
+        let raised = (0..10_000).fold(record(), |it, _| overtaking(&it, Era(1)));
+        assert!(raised.generation < first_generation(Era(2)));
     }
 
     #[test]

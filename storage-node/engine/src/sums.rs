@@ -182,6 +182,14 @@ impl Engine {
         is_counted(&sums.reached, ListKind::Chunk, &[]).then(|| sums.of(Some(bucket)).collect())
     }
 
+    /// Returns the buckets in which objects have been counted so far.
+    #[must_use]
+    pub fn buckets_with_objects(&self) -> BTreeSet<BucketId> {
+        let sums = &self.inner.store.state.read().sums;
+        let filled = sums.totals.iter().filter(|(_, sum)| sum.objects > 0);
+        filled.filter_map(|((bucket, _), _)| *bucket).collect()
+    }
+
     /// Returns the live bytes of every non-empty partition, or `None` while they are still being counted.
     #[must_use]
     pub fn partition_sizes(&self) -> Option<Vec<(PartitionId, u64)>> {

@@ -25,9 +25,10 @@ type Replies = Vec<(NodeId, Result<NodeStatusReply, CallError>)>;
 /// Asks all nodes, and builds the status from those that answer.
 pub(crate) async fn gather(state: &AdminState) -> ClusterStatus {
     let replicator = &state.replicator;
-    let (status, damage, links, tiers, site) = tokio::join!(
+    let (status, damage, vanished_buckets, links, tiers, site) = tokio::join!(
         Box::pin(gather_nodes(state)),
         crate::damage::for_status(state),
+        Box::pin(super::vanished::buckets(&state.coordinator)),
         in_time(Box::pin(try_join(replicator.links(), replicator.roles()))),
         in_time(Box::pin(crate::tiers::describe_all(state))),
         in_time(Box::pin(state.sites.status()))
@@ -36,6 +37,7 @@ pub(crate) async fn gather(state: &AdminState) -> ClusterStatus {
     let (bucket_replication, bucket_roles) = links.unwrap_or_default();
     let mut status = ClusterStatus {
         damage: Some(damage),
+        vanished_buckets,
         bucket_replication_error,
         bucket_replication,
         bucket_roles,

@@ -34,12 +34,20 @@ impl Node {
     }
 
     /// Forgets the check of each disk that is back in, hangs or is missing. A disk that flaps is thus checked anew each time.
+    ///
+    /// A recovery cannot wait for a check, so this starts one for each disk that a recovery has taken back in.
     pub(super) fn expire_checks(&self) {
         for disk in self.inner.disks.iter() {
             let id = disk.id();
-            let has_check = self.inner.scrubs.lock().has_check(id);
-            if has_check && (!self.is_out(id) || disk.engine().unavailable().is_some()) {
-                self.inner.scrubs.lock().forget_check(id);
+            let is_out = self.is_out(id);
+            let is_away = disk.engine().unavailable().is_some();
+            let mut scrubs = self.inner.scrubs.lock();
+            let has_check = scrubs.has_check(id);
+            if scrubs.owes_check(id, is_out) && !is_away {
+                scrubs.poll_check(id, disk.start().id());
+                self.inner.scrub_ordered.notify_waiters();
+            } else if has_check && (!is_out || is_away) {
+                scrubs.forget_check(id);
             }
         }
     }

@@ -11,8 +11,9 @@ use crate::replica::{Adoption, DiskReplica, Learning, PoolSlot};
 use futures_util::future::try_join_all;
 use ringfort_jobs::report;
 use ringfort_ring::ballot::Ballot;
+use ringfort_ring::control::place;
 use ringfort_ring::id::{DiskId, Generation, PartitionId, Shard};
-use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
+use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeStanding};
 use ringfort_ring::merkle::Leaves;
 use ringfort_ring::piece::{Piece, PieceId};
 use ringfort_ring::placement::partition_of_shard;
@@ -24,7 +25,7 @@ use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_wire::error::{CallError, NodeErrorCode};
 use ringfort_wire::message::{
     Call, DigestsRequest, FetchChunkReply, FetchChunkRequest, LeafSet, ScanChunksRequest,
-    SurveyCopyReply, SurveyCopyRequest,
+    SurveyCopyReply, SurveyCopyRequest, SurveyRecoveryRequest, SyncStatusRequest,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -161,13 +162,16 @@ impl Merge<'_> {
                 continue;
             }
             let partitions = ids.clone();
-            let answer = self.ask(disk, SurveyCopyRequest { disk, partitions }).await;
             let is_salvaged = ids.iter().any(|id| self.salvaging_members(*id).is_some());
+            let answer = self.ask(disk, SurveyCopyRequest { disk, partitions }).await;
             let is_wanted = |it: &SurveyCopyReply| is_salvaged || !it.mark.rows.is_empty();
             if is_out && !answer.as_ref().is_ok_and(|it| is_wanted(&it.0)) {
                 continue;
             }
             let (mut reply, _) = answer?;
+            if is_salvaged {
+                self.check_newest_copy(entry).await?;
+            }
 
             let replicas = Vec::from_iter(ids.iter().map(|id| (any(disk), *id, ANY_EPOCH)));
             let facts = self.joiner.facts_of(node.id, &replicas).await;
@@ -291,6 +295,21 @@ impl Merge<'_> {
             answer => drop(answer?),
         }
         Ok(())
+    }
+
+    /// Fails while a disk may be an old copy of itself that this merge's layout does not show yet.
+    async fn check_newest_copy(&self, entry: &DiskEntry) -> MergeResult<()> {
+        let disk = entry.id;
+        let (status, _) = self.ask(disk, SyncStatusRequest {}).await?;
+        let is_confirmed = status.horizons.iter().any(|(it, _)| *it == disk);
+        // An old copy is confirmed too, but only once its node has the layout that ends its identities.
+        let known = place(self.layout);
+        let (newer, _) = self.ask(disk, SurveyRecoveryRequest { known }).await?;
+        let given_up = newer.layout.and_then(|it| Some(it.disk(disk)?.1.given_up));
+        match is_confirmed && given_up <= Some(entry.given_up) {
+            true => Ok(()),
+            false => Err(format!("disk {disk} may be an old copy of itself").into()),
+        }
     }
 
     async fn ask<C: Call>(&self, disk: DiskId, request: C) -> MergeResult<(C::Reply, Payload)> {

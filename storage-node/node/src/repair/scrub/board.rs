@@ -85,6 +85,8 @@ struct Entry {
     kept: SavedScrubState,
     order: Option<Order>,
     check: Option<Check>,
+    /// Whether the disk has been out, and no check has ended since.
+    is_unchecked: bool,
     current: Option<ScrubPass>,
     /// The totals of the passes that have ended or were abandoned since startup.
     ended: ScrubCounts,

@@ -40,6 +40,16 @@ impl ScrubBoard {
         self.disks.get(&disk).is_some_and(|it| it.check.is_some())
     }
 
+    /// Notes a disk's standing. Returns whether it has come back in, although no check has ended.
+    pub(crate) fn owes_check(&mut self, disk: DiskId, is_out: bool) -> bool {
+        let Some(entry) = self.disks.get_mut(&disk) else {
+            return false;
+        };
+        let has_ended = entry.check.as_ref().is_some_and(|it| it.outcome.is_some());
+        entry.is_unchecked = (is_out || entry.is_unchecked) && !has_ended;
+        entry.is_unchecked && !is_out
+    }
+
     pub(crate) fn forget_check(&mut self, disk: DiskId) {
         self.disks.entry(disk).or_default().check = None;
     }
@@ -90,6 +100,19 @@ mod tests {
             NextAction::Run(under_way) => under_way.pass,
             NextAction::Wait(ms) => unreachable!("waits {ms} ms"),
         }
+    }
+
+    #[test]
+    fn a_disk_that_returns_without_a_check_owes_one() {
+        let mut board = ScrubBoard::default();
+        begin(&mut board);
+        assert!(!board.owes_check(DISK, false) && !board.owes_check(DISK, true));
+        assert!(board.owes_check(DISK, false));
+        board.poll_check(DISK, BOOT);
+        let pass = begin(&mut board);
+        assert!(board.owes_check(DISK, false));
+        board.end_check(DISK, &pass, Ok(()));
+        assert!(!board.owes_check(DISK, false));
     }
 
     #[test]
