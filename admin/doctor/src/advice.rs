@@ -1,5 +1,6 @@
 //! Short ways to write steps.
 
+use ringfort_admin_api::message::ClusterStatus;
 use ringfort_admin_api::step::{Step, StepAction};
 
 /// What a finding takes as its remedy: steps, or a sentence that becomes one manual step.
@@ -74,4 +75,37 @@ pub fn reconnect(node: &str, disk: Option<&str>, text: impl Into<String>) -> Ste
     let node = node.to_owned();
     let disk = disk.map(str::to_owned);
     Step::new(StepAction::Reconnect { node, disk }, text)
+}
+
+/// A change of the layout.
+pub fn change(text: impl Into<String>) -> Step {
+    Step::new(StepAction::Change, text)
+}
+
+/// The pause after which a new report knows more.
+pub fn look_again() -> Step {
+    wait(
+        Some(30),
+        "Wait a few seconds, and run `ringfort doctor` again for the next steps.",
+    )
+}
+
+/// The status's one plan for its nodes and disks, or `otherwise` if they need nothing.
+pub fn planned_or(status: &ClusterStatus, otherwise: impl IntoSteps) -> Vec<Step> {
+    match status.steps.is_empty() {
+        true => otherwise.into_steps(),
+        false => status.steps.clone(),
+    }
+}
+
+/// The steps of a finding that ends when the nodes and disks are healthy.
+pub fn planned(status: &ClusterStatus) -> Vec<Step> {
+    planned_or(status, look_again())
+}
+
+/// Something that may make the plan needless, and then the plan.
+pub fn before_plan(first: Step, status: &ClusterStatus) -> Vec<Step> {
+    let mut plan = status.steps.iter().cloned();
+    let next = plan.next().map(|it| it.only_if("that does not help"));
+    [first].into_iter().chain(next).chain(plan).collect()
 }

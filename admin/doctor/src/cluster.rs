@@ -1,6 +1,9 @@
 //! Findings about the whole cluster: replicas, moves, zones, releases, what the process sees.
 
 use super::{note, problem};
+use crate::advice::{change, inspect, planned, planned_or, reconnect, wait};
+use crate::planner::{applied, has_damaged_index, needs_operator};
+use ringfort_admin_api::change::WantedChange;
 use ringfort_admin_api::claim::{Claim, ClaimKind};
 use ringfort_admin_api::figures::quoted;
 use ringfort_admin_api::finding::FindingCode;
@@ -77,8 +80,7 @@ pub(crate) fn quorum_obstacle(status: &ClusterStatus) -> Option<String> {
     let mut nodes = status.nodes.iter();
     let is_missed = nodes.any(|node| is_missed_for_quorum(status, node));
     let finding = quorum(status).filter(|_| is_missed)?;
-    let remedy = finding.remedy.trim_end_matches('.');
-    Some(format!("{} {remedy}", finding.what))
+    Some(finding.what.trim_end_matches('.').to_owned())
 }
 
 /// A quorum that damage has cost. Nodes that are down and disks that are still opening come first, because they may restore it.
@@ -89,7 +91,12 @@ fn stranded(status: &ClusterStatus) -> Option<Finding> {
         let is_unheard = !node.is_reachable || (!disk.is_absent && disk.writes_closed.is_none());
         is_missing && (is_unheard || disk.fault == Some(DiskFault::Opening))
     });
-    (!is_awaited).then(|| stranded.finding.clone())
+    // Below feature level 4, the planner does not learn which replicas are damaged.
+    let steps = match stranded.missing.is_empty() && !needs_operator(status) {
+        true => stranded.finding.steps.clone(),
+        false => planned(status),
+    };
+    (!is_awaited).then(|| stranded.finding.clone().with_steps(steps))
 }
 
 /// A lost quorum is one problem, which names all nodes that are down.
@@ -109,25 +116,6 @@ fn quorum(status: &ClusterStatus) -> Option<Finding> {
         1 => format!("Node {listed} is down, so "),
         _ => format!("Nodes {listed} are down, so "),
     };
-    let give_up = down
-        .iter()
-        .map(|it| format!("--give-up {}", quoted(&it.name)));
-    let is_moving = status
-        .processes
-        .iter()
-        .any(|it| it.report.arrival.is_some());
-    let remedy = match down.is_empty() {
-        _ if is_moving => "Give up nothing. Start all nodes, and let those that have moved finish their move.".to_owned(),
-        true => "Bring back the disks that `ringfort status --verbose` shows without writes. If they are lost for good, \
-                 `ringfort unsafe-recover --dry-run` shows what continuing without them would lose."
-            .to_owned(),
-        false => format!(
-            "Start {listed} again: that loses nothing. Only if that is impossible, run `ringfort unsafe-recover {} --dry-run` \
-             on a remaining node to see what would be lost, then repeat it without --dry-run. If the nodes run at new addresses, \
-             restart this process with `--peer HOST:PORT` instead.",
-            give_up.collect::<Vec<_>>().join(" ")
-        ),
-    };
     let members = status.nodes.iter().filter(|it| it.watch.standing != "out");
     let (reached, all) = (
         members.clone().filter(|it| it.is_reachable).count(),
@@ -144,9 +132,11 @@ fn quorum(status: &ClusterStatus) -> Option<Finding> {
         FindingCode::PartitionsWithoutQuorum,
         "",
         format!("{because}{count} of {total} partitions have no quorum.{view}"),
-        remedy,
+        planned(status),
     );
+    let may_read = status.disks().any(|(_, disk)| has_damaged_index(disk));
     let finding = finding.passing().risking(match count >= total {
+        _ if may_read => "Writes to these partitions get 503, and some reads may too.",
         true => "Every request gets 503, or a closed connection.",
         false => "Requests for the keys of these partitions get 503.",
     });
@@ -170,7 +160,7 @@ fn room(status: &ClusterStatus) -> Option<Finding> {
             FindingCode::WritesRefused,
             "",
             format!("{count} of {total} partitions take no new objects: too many of their disks are full."),
-            "Delete objects, or add a disk or a node.",
+            super::disks::make_room(status),
         )
         .risking("Writes get 503. Reads and deletes still work.")
     })
@@ -184,16 +174,7 @@ fn replicas(status: &ClusterStatus) -> Option<Finding> {
     Some(if replication.seen_by.is_none() {
         unseen_replicas(status)
     } else if replication.partitions_short > 0 {
-        let remedy = match replication.left_s {
-            Some(_) => {
-                "Wait for the rebuild: `ringfort layout apply --wait` returns when it is done."
-            }
-            None => {
-                "Wait a minute for the rebuild to begin. If it does not, `ringfort layout plan` shows whether the disks have \
-                 room for it."
-            }
-        };
-        problem(FindingCode::PartitionsShort, "", what, remedy)
+        problem(FindingCode::PartitionsShort, "", what, planned(status))
             .risking(match status.capacity.weakest().nodes {
                 0 => "One more failure can make objects unavailable, or lose them.",
                 _ => "Fewer failures are survived than the layout is made for.",
@@ -205,7 +186,13 @@ fn replicas(status: &ClusterStatus) -> Option<Finding> {
             "{} of {} partitions have a replica that this process cannot use.",
             status.partitions.degraded, status.partitions.total
         );
-        problem(FindingCode::ViewsDiffer, "", what, remedy).passing()
+        problem(
+            FindingCode::ViewsDiffer,
+            "",
+            what,
+            planned_or(status, reconnect("", None, remedy)),
+        )
+        .passing()
     } else if is_repairing && replication.damage().is_none() {
         note(
             FindingCode::ReplicasDiffer,
@@ -231,7 +218,7 @@ fn unseen_replicas(status: &ClusterStatus) -> Finding {
     }
     let members = status.control.members.join(", ");
     let remedy = format!("Start or restart a node of the control set ({members}).");
-    problem(code, "", what, remedy)
+    problem(code, "", what, planned_or(status, remedy))
         .risking("Lost replicas are not rebuilt.")
         .passing()
 }
@@ -262,7 +249,7 @@ fn places(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         names.dedup();
         names
     };
-    let empty = named(|disk| disk.partitions == 0);
+    let empty = named(|disk| disk.partitions == 0 && !disk.is_full());
     let needed = usize::from(status.replicas);
     if used.len() < needed {
         // Who is to be emptied may have to stay.
@@ -270,7 +257,7 @@ fn places(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             true => named(|_| true),
             false => empty,
         };
-        if let Some(name) = to_use.first() {
+        if !to_use.is_empty() {
             findings.push(problem(
                 FindingCode::TooFewDisksUsed,
                 "",
@@ -280,10 +267,34 @@ fn places(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                     used.len(),
                     to_use.join(", ")
                 ),
-                format!("Run `ringfort layout apply --use {}`.", quoted(name)),
+                planned(status),
             ));
         }
-    } else if let Some(name) = empty.first().map(|name| quoted(name)) {
+    } else if let Some(name) = empty.first() {
+        let changes = vec![WantedChange::Use {
+            what: (*name).to_owned(),
+        }];
+        let is_refused = status
+            .layout
+            .as_deref()
+            .is_some_and(|it| applied(it, changes).is_none());
+        let name = quoted(name);
+        let step = if is_refused {
+            inspect(format!(
+                "`ringfort layout plan --use {name}` says why it cannot be used yet."
+            ))
+        } else if !needs_operator(status) {
+            change(format!(
+                "Run `ringfort layout apply --use {name}`, or `--remove {name}` if you do not need it."
+            ))
+        } else {
+            wait(
+                None,
+                format!(
+                    "Keep it until the other steps are done. `--use {name}` then gives it data."
+                ),
+            )
+        };
         findings.push(note(
             FindingCode::DisksUnused,
             "",
@@ -291,7 +302,7 @@ fn places(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 "These are empty and get no data, because they have no weight: {}.",
                 empty.join(", ")
             ),
-            format!("Run `ringfort layout apply --use {name}`, or `--remove {name}` if you do not need it."),
+            step,
         ));
     }
 }
@@ -306,7 +317,7 @@ fn moves(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             FindingCode::MovesPaused,
             "",
             "Moves that only balance or empty nodes are paused; none is waiting.".to_owned(),
-            "Run `ringfort layout resume`, so that the next change of the layout is carried out.",
+            change("Run `ringfort layout resume`, so that the next change of the layout is carried out."),
         )),
         waiting => {
             let waiting = waiting.map_or("an unknown number of replicas".to_owned(), |count| {
@@ -322,10 +333,10 @@ fn moves(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 FindingCode::MovesPaused,
                 "",
                 format!("Moves that only balance or empty nodes are paused. Waiting to be copied: {waiting}.{draining}"),
-                match replication.can_abort {
+                change(match replication.can_abort {
                     true => "Run `ringfort layout resume` to continue, or `ringfort layout abort` to undo the change.",
                     false => "Run `ringfort layout resume` to continue.",
-                },
+                }),
             ));
         }
     }
@@ -387,7 +398,15 @@ fn views(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         let what = format!("Node {name} answers, but cannot call most of the other nodes.");
         let remedy =
             format!("Check the firewall and the name servers of {name}. The other nodes are up.");
-        findings.push(problem(FindingCode::NodeCutOff, name, what, remedy).passing());
+        findings.push(
+            problem(
+                FindingCode::NodeCutOff,
+                name,
+                what,
+                reconnect(name, None, remedy),
+            )
+            .passing(),
+        );
     }
     if !status.is_ready && status.partitions.without_quorum == 0 {
         findings.push(
@@ -395,7 +414,7 @@ fn views(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 FindingCode::NotReady,
                 "",
                 format!("The process that answers is not ready: {}.", status.reason),
-                "Check its network and its log. Load balancers should not send it requests meanwhile.",
+                planned_or(status, wait(Some(30), "If this lasts, check its network and its log. Load balancers should not send it requests meanwhile.")),
             )
             .passing(),
         );
@@ -416,7 +435,7 @@ fn views(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 FindingCode::LayoutBehind,
                 "",
                 format!("Some processes use a layout older than version {newest}: {}.", behind.join(", ")),
-                "Wait a few seconds. If this persists, check the logs of these processes and their connection to the control set.",
+                wait(Some(60), "Wait a few seconds. If this persists, check the logs of these processes and their connection to the control set."),
             )
             .passing(),
         );

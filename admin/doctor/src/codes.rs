@@ -1,8 +1,10 @@
 //! Findings about erasure codes.
 
 use super::{note, problem};
-use crate::moves::unused_disk;
+use crate::advice::{change, planned, run};
+use crate::planner::applied;
 use ringfort_admin_api::capacity::{BodyStorage, CONVERT_COMMAND};
+use ringfort_admin_api::change::WantedChange;
 use ringfort_admin_api::figures::quoted;
 use ringfort_admin_api::finding::FindingCode;
 use ringfort_admin_api::health::Finding;
@@ -20,66 +22,66 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 "The code {code} of {class} needs {} disks on enough nodes and zones, and these are not there.",
                 storage.members
             );
-            let remedy = match unused_disk(status) {
-                Some(disk) => format!(
-                    "Use the empty disk: `ringfort layout apply --use {}`.",
-                    disk.short_id()
-                ),
-                None if storage.is_current => format!(
-                    "Bring back or replace what is out. Or change the code with {}, and convert the objects with {convert}.",
-                    set_code(storage, &narrower(status, code))
-                ),
-                None => format!(
-                    "Bring back or replace what is out, or convert the remaining objects with {convert}."
-                ),
+            let mut remedy = planned(status);
+            let instead = match storage.is_current {
+                true => narrower(status, storage, code)
+                    .map(|it| change(format!("Change the code with {it}."))),
+                false => Some(run(format!(
+                    "Convert the remaining objects with {convert}."
+                ))),
             };
+            let instead = instead.filter(|_| status.partitions.without_quorum == 0);
+            remedy.extend(instead.map(|it| it.only_if("you cannot get the hardware")));
             let finding = problem(FindingCode::CodeDoesNotFit, class, what, remedy);
             findings.push(finding.risking("Lost fragments have nowhere to be rebuilt."));
         } else if !storage.is_current {
+            let mut steps = vec![run(format!(
+                "Convert them with {convert}. The code disappears once its last chunk is collected."
+            ))];
+            let again = set_code(status, storage, code).filter(|_| status.era > 0);
+            steps.extend(again.map(|it| {
+                change(format!("Run {it} instead."))
+                    .only_if("a recovery retired the code, and you want it back")
+            }));
             findings.push(note(
                 FindingCode::CodeRetired,
                 class,
                 format!("Earlier objects of {class} may still have the code {code}, which needs {} disks.", storage.members),
-                format!("Convert them with {convert}. The code disappears once its last chunk is collected."),
+                steps,
             ));
-        } else if storage.is_outgrown {
+        } else if storage.is_outgrown
+            && let Some(command) = set_code(status, storage, code)
+        {
             findings.push(note(
                 FindingCode::CodeOutgrown,
                 class,
                 format!("The code {code} of {class} has too few partitions to fill this many disks evenly."),
-                format!("Run {} to get more, then move the objects with {convert}.", set_code(storage, code)),
+                [change(format!("Run {command} to get more.")), run(format!("Move the objects with {convert}."))],
             ));
         }
     }
 }
 
-/// The command that gives a class a code, and keeps its zones.
-fn set_code(storage: &BodyStorage, code: &str) -> String {
+/// The command that gives a class a code, and keeps its zones; `None` if it would be refused.
+fn set_code(status: &ClusterStatus, storage: &BodyStorage, code: &str) -> Option<String> {
+    if let Some(layout) = &status.layout {
+        let class = WantedChange::Class {
+            name: storage.class.clone(),
+            replicas: None,
+            code: Some(code.to_owned()),
+            zones: storage.zones.clone(),
+        };
+        applied(layout, vec![class])?;
+    }
     let zones = storage.zones.iter().map(|zone| format!(",zone={zone}"));
     let rule = format!("{}:code={code}{}", storage.class, zones.collect::<String>());
-    format!("`ringfort layout apply --class {}`", quoted(&rule))
+    Some(format!("`ringfort layout apply --class {}`", quoted(&rule)))
 }
 
-/// A code with the same parity that fits the disks that are left, or `none`. With several nodes, it needs only one disk of each.
-fn narrower(status: &ClusterStatus, code: &str) -> String {
-    let left = status
-        .nodes
-        .iter()
-        .filter(|node| node.watch.standing != "out")
-        .map(|node| {
-            let disks = node.disks.iter();
-            disks
-                .filter(|disk| disk.standing == "in" && disk.weight_bytes > 0)
-                .count()
-        });
-    let left: Vec<usize> = left.filter(|disks| *disks > 0).collect();
-    let width = match left[..] {
-        [disks] => disks,
-        _ => left.len(),
-    };
-    let fitting = code.parse::<Code>().ok().and_then(|code| {
-        let k = width.checked_sub(code.m())?.min(code.k() - 1);
-        (k >= 2).then(|| format!("{k}+{}", code.m()))
-    });
-    fitting.unwrap_or_else(|| "none".to_owned())
+/// The command that sets the widest code with the same parity that fits.
+fn narrower(status: &ClusterStatus, storage: &BodyStorage, code: &str) -> Option<String> {
+    let code: Code = code.parse().ok()?;
+    (2..code.k())
+        .rev()
+        .find_map(|k| set_code(status, storage, &format!("{k}+{}", code.m())))
 }

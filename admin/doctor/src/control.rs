@@ -1,6 +1,9 @@
 //! Findings about the control set: its margin, its shape, and members that decide nothing.
 
 use super::{note, problem};
+use crate::advice::{change, inspect, planned, planned_or, wait};
+use crate::planner::{applied, merge_restored, wait_for_merge};
+use ringfort_admin_api::change::WantedChange;
 use ringfort_admin_api::control_set::{self, Candidate};
 use ringfort_admin_api::figures::quoted;
 use ringfort_admin_api::finding::FindingCode;
@@ -36,25 +39,15 @@ fn control_margin(status: &ClusterStatus) -> Option<Finding> {
             format!(
                 "Only {answering} of the {members} nodes of the control set answer and can decide."
             ),
-            match silent.is_empty() {
-                true if !control.recovering.is_empty() => {
-                    "Run the same `ringfort unsafe-recover` again to finish it.".to_owned()
-                }
-                true => "Run `ringfort unsafe-recover` without --give-up: that loses nothing."
-                    .to_owned(),
-                false => format!("Start {} again.", silent.join(", ")),
-            },
+            planned(status),
         )
         .risking(format!("Until it has a majority, {NO_DECISIONS}."))
     } else if members > 1 && answering == most && !silent.is_empty() {
-        let others = propose(status, members, members).map_or(String::new(), |command| {
-            format!(", or replace the nodes that do not answer: {command}")
-        });
         problem(
             FindingCode::ControlWithoutMargin,
             "",
             format!("Only {answering} of the {members} nodes of the control set answer."),
-            format!("Start {} again{others}.", silent.join(", ")),
+            planned(status),
         )
         .risking(format!("If one more fails, {NO_DECISIONS}."))
     } else {
@@ -75,8 +68,8 @@ fn control_shape(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     let control = &status.control;
     let members = control.members.len();
     let run = |command: Option<String>| match command {
-        Some(command) => format!("Run {command}."),
-        None => "Start the nodes that are down, and run `ringfort doctor` again.".to_owned(),
+        Some(command) => vec![change(format!("Run {command}."))],
+        None => planned(status),
     };
     if members > 0 && members.is_multiple_of(2) {
         let choose = |count| propose(status, count, count);
@@ -120,7 +113,7 @@ fn control_shape(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     }
 }
 
-/// The command that makes `count` able nodes the control set, with at most `zone_max` in one zone; `None` if there are too few.
+/// The command that makes `count` able nodes the control set, with at most `zone_max` in one zone; `None` if it would be refused.
 fn propose(status: &ClusterStatus, count: usize, zone_max: usize) -> Option<String> {
     let able = (status.nodes.iter())
         .filter(|node| node.is_reachable && node.watch.standing != "out")
@@ -131,7 +124,12 @@ fn propose(status: &ClusterStatus, count: usize, zone_max: usize) -> Option<Stri
             rank: u8::from(!status.control.answering.contains(&node.name)),
         });
     let names = control_set::choose(&Vec::from_iter(able), count, zone_max)?;
-    Some(control_command(&names))
+    let nodes = names.iter().map(|it| (*it).to_owned()).collect();
+    if let Some(layout) = &status.layout {
+        applied(layout, vec![WantedChange::Control { nodes }])?;
+    }
+    (status.control.answering.len() > status.control.members.len() / 2)
+        .then(|| control_command(&names))
 }
 
 fn control_command(names: &[impl std::borrow::Borrow<str>]) -> String {
@@ -147,14 +145,20 @@ fn aside(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     let members = control.members.len();
     for name in &control.lost {
         let choose = |count| propose(status, count, count);
-        let remedy = match (control.answering.len() > members / 2, choose(members), choose(1)) {
-            (true, Some(command), _) => format!("Replace it in the control set: {command}."),
+        let remedy = match (choose(members), choose(1)) {
+            (Some(command), _) => {
+                vec![change(format!("Replace it in the control set: {command}."))]
+            }
             // A node that has left the control set is no longer bound by what it forgot.
-            (true, None, Some(command)) => format!(
-                "Take it out of the control set, and in again: run {command}, and ten seconds later {}.",
-                control_command(&control.members)
-            ),
-            _ => "Start all nodes, then run `ringfort unsafe-recover` without --give-up: that loses nothing.".to_owned(),
+            (None, Some(command)) if status.nodes.iter().all(|it| it.is_reachable) => vec![
+                change(format!("Take it out of the control set: run {command}.")),
+                wait(Some(10), "Wait ten seconds."),
+                change(format!(
+                    "Take it in again: run {}.",
+                    control_command(&control.members)
+                )),
+            ],
+            _ => planned(status),
         };
         let what = format!(
             "Node {name} has lost its `control` file: it can no longer take part in decisions about the layout."
@@ -171,8 +175,7 @@ fn aside(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                     "A recovery was started but is not in effect. Until it is finished, these nodes decide nothing: {}.",
                     control.recovering.join(", ")
                 ),
-                "Run the same `ringfort unsafe-recover` again to finish it. If the lost nodes are back, `ringfort \
-                 unsafe-recover --abandon` ends it and gives up nothing; all nodes must answer for that.",
+                planned(status),
             )
             .passing(),
         );
@@ -183,19 +186,17 @@ fn aside(status: &ClusterStatus, findings: &mut Vec<Finding>) {
 pub(super) fn restored(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     use FindingCode::*;
     const STUCK: [FindingCode; 3] = [ControlLost, ControlWithoutMajority, PartitionsWithoutQuorum];
-    let begin = "Run `ringfort unsafe-recover --restored`, once every node has had its `cluster restore` and runs again.";
-    let wait = "Keep all nodes running. If it lasts, `ringfort jobs --errors` names the disk that the merge waits for.";
     let pending = (
         DiskFault::Restored,
         RestorePending,
         "Restored copies are waiting",
-        begin,
+        merge_restored(),
     );
     let merging = (
         DiskFault::Merging,
         RestoreMerging,
         "Copies are being merged",
-        wait,
+        wait_for_merge(),
     );
     for (fault, code, state, remedy) in [pending, merging] {
         let disks = Vec::from_iter(status.disks().filter(|(_, it)| it.fault == Some(fault)));
@@ -204,7 +205,8 @@ pub(super) fn restored(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             findings.retain(|it| STUCK.iter().all(|code| it.code != *code));
             findings.retain(|it| it.code != RemovedNodeRunning);
             let what = format!("{state}, on {} of the disks.", disks.len());
-            let finding = problem(code, "", what, remedy).risking("Requests get 503 meanwhile.");
+            let finding = problem(code, "", what, planned_or(status, remedy))
+                .risking("Requests get 503 meanwhile.");
             findings.push(finding.passing());
         }
     }
@@ -219,6 +221,6 @@ pub(super) fn restored(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     if disk_with(DiskNote::PerhapsDeleted).is_some() {
         let what = "The merge has found objects, access keys or roles that were perhaps deleted.";
         let remedy = "`ringfort unsafe-recover --restored` lists them.";
-        findings.push(note(PerhapsDeleted, "", what.to_owned(), remedy));
+        findings.push(note(PerhapsDeleted, "", what.to_owned(), inspect(remedy)));
     }
 }

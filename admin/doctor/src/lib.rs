@@ -26,6 +26,7 @@ pub mod margin;
 pub mod moves;
 mod nodes;
 mod overload;
+pub mod planner;
 mod processes;
 mod redundancy;
 mod replication;

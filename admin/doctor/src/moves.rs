@@ -1,11 +1,12 @@
 //! Whether the moves that a change of the layout needs are done. Pure: `layout apply --wait` only polls and presents this.
 
+use crate::planner::needs_operator;
 use crate::{COMES_BACK_IN, quorum_obstacle};
 use ringfort_admin_api::change::WantedChange;
 use ringfort_admin_api::figures::{bytes, quoted, span};
 use ringfort_admin_api::layout::{LayoutPlan, no_room};
 use ringfort_admin_api::message::{ClusterStatus, DiskState, NodeState};
-use ringfort_ring::level::DISK_RETURNS;
+use ringfort_admin_api::step::in_words;
 use std::time::Duration;
 
 /// For how long moves may make no progress for no known reason.
@@ -142,8 +143,13 @@ impl MoveGoal<'_> {
         let left = plan.replicas + status.partitions.moving;
         if left == 0 {
             let waiting = plan.replicas_without_room;
-            return (waiting > 0 && self.places_data())
-                .then(|| blocked(no_room(waiting), 0, OBSTACLE_PATIENCE));
+            return (waiting > 0 && self.places_data()).then(|| {
+                blocked(
+                    format!("{}. {}", no_room(waiting), advice(status)),
+                    0,
+                    OBSTACLE_PATIENCE,
+                )
+            });
         }
         let (summary, left) = (left_in_words(plan), plan.replicas);
         let is_copying = |node: &NodeState| {
@@ -203,22 +209,9 @@ impl MoveGoal<'_> {
             );
             return Some(blocked(why, left, OBSTACLE_PATIENCE));
         }
-        let widest = status.capacity.bodies.iter().map(|it| it.members).max();
-        let needed = widest.unwrap_or(0).max(status.replicas);
-        let remedy = obstacle(status).unwrap_or_else(|| match unused_disk(status) {
-            Some(disk) => format!("Use another disk: `ringfort layout apply --use {}`", disk.short_id()),
-            None => format!(
-                "A partition needs {needed} disks that are far enough apart: add a node, or restart one with a further --disk"
-            ),
-        });
-        let or_return = serving_out_disk(status).map_or(String::new(), |disk| {
-            format!(
-                ". Or bring back the disk that is out: run {}",
-                return_command(status, disk)
-            )
-        });
+        let remedy = obstacle(status).unwrap_or_else(|| advice(status));
         Some(blocked(
-            format!("{what}. {remedy}{or_return}"),
+            format!("{what}. {remedy}"),
             left,
             DEAD_END_PATIENCE,
         ))
@@ -240,8 +233,7 @@ impl MoveGoal<'_> {
         let short = (partitions.total - partitions.whole.min(partitions.total))
             .max(status.replication.partitions_short);
         if self.changes.is_empty() && short > 0 {
-            let remedy =
-                obstacle(status).unwrap_or_else(|| "`ringfort doctor` says what to do".to_owned());
+            let remedy = obstacle(status).unwrap_or_else(|| advice(status));
             let why = format!("{short} partitions lack a replica or a fragment. {remedy}");
             return Some(blocked(why, short, OBSTACLE_PATIENCE));
         }
@@ -291,38 +283,6 @@ fn is_out(node: &NodeState, disk: &DiskState) -> bool {
     node.watch.standing == "out" || disk.standing == "out"
 }
 
-/// An empty disk that works, and gets no data only because it has no weight.
-pub(crate) fn unused_disk(status: &ClusterStatus) -> Option<&DiskState> {
-    let mut disks = status.disks().filter(|(node, disk)| {
-        node.is_reachable
-            && disk.is_in_layout
-            && !is_out(node, disk)
-            && disk.writes_closed.is_none()
-    });
-    let (_, disk) = disks.find(|(_, disk)| disk.weight_bytes == 0 && disk.partitions == 0)?;
-    Some(disk)
-}
-
-/// A disk that is out, but still serves partitions.
-#[must_use]
-pub fn serving_out_disk(status: &ClusterStatus) -> Option<&DiskState> {
-    let mut disks = status.disks();
-    let (_, disk) = disks.find(|(node, disk)| disk.can_return(node) && disk.partitions > 0)?;
-    Some(disk)
-}
-
-/// What an operator runs to bring a disk back in.
-#[must_use]
-pub fn return_command(status: &ClusterStatus, disk: &DiskState) -> String {
-    let command = format!("`ringfort layout apply --use {}`", disk.short_id());
-    match status.features.level < DISK_RETURNS.0 {
-        true => format!(
-            "`ringfort layout apply --level {DISK_RETURNS}` (which rules out a rollback), then {command}"
-        ),
-        false => command,
-    }
-}
-
 /// A node that is out but answers, and whose partitions will count again once it is back in.
 fn returning_node(status: &ClusterStatus) -> Option<&NodeState> {
     let (node, _) = status.disks().find(|(node, disk)| {
@@ -332,14 +292,22 @@ fn returning_node(status: &ClusterStatus) -> Option<&NodeState> {
     Some(node)
 }
 
+/// The plan, without its last full stop. Older releases send none.
+fn advice(status: &ClusterStatus) -> String {
+    match needs_operator(status) {
+        true => in_words(&status.steps).trim_end_matches('.').to_owned(),
+        false => "`ringfort doctor` says what to do".to_owned(),
+    }
+}
+
 /// What is likely to hold moves up, and what to do about it.
-pub(crate) fn obstacle(status: &ClusterStatus) -> Option<String> {
+fn obstacle(status: &ClusterStatus) -> Option<String> {
     if status.replication.is_balancing_paused {
         return Some("Moves are paused: run `ringfort layout resume`".to_owned());
     }
     // Nothing is copied without a quorum, and taking a node out restores none.
     if let Some(obstacle) = quorum_obstacle(status) {
-        return Some(obstacle);
+        return Some(format!("{obstacle}. {}", advice(status)));
     }
     let awaited = || {
         let disks = status.disks().filter(|(node, disk)| !is_out(node, disk));
@@ -347,22 +315,23 @@ pub(crate) fn obstacle(status: &ClusterStatus) -> Option<String> {
     };
     if let Some((node, _)) = awaited().find(|(node, _)| !node.is_reachable) {
         return Some(format!(
-            "Node {} does not answer: start it, or give it up with `ringfort layout apply --out {}`",
+            "Node {} does not answer. {}",
             node.name,
-            quoted(&node.name)
+            advice(status)
         ));
     }
     let is_full = |disk: &DiskState| disk.health.as_ref().is_some_and(|it| it.is_full);
     let (node, disk) = awaited().find(|(_, disk)| disk.writes_closed.is_some() || is_full(disk))?;
     Some(format!(
-        "Disk {} of {} {}: `ringfort doctor` says what to do",
+        "Disk {} of {} {}. {}",
         disk.short_id(),
         node.name,
         if is_full(disk) {
             "is full"
         } else {
             "takes no writes"
-        }
+        },
+        advice(status)
     ))
 }
 

@@ -3,10 +3,11 @@
 use super::cluster::is_missed_for_quorum;
 use super::processes::running;
 use super::{note, problem};
-use ringfort_admin_api::figures::{moment, quoted, span};
+use crate::advice::{planned, reconnect, wait};
+use ringfort_admin_api::figures::{moment, span};
 use ringfort_admin_api::finding::FindingCode;
 use ringfort_admin_api::health::Finding;
-use ringfort_admin_api::message::{ClusterStatus, DiskState, NodeState};
+use ringfort_admin_api::message::{ClusterStatus, NodeState};
 
 /// An upgrade and its rollback restart a node twice, which is no fault.
 const FLAPS_MIN: u64 = 3;
@@ -43,32 +44,6 @@ pub(super) fn moving(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     }));
 }
 
-/// What helps if a silent node still has its disks.
-fn with_its_disks(status: &ClusterStatus, node: &NodeState) -> String {
-    if status.control.answering.len() * 2 <= status.control.members.len() {
-        return "If it has a new address, restart this process with `--peer HOST:PORT`.".to_owned();
-    }
-    format!(
-        "If it has lost only its --data folder, let it join with its disks and a token from `ringfort cluster token --role node \
-         --replace {}`.",
-        quoted(&node.name)
-    )
-}
-
-/// Whether enough disks of other nodes are there to take what a node holds.
-fn can_spare(status: &ClusterStatus, node: &NodeState) -> bool {
-    let others = status
-        .nodes
-        .iter()
-        .filter(|other| other.id != node.id && other.is_reachable && other.watch.standing != "out");
-    let disks = others.flat_map(|other| &other.disks);
-    let is_place = |disk: &&DiskState| {
-        disk.standing == "in" && disk.weight_bytes > 0 && disk.writes_closed.is_none()
-    };
-    let places = disks.filter(is_place);
-    places.count() >= usize::from(status.replicas)
-}
-
 /// The code of the finding about a node that does not answer.
 pub(super) fn absence_code(node: &NodeState) -> FindingCode {
     match node.watch.standing.as_str() {
@@ -79,85 +54,42 @@ pub(super) fn absence_code(node: &NodeState) -> FindingCode {
 }
 
 fn presence(status: &ClusterStatus, node: &NodeState) -> Option<Finding> {
-    let can_spare = can_spare(status, node);
-    match node.watch.standing.as_str() {
-        "out" => Some(out(node, can_spare, status.may_need_old_disks())),
-        "maintenance" => Some(in_maintenance(node)),
-        _ if node.is_reachable => heard(node),
-        _ => Some(silent(status, node, can_spare)),
-    }
-}
-
-/// What helps where too few nodes are left to take the data of one that is out.
-fn add_a_node(node: &NodeState) -> String {
-    format!(
-        "add another node in its place: get a token with `ringfort cluster token --role node`, and run `ringfort node --data \
-         EMPTY_FOLDER --name {} --listen {} --join TOKEN`",
-        quoted(&node.name),
-        quoted(&node.address)
-    )
-}
-
-fn out(node: &NodeState, can_spare: bool, may_be_needed: bool) -> Finding {
-    let (name, word) = (&node.name, quoted(&node.name));
-    let start = format!("Start {name}: it comes back in by itself. If it is lost for good,");
-    let remedy = if !node.disks.is_empty() && node.disks.iter().all(|it| it.is_given_up) {
-        format!(
-            "A recovery gave it up, so it never votes again. Keep its files until you have checked your data. Add other nodes if too \
-             few are left, and run `ringfort layout apply --remove {word}`."
-        )
-    } else if node.is_reachable {
-        format!("Nothing: {COMES_BACK_IN}.")
-    } else if may_be_needed {
-        format!(
-            "Start {name} if you can, and keep its disks: they may hold what could not be rebuilt."
-        )
-    } else if can_spare && name.ends_with(&format!("-replaced-{:.8}", node.id)) {
-        "Wait: another node has replaced it, and it is removed when its data is rebuilt.".to_owned()
-    } else if can_spare {
-        format!(
-            "{start} run `ringfort layout apply --drain {word} --wait`, then `ringfort layout apply --remove {word}`."
-        )
-    } else {
-        format!("{start} {}.", add_a_node(node))
+    let name = &node.name;
+    let what = match node.watch.standing.as_str() {
+        "out" => out(node),
+        "maintenance" => {
+            let state = if node.is_reachable {
+                "is in"
+            } else {
+                "is down for"
+            };
+            format!(
+                "Node {name} {state} maintenance: its data is not rebuilt elsewhere, however long it is down."
+            )
+        }
+        _ if node.is_reachable => return heard(node),
+        _ => return Some(silent(status, node)),
     };
+    Some(problem(absence_code(node), name, what, planned(status)))
+}
+
+fn out(node: &NodeState) -> String {
     let state = if node.is_reachable {
         "out"
     } else {
         "down and out"
     };
-    let follows = match can_spare {
-        true => "other nodes take over its data",
-        false => "too few other nodes are left to take its data",
+    let follows = match node.disks.iter().map(|it| it.partitions).sum::<u64>() {
+        _ if crate::planner::is_given_up(node) => {
+            "a recovery gave it up, so it never votes again, and must stay stopped".to_owned()
+        }
+        0 => "it has no partitions left".to_owned(),
+        count => format!("{count} of its partitions are not rebuilt elsewhere yet"),
     };
-    problem(
-        FindingCode::NodeOut,
-        name,
-        format!("Node {name} is {state}: {follows}."),
-        remedy,
-    )
+    format!("Node {} is {state}: {follows}.", node.name)
 }
 
-fn in_maintenance(node: &NodeState) -> Finding {
-    let name = &node.name;
-    let (state, start) = match node.is_reachable {
-        true => ("is in", ""),
-        false => ("is down for", "start it, and "),
-    };
-    problem(
-        FindingCode::NodeInMaintenance,
-        name,
-        format!(
-            "Node {name} {state} maintenance: its data is not rebuilt elsewhere, however long it is down."
-        ),
-        format!(
-            "When you have finished, {start}run `ringfort layout apply --in {}`.",
-            quoted(name)
-        ),
-    )
-}
-
-fn silent(status: &ClusterStatus, node: &NodeState, can_spare: bool) -> Finding {
+fn silent(status: &ClusterStatus, node: &NodeState) -> Finding {
     let (name, watch) = (node.name.as_str(), &node.watch);
     let is_down = watch.condition.as_deref() == Some("down");
     let since = match is_down && watch.since_ms > 0 {
@@ -170,28 +102,21 @@ fn silent(status: &ClusterStatus, node: &NodeState, can_spare: bool) -> Finding 
     });
     let follows = match (&watch.held, watch.due_ms.filter(|_| is_down)) {
         (Some(held), _) => format!(" Its data is not rebuilt elsewhere: {held}."),
-        (None, Some(due_ms)) => format!(
-            " If it stays down, its data is rebuilt elsewhere starting at {}.",
-            moment(due_ms)
-        ),
+        (None, Some(due_ms)) => format!(" If it stays down, it goes out at {}.", moment(due_ms)),
         (None, None) => String::new(),
     };
     let state = match watch.condition.as_deref() {
         Some("up") => "is down, or cut off from this process",
         _ => "is down",
     };
-    let then = match can_spare {
-        true => String::new(),
-        false => format!(", and {}", add_a_node(node)),
-    };
     problem(
         FindingCode::NodeSilent,
         name,
-        format!("Node {name} {state}: {} has not answered{since}{why}.{follows}", node.address),
         format!(
-            "Start {name}, or check its log and its network. If it is lost for good, run `ringfort layout apply --out {}`{then}. {}",
-            quoted(name), with_its_disks(status, node)
+            "Node {name} {state}: {} has not answered{since}{why}.{follows}",
+            node.address
         ),
+        planned(status),
     )
     .passing()
 }
@@ -205,14 +130,21 @@ fn heard(node: &NodeState) -> Option<Finding> {
                 FindingCode::NodeMissed,
                 name,
                 format!("Node {name} answers this process, but not other nodes."),
-                "Check the network between the nodes. If the node was paused or has just started, wait a few seconds.",
+                [
+                    wait(
+                        Some(30),
+                        "If the node was paused or has just started, wait a few seconds.",
+                    ),
+                    reconnect(name, None, "Check the network between the nodes.")
+                        .only_if("this lasts"),
+                ],
             )
             .passing(),
         ),
         "returning" => {
-            let until = watch.due_ms.map_or(String::new(), |due_ms| {
-                format!(" until {}", moment(due_ms))
-            });
+            let until = watch
+                .due_ms
+                .map_or(String::new(), |due_ms| format!(" until {}", moment(due_ms)));
             let flaps = watch.flaps;
             Some(match flaps < FLAPS_MIN {
                 true => note(
@@ -228,10 +160,9 @@ fn heard(node: &NodeState) -> Option<Finding> {
                         "Node {name} went down {flaps} times recently. It is back and is being watched{until}, each time for \
                          twice as long."
                     ),
-                    format!(
-                        "Find out why it keeps failing: check its log, its memory and its network. Meanwhile, `ringfort layout \
-                         apply --out {}` takes it out.",
-                        quoted(name)
+                    wait(
+                        Some(3_600),
+                        "Wait until then. Meanwhile, find out why it keeps failing: check its log, its memory and its network.",
                     ),
                 ),
             })
@@ -327,19 +258,17 @@ fn garbage(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     if waiting == 0 {
         return;
     }
-    let is_away = |node: &&NodeState| {
-        !node.is_reachable || node.disks.iter().any(|disk| disk.writes_closed.is_some())
+    let is_away = |node: &NodeState| {
+        !node.is_reachable
+            || node
+                .disks
+                .iter()
+                .any(|disk| disk.writes_closed.is_some() && !disk.is_forgotten())
     };
-    let away: Vec<&str> = status
-        .nodes
-        .iter()
-        .filter(is_away)
-        .map(|node| node.name.as_str())
-        .collect();
     let what = format!(
         "{waiting} partitions still keep their deleted rows, which are dropped only when all replicas are available."
     );
-    findings.push(if away.is_empty() {
+    findings.push(if !status.nodes.iter().any(is_away) {
         note(
             FindingCode::GarbageWaits,
             "",
@@ -351,10 +280,7 @@ fn garbage(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             FindingCode::GarbageWaits,
             "",
             what,
-            format!(
-                "Bring {} back, or remove lost nodes and disks from the layout.",
-                away.join(", ")
-            ),
+            planned(status),
         )
     });
 }

@@ -7,7 +7,7 @@ use ringfort_admin_api::figures::{moment, span};
 use ringfort_admin_api::finding::FindingCode::*;
 use ringfort_admin_api::health::Finding;
 use ringfort_admin_api::message::ClusterStatus;
-use ringfort_wire::message::{ProcessReport, ProcessState};
+use ringfort_wire::message::{DiskFault, ProcessReport, ProcessState};
 
 /// A gateway has missed three reports by then.
 pub(super) const SILENT_AFTER_S: u64 = 16;
@@ -26,7 +26,8 @@ pub(super) fn running(status: &ClusterStatus) -> impl Iterator<Item = &ProcessSt
 
 pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     for it in running(status) {
-        let looks = [clock, certificate, folder, crashes, jobs];
+        let looks = [clock, certificate, crashes, jobs];
+        findings.extend(folder(status, &it.name, &it.report));
         findings.extend(looks.iter().filter_map(|look| look(&it.name, &it.report)));
     }
     for it in status.processes.iter().filter(|it| it.report.s3.is_some()) {
@@ -68,11 +69,22 @@ fn certificate(name: &str, report: &ProcessReport) -> Option<Finding> {
     Some(problem(CertificateInvalid, name, what, remedy).risking("Clients reject it."))
 }
 
-fn folder(name: &str, report: &ProcessReport) -> Option<Finding> {
+fn folder(status: &ClusterStatus, name: &str, report: &ProcessReport) -> Option<Finding> {
     let why = report.folder_error.as_ref()?;
     let what = format!("Process {name} cannot create files: {why}.");
     let remedy = "Make room there (see `df` and `df -i`), or mount it for writing. Restart no node until then.";
-    let finding = problem(FolderUnwritable, name, what, remedy);
+    // The folder may lie on a disk that has failed, and the plan for that disk needs a restart.
+    let has_failed_disk = status.disks().any(|(node, disk)| {
+        node.name == name
+            && matches!(
+                disk.fault,
+                Some(DiskFault::Failed | DiskFault::Unresponsive | DiskFault::NotMounted)
+            )
+    });
+    let finding = match has_failed_disk {
+        true => problem(FolderUnwritable, name, what, crate::advice::planned(status)),
+        false => problem(FolderUnwritable, name, what, remedy),
+    };
     Some(finding.risking("Writes may fail, and nodes that restart may not serve."))
 }
 

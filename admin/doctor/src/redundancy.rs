@@ -3,7 +3,8 @@
 //! Every problem of this kind breaks the claim when the report is concluded. This file decides between confirmed and unknown.
 
 use super::{note, problem};
-use crate::moves::{obstacle, unused_disk};
+use crate::advice::{inspect, planned, run};
+use crate::planner::needs_operator;
 use ringfort_admin_api::claim::{Claim, ClaimKind};
 use ringfort_admin_api::figures::{moment, quoted, span};
 use ringfort_admin_api::finding::FindingCode;
@@ -33,7 +34,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         let name = super::disks::name(node, disk);
         let what = format!("{name} may have spun down, so nothing checks that it works.");
         let remedy = "`ringfort scrub` wakes and checks it.";
-        findings.push(note(FindingCode::DiskResting, &disk.id, what, remedy));
+        findings.push(note(FindingCode::DiskResting, &disk.id, what, run(remedy)));
     }
 }
 
@@ -65,7 +66,7 @@ fn lost_chunks(status: &ClusterStatus) -> Option<Finding> {
             FindingCode::ChunksLost,
             "",
             format!("{} cannot be rebuilt: too few others are intact.", pieces(count)),
-            "Run `ringfort verify --objects` to find their objects. Until then, keep every disk that was replaced.",
+            run("Run `ringfort verify --objects` to find their objects. Until then, keep every disk that was replaced."),
         )
         .risking("Their objects cannot be read.")
         .caused_by(FindingCode::VersionsLost, "")
@@ -86,15 +87,11 @@ fn stalled_moves(status: &ClusterStatus) -> Option<Finding> {
         "Partitions have to move, but none has advanced for {}.",
         span(idle_min_s?)
     );
-    let remedy = match (obstacle(status), unused_disk(status)) {
-        (Some(obstacle), _) => format!("{obstacle}."),
-        (None, Some(disk)) => format!(
-            "Give them another disk: `ringfort layout apply --use {}`.",
-            disk.short_id()
-        ),
-        (None, None) => "If `ringfort layout plan` says that no disk can take them, add a disk or a node. Otherwise `ringfort jobs \
-                         --errors` shows why the copies fail."
-            .to_owned(),
+    let remedy = match needs_operator(status) {
+        true => planned(status),
+        false => vec![inspect(
+            "`ringfort jobs --errors` shows why the copies fail.",
+        )],
     };
     let finding = problem(FindingCode::MovesStalled, "", what, remedy);
     Some(finding.risking("Lost replicas are not rebuilt, and drained disks do not become empty."))
@@ -114,8 +111,8 @@ fn owed_chunks(node: &NodeState, disk: &DiskState) -> Option<Finding> {
             "Run `ringfort jobs --errors` to see why, and check the connections of {} to the other nodes.",
             node.name
         );
-        let finding =
-            problem(FindingCode::RepairStalled, &disk.id, what, remedy).risking(LESS_MARGIN);
+        let finding = problem(FindingCode::RepairStalled, &disk.id, what, inspect(remedy))
+            .risking(LESS_MARGIN);
         return Some(finding.caused_by(FindingCode::DiskFull, &disk.id));
     }
     let (count, remedy) = match &disk.backlog {
@@ -200,7 +197,7 @@ fn late_sweep(status: &ClusterStatus, node: &NodeState) -> Option<Finding> {
         "Run `ringfort repair`. If that fails, check the disks of {} and its connections to the other nodes.",
         node.name
     );
-    let finding = note(FindingCode::SweepOverdue, &node.name, what, remedy);
+    let finding = note(FindingCode::SweepOverdue, &node.name, what, run(remedy));
     Some(Finding {
         is_problem: is_overdue,
         ..finding.risking(UNNOTICED)
@@ -232,7 +229,7 @@ fn late_scrubs(at_ms: u64, node: &NodeState) -> Vec<Finding> {
             "Run `ringfort scrub --node {} --wait`, and check the log of this node.",
             quoted(&node.name)
         );
-        let finding = note(FindingCode::ScrubOverdue, &disk.id, what, remedy);
+        let finding = note(FindingCode::ScrubOverdue, &disk.id, what, run(remedy));
         Some(Finding {
             is_problem: late_ms > SCRUB_OVERDUE_MS,
             ..finding.risking(UNNOTICED)

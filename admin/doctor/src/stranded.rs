@@ -52,7 +52,8 @@ pub fn find(layout: &Layout, reports: &[SyncStatusReply]) -> Option<Stranded> {
         layout.partition_count(),
         names(layout, &damaged)
     );
-    let remedy = remedy(layout, needs_restore(layout, &partitions), &missing);
+    // This step applies only if no member is missing. Otherwise the report shows the plan instead.
+    let remedy = crate::planner::salvage(layout, needs_restore(layout, &partitions), "");
     let finding = problem(FindingCode::PartitionsWithoutQuorum, "", what, remedy)
         .risking("Requests for the keys of these partitions get 503, or a closed connection.");
     Some(Stranded {
@@ -69,29 +70,6 @@ pub fn correct(stranded: &Stranded, counts: &mut PartitionsStatus) {
     counts.without_quorum += overlooked;
     counts.degraded -= degraded;
     counts.whole = counts.whole.saturating_sub(overlooked - degraded);
-}
-
-fn remedy(layout: &Layout, needs_restore: bool, missing: &BTreeSet<DiskId>) -> String {
-    let first = match missing.is_empty() {
-        true => "Keep the disks, and".to_owned(),
-        false => format!(
-            "Bring back {} first. Only if that is impossible,",
-            names(layout, missing)
-        ),
-    };
-    let command = if needs_restore {
-        "stop every server or node, run `ringfort cluster restore` with the --data of each, and do what it prints".to_owned()
-    } else {
-        let give_up = String::from_iter(missing.iter().map(|it| format!(" --give-up {it}")));
-        format!(
-            "run `ringfort unsafe-recover{give_up}` with the --data of a running server or node (in a script, add --confirm {})",
-            layout.cluster
-        )
-    };
-    format!(
-        "If a node's log names missing segment files, put back any that you still have, and restart it before you go on. \
-         {first} {command}. That brings back all that the disks can still read, but the keys of the damaged records may roll back."
-    )
 }
 
 fn names(layout: &Layout, disks: &BTreeSet<DiskId>) -> String {

@@ -2,6 +2,7 @@
 //! A healthy cluster of three nodes, and what is found when one thing is wrong with it.
 
 pub(crate) mod evidence;
+mod plans;
 mod redundancy;
 mod report;
 mod serving;
@@ -99,6 +100,7 @@ fn healthy() -> ClusterStatus {
 fn found(change: impl FnOnce(&mut ClusterStatus)) -> (Vec<String>, Vec<Finding>) {
     let mut status = healthy();
     change(&mut status);
+    plans::add_plan(&mut status);
     let findings = diagnose(&status);
     findings.iter().for_each(steps::check_steps);
     let words = findings.iter().map(|finding| {
@@ -156,7 +158,7 @@ fn nodes_that_are_not_there_are_named_with_what_follows() {
             status.nodes[2].watch.due_ms = Some(NOW_MS + 60_000);
         },
         &["control-without-margin", "node-silent n3"],
-        &["Start n3 again."],
+        &["Start n3 again"],
     );
     check(
         |status| {
@@ -164,7 +166,7 @@ fn nodes_that_are_not_there_are_named_with_what_follows() {
             status.nodes.push(node(4));
         },
         &["control-without-margin", "node-silent n3"],
-        &["--control n1,n2,n4`"],
+        &["--out n3`"],
     );
     check(
         |status| {
@@ -177,8 +179,8 @@ fn nodes_that_are_not_there_are_named_with_what_follows() {
         &[
             "is down: 127.0.0.1:3 has not answered since 2023-11-14T22:13:20Z",
             "connection refused",
-            "elsewhere starting at 2023-11-14T22:14:20Z",
-            "add another node",
+            "goes out at 2023-11-14T22:14:20Z",
+            "Add another node",
         ],
     );
     check(
@@ -254,9 +256,11 @@ fn disks_without_a_weight_are_told_and_are_a_problem_where_they_are_needed() {
     check(
         |status| {
             joined(status);
+            die(status, 1, "down");
+            status.control.members.truncate(1);
             status.nodes[1].watch.standing = "out".to_owned();
         },
-        &["too-few-disks-used", "node-out n2"],
+        &["too-few-disks-used", "node-out n2", "*control-alone"],
         &["Only 2 disks have a weight, but 3 replicas", "--use n4"],
     );
     // One disk of several: not all that its node has.
@@ -299,7 +303,7 @@ fn what_lacks_replicas_comes_first() {
             "node-silent n2",
             "node-silent n3",
         ],
-        &["256 of 256", "503", "Start n2, n3 again"],
+        &["256 of 256", "503", "Start n2 again", "Start n3 again"],
     );
     check(
         |status| {
@@ -344,7 +348,7 @@ fn disks_are_named_by_their_first_digits() {
         &[
             "Disk 1111aaaa of node n1",
             "a sync failed: EIO",
-            "`new-disk`",
+            "/new-disk`",
         ],
     );
     check(
@@ -396,8 +400,8 @@ fn disks_are_named_by_their_first_digits() {
     };
     check(
         replaced(1),
-        &["*disk-gone 1111aaaa-rest"],
-        &["wait for their rebuild", "Keep it"],
+        &["disk-gone 1111aaaa-rest"],
+        &["wait for their rebuild", "Keep every old disk"],
     );
     check(
         replaced(0),
@@ -418,7 +422,6 @@ fn a_disk_that_was_swapped_too_early_is_asked_back() {
     };
     let closed = ["disk-closed 1111aaaa-rest"];
     check(absent(1), &closed, &["put the disk back", "--out 1111aaaa"]);
-    check(absent(0), &closed, &["--remove 1111aaaa"]);
     assert!(!found(absent(1)).1[0].remedy.contains("new-disk"));
 }
 
@@ -686,7 +689,7 @@ fn a_code_that_lacks_disks_is_retired_or_is_outgrown_is_reported() {
         check(
             |status| status.capacity.bodies.push(storage),
             wanted,
-            &["4+2", "ringfort rewrite"],
+            &["4+2", "`ringfort "],
         );
     }
 }

@@ -4,11 +4,12 @@ use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::{AdminState, ChangeLayout, layout_loss, tiers};
 use ringfort_admin_api::change::{
-    CHECK_PENDING, PostLayoutChange, PostLayoutPlan, nodes_out, short_id,
+    CHECK_PENDING, ChangeRequest, PostLayoutChange, PostLayoutPlan, nodes_out, short_id,
 };
 use ringfort_admin_api::effect::PREVIEW_OUTDATED;
 use ringfort_admin_api::layout::{Changed, GetLayout, LayoutPlan, LayoutState, NODE_BYTES_PER_S};
 use ringfort_coordinator::Coordinator;
+use ringfort_doctor::planner::{after_refusal, leaving};
 use ringfort_ring::change::apply;
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
@@ -57,6 +58,11 @@ pub(crate) async fn plan(
     _: Caller,
     PostLayoutPlan { body: request }: PostLayoutPlan,
 ) -> Result<LayoutPlan, ApiError> {
+    let answer = Box::pin(preview(state.clone(), request.clone())).await;
+    with_advice(&state, &request, answer).await
+}
+
+async fn preview(state: AdminState, request: ChangeRequest) -> Result<LayoutPlan, ApiError> {
     let layout = current(&state)?;
     tiers::check_layout_change(&state, &request).await?;
     let next = if request.changes.is_empty() {
@@ -108,6 +114,15 @@ pub(crate) async fn change(
     caller: Caller,
     PostLayoutChange { body: request }: PostLayoutChange,
 ) -> Result<Changed, ApiError> {
+    let answer = Box::pin(submit(state.clone(), caller, request.clone())).await;
+    with_advice(&state, &request, answer).await
+}
+
+async fn submit(
+    state: AdminState,
+    caller: Caller,
+    request: ChangeRequest,
+) -> Result<Changed, ApiError> {
     let layout = current(&state)?;
     let change = request.resolve(&layout).map_err(ApiError::invalid)?;
     tiers::check_layout_change(&state, &request).await?;
@@ -134,6 +149,22 @@ pub(crate) async fn change(
         &serde_json::json!(request.changes).to_string(),
     );
     Ok(Changed { version, nodes_out })
+}
+
+/// Adds the planner's steps if the layout refuses to let a node or a disk go.
+async fn with_advice<T>(
+    state: &AdminState,
+    request: &ChangeRequest,
+    answer: Result<T, ApiError>,
+) -> Result<T, ApiError> {
+    let refusal = match answer {
+        Err(refusal) if request.changes.iter().any(|it| leaving(it).is_some()) => refusal,
+        answer => return answer,
+    };
+    let status = Box::pin(crate::evidence::status::gather(state)).await;
+    let changes = request.changes.clone();
+    let steps = off_thread(move || after_refusal(&status, &changes)).await?;
+    Err(refusal.with_steps(steps))
 }
 
 fn current(state: &AdminState) -> Result<Arc<Layout>, ApiError> {

@@ -258,9 +258,17 @@ impl Node {
     /// The status of all disks, including those that could not be opened.
     #[must_use]
     pub fn disk_statuses(&self) -> Vec<DiskStatus> {
-        let open = self.inner.disks.iter().map(DiskReplica::status);
-        let failed = self.inner.disks.slots().iter().filter_map(Slot::trouble);
-        let failed = failed.map(|(id, _, why)| DiskStatus {
+        let slots = self.inner.disks.slots().iter();
+        let open = slots.clone().filter_map(|slot| {
+            let mut status = slot.disk()?.status();
+            status.writes_closed = status.writes_closed.map(|why| slot.with_folder(&why));
+            Some(status)
+        });
+        let failed = slots.filter_map(|slot| {
+            let (id, _, why) = slot.trouble()?;
+            Some((id, slot.with_folder(&why)))
+        });
+        let failed = failed.map(|(id, why)| DiskStatus {
             id: id
                 .or_else(|| self.inner.disks.only_missing())
                 .unwrap_or_default(),

@@ -52,6 +52,7 @@ fn an_old_disk_is_needless_only_once_everything_is_confirmed_elsewhere() {
         let mut status = healthy();
         replace_disk(&mut status);
         change(&mut status);
+        super::plans::add_plan(&mut status);
         let mut findings = report(&status).findings.into_iter();
         findings.find(|it| it.code == "disk-gone").unwrap().remedy
     };
@@ -122,6 +123,7 @@ fn why_not(changes: &[WantedChange], change: impl FnOnce(&mut ClusterStatus)) ->
 fn why_not_reached(goal: MoveGoal<'_>, change: impl FnOnce(&mut ClusterStatus)) -> String {
     let mut status = healthy();
     change(&mut status);
+    super::plans::add_plan(&mut status);
     let plan = LayoutPlan {
         version: 7,
         ..LayoutPlan::default()
@@ -164,7 +166,7 @@ fn a_wait_without_a_change_needs_every_replica() {
         die(status, 2, "down");
         status.nodes[2].watch.standing = "out".to_owned();
     };
-    assert!(why_not(&[], give_up).contains("a further --disk"));
+    assert!(why_not(&[], give_up).contains("Add another node"));
 }
 
 #[test]
@@ -173,6 +175,7 @@ fn a_wait_asks_for_the_node_that_a_quorum_needs() {
         let why = why_not(&[], |status| {
             die(status, 2, "down");
             status.nodes[2].watch.standing = standing.to_owned();
+            status.nodes[0].disks[0].writes_closed = Some("EIO".to_owned());
             status.partitions.moving = 256;
             status.partitions.without_quorum = 256;
         });
@@ -209,7 +212,7 @@ fn a_wait_fails_if_the_node_that_it_gives_up_comes_back() {
         nodes_out,
     };
     let why = why_not_reached(goal, |it| it.nodes[2].watch.standing = "out".to_owned());
-    assert!(why.contains("a further --disk"), "{why}");
+    assert!(why.contains("no other disk can take them"), "{why}");
     assert!(why_not_reached(goal, |_| ()).contains("--drain n3"));
     assert_eq!(
         why_not_reached(goal, |it| it.nodes[2].id.push('2')),

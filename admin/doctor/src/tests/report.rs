@@ -9,6 +9,7 @@ use ringfort_admin_api::message::ClusterStatus;
 fn after(change: impl FnOnce(&mut ClusterStatus)) -> Diagnosis {
     let mut status = healthy();
     change(&mut status);
+    super::plans::add_plan(&mut status);
     let report = report(&status);
     assert_eq!(
         report.has_problems(),

@@ -118,6 +118,9 @@ fn no_remedy_replaces_a_disk_that_is_intact_or_may_be_the_last() {
             let disk = &mut it.nodes[0].disks[0];
             (disk.writes_closed, disk.fault) = (Some(String::new()), fault);
             it.partitions.without_quorum = without_quorum;
+            if without_quorum > 0 {
+                die(it, 2, "down");
+            }
         });
         findings.iter().any(|it| it.remedy.contains("new-disk"))
     };
@@ -147,6 +150,7 @@ fn a_damaged_index_needs_only_a_restart() {
         });
         let step = "Keep the disk, and restart";
         assert!(findings.iter().any(|it| it.remedy.starts_with(step)));
+        assert!(findings.iter().all(|it| !it.risk.contains("Every request")));
     }
 }
 
@@ -174,7 +178,8 @@ fn what_a_recovery_gave_up_does_not_come_back() {
     assert!(
         findings
             .iter()
-            .all(|it| it.remedy.starts_with("A recovery gave it up"))
+            .all(|it| it.what.contains("a recovery gave it up")
+                && it.remedy.starts_with("Add another node"))
     );
 }
 
@@ -195,6 +200,6 @@ fn a_disk_that_is_out_but_serves_is_brought_back_before_another_is_replaced() {
             );
             assert_eq!(remedy.contains("--level 6"), level < 6);
         }
-        assert!(!remedy("disk-out").contains("new-disk"));
+        assert!(remedy("disk-out").contains("Do not empty or replace it"));
     }
 }

@@ -254,7 +254,10 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
             it.nodes.push(node(4));
             (disk(it).weight_bytes, disk(it).partitions) = (0, 0);
         }
-        DiskUnderweight => {}
+        DiskUnderweight => {
+            disk(it).weight_bytes /= 2;
+            super::plans::add_layout(it);
+        }
         DiskNearlyFull => disk(it).free_bytes = 1,
         DiskSlow => disk(it).health.get_or_insert_default().slow_since_ms = Some(1),
         AuditTargetFailing => job(it, AUDIT_JOB, "siem", STALLED_UNIT, error),

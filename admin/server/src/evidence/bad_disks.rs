@@ -22,10 +22,7 @@ pub(crate) fn bad_disks(nodes: &[NodeState]) -> Vec<BadDisk> {
             } else if let Some(closed) = &disk.writes_closed {
                 why.push(format!("takes no writes: {closed}"));
             } else if disk.can_return(node) {
-                why.push(format!(
-                    "is out, but works: `ringfort layout apply --use {}` brings it back in",
-                    disk.short_id()
-                ));
+                why.push("is out, but works".to_owned());
             } else if disk.standing == "out" {
                 why.push("is out".to_owned());
             }

@@ -7,7 +7,6 @@ use ringfort_admin_api::layout::standing_name;
 use ringfort_admin_api::message::{ClusterStatus, DiskState, NodeState};
 use ringfort_admin_api::redundancy::Stranded;
 use ringfort_coordinator::Coordinator;
-use ringfort_doctor::moves::{return_command, serving_out_disk};
 use ringfort_doctor::stranded;
 use ringfort_ring::assign::Obstacles;
 use ringfort_ring::change::{LayoutChange, apply_around};
@@ -357,11 +356,11 @@ impl Gathered {
 
 /// Explains why partitions count as short although their disk serves.
 fn waits_for_return(status: &ClusterStatus) -> Option<String> {
-    let disk = serving_out_disk(status)?;
+    let mut disks = status.disks();
+    let (_, disk) = disks.find(|(node, disk)| disk.can_return(node) && disk.partitions > 0)?;
     Some(format!(
-        "Disk {} serves, but does not count while it is out. To bring it back in, run {}.",
-        disk.short_id(),
-        return_command(status, disk)
+        "Disk {} serves, but does not count while it is out.",
+        disk.short_id()
     ))
 }
 

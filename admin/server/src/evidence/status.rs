@@ -14,6 +14,7 @@ use ringfort_doctor::margin::count_partitions;
 use ringfort_import::Imports;
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{Layout, Member, Members};
+use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
     DiskStatus, GarbageStatusReply, NodeStatusReply, ReleasesRequest, Role,
@@ -49,6 +50,13 @@ pub(crate) async fn gather(state: &AdminState) -> ClusterStatus {
     };
     if let Some(layout) = state.coordinator.layout() {
         assess_redundancy(&mut status, &layout);
+    }
+
+    // Planning can take seconds for a large layout, so it runs off the threads that serve requests.
+    let observed = status.clone();
+    match spawn_blocking(move || ringfort_doctor::planner::plan(&observed)).await {
+        Ok(steps) => status.steps = steps,
+        Err(error) => tracing::error!(%error, "cannot plan the steps back to health"),
     }
     status
 }
@@ -101,6 +109,7 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
             status.revoked = layout.revoked.iter().map(NodeId::to_string).collect();
             nodes::hints_waiting(coordinator, &mut status.replication);
             gathered.add_to(&mut status, &layout);
+            status.layout = Some(layout.clone());
             status
         }
         None => empty(),

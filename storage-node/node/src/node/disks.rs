@@ -53,6 +53,11 @@ impl Slot {
         self.disk.get()
     }
 
+    /// Ends the reason for a closed disk with its folder. `doctor` reads the folder from there, so keep this form.
+    pub(super) fn with_folder(&self, why: &str) -> String {
+        format!("{why} (folder: {})", self.folder.display())
+    }
+
     fn failure(&self) -> Option<NodeStartError> {
         self.failure.lock().clone()
     }

@@ -1,0 +1,118 @@
+//! Plans the way from a cluster's faults back to health (docs/internals/design/advice.md). Pure.
+//!
+//! A status has one plan, and all findings about nodes and disks share it. The plan first tries to bring back what is away. Its
+//! fallback assumes that all of that is lost, and is printed only if it has led to health on a copy of the layout.
+
+mod attempts;
+mod faults;
+mod hardware;
+mod repair;
+mod trial;
+
+pub(crate) use attempts::{merge_restored, wait_for_merge};
+pub(crate) use faults::{
+    has_damaged_index, is_given_up, is_nearly_full, is_rebuild_confirmed, is_slow,
+};
+pub(crate) use repair::salvage;
+pub(crate) use trial::{applied, disk_name};
+
+use crate::advice::{look_again, manual};
+use faults::Faults;
+use ringfort_admin_api::change::WantedChange;
+use ringfort_admin_api::message::ClusterStatus;
+use ringfort_admin_api::step::{Step, StepAction};
+use trial::Trial;
+
+/// Returns the steps that bring the nodes and disks of `status` back to health, or none if they need nothing.
+///
+/// This simulates moves, which takes seconds for the largest layouts. A healthy cluster needs no simulation.
+#[must_use]
+pub fn plan(status: &ClusterStatus) -> Vec<Step> {
+    let Some(layout) = status.layout.as_deref() else {
+        return Vec::new();
+    };
+    let faults = Faults::of(status, layout);
+    let mut trial = Trial::new(status, layout, &faults);
+    let missed = faults.missed(status, trial.needs_recovery());
+    let attempts = attempts::revivals(&missed);
+    if let Some(steps) = attempts::while_undecided(status, &attempts, trial.lacks_sources()) {
+        return steps;
+    }
+
+    let mut steps = Vec::new();
+    if trial.has_control() {
+        steps.extend(attempts::wait_for_disks(status));
+        // The check of a disk can take hours, so in an outage the attempts come first.
+        if trial.is_available() && trial.may_return_disks() {
+            trial.return_disks();
+            steps.append(&mut trial.steps);
+        }
+    }
+
+    let mut rest = match trial.heal() {
+        Some(()) => trial.steps,
+        None => vec![manual(
+            "Keep all disks, and give up nothing: Ringfort has found no steps that end in health. Add nodes or disks, and look \
+             again. Otherwise stop the store, and restore a backup or save the objects with the command `extract`.",
+        )],
+    };
+    if !attempts.is_empty() && !rest.is_empty() {
+        rest[0] = rest[0].clone().only_if(&attempts::all_are_lost(&missed));
+    }
+    steps.extend(attempts.into_iter().chain(rest));
+    steps
+}
+
+/// Returns what to do about `changes` if the layout refuses to give up, drain or remove something. Faults come first. A healthy
+/// cluster gets the steps that empty that node or disk.
+#[must_use]
+pub fn after_refusal(status: &ClusterStatus, changes: &[WantedChange]) -> Vec<Step> {
+    let leaving = Vec::from_iter(changes.iter().filter_map(leaving));
+    let Some(layout) = status.layout.as_deref().filter(|_| !leaving.is_empty()) else {
+        return Vec::new();
+    };
+    // The refusal may have another reason, such as a mistake in another flag.
+    let alone = changes.iter().filter(|it| self::leaving(it).is_some());
+    if applied(layout, alone.cloned().collect()).is_some() {
+        return Vec::new();
+    }
+    let is_leaving = |node: &str, disk: &str| {
+        (leaving.iter()).any(|it| *it == node || (it.len() >= 8 && disk.starts_with(it)))
+    };
+    let mut disks = status.disks();
+    let Some((node, _)) =
+        disks.find(|(node, disk)| disk.partitions > 0 && is_leaving(&node.name, &disk.id))
+    else {
+        return Vec::new();
+    };
+    if !status.steps.is_empty() {
+        return status.steps.clone();
+    }
+
+    let faults = Faults::of(status, layout);
+    let mut trial = Trial::new(status, layout, &faults);
+    if trial.drain(&leaving) || (trial.use_empty_disks() && trial.drain(&leaving)) {
+        return trial.steps;
+    }
+    let add = match leaving.contains(&node.name.as_str()) {
+        true => hardware::further_node(node),
+        false => hardware::further_disk(&node.name),
+    };
+    vec![add, look_again()]
+}
+
+/// The node or disk that a change takes out of use.
+#[must_use]
+pub fn leaving(change: &WantedChange) -> Option<&str> {
+    use WantedChange::{Drain, Out, Remove};
+    match change {
+        Drain { what } | Out { what } | Remove { what } => Some(what),
+        _ => None,
+    }
+}
+
+/// Whether the plan asks for more than patience.
+pub(crate) fn needs_operator(status: &ClusterStatus) -> bool {
+    let mut steps = status.steps.iter();
+    steps.any(|it| !matches!(it.action, StepAction::Wait { .. }))
+}
