@@ -209,7 +209,7 @@ def test_a_node_that_dies_is_told_with_what_is_lacking_until_all_is_mended(made_
     problems = doctor(cluster)
     assert {"partitions-short", "node-silent", "control-without-margin"} <= set(problems), problems
     assert problems["partitions-short"]["caused_by"] == {"code": "node-silent", "about": problems["node-silent"]["about"]}, problems
-    assert "add another node" in problems["node-silent"]["remedy"], problems
+    wait_until(lambda: "Add another node" in doctor(cluster)["node-silent"]["remedy"], "the advice to replace n3", 30, 0.3)
     # A gateway says the same.
     wait_until(lambda: set(doctor(cluster, asked=-1)) == set(doctor(cluster)), "the same from a gateway", 30, 0.3)
 

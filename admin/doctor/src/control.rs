@@ -1,7 +1,7 @@
 //! Findings about the control set: its margin, its shape, and members that decide nothing.
 
 use super::{note, problem};
-use crate::advice::{change, inspect, planned, planned_or, wait};
+use crate::advice::{change, inspect, planned, wait};
 use crate::planner::{applied, merge_restored, wait_for_merge};
 use ringfort_admin_api::change::WantedChange;
 use ringfort_admin_api::control_set::{self, Candidate};
@@ -205,8 +205,7 @@ pub(super) fn restored(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             findings.retain(|it| STUCK.iter().all(|code| it.code != *code));
             findings.retain(|it| it.code != RemovedNodeRunning);
             let what = format!("{state}, on {} of the disks.", disks.len());
-            let finding = problem(code, "", what, planned_or(status, remedy))
-                .risking("Requests get 503 meanwhile.");
+            let finding = problem(code, "", what, remedy).risking("Requests get 503 meanwhile.");
             findings.push(finding.passing());
         }
     }

@@ -22,7 +22,8 @@ pub(super) fn revivals(missed: &Missed<'_>) -> Vec<Step> {
         steps.push(restart(name, format!("Start {name} again, with its usual command. If it does not start, its log says why.")));
         steps.push(reconnect(name, None, format!(
             "If {name} runs, repair the network to {}. If it has a new address, restart this process with `--peer HOST:PORT`. \
-             If it has lost only its --data folder, let it join with its disks and a node token made with `--replace {}`.",
+             If it has lost only its --data folder, let it join with its disks and a token from `cluster token --role node \
+             --replace {}`.",
             node.address,
             quoted(name)
         )));

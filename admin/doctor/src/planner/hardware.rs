@@ -175,6 +175,9 @@ impl Trial<'_> {
                     ),
                     _ => swap(disk, is_needed),
                 };
+                if self.lacks_sources() || self.status.may_need_old_disks() {
+                    text += " Never empty the old disk: it may hold the last copy of some data.";
+                }
                 if at + 1 == disks.len() {
                     text += &format!(" Then start {name} with its usual command.");
                 }

@@ -343,7 +343,7 @@ impl Gathered {
                     Some(format!("{name} is down, but its data is not rebuilt elsewhere: {held}."))
                 }
                 (NodeStanding::In, None, Some(due_ms)) => Some(format!(
-                    "{name} is down: unless it comes back, its data is rebuilt elsewhere starting at {}.",
+                    "{name} is down: unless it comes back, it goes out at {}.",
                     moment(due_ms)
                 )),
                 (NodeStanding::In, None, None) => Some(format!("{name} does not answer.")),
@@ -492,7 +492,7 @@ mod tests {
         let (down, due_ms) = (NodeCondition::Down, Some(60_000));
         assert_eq!(
             said(NodeStanding::In, down, due_ms),
-            "n3 is down: unless it comes back, its data is rebuilt elsewhere starting at 1970-01-01T00:01:00Z."
+            "n3 is down: unless it comes back, it goes out at 1970-01-01T00:01:00Z."
         );
         assert_eq!(
             said(NodeStanding::Maintenance, down, due_ms),
