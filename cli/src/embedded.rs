@@ -38,6 +38,28 @@ pub(crate) fn words() -> Vec<String> {
         .unwrap_or_else(|_| own().collect())
 }
 
+/// Prints a line to standard output, or hands it to the host.
+macro_rules! outln {
+    ($($format:tt)+) => {
+        $crate::embedded::write_line(format_args!($($format)+), false)
+    };
+}
+
+/// The same for standard error.
+macro_rules! errln {
+    ($($format:tt)+) => {
+        $crate::embedded::write_line(format_args!($($format)+), true)
+    };
+}
+
+pub(crate) fn write_line(line: std::fmt::Arguments<'_>, is_error: bool) {
+    match host() {
+        Some(host) => host.print_line(&line.to_string()),
+        None if is_error => anstream::eprintln!("{line}"),
+        None => anstream::println!("{line}"),
+    }
+}
+
 /// A valid command line.
 #[derive(Clone, Debug)]
 pub struct CommandLine {

@@ -4,8 +4,10 @@
 //! started; 3 stopped without waiting for every request.
 
 mod advice;
-mod commands;
+#[macro_use]
 mod embedded;
+
+mod commands;
 mod input;
 mod logging;
 mod profiles;

@@ -44,17 +44,17 @@ pub(crate) fn replace_token(args: &AdminTokenArgs) -> Result<(), Failure> {
     folder::write_admin_token(data, &token)?;
     for copy in homes.iter().skip(1) {
         if let Err(error) = folder::write_admin_token(copy, &token) {
-            anstream::eprintln!("warning: a copy keeps the old token: {error}");
+            errln!("warning: a copy keeps the old token: {error}");
         }
     }
     for home in missing {
-        anstream::eprintln!(
+        errln!(
             "warning: {} is missing and may return with the old token: run this command again when it is back",
             home.display()
         );
     }
     let file = folder::admin_token_path(data);
-    anstream::println!(
+    outln!(
         "The new admin token is in {file}. This process uses it from its next start.\n\
          Give every other process of the cluster the same token, then restart them one after the other:\n\n  ringfort \
          cluster admin-token --data FOLDER --admin-token-file {file}",

@@ -26,7 +26,7 @@ pub(crate) async fn run(AuditCommand::List(admin): AuditCommand) -> Result<(), F
             ("ERROR", |it| it.code.clone()),
         ];
         print_columns(columns, &list.entries);
-        anstream::println!(
+        outln!(
             "These are this process's changes since {}. The processes' logs have all others.",
             moment(list.since_ms)
         );

@@ -179,7 +179,7 @@ async fn metadata(args: &MetadataArgs) -> Result<(), Failure> {
             if (register.name.starts_with("key/") || register.name.starts_with(DEFINITIONS_PREFIX))
                 && let Err(why) = BackupEntry::read(&register.name, &record)
             {
-                anstream::eprintln!(
+                errln!(
                     "warning: this backup cannot restore {}: {why}",
                     register.name
                 );
@@ -236,7 +236,7 @@ async fn metadata(args: &MetadataArgs) -> Result<(), Failure> {
         } else {
             "contains the secrets of all access keys, targets, remotes and tiers: protect it"
         };
-        anstream::println!("\n{} {advice}", args.output.display());
+        outln!("\n{} {advice}", args.output.display());
     })
 }
 
@@ -280,7 +280,7 @@ fn print_object(bucket: &str, object: &Object) {
         ),
         _ => object.key.clone(),
     };
-    anstream::println!(
+    outln!(
         "{bucket}/{name}\t{}\t{}\t{}\t{}",
         head.size,
         head.etag,
@@ -318,7 +318,7 @@ fn print_version(bucket: &str, object: &Object) {
         "retain_until_ms": lock.retention.map(|it| it.until_ms),
         "legal_hold": lock.legal_hold == Some(true),
     });
-    anstream::println!("{line}");
+    outln!("{line}");
 }
 
 /// Reads all of a backup, and counts.
@@ -386,13 +386,13 @@ fn count_object(contents: &mut BackupSummary, object: &Object) -> Result<(), Fai
 }
 
 fn print_contents(contents: &BackupSummary) {
-    anstream::println!("cluster      {}", contents.cluster_id);
-    anstream::println!(
+    outln!("cluster      {}", contents.cluster_id);
+    outln!(
         "created      {}  by release {}",
         moment(contents.begun_ms),
         contents.release
     );
-    anstream::println!(
+    outln!(
         "layout       era {}, version {}: {} nodes, {} disks, {} partitions",
         contents.era,
         contents.layout_version,
@@ -400,9 +400,9 @@ fn print_contents(contents: &BackupSummary) {
         contents.disks,
         contents.partitions
     );
-    anstream::println!("buckets      {}", contents.buckets);
-    anstream::println!("access keys  {}", contents.access_keys);
-    anstream::println!(
+    outln!("buckets      {}", contents.buckets);
+    outln!("access keys  {}", contents.access_keys);
+    outln!(
         "objects      {} with {}, in {} chunks listed here",
         contents.objects,
         bytes(contents.object_bytes),
@@ -410,15 +410,13 @@ fn print_contents(contents: &BackupSummary) {
     );
     if contents.tiered_objects > 0 {
         let count = contents.tiered_objects;
-        anstream::println!(
-            "             {count} of them are in tiers, and can be restored from this file"
-        );
+        outln!("             {count} of them are in tiers, and can be restored from this file");
     }
     if contents.listed_elsewhere > 0 {
-        anstream::println!(
+        outln!(
             "             {} of them are so large that their lists of chunks are not in this file",
             contents.listed_elsewhere
         );
     }
-    anstream::println!("all checksums match");
+    outln!("all checksums match");
 }

@@ -96,7 +96,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
     };
     let bucket = args.admin.call(PostBucket { body: request }).await?;
     args.admin.print(&bucket, |bucket| {
-        anstream::println!(
+        outln!(
             "Created the bucket {}. Shards: {}.",
             bucket.name,
             bucket.shards
@@ -130,7 +130,7 @@ async fn delete(args: &InfoArgs) -> Result<(), Failure> {
         _ => error.into(),
     })?;
     args.admin.print(&deleted, |deleted| {
-        anstream::println!("Deleted the bucket {}.", printable(&deleted.deleted));
+        outln!("Deleted the bucket {}.", printable(&deleted.deleted));
     })
 }
 
@@ -138,20 +138,20 @@ async fn info(args: &InfoArgs) -> Result<(), Failure> {
     let name = args.name.clone();
     let bucket = args.admin.call(GetBucket { name }).await?;
     args.admin.print(&bucket, |bucket| {
-        anstream::println!("bucket      {}", printable(&bucket.name));
-        anstream::println!("id          {}", bucket.id);
-        anstream::println!("account     {}", printable(&bucket.owner));
-        anstream::println!("created     {}", moment(bucket.created_ms));
-        anstream::println!("generation  {}", bucket.generation);
-        anstream::println!("shards      {}", bucket.shards);
+        outln!("bucket      {}", printable(&bucket.name));
+        outln!("id          {}", bucket.id);
+        outln!("account     {}", printable(&bucket.owner));
+        outln!("created     {}", moment(bucket.created_ms));
+        outln!("generation  {}", bucket.generation);
+        outln!("shards      {}", bucket.shards);
         let [objects, size] = usage_in_words(bucket.usage);
-        anstream::println!("objects     {objects}");
-        anstream::println!("size        {size}");
-        anstream::println!("quota       {}", quota::in_words(&bucket.quota));
+        outln!("objects     {objects}");
+        outln!("size        {size}");
+        outln!("quota       {}", quota::in_words(&bucket.quota));
         let limit = rate_limit::in_words(&bucket.rate_limit);
-        anstream::println!("limit       {limit}");
+        outln!("limit       {limit}");
         if !bucket.traits.is_empty() {
-            anstream::println!("traits      {}", printable(&bucket.traits.join(", ")));
+            outln!("traits      {}", printable(&bucket.traits.join(", ")));
         }
     })
 }

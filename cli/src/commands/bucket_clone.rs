@@ -101,7 +101,7 @@ async fn list(admin: &AdminArgs) -> Result<(), Failure> {
     let list = admin.call(GetClones {}).await?;
     admin.print(&list, |list| {
         if list.clones.is_empty() {
-            anstream::println!("No clone is unfinished.");
+            outln!("No clone is unfinished.");
             return;
         }
         let columns: &[Column<CloneInfo>] = &[
@@ -125,11 +125,9 @@ async fn cancel(args: CancelArgs) -> Result<(), Failure> {
     args.admin.print(&clone, |clone| {
         let name = &clone.bucket;
         if args.keep {
-            anstream::println!(
-                "Cancelled the clone. The bucket {name} is writable now, and may lack objects."
-            );
+            outln!("Cancelled the clone. The bucket {name} is writable now, and may lack objects.");
         } else {
-            anstream::println!("Cancelled the clone, and deleted the bucket {name}.");
+            outln!("Cancelled the clone, and deleted the bucket {name}.");
         }
     })
 }
@@ -173,24 +171,24 @@ fn assess(clone: CloneInfo) -> Verdict<CloneInfo> {
 }
 
 fn print(clone: &CloneInfo) {
-    anstream::println!("bucket    {}", clone.bucket);
-    anstream::println!("source    {}", clone.source);
-    anstream::println!("snapshot  {}", clone.snapshot);
+    outln!("bucket    {}", clone.bucket);
+    outln!("source    {}", clone.source);
+    outln!("snapshot  {}", clone.snapshot);
     if !clone.prefix.is_empty() {
-        anstream::println!("prefix    {}", printable(&clone.prefix));
+        outln!("prefix    {}", printable(&clone.prefix));
     }
-    anstream::println!("started   {}", moment(clone.started_ms));
-    anstream::println!("state     {}", state_in_words(clone.state));
-    anstream::println!("copied    {}", clone.progress());
+    outln!("started   {}", moment(clone.started_ms));
+    outln!("state     {}", state_in_words(clone.state));
+    outln!("copied    {}", clone.progress());
     if let Some(error) = &clone.error {
-        anstream::println!("error     {}", printable(error));
+        outln!("error     {}", printable(error));
     }
     for failure in &clone.failures {
         let (key, reason) = (printable(&failure.key), printable(&failure.reason));
-        anstream::println!("cannot copy {key}: {reason}");
+        outln!("cannot copy {key}: {reason}");
     }
     if clone.failed > clone.failures.len() as u64 {
-        anstream::println!(
+        outln!(
             "The gateways' logs name all {} objects that it could not copy.",
             clone.failed
         );

@@ -66,11 +66,11 @@ pub(crate) async fn run(args: &BucketRestoreArgs) -> Result<(), Failure> {
     if ended.is_err() && !args.preview {
         let began = iso8601(u64::try_from(began.as_millis()).unwrap_or_default());
         let time = summary.undo_to.get_or_insert(began);
-        anstream::eprintln!("more keys may have changed than are counted; --to {time} undoes all");
+        errln!("more keys may have changed than are counted; --to {time} undoes all");
     }
     summary.is_complete = ended.is_ok() && summary.failures.is_empty();
     args.admin.print(&summary, |summary| {
-        anstream::println!("{}", summary.in_words(args.preview));
+        outln!("{}", summary.in_words(args.preview));
     })?;
     match ended {
         Ok(()) if summary.is_complete => Ok(()),
@@ -124,20 +124,20 @@ fn print_page(page: &BucketRestorePage, args: &BucketRestoreArgs) {
             .as_ref()
             .map_or("", |_| " instead of --snapshot");
         let time = iso8601(undo_ms);
-        anstream::println!("to undo this run, repeat it with --to {time}{instead}");
+        outln!("to undo this run, repeat it with --to {time}{instead}");
     }
     for change in page.changes.iter().filter(|_| args.preview) {
         let key = printable(&change.key);
         match &change.version_id {
-            Some(id) => anstream::println!("restore  {key} (version {id})"),
-            None => anstream::println!("delete   {key}"),
+            Some(id) => outln!("restore  {key} (version {id})"),
+            None => outln!("delete   {key}"),
         }
     }
     if let Some(warning) = &page.warning {
-        anstream::println!("warning: {}", printable(warning));
+        outln!("warning: {}", printable(warning));
     }
     for failure in &page.failures {
-        anstream::println!(
+        outln!(
             "cannot restore {}: {}",
             printable(&failure.key),
             printable(&failure.reason)

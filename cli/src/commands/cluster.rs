@@ -310,17 +310,17 @@ fn unstored_token(
 }
 
 fn print_made(made: &CreatedCluster, data: &Path) {
-    anstream::println!("Created cluster {}.\n", made.cluster_id);
-    anstream::println!("{}", keys_of(made, data, std::io::stdout().is_terminal()));
-    anstream::println!("Start the first node, then the others, each with its own token:\n");
-    anstream::println!("  ringfort node --data {}", data.display());
+    outln!("Created cluster {}.\n", made.cluster_id);
+    outln!("{}", keys_of(made, data, std::io::stdout().is_terminal()));
+    outln!("Start the first node, then the others, each with its own token:\n");
+    outln!("  ringfort node --data {}", data.display());
     for token in &made.join_tokens.nodes {
-        anstream::println!(
+        outln!(
             "  ringfort node --data FOLDER --listen HOST:PORT --admin-listen HOST:PORT --name NAME --join {token}"
         );
     }
     for token in &made.join_tokens.gateways {
-        anstream::println!(
+        outln!(
             "  ringfort gateway --data FOLDER --listen HOST:PORT --admin-listen HOST:PORT --join {token}"
         );
     }
@@ -373,7 +373,7 @@ async fn token(args: TokenArgs) -> Result<(), Failure> {
     };
     let created = args.admin.call(PostToken { body: wanted }).await?;
     args.admin
-        .print(&created, |created| anstream::println!("{}", created.token))
+        .print(&created, |created| outln!("{}", created.token))
 }
 
 async fn revoke_token(args: RevokeArgs) -> Result<(), Failure> {
@@ -384,7 +384,7 @@ async fn revoke_token(args: RevokeArgs) -> Result<(), Failure> {
     };
     let revoked = args.admin.call(PostTokenRevocation { body }).await?;
     args.admin
-        .print(&revoked, |_| anstream::println!("The token is revoked."))
+        .print(&revoked, |_| outln!("The token is revoked."))
 }
 
 async fn revoke_certificate(args: RevokeCertificateArgs) -> Result<(), Failure> {
@@ -401,13 +401,13 @@ async fn revoke_certificate(args: RevokeCertificateArgs) -> Result<(), Failure> 
         };
         changed = args.admin.call(PostLayoutChange { body: request }).await?;
         if !status.gateways.iter().any(|gateway| gateway.id == id) {
-            anstream::eprintln!(
+            errln!(
                 "warning: no gateway with this id has connected in the last ten minutes: check the id"
             );
         }
     }
     args.admin.print(&changed, |_| {
-        anstream::println!("The certificate of {id} is revoked.");
+        outln!("The certificate of {id} is revoked.");
     })
 }
 

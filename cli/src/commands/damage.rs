@@ -84,11 +84,9 @@ pub(crate) async fn run(command: DamageCommand) -> Result<ExitCode, Failure> {
             (all, summary, false)
         }
     };
-    selection
-        .admin
-        .print(&all.page, |_| anstream::println!("{summary}"))?;
+    selection.admin.print(&all.page, |_| outln!("{summary}"))?;
     if !all.page.is_durable {
-        anstream::eprintln!(
+        errln!(
             "below feature level 4, each process has its own damage log, and forgets it when it restarts"
         );
     }
@@ -162,6 +160,6 @@ fn print_version(it: &DamagedVersion) {
         format!("  found by {finder} at {since}: {}", it.reason),
         format!("  {}", it.remedy),
     ] {
-        anstream::println!("{}", printable(&line));
+        outln!("{}", printable(&line));
     }
 }

@@ -54,14 +54,14 @@ pub(super) fn print_removed(
     answer: &impl Serialize,
 ) -> Result<(), Failure> {
     admin.print(answer, |_| {
-        anstream::println!("removed the {kind} {}", printable(name));
+        outln!("removed the {kind} {}", printable(name));
     })
 }
 
 /// Says below a table why a definition cannot be read.
 pub(super) fn print_unreadable(name: &str, definition_error: Option<&str>) {
     if let Some(why) = definition_error {
-        anstream::println!("\n{name} is unreadable: {}", printable(why));
+        outln!("\n{name} is unreadable: {}", printable(why));
     }
 }
 

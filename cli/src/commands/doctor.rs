@@ -34,7 +34,9 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<ExitCode, Failure> {
         tokio::time::sleep_until(began + SECOND_LOOK).await;
         report = confirmed(&report, look(&client).await?);
     }
-    let report = with_own_clock(report, Environment::os().now_ms());
+    let now_ms =
+        crate::embedded::host().map_or_else(|| Environment::os().now_ms(), |it| it.now_ms());
+    let report = with_own_clock(report, now_ms);
     args.admin.print(&report, |report| match args.verbose {
         true => print_verbose(report),
         false => print_lines(&brief(report)),
@@ -58,7 +60,7 @@ pub(crate) async fn look(client: &AdminClient) -> Result<Diagnosis, AdminError> 
 /// Prints lines that may hold clients' names.
 pub(crate) fn print_lines(lines: &[String]) {
     for line in lines {
-        anstream::println!("{}", printable(line));
+        outln!("{}", printable(line));
     }
 }
 
@@ -191,7 +193,7 @@ fn print_verbose(report: &Diagnosis) {
     if !report.claims.is_empty() {
         let rows = report.claims.iter().map(|it| claim_row(it, report.at_ms));
         print_table(&["CLAIM", "OF", "STATE", "AGE", "EVIDENCE"], rows.collect());
-        anstream::println!();
+        outln!("");
     }
     for cause in report.causes() {
         print_lines(&paragraph(report, cause, true));

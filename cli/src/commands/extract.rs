@@ -76,7 +76,7 @@ pub(crate) async fn run(args: ExtractArgs) -> Result<ExitCode, Failure> {
         print_json(&summary)?;
     } else {
         for line in screen.gaps.iter().chain(&conclusion(&summary, &options)) {
-            anstream::println!("{}", printable(line));
+            outln!("{}", printable(line));
         }
     }
     Ok(success_if(summary.is_complete))
@@ -122,7 +122,7 @@ impl Screen {
                     self.display = None;
                     let size = it.head.as_ref().map_or(0, |head| head.size);
                     let id = printable(it.version_id.as_deref().unwrap_or("-"));
-                    anstream::println!("{status:13} {size:>13}  {id:32}  {}", printable(&name));
+                    outln!("{status:13} {size:>13}  {id:32}  {}", printable(&name));
                 }
                 let reason = it
                     .reason

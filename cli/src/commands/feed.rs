@@ -95,8 +95,8 @@ async fn accept_gaps(args: FeedArgs) -> Result<(), Failure> {
     let accepted = args.admin.call(PostFeedGaps { name }).await?;
     args.admin.print(&accepted, |accepted| {
         match accepted.subscriptions.join(", ").as_str() {
-            "" => anstream::println!("there are no gaps to accept"),
-            names => anstream::println!("accepted the gaps of {}", printable(names)),
+            "" => outln!("there are no gaps to accept"),
+            names => outln!("accepted the gaps of {}", printable(names)),
         }
     })
 }
@@ -110,11 +110,11 @@ fn print_feed(info: &FeedInfo) {
         }
         _ => "on, because the bucket's settings need it".to_owned(),
     };
-    anstream::println!("feed       {state}");
-    anstream::println!("retention  {}", span(info.retention_s));
-    anstream::println!("batches    {}", info.batches);
+    outln!("feed       {state}");
+    outln!("retention  {}", span(info.retention_s));
+    outln!("batches    {}", info.batches);
     if let Some(time_ms) = info.published_before_ms {
-        anstream::println!("published  all changes before {}", moment(time_ms));
+        outln!("published  all changes before {}", moment(time_ms));
     }
     print_subscriptions(&info.subscriptions);
 }
@@ -138,7 +138,7 @@ pub(crate) fn print_subscriptions(subscriptions: &[SubscriptionInfo]) {
         }),
         ("ERROR", |it| it.last_error.clone().unwrap_or_default()),
     ];
-    anstream::println!();
+    outln!("");
     print_columns(columns, subscriptions);
 }
 
@@ -154,7 +154,7 @@ pub(crate) async fn watch(args: &WatchArgs) -> Result<(), Failure> {
     };
     let mut page = events(&args.from).await?;
     let mut left = args.count.unwrap_or(u64::MAX);
-    anstream::eprintln!("Watching {}. Stop with Ctrl-C.", printable(&args.name));
+    errln!("Watching {}. Stop with Ctrl-C.", printable(&args.name));
     loop {
         let prefix = args.prefix.as_deref().unwrap_or_default();
         for event in page.events.iter().filter(|it| it.key.starts_with(prefix)) {
@@ -167,7 +167,7 @@ pub(crate) async fn watch(args: &WatchArgs) -> Result<(), Failure> {
             }
         }
         let request = || events(&page.cursor);
-        let announce = |error: &AdminError| anstream::eprintln!("{error}; trying again");
+        let announce = |error: &AdminError| errln!("{error}; trying again");
         page = wait::outlast(Duration::MAX, request, announce).await?;
     }
 }

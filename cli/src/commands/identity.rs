@@ -251,7 +251,7 @@ pub(crate) async fn change(account: &AccountArgs, change: &IdentityChange) -> Re
         error => Failure::failed(error),
     })?;
     account.admin.print(&changed, |changed| {
-        anstream::println!("{}", printable(&changed.done));
+        outln!("{}", printable(&changed.done));
     })
 }
 

@@ -58,7 +58,7 @@ pub(crate) async fn run(args: JobsArgs) -> Result<(), Failure> {
         for process in &list.processes {
             if let Some(detail) = &process.detail {
                 let line = format!("the jobs of {} are unknown: {detail}", process.name);
-                anstream::println!("{}", printable(&line));
+                outln!("{}", printable(&line));
             }
         }
     })

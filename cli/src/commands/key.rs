@@ -166,18 +166,18 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
 pub(super) async fn create_and_print(admin: &AdminArgs, wanted: CreateKey) -> Result<(), Failure> {
     let created = admin.call(PostKey { body: wanted }).await?;
     admin.print(&created, |created| {
-        anstream::println!("access key  {}", created.access_key);
-        anstream::println!("secret key  {}   (shown only once)", created.secret_key);
+        outln!("access key  {}", created.access_key);
+        outln!("secret key  {}   (shown only once)", created.secret_key);
         let account = printable(&created.owner);
         if created.role == KeyRole::ByPolicy {
-            anstream::println!("user        {}", printable(&created.name));
-            anstream::println!("account     {account}");
+            outln!("user        {}", printable(&created.name));
+            outln!("account     {account}");
             return;
         }
-        anstream::println!("role        {}", created.role.as_str());
-        anstream::println!("account     {account}");
+        outln!("role        {}", created.role.as_str());
+        outln!("account     {account}");
         let buckets = buckets(created.buckets.as_deref());
-        anstream::println!("buckets     {}", printable(&buckets));
+        outln!("buckets     {}", printable(&buckets));
     })
 }
 
@@ -190,27 +190,26 @@ async fn rotate(args: RotateArgs) -> Result<(), Failure> {
     let (client, id) = (args.admin.client()?, args.access_key);
     let key = client.call(PostKeySecret { id, body }).await?;
     args.admin.print(&key, |key| {
-        anstream::println!("access key  {}", key.access_key);
+        outln!("access key  {}", key.access_key);
         match file {
-            Some(file) => anstream::println!("secret key  as in {}", file.display()),
-            None => anstream::println!("secret key  {}   (shown only once)", key.secret_key),
+            Some(file) => outln!("secret key  as in {}", file.display()),
+            None => outln!("secret key  {}   (shown only once)", key.secret_key),
         }
-        anstream::println!("operator    {}", if key.is_operator { "yes" } else { "no" });
-        anstream::println!(
+        outln!("operator    {}", if key.is_operator { "yes" } else { "no" });
+        outln!(
             "If a set-up file has the old secret, change it there too: applying it would bring that secret back."
         );
     })?;
     print_warnings(&key.warnings);
     // The secret has changed, so a profile that cannot be read or written does not fail the command.
-    let warn = |failure: Failure| {
-        anstream::eprintln!("warning: a profile may still have the old secret: {failure}")
-    };
+    let warn =
+        |failure: Failure| errln!("warning: a profile may still have the old secret: {failure}");
     if let Some(profiles) = Profiles::find() {
         for name in profiles.names().map_err(warn).unwrap_or_default() {
             let renewed =
                 profiles.renew(&name, client.endpoint(), (&key.access_key, &key.secret_key));
             if let Ok(Some(note)) = renewed.map_err(warn) {
-                anstream::eprintln!("note: {note}");
+                errln!("note: {note}");
             }
         }
     }
@@ -255,7 +254,7 @@ async fn delete(args: &KeyArgs) -> Result<(), Failure> {
     let id = args.access_key.clone();
     let deleted = args.admin.call(DeleteKey { id }).await?;
     args.admin.print(&deleted, |deleted| {
-        anstream::println!("deleted {}", deleted.deleted);
+        outln!("deleted {}", deleted.deleted);
     })
 }
 
@@ -265,7 +264,7 @@ async fn set_active(args: &KeyArgs, is_active: bool) -> Result<(), Failure> {
     let status = args.admin.call(PutKeyStatus { id, body: status }).await?;
     args.admin.print(&status, |_| {
         let word = if is_active { "enabled" } else { "disabled" };
-        anstream::println!("{word} {}", printable(&args.access_key));
+        outln!("{word} {}", printable(&args.access_key));
     })
 }
 

@@ -66,14 +66,14 @@ pub(crate) async fn run(args: KeyUsageArgs) -> Result<(), Failure> {
     ];
     print_columns(columns, &usage);
     if usage.iter().any(|it| it.is_current == Some(false)) {
-        anstream::println!(
+        outln!(
             "`ringfort rewrite rewrap` moves versions off old generations; open uploads must be completed first"
         );
     }
-    anstream::println!(
+    outln!(
         "before you destroy a generation, let running uploads finish, run `ringfort repair` with all nodes up, and count again"
     );
-    anstream::println!(
+    outln!(
         "not counted: credentials, which `ringfort kms list` shows, and tiered objects in earlier metadata backups"
     );
     Ok(())

@@ -233,7 +233,7 @@ async fn complete(
     let size = control.as_ref().map_or(layout.control.len(), Vec::len);
     if size < usize::from(replicas) && !silent.is_empty() {
         let names: Vec<&str> = silent.iter().map(|node| node.name.as_str()).collect();
-        anstream::eprintln!(
+        errln!(
             "warning: the control set will have {size} nodes, because {} does not respond: enlarge it later with `ringfort layout \
              apply --control`",
             names.join(", ")
@@ -242,9 +242,7 @@ async fn complete(
     if let Some(nodes) = control {
         let members = layout.nodes.iter().filter(|node| nodes.contains(&node.id));
         let names = Vec::from_iter(members.map(|node| node.name.as_str())).join(", ");
-        anstream::eprintln!(
-            "The control set becomes {names}. To choose it yourself, add --control."
-        );
+        errln!("The control set becomes {names}. To choose it yourself, add --control.");
         // First, so that it is checked against the nodes as they are now.
         request.changes.insert(0, WantedChange::Control { nodes });
     }
@@ -338,14 +336,14 @@ async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
         request.preview.clone_from(&args.preview);
         // The process that is asked may know an older layout, and is not the one that judges the change.
         for warning in plan.iter().flat_map(|plan| &plan.warnings) {
-            anstream::eprintln!("warning: {warning}");
+            errln!("warning: {warning}");
         }
     } else {
         let plan = plan?;
         print_plan(&plan);
         request.preview = plan.effect.map(|it| it.preview);
         if !is_agreed()? {
-            anstream::println!("nothing was changed");
+            outln!("nothing was changed");
             return Ok(());
         }
     }
@@ -389,7 +387,7 @@ async fn change(
     })
     .await?;
     admin.print(&changed, |changed| {
-        anstream::println!("layout version {}: {said}", changed.version);
+        outln!("layout version {}: {said}", changed.version);
     })?;
     Ok(changed)
 }

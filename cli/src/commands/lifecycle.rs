@@ -71,7 +71,7 @@ pub(crate) async fn run(args: &LifecycleArgs) -> Result<(), Failure> {
 
 fn print_rules(bucket: &str, rules: &LifecycleRules) {
     if rules.rules.is_empty() {
-        anstream::println!("{bucket} has no lifecycle rules");
+        outln!("{bucket} has no lifecycle rules");
         return;
     }
     let columns: &[Column<LifecycleRule>] = &[
@@ -91,9 +91,7 @@ fn print_rules(bucket: &str, rules: &LifecycleRules) {
 
 fn print_preview(bucket: &str, preview: &Preview) {
     if preview.groups.is_empty() {
-        anstream::println!(
-            "the lifecycle rules of {bucket} will delete nothing of what is there now"
-        );
+        outln!("the lifecycle rules of {bucket} will delete nothing of what is there now");
         return;
     }
     let columns: &[Column<PreviewGroup>] = &[

@@ -101,7 +101,7 @@ async fn list(admin: &AdminArgs) -> Result<(), Failure> {
         let keys = admin.call(GetKeys {}).await?.keys;
         for key in keys.iter().filter(|it| it.is_operator) {
             let id = printable(&key.access_key);
-            anstream::println!("The key {id} also has every right.");
+            outln!("The key {id} also has every right.");
         }
     }
     Ok(())
@@ -142,9 +142,9 @@ async fn add(args: AddArgs) -> Result<(), Failure> {
             &json!({ "name": name, "rights": rights, "access_key": id, "secret_key": secret }),
         );
     }
-    anstream::println!("operator    {name}\nrights      {}", rights.join(", "));
+    outln!("operator    {name}\nrights      {}", rights.join(", "));
     if let Some((id, secret)) = id.zip(secret) {
-        anstream::println!(
+        outln!(
             "access key  {id}\nsecret key  {secret}\n\n\
              The secret is shown only now. Sign in to the console with it, or use ACCESS_KEY:SECRET_KEY as the admin token."
         );

@@ -46,7 +46,7 @@ pub(super) async fn report_loss(client: &AdminClient) -> Result<bool, Failure> {
     let status = retry_outages(|| client.call(GetStatus {})).await?;
     let loss = status.replication.loss();
     if let Some(loss) = &loss {
-        anstream::eprintln!("{loss}");
+        errln!("{loss}");
     }
     Ok(loss.is_some())
 }

@@ -13,7 +13,7 @@ use std::process::ExitCode;
 /// Answers in JSON.
 pub(crate) fn print_json<T: Serialize>(value: &T) -> Result<(), Failure> {
     let text = serde_json::to_string_pretty(value).map_err(Failure::failed)?;
-    anstream::println!("{}", printable_json(&text));
+    outln!("{}", printable_json(&text));
     Ok(())
 }
 
@@ -26,7 +26,7 @@ pub(crate) fn printable_json(json: &str) -> String {
 
 /// Answers as a table.
 pub(crate) fn print_table(header: &[&str], rows: Vec<Vec<String>>) {
-    anstream::println!("{}", table(header, &rows));
+    outln!("{}", table(header, &rows));
 }
 
 /// A table's heading, and how an item fills the cell below it.
@@ -50,7 +50,7 @@ pub(crate) fn stream_line(line: &str) -> Result<bool, Failure> {
 /// Prints warnings to standard error.
 pub(crate) fn print_warnings(warnings: impl IntoIterator<Item = impl AsRef<str>>) {
     for warning in warnings {
-        anstream::eprintln!("warning: {}", printable(warning.as_ref()));
+        errln!("warning: {}", printable(warning.as_ref()));
     }
 }
 
@@ -89,7 +89,7 @@ pub(crate) fn print_record<T: Serialize>(
     let width = header.iter().map(|it| it.len()).max().unwrap_or_default();
     for (label, cell) in header.iter().zip(row) {
         let cell = if cell.is_empty() { "-" } else { cell };
-        anstream::println!("{:width$}  {}", label.to_lowercase(), printable(cell));
+        outln!("{:width$}  {}", label.to_lowercase(), printable(cell));
     }
     Ok(())
 }

@@ -146,7 +146,7 @@ pub(crate) fn read_identity_policy(path: &Path) -> Result<String, Failure> {
     let document = read_document(path)?;
     if let Ok(policy) = Policy::parse_of_identity(&document) {
         for warning in policy.diagnostics.warnings {
-            anstream::eprintln!("warning: {}: {warning}", path.display());
+            errln!("warning: {}: {warning}", path.display());
         }
     }
     Ok(document)
@@ -179,7 +179,7 @@ async fn show(args: &NameArgs) -> Result<(), Failure> {
         .ok_or_else(|| Failure::failed(format!("there is no policy {}", printable(&args.name))))?;
     args.account
         .admin
-        .print(&policy, |policy| anstream::println!("{}", policy.document))
+        .print(&policy, |policy| outln!("{}", policy.document))
 }
 
 async fn explain(args: ExplainArgs) -> Result<(), Failure> {
@@ -207,10 +207,10 @@ fn print_explanation(explained: Explanation) {
     };
     let reason = printable(&explained.reason);
     if explained.depends_on.is_empty() {
-        anstream::println!("{outcome}: {reason}");
+        outln!("{outcome}: {reason}");
     } else {
         let keys = explained.depends_on.join(", ");
-        anstream::println!(
+        outln!(
             "depends on {}: give the request's values with --condition. Without them, it is {outcome}: {reason}",
             printable(&keys)
         );

@@ -15,14 +15,14 @@ pub(super) fn print_effect(effect: &PartitionEffect) {
         ("readable", effect.readable_before, effect.readable_after),
         ("writable", effect.writable_before, effect.writable_after),
     ] {
-        anstream::println!("{what}    {before} of {all} partitions now, {after} afterwards");
+        outln!("{what}    {before} of {all} partitions now, {after} afterwards");
     }
 }
 
 /// Prints the command that does what the running one has previewed, and no more. `flags` confirm it.
 pub(super) fn print_bound_command(flags: &str, id: &str) {
     let command = format!("{} {flags} --preview {id}", executing(words()));
-    anstream::println!(
+    outln!(
         "To go ahead unless the loss has grown, run `{}`",
         printable(&command)
     );

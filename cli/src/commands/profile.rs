@@ -84,7 +84,7 @@ pub(crate) async fn run(command: ProfileCommand) -> Result<ExitCode, Failure> {
         ProfileCommand::Delete { name, json } => match (profiles.delete(&name)?, json) {
             (false, _) => return Err(missing("profile", &name)),
             (true, true) => print_json(&Deleted { deleted: name })?,
-            (true, false) => anstream::println!("deleted the profile {name}"),
+            (true, false) => outln!("deleted the profile {name}"),
         },
     }
     Ok(ExitCode::SUCCESS)
@@ -114,7 +114,7 @@ async fn create(profiles: &Profiles, args: &CreateArgs) -> Result<(), Failure> {
         DEFAULT_NAME => "commands that name no store use it".to_owned(),
         name => format!("use it with --profile {name}, or set RINGFORT_PROFILE={name}"),
     };
-    anstream::println!(
+    outln!(
         "saved the profile {name} for {}: {usage}",
         profile.endpoint()
     );
@@ -128,7 +128,7 @@ fn list(profiles: &Profiles, is_json: bool) -> Result<ExitCode, Failure> {
         match describe(profiles, &name) {
             Ok(info) => infos.push(info),
             Err(failure) => {
-                anstream::eprintln!("ringfort: {failure}");
+                errln!("ringfort: {failure}");
                 code = ExitCode::FAILURE;
             }
         }

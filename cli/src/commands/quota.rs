@@ -56,7 +56,7 @@ fn show(args: &QuotaArgs, before: QuotaInfo) -> Result<(), Failure> {
     let quota = args.wanted(before).unwrap_or(before);
     args.admin.print(&quota, |quota| {
         let name = printable(&args.name);
-        anstream::println!("the quota of {name}: {}", in_words(quota));
+        outln!("the quota of {name}: {}", in_words(quota));
     })
 }
 

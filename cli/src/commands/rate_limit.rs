@@ -65,13 +65,13 @@ pub(crate) async fn run_of_key(args: &RateLimitArgs) -> Result<(), Failure> {
         return Ok(());
     }
     if !members.is_empty() {
-        anstream::println!("this applies to all keys that share it: {}", members.len());
+        outln!("this applies to all keys that share it: {}", members.len());
     }
     if let Some(holder) = key.and_then(|key| key.limit_holder.as_deref()) {
         let holder = printable(holder);
         match args.wanted(now) {
-            Some(_) => anstream::println!("it no longer shares the limit of {holder}"),
-            None => anstream::println!("it shares the limit of {holder}"),
+            Some(_) => outln!("it no longer shares the limit of {holder}"),
+            None => outln!("it shares the limit of {holder}"),
         }
     }
     Ok(())
@@ -92,7 +92,7 @@ fn show(args: &RateLimitArgs, before: RateLimitInfo) -> Result<(), Failure> {
     let limit = args.wanted(before).unwrap_or(before);
     args.admin.print(&limit, |limit| {
         let name = printable(&args.name);
-        anstream::println!("the limit of {name}: {}", in_words(limit));
+        outln!("the limit of {name}: {}", in_words(limit));
     })
 }
 

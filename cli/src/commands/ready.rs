@@ -41,6 +41,6 @@ pub(crate) async fn run(args: ReadyArgs) -> Result<ExitCode, Failure> {
         .send(request, LIMITS)
         .await;
     let answer = answer.map_err(|error| Failure::failed(format!("{url}: {error}")))?;
-    anstream::println!("{}", String::from_utf8_lossy(answer.body()).trim_end());
+    outln!("{}", String::from_utf8_lossy(answer.body()).trim_end());
     Ok(success_if(answer.status().is_success()))
 }

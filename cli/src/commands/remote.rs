@@ -177,7 +177,7 @@ impl AddArgs {
 fn show(admin: &AdminArgs, remote: &RemoteInfo, outcome: &str) -> Result<(), Failure> {
     admin.print(remote, |remote| {
         let endpoint = printable(&remote.endpoint);
-        anstream::println!("the remote {} at {endpoint} {outcome}", remote.name);
+        outln!("the remote {} at {endpoint} {outcome}", remote.name);
     })
 }
 

@@ -58,7 +58,7 @@ pub(crate) async fn run(args: RepairArgs) -> Result<ExitCode, Failure> {
                 .iter()
                 .map(|(name, _)| name.as_str())
                 .collect();
-            anstream::println!("started on {}", names.join(", "));
+            outln!("started on {}", names.join(", "));
         })?;
         return Ok(ExitCode::SUCCESS);
     }
@@ -79,7 +79,7 @@ pub(crate) async fn run(args: RepairArgs) -> Result<ExitCode, Failure> {
 }
 
 fn print_outcome(outcome: &RepairReport) {
-    anstream::println!(
+    outln!(
         "{} nodes compared {} replicas with {} rows. {} replicas differed: {} rows repaired, {} chunks fetched, {} \
              chunks still missing, {} steps failed",
         outcome.nodes,
@@ -94,19 +94,19 @@ fn print_outcome(outcome: &RepairReport) {
         outcome.failed
     );
     if !outcome.away.is_empty() {
-        anstream::println!(
+        outln!(
             "{} did not answer: their replicas are compared when they are back",
             outcome.away.join(", ")
         );
     }
     if !outcome.late.is_empty() {
-        anstream::println!(
+        outln!(
             "{} came back too late to take part: run `ringfort repair` again",
             outcome.late.join(", ")
         );
     }
     if !outcome.failed_on.is_empty() {
-        anstream::println!(
+        outln!(
             "not everything could be repaired on {}: another replica did not answer (`ringfort doctor` names it \
                  if it is still down)",
             outcome.failed_on.join(", ")

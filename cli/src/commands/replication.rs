@@ -157,7 +157,7 @@ pub(crate) async fn run(command: ReplicationCommand) -> Result<ExitCode, Failure
         .await?;
     if action == LinkAction::Repair && !args.admin.json {
         // The links show their old error until their next run.
-        anstream::println!(
+        outln!(
             "the destination is set up, and a copy begins: `ringfort replication show --wait` waits for it"
         );
         return Ok(ExitCode::SUCCESS);
@@ -182,7 +182,7 @@ async fn add(args: AddArgs) -> Result<ExitCode, Failure> {
         .call_strict(PostReplicationRule { bucket, body })
         .await?;
     if list.links.is_empty() && !args.admin.json {
-        anstream::println!("the rule is stored, and rests until this site is the leader");
+        outln!("the rule is stored, and rests until this site is the leader");
         return Ok(ExitCode::SUCCESS);
     }
     show(&args.admin, &list)
@@ -191,7 +191,7 @@ async fn add(args: AddArgs) -> Result<ExitCode, Failure> {
 async fn list(admin: &AdminArgs) -> Result<ExitCode, Failure> {
     let list = links(&admin.client()?, None).await.map_err(strict)?;
     if list.links.is_empty() && !admin.json {
-        anstream::println!("{NOTHING_REPLICATED}");
+        outln!("{NOTHING_REPLICATED}");
         return Ok(ExitCode::SUCCESS);
     }
     show(admin, &list)
@@ -199,16 +199,16 @@ async fn list(admin: &AdminArgs) -> Result<ExitCode, Failure> {
 
 fn show(admin: &AdminArgs, list: &LinkList) -> Result<ExitCode, Failure> {
     admin.print(list, |list| match list.links.is_empty() {
-        true => anstream::println!("the bucket is no longer replicated"),
+        true => outln!("the bucket is no longer replicated"),
         false => list.links.iter().for_each(print_link),
     })?;
     Ok(ExitCode::SUCCESS)
 }
 
 fn print_link(link: &LinkInfo) {
-    anstream::println!("{}", link.sentence());
+    outln!("{}", link.sentence());
     if let Some(error) = link.last_error() {
-        anstream::println!("  {}", printable(error));
+        outln!("  {}", printable(error));
     }
 }
 
@@ -257,14 +257,14 @@ async fn status(admin: &AdminArgs, bucket: Option<&str>, wait: bool) -> Result<E
     if admin.json {
         print_json(&json!({ "links": reports, "roles": roles }))?;
     } else if reports.is_empty() && roles.is_empty() {
-        anstream::println!("{NOTHING_REPLICATED}");
+        outln!("{NOTHING_REPLICATED}");
     } else {
         failover::print_roles(&roles);
         for LinkReport { link, parked } in &reports {
             print_link(link);
             for it in parked {
                 let (key, error) = (printable(&it.key), printable(&it.error));
-                anstream::println!("  {key}, since {}: {error}", moment(it.since_ms));
+                outln!("  {key}, since {}: {error}", moment(it.since_ms));
             }
         }
     }
@@ -387,11 +387,11 @@ async fn compare(args: &LinkArgs, accept: bool) -> Result<ExitCode, Failure> {
                     differences.push(difference);
                 } else {
                     let what = in_words(difference.kind);
-                    anstream::println!("{}: {what}", printable(&difference.key));
+                    outln!("{}: {what}", printable(&difference.key));
                 }
             }
             for key in page.accepted.iter().filter(|_| !args.admin.json) {
-                anstream::println!("{}: accepted", printable(key));
+                outln!("{}: accepted", printable(key));
             }
             accepted.extend(page.accepted);
             keys += page.keys;
@@ -403,9 +403,7 @@ async fn compare(args: &LinkArgs, accept: bool) -> Result<ExitCode, Failure> {
         has_faults |= faults > 0;
         let (bucket, target) = (link.bucket, request.target);
         if !args.admin.json {
-            anstream::println!(
-                "{bucket} to {target}: {keys} keys compared, {faults} missing or different"
-            );
+            outln!("{bucket} to {target}: {keys} keys compared, {faults} missing or different");
         }
         reports.push(
             json!({ "bucket": bucket, "target": target, "keys": keys, "differences": differences, "accepted": accepted }),

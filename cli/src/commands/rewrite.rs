@@ -106,7 +106,7 @@ pub(crate) async fn run(command: RewriteCommand) -> Result<ExitCode, Failure> {
             let name = bucket.clone();
             let left = admin.call(DeleteRewrite { name }).await?;
             admin.print(&left, |_| {
-                anstream::println!("cancelled the rewrite of {bucket}");
+                outln!("cancelled the rewrite of {bucket}");
             })?;
             return Ok(ExitCode::SUCCESS);
         }
@@ -123,7 +123,7 @@ pub(crate) async fn run(command: RewriteCommand) -> Result<ExitCode, Failure> {
         }
     }
     for warning in &list.warnings {
-        anstream::eprintln!("warning: {warning}");
+        errln!("warning: {warning}");
     }
     if args.wait {
         let client = args.admin.client()?;
@@ -152,7 +152,7 @@ async fn preview_relocation(admin: &AdminArgs, bucket: Option<String>) -> Result
     }
     admin.print(total, |total| {
         if total.groups.is_empty() {
-            anstream::println!("nothing to move: every version is stored as its class says");
+            outln!("nothing to move: every version is stored as its class says");
             return;
         }
         let columns: &[Column<RelocationGroup>] = &[
@@ -222,18 +222,16 @@ fn print(list: &RewriteList) {
     print_columns(columns, &list.rewrites);
     let retained: u64 = list.rewrites.iter().map(|it| it.retained).sum();
     if retained > 0 {
-        anstream::println!(
+        outln!(
             "{retained} old bodies were left to garbage collection, because a replica was behind"
         );
     }
     if list.rewrites.iter().any(|it| it.failed > 0) {
-        anstream::println!(
+        outln!(
             "the gateways' logs name the failed versions: remove the cause, and start the rewrite again"
         );
     }
     if list.rewrites.iter().any(is_unfinished) {
-        anstream::println!(
-            "gateways do this in the background: `ringfort rewrite list --wait` follows it"
-        );
+        outln!("gateways do this in the background: `ringfort rewrite list --wait` follows it");
     }
 }

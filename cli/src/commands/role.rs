@@ -57,7 +57,7 @@ pub(crate) async fn run(command: RoleCommand) -> Result<(), Failure> {
             let AccountArgs { account, admin } = account;
             let deleted = admin.call(DeleteRole { account, name }).await?;
             admin.print(&deleted, |deleted| {
-                anstream::println!("deleted {}", printable(&deleted.deleted));
+                outln!("deleted {}", printable(&deleted.deleted));
             })?;
         }
     }
@@ -108,21 +108,21 @@ async fn list(args: &AccountArgs) -> Result<(), Failure> {
 }
 
 fn print_role(role: &RoleInfo) {
-    anstream::println!("role         {}", printable(&role.name));
-    anstream::println!("arn          {}", printable(&role.arn));
-    anstream::println!("max session  {}", span(u64::from(role.session_max_s)));
-    anstream::println!("created      {}", moment(role.created_ms));
+    outln!("role         {}", printable(&role.name));
+    outln!("arn          {}", printable(&role.arn));
+    outln!("max session  {}", span(u64::from(role.session_max_s)));
+    outln!("created      {}", moment(role.created_ms));
     if !role.description.is_empty() {
-        anstream::println!("description  {}", printable(&role.description));
+        outln!("description  {}", printable(&role.description));
     }
     if !role.attached.is_empty() {
         let attached = role.attached.join(", ");
-        anstream::println!("managed      {}", printable(&attached));
+        outln!("managed      {}", printable(&attached));
     }
-    anstream::println!("\ntrust policy:\n{}", shown(&role.trust));
+    outln!("\ntrust policy:\n{}", shown(&role.trust));
     for policy in &role.policies {
         let (name, document) = (printable(&policy.name), shown(&policy.document));
-        anstream::println!("\npolicy {name}:\n{document}");
+        outln!("\npolicy {name}:\n{document}");
     }
 }
 

@@ -54,7 +54,7 @@ pub(crate) async fn run(args: &ScrubArgs, is_mending: bool) -> Result<ExitCode, 
     let started = client.call(PostScrub { body: wanted }).await?;
     let is_on_all = started.not_on.is_empty();
     if !is_on_all {
-        anstream::eprintln!(
+        errln!(
             "not started on {}: run the command again when all nodes answer",
             started.not_on.join(", ")
         );
@@ -66,7 +66,7 @@ pub(crate) async fn run(args: &ScrubArgs, is_mending: bool) -> Result<ExitCode, 
                 .into_iter()
                 .map(|pass| vec![pass.node, pass.disk, pass.number.to_string()]);
             print_table(&["NODE", "DISK", "PASS"], rows.collect());
-            anstream::println!("started; `ringfort status --verbose` shows the progress");
+            outln!("started; `ringfort status --verbose` shows the progress");
         })?;
         return Ok(success_if(is_on_all));
     }
@@ -164,7 +164,7 @@ fn print_ended(ended: &[FinishedScrub]) {
     print_columns(columns, ended);
     for it in ended {
         if let Some(trouble) = &it.pass.trouble {
-            anstream::println!("node {}: {trouble}", it.node);
+            outln!("node {}: {trouble}", it.node);
         }
     }
 }

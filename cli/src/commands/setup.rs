@@ -84,7 +84,7 @@ pub(crate) async fn apply(args: ApplyArgs) -> Result<(), Failure> {
             .admin
             .profile_name()?
             .map(|it| format!(" (profile {it})"));
-        anstream::println!(
+        outln!(
             "plan for the store at {}{}",
             client.endpoint(),
             profile.unwrap_or_default()
@@ -95,7 +95,7 @@ pub(crate) async fn apply(args: ApplyArgs) -> Result<(), Failure> {
             return Ok(());
         }
         if asks && !is_agreed()? {
-            anstream::println!("nothing was changed");
+            outln!("nothing was changed");
             return Ok(());
         }
         // A removal is made only if it was shown. Otherwise a script does not mind that another has been faster.
@@ -113,7 +113,7 @@ pub(crate) async fn apply(args: ApplyArgs) -> Result<(), Failure> {
         )));
     }
     if !is_json && !report.changes.is_empty() {
-        anstream::println!("applied");
+        outln!("applied");
     }
     Ok(())
 }
@@ -124,38 +124,38 @@ fn print_plan(plan: &SetupReport, file: &LoadedSetup, prunes: bool) {
         risks.entry(&risk.path).or_default().push(risk);
     }
     for change in &plan.changes {
-        anstream::println!("{} {}", change.action, printable(&change.item));
+        outln!("{} {}", change.action, printable(&change.item));
         for line in change
             .fields
             .iter()
             .flat_map(|it| file::diff(change.action, it))
         {
-            anstream::println!("  {}", printable(&line));
+            outln!("  {}", printable(&line));
         }
         for risk in risks.get(&change.path).into_iter().flatten() {
-            anstream::println!("  ! {}", printable(&risk.to_string()));
+            outln!("  ! {}", printable(&risk.to_string()));
         }
     }
     for line in file.explain(&plan.undeclared).lines() {
-        anstream::println!("stays undeclared: {}", printable(line));
+        outln!("stays undeclared: {}", printable(line));
     }
     if !prunes && plan.undeclared.iter().any(|it| !it.path.is_empty()) {
-        anstream::println!(
+        outln!(
             "note: to end what stays, give a field an empty value or a key `active: false`, or use --prune"
         );
     }
     if plan.risks.is_none() {
-        anstream::println!(
+        outln!(
             "note: the server runs an older release, which marks no risks and lists nothing as undeclared"
         );
     }
     for note in file.explain(&plan.notes).lines() {
-        anstream::println!("note: {}", printable(note));
+        outln!("note: {}", printable(note));
     }
     let count = |action| plan.changes.iter().filter(|it| it.action == action).count();
     match plan.changes.is_empty() {
-        true => anstream::println!("no changes"),
-        false => anstream::println!(
+        true => outln!("no changes"),
+        false => outln!(
             "{} to create, {} to update, {} to remove",
             count(SetupAction::Create),
             count(SetupAction::Update),
@@ -170,7 +170,7 @@ fn print_plan(plan: &SetupReport, file: &LoadedSetup, prunes: bool) {
             .values()
             .filter(|all| all.iter().any(|it| it.kind == kind));
         if let count @ 1.. = marked.count() {
-            anstream::println!("! {count} of them can {what}");
+            outln!("! {count} of them can {what}");
         }
     }
 }

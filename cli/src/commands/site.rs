@@ -124,7 +124,7 @@ pub(crate) async fn run(command: SiteCommand) -> Result<ExitCode, Failure> {
         SiteCommand::Invite { existing, admin } => {
             let invited = admin.call_strict(invitation(existing)).await?;
             admin.print(&invited, |invited| {
-                anstream::println!("{}", printable(&invited.invitation));
+                outln!("{}", printable(&invited.invitation));
             })?;
             Ok(ExitCode::SUCCESS)
         }
@@ -161,7 +161,7 @@ fn print_schedule(status: &SiteStatus) {
         .schedule
         .map(|it| format!("every {}, keeping {}", span(it.every_seconds), it.keep));
     let words = words.as_deref().unwrap_or("none");
-    anstream::println!("snapshots while this site follows: {words}");
+    outln!("snapshots while this site follows: {words}");
 }
 
 fn invitation(existing: Option<Existing>) -> PostSiteInvitation {
@@ -203,15 +203,13 @@ async fn add(args: &AddArgs) -> Result<ExitCode, Failure> {
     if body.requires_schedule && added.as_ref().is_err_and(lacks_schedule) {
         body.requires_schedule = false;
         client.call(PutSite { body }).await.map_err(strict)?;
-        anstream::eprintln!("warning: {NO_SCHEDULE}");
+        errln!("warning: {NO_SCHEDULE}");
     } else {
         added.map_err(strict)?;
     }
     let code = sync(&args.admin, &client, false).await?;
     if !args.admin.json {
-        anstream::println!(
-            "the objects are on their way: `ringfort replication show --wait` waits for them"
-        );
+        outln!("the objects are on their way: `ringfort replication show --wait` waits for them");
     }
     Ok(code)
 }
@@ -322,11 +320,11 @@ fn show(admin: &AdminArgs, status: &SiteStatus) -> Result<ExitCode, Failure> {
             );
         }
         if site.differences_omitted > 0 {
-            anstream::println!("and {} more", site.differences_omitted);
+            outln!("and {} more", site.differences_omitted);
         }
         print_lines(&Vec::from_iter(findings.iter().map(one_line)));
     } else {
-        anstream::println!("this site is not paired with another");
+        outln!("this site is not paired with another");
     }
     Ok(match findings.iter().any(|it| it.is_problem) {
         true => ExitCode::from(FAILED),

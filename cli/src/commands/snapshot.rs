@@ -113,7 +113,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
     let mut snapshot = client.call(request).await?;
     if !args.admin.json {
         let (name, alias) = (printable(&snapshot.name), printable(&snapshot.alias));
-        anstream::println!("took the snapshot {name}; S3 clients read it as the bucket {alias}");
+        outln!("took the snapshot {name}; S3 clients read it as the bucket {alias}");
     }
     // The rule comes second, so that it finds the snapshot's versions held.
     if let Some(days) = args.expire_older_after {
@@ -130,10 +130,10 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
     if args.admin.json {
         return print_json(&snapshot);
     }
-    anstream::println!("{}", show::finality(&snapshot));
+    outln!("{}", show::finality(&snapshot));
     show::print_completeness(&snapshot);
     match args.expire_older_after {
-        Some(days) => anstream::println!("{}", expiry_in_words(days)),
+        Some(days) => outln!("{}", expiry_in_words(days)),
         // The caller may have the right to take snapshots, and none to see the rules.
         None => {
             if let Ok(list) = list_of(&args.admin, bucket).await {
@@ -206,7 +206,7 @@ fn expiry_in_words(days: u32) -> String {
 
 fn offer_expiry(bucket: &str, list: &SnapshotList) {
     if !list.expires_older_versions {
-        anstream::println!(
+        outln!(
             "older versions pile up, because no rule expires them all: `ringfort snapshot expire {} --days 7` adds one",
             printable(bucket)
         );
@@ -214,5 +214,5 @@ fn offer_expiry(bucket: &str, list: &SnapshotList) {
 }
 
 fn answer(admin: &AdminArgs, list: &SnapshotList, words: &str) -> Result<(), Failure> {
-    admin.print(list, |_| anstream::println!("{words}"))
+    admin.print(list, |_| outln!("{words}"))
 }

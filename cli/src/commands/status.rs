@@ -154,18 +154,18 @@ fn summary(status: &ClusterStatus, report: Result<&Diagnosis, &String>) -> Vec<S
 
 fn print_details(status: &ClusterStatus) {
     let (partitions, replication) = (&status.partitions, &status.replication);
-    anstream::println!(
+    outln!(
         "cluster     {}",
         status.cluster_id.as_deref().unwrap_or("(not formed yet)")
     );
-    anstream::println!(
+    outln!(
         "layout      version {}, era {}, {} replicas",
         status.layout_version,
         status.era,
         status.replicas
     );
-    anstream::println!("features    level {}", status.features.sentence());
-    anstream::println!(
+    outln!("features    level {}", status.features.sentence());
+    outln!(
         "partitions  {}: {} whole, {} degraded, {} without quorum, {} moving",
         partitions.total,
         partitions.whole,
@@ -176,12 +176,12 @@ fn print_details(status: &ClusterStatus) {
     super::layout::table::print_capacity(&status.capacity);
     if replication.is_balancing_paused {
         let waiting = replication.paused_moves.unwrap_or(0);
-        anstream::println!(
+        outln!(
             "moves       PAUSED: {waiting} replicas are waiting (`ringfort layout resume` continues)"
         );
     }
     for bad in &status.bad_disks {
-        anstream::println!(
+        outln!(
             "bad disk    {} of {} {}",
             short(&bad.disk),
             bad.node,
@@ -189,32 +189,32 @@ fn print_details(status: &ClusterStatus) {
         );
     }
     for link in &status.bucket_replication {
-        anstream::println!("remote copy {}", link.sentence());
+        outln!("remote copy {}", link.sentence());
     }
     for role in &status.bucket_roles {
-        anstream::println!("site role   {}", role.sentence());
+        outln!("site role   {}", role.sentence());
     }
     if let Some(why) = &status.bucket_replication_error {
-        anstream::println!("remote copy unknown: {why}");
+        outln!("remote copy unknown: {why}");
     }
     for tier in &status.tiers {
-        anstream::println!("tier        {}", tier.sentence());
+        outln!("tier        {}", tier.sentence());
         if let Some(why) = &tier.definition_error {
-            anstream::println!("            {why}");
+            outln!("            {why}");
         }
     }
     if let Some(why) = &status.tiers_error {
-        anstream::println!("tier        unknown: {why}");
+        outln!("tier        unknown: {why}");
     }
-    anstream::println!("control set {}", deciding(&status.control));
-    anstream::println!();
+    outln!("control set {}", deciding(&status.control));
+    outln!("");
     let header = [
         "NODE", "ZONE", "ADDRESS", "STATE", "SINCE", "UPTIME", "RELEASE", "LAYOUT", "CLOCK",
     ];
     print_table(&header, status.nodes.iter().map(node_row).collect());
     print_gateways(&status.gateways);
     super::feed::print_subscriptions(&status.subscriptions_behind);
-    anstream::println!();
+    outln!("");
     let header = [
         "DISK",
         "NODE",
@@ -243,13 +243,13 @@ fn print_details(status: &ClusterStatus) {
         })
         .collect();
     if !scrubs.is_empty() {
-        anstream::println!();
+        outln!("");
         let header = [
             "SCRUB OF", "NODE", "NOW", "LAST", "RECORDS", "READ", "DAMAGED", "REPAIRED", "NEXT",
         ];
         print_table(&header, scrubs);
     }
-    anstream::println!();
+    outln!("");
     let header = [
         "GARBAGE ON",
         "RUNS",
@@ -269,10 +269,10 @@ fn print_details(status: &ClusterStatus) {
     for disk in status.nodes.iter().flat_map(|node| &node.disks) {
         let last = disk.scrub.as_ref().and_then(|scrub| scrub.last.as_ref());
         if let Some(trouble) = last.and_then(|last| last.trouble.as_ref()) {
-            anstream::println!("disk {}: last scrub: {trouble}", short(&disk.id));
+            outln!("disk {}: last scrub: {trouble}", short(&disk.id));
         }
         for line in &disk.recovery {
-            anstream::println!("disk {}: {line}", short(&disk.id));
+            outln!("disk {}: {line}", short(&disk.id));
         }
     }
 }
@@ -424,7 +424,7 @@ fn print_gateways(gateways: &[GatewayState]) {
         let state = if it.is_connected { "connected" } else { "gone" };
         vec![it.id.clone(), it.address.clone(), state.to_owned()]
     });
-    anstream::println!();
+    outln!("");
     print_table(&["GATEWAY", "CALLS FROM", "STATE"], rows.collect());
 }
 

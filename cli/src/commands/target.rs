@@ -139,8 +139,8 @@ pub(crate) async fn run(command: TargetCommand) -> Result<(), Failure> {
         TargetCommand::Test { name, admin } => {
             let tested = admin.call(PostTargetTest { name: name.clone() }).await?;
             admin.print(&tested, |tested| match tested.check == TargetCheck::Event {
-                true => anstream::println!("{name} acknowledged the test event"),
-                false => anstream::println!("{name} {}", checked(tested.check)),
+                true => outln!("{name} acknowledged the test event"),
+                false => outln!("{name} {}", checked(tested.check)),
             })?;
         }
         TargetCommand::Skip { name, event, admin } => skip(name, event, &admin).await?,
@@ -168,12 +168,12 @@ async fn add(args: AddArgs) -> Result<(), Failure> {
     let name = args.name.clone();
     let added = args.admin.call(PutTarget { name, body }).await?;
     args.admin.print(added, |added| {
-        anstream::println!("{} {}", printable(&added.address), checked(added.check));
-        anstream::println!("ARN:            {}", added.arn);
-        anstream::println!("format:         {}", added.format.as_str());
+        outln!("{} {}", printable(&added.address), checked(added.check));
+        outln!("ARN:            {}", added.arn);
+        outln!("format:         {}", added.format.as_str());
         if let Some(secret) = added.signing_secret {
-            anstream::println!("signing secret: {secret}");
-            anstream::println!("Give the secret to the receiver now: it is not shown again.");
+            outln!("signing secret: {secret}");
+            outln!("Give the secret to the receiver now: it is not shown again.");
         }
     })
 }
@@ -192,7 +192,7 @@ async fn skip(name: String, id: String, admin: &AdminArgs) -> Result<(), Failure
     admin.print(skipped, |skipped| {
         let (event, bucket) = (skipped.event, skipped.bucket);
         let what = format!("{} of {bucket}/{}", event.name, event.key);
-        anstream::println!("skipped {}", printable(&what));
+        outln!("skipped {}", printable(&what));
     })
 }
 
@@ -248,13 +248,13 @@ async fn list(admin: &AdminArgs) -> Result<(), Failure> {
     let list = admin.call(GetTargets {}).await?;
     admin.print(list, |list| {
         if list.targets.is_empty() {
-            anstream::println!("there are no targets: define one with `ringfort target create`");
+            outln!("there are no targets: define one with `ringfort target create`");
             return;
         }
         let stuck: Vec<String> = list.targets.iter().flat_map(stuck_lines).collect();
         print_table(&HEADER, list.targets.into_iter().map(row).collect());
         for line in stuck {
-            anstream::println!("{}", printable(&line));
+            outln!("{}", printable(&line));
         }
     })
 }
@@ -271,10 +271,10 @@ async fn show(name: &str, admin: &AdminArgs) -> Result<(), Failure> {
         let error = it.last_error.clone().unwrap_or_default();
         vec![it.bucket.clone(), span(it.lag_ms / 1000), error]
     });
-    anstream::println!();
+    outln!("");
     print_table(&["BUCKET", "LAG", "ERROR"], rows.collect());
     for line in stuck_lines(target) {
-        anstream::println!("{}", printable(&line));
+        outln!("{}", printable(&line));
     }
     Ok(())
 }

@@ -254,7 +254,7 @@ fn show(admin: &AdminArgs, tier: &TierInfo, outcome: &str) -> Result<(), Failure
     print_warnings(&tier.warnings);
     admin.print(tier, |tier| {
         if !outcome.is_empty() {
-            anstream::println!("the tier {} {outcome}\n", tier.name);
+            outln!("the tier {} {outcome}\n", tier.name);
         }
         let settings = &tier.settings;
         let reads = if settings.requires_restore {
@@ -292,7 +292,7 @@ fn show(admin: &AdminArgs, tier: &TierInfo, outcome: &str) -> Result<(), Failure
         ];
         for (label, value) in lines {
             if let Some(value) = value {
-                anstream::println!("{label:<12}{}", printable(&value));
+                outln!("{label:<12}{}", printable(&value));
             }
         }
     })

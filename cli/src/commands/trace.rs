@@ -64,7 +64,7 @@ pub(crate) async fn run(args: TraceArgs) -> Result<(), Failure> {
         let (query, asked) = (query.clone(), Instant::now());
         let page = args.admin.call(GetTrace { query }).await?;
         for name in page.gateways.difference(&all.gateways) {
-            anstream::eprintln!("watching {}", printable(name));
+            errln!("watching {}", printable(name));
         }
         print_warnings(page.warnings.difference(&all.warnings));
         for request in &page.requests {
@@ -77,7 +77,7 @@ pub(crate) async fn run(args: TraceArgs) -> Result<(), Failure> {
             }
         }
         if let dropped @ 1.. = page.dropped {
-            anstream::eprintln!("warning: {dropped} requests are left out: use a filter or --by");
+            errln!("warning: {dropped} requests are left out: use a filter or --by");
         }
         all.merge(page);
         // The gateways need a second to learn of a watch, and another to report.
@@ -86,7 +86,7 @@ pub(crate) async fn run(args: TraceArgs) -> Result<(), Failure> {
         }
         sleep(Duration::from_millis(500)).await;
         if asked.elapsed() >= WATCH_TTL {
-            anstream::eprintln!("warning: this trace was held up, and has missed requests");
+            errln!("warning: this trace was held up, and has missed requests");
         }
     }
     if query.id.is_some() && all.matched() == 0 {
@@ -95,7 +95,7 @@ pub(crate) async fn run(args: TraceArgs) -> Result<(), Failure> {
     } else if query.by.is_some() {
         args.admin.print(all, print_sums)?;
     } else if all.matched() == 0 {
-        anstream::eprintln!("no request matched");
+        errln!("no request matched");
     }
     Ok(())
 }

@@ -61,9 +61,7 @@ pub(crate) async fn run(args: VerifyArgs) -> Result<ExitCode, Failure> {
         code = scrub::run(&args.scrub, false).await?;
         if !args.scrub.wait || args.scrub.node.is_some() {
             if !is_json {
-                anstream::println!(
-                    "`ringfort verify --objects` checks that every object can be read"
-                );
+                outln!("`ringfort verify --objects` checks that every object can be read");
             }
             return Ok(code);
         }
@@ -84,11 +82,11 @@ pub(crate) async fn run(args: VerifyArgs) -> Result<ExitCode, Failure> {
     }
     match ended {
         Ok(()) if is_json => {}
-        Ok(()) => anstream::println!("{}", summary(&report)),
+        Ok(()) => outln!("{}", summary(&report)),
         Err(StopReason::Admin(AdminError::Refused { problem, .. }))
             if problem.code == "NoSuchRoute" && !args.objects =>
         {
-            anstream::eprintln!(
+            errln!(
                 "only the disks were checked: upgrade the process at the admin endpoint to check objects"
             );
         }
@@ -117,9 +115,9 @@ async fn check_objects(
         for line in findings(&page.report) {
             bar.suspend(|| {
                 if args.admin.json {
-                    anstream::eprintln!("{}", printable(&line));
+                    errln!("{}", printable(&line));
                 } else {
-                    anstream::println!("{}", printable(&line));
+                    outln!("{}", printable(&line));
                 }
             });
         }

@@ -11,6 +11,7 @@ use ringfort_control::conductor::ConductorSettings;
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_engine::EngineError;
 use ringfort_ring::id::{ClusterId, NodeId};
+use ringfort_ring::layout::Layout;
 use ringfort_storage_node::assembly::{OpenError, OpenNode};
 use ringfort_storage_node::folders::counted_on;
 use ringfort_storage_node::node::{NodeConfig, NodeStartError};
@@ -265,22 +266,24 @@ pub(crate) fn open_node(
 ) -> impl Future<Output = Result<OpenNode, Failure>> + use<> {
     let environment = plan.environment.clone();
     let data = plan.data.clone();
-    let own = counted_on(layouts.current().as_deref(), config.id);
-    let has_others = layouts.current().is_some_and(|it| it.nodes.len() > 1);
-    let has_other_replicas = has_others
-        && own
-            .iter()
-            .all(|it| it.can_be_lost && it.single_copies.is_none());
+    let layout = layouts.current();
+    let node = config.id;
     let layouts = Arc::clone(layouts);
     async move {
         spawn_blocking(move || OpenNode::open(&folder, config, environment, &layouts))
             .await
             .map_err(Failure::failed)?
-            .map_err(|error| not_opened(error, &data, has_other_replicas))
+            .map_err(|error| not_opened(error, &data, layout.as_deref(), node))
     }
 }
 
-fn not_opened(error: OpenError, data: &Path, has_other_replicas: bool) -> Failure {
+/// Explains why a node cannot open its folder or its disks. `layout` is the last that it knows.
+#[must_use]
+pub fn not_opened(error: OpenError, data: &Path, layout: Option<&Layout>, node: NodeId) -> Failure {
+    let has_other_replicas = layout.is_some_and(|it| it.nodes.len() > 1)
+        && counted_on(layout, node)
+            .iter()
+            .all(|it| it.can_be_lost && it.single_copies.is_none());
     match error {
         OpenError::Folder(error) => Failure::start(error),
         OpenError::Disks(NodeStartError::Disk {

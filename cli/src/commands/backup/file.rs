@@ -212,7 +212,7 @@ impl Drop for BackupWriter {
         if let Err(error) = fs::remove_file(&self.fresh)
             && error.kind() != std::io::ErrorKind::NotFound
         {
-            anstream::eprintln!("{}", cannot("remove", &self.fresh, &error).message);
+            errln!("{}", cannot("remove", &self.fresh, &error).message);
         }
     }
 }

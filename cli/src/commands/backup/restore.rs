@@ -63,11 +63,11 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), Failure> {
     args.admin.print(&outcome, |outcome| {
         outcome.print(has_tiers && !args.tiered_objects, has_named_keys);
         if has_receivers && args.trial {
-            anstream::println!(
+            outln!(
                 "targets and remotes were left out: to add them, repeat this without --trial"
             );
         } else if has_receivers {
-            anstream::println!(
+            outln!(
                 "targets and remotes get this cluster's changes from now on, including those of lifecycle rules; --trial leaves them out"
             );
         }
@@ -86,7 +86,7 @@ impl Outcome {
 
     fn print(&self, has_left_tiers: bool, has_named_keys: bool) {
         let restored = &self.restored;
-        anstream::println!(
+        outln!(
             "buckets: {} created, {} already there; access keys: {} created, {} already there",
             restored.buckets_made,
             restored.buckets_there,
@@ -94,25 +94,23 @@ impl Outcome {
             restored.keys_there
         );
         for problem in self.problems() {
-            anstream::println!("not restored: {}", printable(problem));
+            outln!("not restored: {}", printable(problem));
         }
         match &self.tiered {
-            Some(tiered) => anstream::println!(
+            Some(tiered) => outln!(
                 "versions in tiers: {} restored, {} already there, {} no longer in their tier; other objects are not restored",
                 tiered.versions_made,
                 tiered.versions_skipped,
                 tiered.versions_missing
             ),
-            None if has_left_tiers => anstream::println!(
-                "the buckets are empty: add --tiered-objects for the objects in tiers"
-            ),
-            None => anstream::println!("the buckets are empty: objects are not restored"),
+            None if has_left_tiers => {
+                outln!("the buckets are empty: add --tiered-objects for the objects in tiers")
+            }
+            None => outln!("the buckets are empty: objects are not restored"),
         }
         if has_named_keys || self.tiered.is_some() {
-            anstream::println!(
-                "a backup has no KMS keys: restore built-in ones with `ringfort kms import`"
-            );
-            anstream::println!(
+            outln!("a backup has no KMS keys: restore built-in ones with `ringfort kms import`");
+            outln!(
                 "for a key in Vault that was rotated with --force, run `ringfort kms create NAME`"
             );
         }

@@ -68,7 +68,7 @@ pub(super) async fn run(
     if may_ask && discarded(&page) > 0 {
         print_preview(&page);
         if !is_agreed()? {
-            anstream::println!("nothing was accepted");
+            outln!("nothing was accepted");
             return Ok(None);
         }
     }
@@ -110,7 +110,7 @@ fn discarded(page: &DamagePage) -> usize {
 
 fn print_preview(page: &DamagePage) {
     page.versions.iter().for_each(print_version);
-    anstream::println!(
+    outln!(
         "to be accepted as lost: {}; records discarded for good: {}. Every partition stays as readable and writable as it is",
         page.versions.len(),
         discarded(page)

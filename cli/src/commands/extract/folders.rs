@@ -57,7 +57,7 @@ impl Found {
             Err(error) if depth == 0 => return Err(Failure::failed(error)),
             // A mount may hold other people's folders. If it was a disk, the report shows what is missing.
             Err(error) => {
-                anstream::eprintln!("warning: going on without this folder: {error}");
+                errln!("warning: going on without this folder: {error}");
                 return Ok(());
             }
         };
@@ -81,7 +81,7 @@ impl Found {
         for copy in [look_at_layout(&folder), disk_layout::read(&folder)] {
             match copy {
                 Ok(layout) => self.layouts.extend(layout),
-                Err(error) => anstream::eprintln!("warning: going on without this layout: {error}"),
+                Err(error) => errln!("warning: going on without this layout: {error}"),
             }
         }
         self.folders.push(folder);

@@ -51,7 +51,7 @@ impl KeyArgs {
             match keyring::read_entries(&folder.join(keyring::FILE_NAME)) {
                 Ok(found) => entries.extend(found.into_iter().flatten()),
                 Err(error) => {
-                    anstream::eprintln!("warning: going on without this keyring: {error}")
+                    errln!("warning: going on without this keyring: {error}")
                 }
             }
         }

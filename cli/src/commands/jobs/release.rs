@@ -58,18 +58,18 @@ pub(super) async fn run(args: ReleaseArgs) -> Result<(), Failure> {
 
 fn print(all: &ReleasePage) {
     for due in &all.due {
-        anstream::println!("Due: {}", printable(&due.to_string()));
+        outln!("Due: {}", printable(&due.to_string()));
     }
     if all.is_held {
         if all.due.is_empty() {
-            anstream::println!("Deletions are held. No version or snapshot is due.");
+            outln!("Deletions are held. No version or snapshot is due.");
         }
         for step in release_steps(all) {
-            anstream::println!("{}", step.text);
+            outln!("{}", step.text);
         }
     } else if all.is_held_by_pin {
-        anstream::println!("A backup's pin still holds deletions: see `ringfort doctor`.");
+        outln!("A backup's pin still holds deletions: see `ringfort doctor`.");
     } else {
-        anstream::println!("Deletions are released: background jobs run as usual.");
+        outln!("Deletions are released: background jobs run as usual.");
     }
 }

@@ -12,14 +12,14 @@ const DISKS_MAX: usize = 30;
 
 /// Shows a layout.
 pub(crate) fn print_layout(layout: &LayoutState) {
-    anstream::println!("cluster     {}", layout.cluster_id);
-    anstream::println!(
+    outln!("cluster     {}", layout.cluster_id);
+    outln!(
         "layout      version {}, era {}, feature level {}",
         layout.version,
         layout.era,
         layout.level
     );
-    anstream::println!(
+    outln!(
         "partitions  {} with {} replicas, {} moving{}",
         layout.partitions,
         layout.replicas,
@@ -30,16 +30,16 @@ pub(crate) fn print_layout(layout: &LayoutState) {
         }
     );
     for class in &layout.classes {
-        anstream::println!("class       {}", class_line(class));
+        outln!("class       {}", class_line(class));
     }
     print_capacity(&layout.capacity);
     let before = match layout.control_before.is_empty() {
         true => String::new(),
         false => format!(", replacing {}", layout.control_before.join(", ")),
     };
-    anstream::println!("control set {}{before}", layout.control.join(", "));
-    anstream::println!("balance     {}", balance(&layout.evenness));
-    anstream::println!("copies      {}\n", apart(&layout.evenness));
+    outln!("control set {}{before}", layout.control.join(", "));
+    outln!("balance     {}", balance(&layout.evenness));
+    outln!("copies      {}\n", apart(&layout.evenness));
     let header = [
         "NODE",
         "ZONE",
@@ -66,14 +66,14 @@ pub(crate) fn print_capacity(capacity: &CapacityState) {
             scheme += &format!(" in {}", storage.zones.join(", "));
         }
         let usable = storage.room();
-        anstream::println!(
+        outln!(
             "bodies      {}, {scheme}: {usable}; {}",
             storage.class,
             storage.can_fail
         );
     }
     if !capacity.bodies.is_empty() {
-        anstream::println!(
+        outln!(
             "rows        names, metadata and small objects: {}",
             capacity.rows
         );
@@ -150,36 +150,36 @@ fn apart(evenness: &Evenness) -> String {
 /// Shows a plan.
 pub(crate) fn print_plan(plan: &LayoutPlan) {
     if plan.replicas == 0 {
-        anstream::println!("nothing moves");
+        outln!("nothing moves");
     } else {
-        anstream::println!(
+        outln!(
             "moves       {} replicas of {} partitions; the minimum for this balance is {}",
             plan.replicas,
             plan.partitions,
             plan.replicas_least
         );
-        anstream::println!(
+        outln!(
             "data        {}, about {} per replica",
             bytes(plan.bytes),
             bytes(plan.replica_bytes)
         );
-        anstream::println!(
+        outln!(
             "duration    {}: {} into the busiest node at {} per second",
             span(plan.seconds),
             bytes(plan.busiest_node_bytes),
             bytes(plan.node_bytes_per_s)
         );
     }
-    anstream::println!("now         {}", balance(&plan.before));
-    anstream::println!("afterwards  {}", balance(&plan.after));
-    anstream::println!("copies      {}", apart(&plan.after));
+    outln!("now         {}", balance(&plan.before));
+    outln!("afterwards  {}", balance(&plan.after));
+    outln!("copies      {}", apart(&plan.after));
     print_capacity(&plan.capacity);
     if let Some(effect) = &plan.effect {
-        anstream::println!("gives up    {}", plan.given_up.join(", "));
+        outln!("gives up    {}", plan.given_up.join(", "));
         print_effect(effect);
     }
     for warning in &plan.warnings {
-        anstream::println!("WARNING     {warning}");
+        outln!("WARNING     {warning}");
     }
     if plan.disks.is_empty() {
         return;
@@ -189,9 +189,9 @@ pub(crate) fn print_plan(plan: &LayoutPlan) {
         disks.sort_by_key(|disk| std::cmp::Reverse(disk.bytes_in.max(disk.bytes_out)));
         disks.truncate(DISKS_MAX);
         let all = plan.disks.len();
-        anstream::println!("\nThe busiest {DISKS_MAX} of {all} disks (--json shows all):");
+        outln!("\nThe busiest {DISKS_MAX} of {all} disks (--json shows all):");
     } else {
-        anstream::println!();
+        outln!("");
     }
     let columns: &[Column<PlannedDisk>] = &[
         ("NODE", |it| it.node.clone()),

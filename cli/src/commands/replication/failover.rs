@@ -101,7 +101,7 @@ pub(super) async fn promote(args: SwitchArgs) -> Result<ExitCode, Failure> {
         Err(why) => Some(format!("cannot check whether settings are missing: {why}")),
     };
     if let Some(why) = obstacle {
-        anstream::eprintln!("warning: {}", printable(&why));
+        errln!("warning: {}", printable(&why));
     }
     show_changed(&args.admin, &list)
 }
@@ -121,7 +121,7 @@ pub(super) async fn fail_over(
         }
     })?;
     for warning in &handover.warnings {
-        anstream::eprintln!("warning: {}", printable(warning));
+        errln!("warning: {}", printable(warning));
     }
     match &handover.why {
         Some(why) => Err(Failure::failed(printable(why))),
@@ -133,16 +133,16 @@ pub(super) async fn fail_over(
 fn print_switch(handover: &Handover) {
     for role in &handover.roles {
         let peer = printable(role.peer.as_deref().unwrap_or_default());
-        anstream::println!(
+        outln!(
             "{}: read-only here; point its clients at {peer}",
             role.bucket
         );
     }
     for bucket in &handover.staying {
-        anstream::println!("{bucket}: NOT SWITCHED, because it is not replicated there");
+        outln!("{bucket}: NOT SWITCHED, because it is not replicated there");
     }
     if let Some(ms) = handover.paused_ms {
-        anstream::println!(
+        outln!(
             "writes were stopped for {}.{} s",
             ms / 1_000,
             ms % 1_000 / 100
@@ -183,7 +183,7 @@ pub(super) async fn role(args: RoleArgs) -> Result<ExitCode, Failure> {
         .retain(|it| bucket.as_ref().is_none_or(|name| *name == it.bucket));
     args.admin
         .print(&list, |list| match list.roles.is_empty() {
-            true => anstream::println!("no role: writes and replicas are both accepted"),
+            true => outln!("no role: writes and replicas are both accepted"),
             false => print_roles(&list.roles),
         })?;
     Ok(ExitCode::from(if needs_operator(&list.roles) {
@@ -214,7 +214,7 @@ pub(super) fn needs_operator(roles: &[BucketRoleInfo]) -> bool {
 
 pub(super) fn print_roles(roles: &[BucketRoleInfo]) {
     for role in roles {
-        anstream::println!("{}", printable(&role.sentence()));
+        outln!("{}", printable(&role.sentence()));
     }
 }
 

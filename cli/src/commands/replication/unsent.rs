@@ -115,7 +115,7 @@ pub(super) async fn run(args: UnsentArgs) -> Result<ExitCode, Failure> {
         for entry in &entries {
             print_entry(entry, named.is_none());
         }
-        anstream::println!("{what}: {}", entries.len());
+        outln!("{what}: {}", entries.len());
         print_roles(&roles);
         if !is_handled {
             print_bound_command("--discard", &id);
@@ -304,7 +304,7 @@ fn print_entry(entry: &Entry, names_bucket: bool) {
         anstream::print!("{}/", printable(&entry.bucket));
     }
     let (key, id, date) = (&change.key, &change.version_id, moment(change.modified_ms));
-    anstream::println!(
+    outln!(
         "{}",
         printable(&format!("{key}: {what}, version {id} of {date}{end}"))
     );

@@ -46,7 +46,7 @@ pub(super) async fn run(args: DiffArgs) -> Result<(), Failure> {
         let mut page = retry_outages(request).await?;
         (page.changes).retain(|it| args.admin.json || !page.unknown.contains(&it.key));
         for key in &page.unknown {
-            anstream::eprintln!("unknown  {}", printable(key));
+            errln!("unknown  {}", printable(key));
         }
         unknown += page.unknown.len();
         for change in &page.changes {
@@ -67,9 +67,7 @@ pub(super) async fn run(args: DiffArgs) -> Result<(), Failure> {
         }
     }
     if !args.admin.json {
-        anstream::eprintln!(
-            "added: {added}; changed: {changed}; deleted: {deleted}; unchanged: {unchanged}"
-        );
+        errln!("added: {added}; changed: {changed}; deleted: {deleted}; unchanged: {unchanged}");
     }
     let why = "some keys are unknown, because their version of that time may be gone: compare with a snapshot, or with a later time";
     (unknown == 0).then_some(()).ok_or(Failure::failed(why))

@@ -56,16 +56,16 @@ pub(super) async fn list(args: ListArgs) -> Result<(), Failure> {
     match &space {
         _ if list.snapshots.is_empty() => {}
         Ok(SpacePage { next: Some(_), .. }) => {
-            anstream::println!("counting the space of this bucket takes longer: add --space");
+            outln!("counting the space of this bucket takes longer: add --space");
         }
-        Ok(space) => anstream::println!("together they hold {}", in_words(space.held)),
-        Err(why) => anstream::println!("the space could not be counted: {why}"),
+        Ok(space) => outln!("together they hold {}", in_words(space.held)),
+        Err(why) => outln!("the space could not be counted: {why}"),
     }
     if list.schedule.is_some() {
-        anstream::println!("{}", schedule::in_words(&list));
+        outln!("{}", schedule::in_words(&list));
     }
     if list.has_recovery_hold {
-        anstream::println!(
+        outln!(
             "a recovery may have lost snapshots, so older versions are held until `ringfort snapshot release {}`",
             printable(bucket)
         );
@@ -75,7 +75,7 @@ pub(super) async fn list(args: ListArgs) -> Result<(), Failure> {
 
 fn print_list(list: &SnapshotList, space: Option<&SpacePage>) {
     if list.snapshots.is_empty() {
-        anstream::println!("the bucket has no snapshots");
+        outln!("the bucket has no snapshots");
         return;
     }
     let row = |snapshot: &SnapshotInfo| {
@@ -130,10 +130,10 @@ pub(super) async fn one(args: NamedArgs) -> Result<(), Failure> {
         } else {
             ""
         };
-        anstream::println!("name       {}", printable(&snapshot.name));
-        anstream::println!("S3 bucket  {}", printable(&snapshot.alias));
-        anstream::println!("taken      {}{by}", moment(snapshot.created_ms));
-        anstream::println!("state      {}", finality(&snapshot));
+        outln!("name       {}", printable(&snapshot.name));
+        outln!("S3 bucket  {}", printable(&snapshot.alias));
+        outln!("taken      {}{by}", moment(snapshot.created_ms));
+        outln!("state      {}", finality(&snapshot));
         print_completeness(&snapshot);
     }
     let all = count_all(&client, &args.bucket).await?;
@@ -145,12 +145,12 @@ pub(super) async fn one(args: NamedArgs) -> Result<(), Failure> {
             space: Some(space),
         });
     }
-    anstream::println!("shows      {}", in_words(space.shown));
-    anstream::println!(
+    outln!("shows      {}", in_words(space.shown));
+    outln!(
         "holds      {}, replaced or deleted since",
         in_words(space.held)
     );
-    anstream::println!(
+    outln!(
         "alone      {}, in no other snapshot",
         in_words(space.exclusive)
     );
@@ -171,7 +171,7 @@ pub(super) fn print_completeness(snapshot: &SnapshotInfo) {
     let time = (snapshot.complete_before_ms).map_or_else(|| "an unknown time".to_owned(), moment);
     if snapshot.is_of_copy {
         let name = printable(&snapshot.name);
-        anstream::println!("{name} is complete up to {time}: later replicas arrive in any order");
+        outln!("{name} is complete up to {time}: later replicas arrive in any order");
     }
 }
 

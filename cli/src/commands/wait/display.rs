@@ -45,8 +45,7 @@ impl ProgressDisplay {
         self.bar
             .set_message(printable(&progress.summary).into_owned());
         for line in self.log.lines(progress, has_advanced) {
-            self.bar
-                .suspend(|| anstream::eprintln!("{}", printable(&line)));
+            self.bar.suspend(|| errln!("{}", printable(&line)));
         }
     }
 

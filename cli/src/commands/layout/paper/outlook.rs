@@ -100,15 +100,15 @@ impl Outlook {
             limits,
         } = self;
         let decimal = |hundredths: u64| format!("{}.{:02}", hundredths / 100, hundredths % 100);
-        anstream::println!(
+        outln!(
             "\nLIST        the {} shards of a bucket are in {} partitions, on {} nodes on average and {} at most",
             paper.shards,
             list.partitions,
             decimal(list.nodes_average_hundredths),
             list.nodes_most
         );
-        anstream::println!("layout      {} on every node", bytes(metadata.layout_bytes));
-        anstream::println!(
+        outln!("layout      {} on every node", bytes(metadata.layout_bytes));
+        outln!(
             "per node    {} replicas of partitions: {} of checksums, and up to {} of index for {} objects at {} B per entry",
             metadata.replicas,
             bytes(metadata.sums_bytes),
@@ -116,14 +116,14 @@ impl Outlook {
             paper.objects,
             paper.row_bytes
         );
-        anstream::println!(
+        outln!(
             "per disk    {} on average and {} at most, for objects of {}; bodies above {} are chunks",
             bytes(spread.disk_bytes_mean),
             bytes(spread.disk_bytes_most),
             bytes(paper.object_bytes),
             bytes(spread.inline_max_bytes)
         );
-        anstream::println!(
+        outln!(
             "sets        {} distinct replica sets; {} % of all pairs of disks share a partition\n",
             spread.replica_sets,
             decimal(spread.sharing_pairs)
@@ -144,7 +144,7 @@ impl Outlook {
             ..
         }) = limits.first()
         {
-            anstream::println!("\nfirst limit {name}, at {percent} %. For more room, {remedy}");
+            outln!("\nfirst limit {name}, at {percent} %. For more room, {remedy}");
         }
     }
 }
