@@ -9,7 +9,7 @@ use http::{Request, Response};
 use ringfort_admin_api::client::AdminClient;
 use ringfort_admin_api::endpoint::Endpoint;
 use ringfort_admin_server::{
-    AdminAccess, AdminState, S3Backend, TrafficReporter, by_the_control_set, hash_token,
+    AdminAccess, AdminState, Recover, S3Backend, TrafficReporter, by_the_control_set, hash_token,
 };
 use ringfort_gateway::Gateway;
 use ringfort_http_client::{HttpClient, HttpError, Limits, ResponseFuture};
@@ -21,8 +21,8 @@ use tower::ServiceExt as _;
 
 const TOKEN: &str = "an-admin-token-that-all-may-know";
 
-/// The routes of a process that is only a gateway.
-pub(super) fn router(gateway: &Arc<Gateway>) -> Router {
+/// The routes of a gateway. Only a node can `recover`.
+pub(super) fn router(gateway: &Arc<Gateway>, recover: Option<Arc<dyn Recover>>) -> Router {
     let (coordinator, backend) = (gateway.coordinator(), Arc::clone(gateway));
     ringfort_admin_server::router(AdminState {
         catalog: gateway.catalog().clone(),
@@ -51,7 +51,7 @@ pub(super) fn router(gateway: &Arc<Gateway>) -> Router {
         default_object_ownership: gateway.config().default_object_ownership,
         join_tokens: None,
         change_layout: Some(by_the_control_set(Arc::clone(coordinator))),
-        recover: None,
+        recover,
     })
 }
 
@@ -84,15 +84,41 @@ impl Admins {
 }
 
 pub(super) fn client(gateways: Arc<Gateways>, gateway: usize) -> AdminClient {
-    let client = AdminClient::new(&format!("http://g{gateway}:9001"), TOKEN);
-    let client = client.expect("a valid endpoint");
-    client.through(Arc::new(InProcess { gateways, gateway }))
+    InProcess {
+        gateways,
+        gateway,
+        router: None,
+    }
+    .into_client()
+}
+
+/// A client for a node's recoveries. Simulated nodes have no admin API, so the first gateway lends its routes.
+pub(super) fn client_of_node(
+    cluster: &Cluster,
+    node: Arc<dyn Recover>,
+) -> Result<AdminClient, String> {
+    let gateway = cluster.gateways.running(0).ok_or("no gateway runs")?;
+    let routes = InProcess {
+        gateways: Arc::clone(&cluster.gateways),
+        gateway: 0,
+        router: Some(router(&gateway, Some(node))),
+    };
+    Ok(routes.into_client())
 }
 
 /// Hands requests to whichever process runs on a gateway's machine.
 struct InProcess {
     gateways: Arc<Gateways>,
     gateway: usize,
+    /// Replaces the gateway's own routes.
+    router: Option<Router>,
+}
+
+impl InProcess {
+    fn into_client(self) -> AdminClient {
+        let client = AdminClient::new(&format!("http://g{}:9001", self.gateway), TOKEN);
+        client.expect("a valid endpoint").through(Arc::new(self))
+    }
 }
 
 impl HttpClient for InProcess {
@@ -101,6 +127,7 @@ impl HttpClient for InProcess {
         let is_down = || HttpError::Unreachable("the gateway is down".to_owned());
         Box::pin(async move {
             let (router, mut dies) = admin.ok_or_else(is_down)?;
+            let router = self.router.clone().unwrap_or(router);
             let mut request = request.map(Body::from);
             request.extensions_mut().insert(Peer::default());
             let answering = async {

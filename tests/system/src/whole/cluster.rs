@@ -7,6 +7,7 @@ use super::disk::MachineDisk;
 use super::exemption::Exemption;
 use super::gateway::{GatewayMachine, Gateways};
 use super::joins::authority;
+use super::machines::Machines;
 use super::mutation::Mutation;
 use super::network::{GATEWAYS_FROM, Network};
 use super::node::{Machine, World, address};
@@ -53,7 +54,7 @@ pub struct Cluster {
     /// What its processes share.
     pub world: World,
     /// The storage nodes.
-    pub machines: Vec<Mutex<Machine>>,
+    pub machines: Machines,
     /// The gateways.
     pub gateways: Arc<Gateways>,
     /// Who changes the layout.
@@ -70,8 +71,6 @@ pub struct Cluster {
     pub(super) flips: Mutex<Vec<Flip>>,
     /// The disks whose logs may have lost synced bytes.
     pub(super) harmed: Mutex<BTreeSet<DiskId>>,
-    /// The disks that the operator brings back in if they are out. Others are exchanged.
-    pub(super) trusted: Mutex<BTreeSet<DiskId>>,
     /// The replicas that it is formed with.
     pub(super) replicas: u8,
     partitions: u32,
@@ -126,8 +125,8 @@ impl Cluster {
             Mutex::new(machine)
         };
         Self {
-            operator: Operator::new(&world.network, nodes.clone().map(id).collect()),
-            machines: nodes.map(|number| Mutex::new(machine(number))).collect(),
+            operator: Operator::new(&world.network, nodes.map(id).collect()),
+            machines: Machines::new(settings.nodes, machine),
             gateways: Arc::new(Gateways((0..settings.gateways).map(gateway).collect())),
             outside: Arc::new(Outside::new(seed, SimulatedClock::new(start), trace)),
             client_clock: SimulatedClock::new(start),
@@ -135,7 +134,6 @@ impl Cluster {
             lie,
             flips: Mutex::default(),
             harmed: Mutex::default(),
-            trusted: Mutex::default(),
             replicas: match settings.nodes == 1 && settings.disks < settings::REPLICAS {
                 true => 1,
                 false => settings::REPLICAS,

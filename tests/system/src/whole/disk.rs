@@ -29,6 +29,8 @@ pub struct MachineDisk {
     sync_max_ms: Arc<AtomicU64>,
     is_hung: watch::Sender<bool>,
     hung_calls: watch::Sender<Option<IoKind>>,
+    is_unplugged: Arc<AtomicBool>,
+    is_dead: Arc<AtomicBool>,
     /// A lie that the checkers must see: syncs do nothing, and say that they did.
     lies: Arc<AtomicBool>,
 }
@@ -42,6 +44,8 @@ impl MachineDisk {
             sync_max_ms: Arc::new(AtomicU64::new(QUICK_MS)),
             is_hung: watch::Sender::new(false),
             hung_calls: watch::Sender::new(None),
+            is_unplugged: Arc::default(),
+            is_dead: Arc::default(),
             lies: Arc::default(),
         }
     }
@@ -73,6 +77,39 @@ impl MachineDisk {
     pub fn hang(&self, calls: Option<IoKind>) {
         self.set_hung(calls.is_some());
         self.hung_calls.send_replace(calls);
+    }
+
+    /// Makes every call fail.
+    pub(super) fn unplug(&self) {
+        self.is_unplugged.store(true, Ordering::Relaxed);
+    }
+
+    /// Ends that, and any hang.
+    pub(super) fn plug_in(&self) {
+        self.is_unplugged.store(false, Ordering::Relaxed);
+        self.hang(None);
+    }
+
+    /// Makes every call fail for good.
+    pub(super) fn destroy(&self) {
+        self.is_dead.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_dead(&self) -> bool {
+        self.is_dead.load(Ordering::Relaxed)
+    }
+
+    /// Whether it answers calls.
+    pub(super) fn works(&self) -> bool {
+        self.connected().is_ok() && !*self.is_hung.borrow()
+    }
+
+    fn connected(&self) -> io::Result<&SimulatedDisk> {
+        const EIO: i32 = 5;
+        match self.is_dead() || self.is_unplugged.load(Ordering::Relaxed) {
+            true => Err(io::Error::from_raw_os_error(EIO)),
+            false => Ok(&self.platter),
+        }
     }
 
     /// Syncs lie from now on.
@@ -172,32 +209,32 @@ impl Watched {
 impl Disk for Watched {
     fn create(&self, name: &str, len_bytes: u64) -> io::Result<Arc<dyn DiskFile>> {
         self.note("create", name, [0, len_bytes]);
-        let file = self.disk.platter.create(name, len_bytes)?;
+        let file = self.disk.connected()?.create(name, len_bytes)?;
         Ok(self.file(name, file))
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        let file = self.disk.platter.open(name)?;
+        let file = self.disk.connected()?.open(name)?;
         Ok(self.file(name, file))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        self.disk.platter.list()
+        self.disk.connected()?.list()
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
         self.note("remove", name, [0; 2]);
-        self.disk.platter.remove(name)
+        self.disk.connected()?.remove(name)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         self.note("rename", from, [0; 2]);
-        self.disk.platter.rename(from, to)
+        self.disk.connected()?.rename(from, to)
     }
 
     fn sync_directory(&self) -> io::Result<()> {
         self.note("sync folder", "", [0; 2]);
-        self.disk.platter.sync_directory()
+        self.disk.connected()?.sync_directory()
     }
 
     fn free_bytes(&self) -> io::Result<u64> {
@@ -224,13 +261,20 @@ struct WatchedFile {
     file: Arc<dyn DiskFile>,
 }
 
+impl WatchedFile {
+    fn connected(&self) -> io::Result<&dyn DiskFile> {
+        self.disk.disk.connected()?;
+        Ok(&*self.file)
+    }
+}
+
 impl DiskFile for WatchedFile {
     fn read_exact_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
-        self.file.read_exact_at(offset, into)
+        self.connected()?.read_exact_at(offset, into)
     }
 
     fn read_uncached_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
-        self.file.read_uncached_at(offset, into)
+        self.connected()?.read_uncached_at(offset, into)
     }
 
     fn prefetch(&self, offset: u64, len: u64) {
@@ -241,11 +285,13 @@ impl DiskFile for WatchedFile {
         let len: usize = parts.iter().map(|part| part.len()).sum();
         let len = u64::try_from(len).unwrap_or(u64::MAX);
         self.disk.note("write", &self.name, [offset, len]);
-        self.file.write_all_at(offset, parts).inspect_err(|error| {
-            if self.name.starts_with("index") && error.kind() == io::ErrorKind::StorageFull {
-                tally::note_hit(Fault::FailedCheckpoint);
-            }
-        })
+        self.connected()?
+            .write_all_at(offset, parts)
+            .inspect_err(|error| {
+                if self.name.starts_with("index") && error.kind() == io::ErrorKind::StorageFull {
+                    tally::note_hit(Fault::FailedCheckpoint);
+                }
+            })
     }
 
     fn sync(&self) -> io::Result<()> {
@@ -253,7 +299,7 @@ impl DiskFile for WatchedFile {
         if self.disk.disk.lies.load(Ordering::Relaxed) {
             return Ok(());
         }
-        self.file.sync()
+        self.connected()?.sync()
     }
 
     fn len(&self) -> io::Result<u64> {
@@ -262,6 +308,6 @@ impl DiskFile for WatchedFile {
 
     fn set_len(&self, len_bytes: u64) -> io::Result<()> {
         self.disk.note("cut", &self.name, [0, len_bytes]);
-        self.file.set_len(len_bytes)
+        self.connected()?.set_len(len_bytes)
     }
 }

@@ -111,6 +111,8 @@ faults! {
     ReturningDisk,
     /// Several disks get a little damage at once. Their nodes then restart, crash or rebuild their indexes.
     ScatteredDamage,
+    /// Two nodes, links or disks fail until an operator follows the printed steps.
+    DoubleFault,
 }
 
 /// The features that use another store.
@@ -180,7 +182,7 @@ impl Fault {
 
     /// Whether it waits until the clients have finished and the cluster is at rest.
     pub(super) fn strikes_at_rest(self) -> bool {
-        self.is_staged() || self == Self::ScatteredDamage
+        self.is_staged() || matches!(self, Self::ScatteredDamage | Self::DoubleFault)
     }
 
     /// Whether it tests the health report of a cluster at rest.

@@ -171,11 +171,9 @@ impl<'a> Faults<'a> {
     }
 
     fn has_happened(&self, fault: Fault) -> bool {
-        match fault {
-            // The operator completes a return after the faults.
-            Fault::ReturningDisk if self.is_trusted_disk_out() => true,
-            _ if fault.can_miss() => tally::has_hit(fault),
-            _ => self.happened.contains_key(&fault),
+        match fault.can_miss() {
+            true => tally::has_hit(fault),
+            false => self.happened.contains_key(&fault),
         }
     }
 

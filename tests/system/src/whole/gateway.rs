@@ -153,7 +153,9 @@ impl GatewayMachine {
     /// The admin API of the process that runs now, and what tells of its death.
     pub(super) fn admin(&mut self) -> Option<(Router, watch::Receiver<bool>)> {
         let (process, gateway) = self.running.as_ref()?;
-        let router = self.admin.get_or_insert_with(|| admin::router(gateway));
+        let router = self
+            .admin
+            .get_or_insert_with(|| admin::router(gateway, None));
         Some((router.clone(), process.stops()))
     }
 

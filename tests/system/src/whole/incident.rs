@@ -62,6 +62,7 @@ impl<'a> Incident<'a> {
             | Theme::Clocks
             | Theme::WrongDate
             | Theme::Feed
+            | Theme::Advice
             | Theme::Rewrites => return Ok(()),
             Theme::NarrowLinks => (Promise::NarrowLinkServes, self.narrow_link().await),
             Theme::BusyKeys => (Promise::NoStarvation, self.busy_key(report).await),
@@ -117,7 +118,6 @@ impl<'a> Incident<'a> {
         let bays = self.cluster.bays();
         let bay = self.random.pick(&bays);
         let hung = self.cluster.id_in(bay).ok_or("a disk is empty")?;
-        self.cluster.trusted.lock().insert(hung);
         let mut others = Vec::from_iter(bays.iter().filter_map(|it| self.cluster.id_in(*it)));
         others.retain(|it| *it != hung && !is_out(self.cluster, *it));
 
@@ -256,7 +256,19 @@ impl<'a> Incident<'a> {
             Promise::Linearizable,
             recorded::check(&register.take_lines(), STEPS_MAX),
         );
-        Ok(())
+        self.reuse(&lost)
+    }
+
+    /// Gives these nodes empty disks. The printed advice may do without them, but the rest of the run needs every machine.
+    fn reuse(&self, nodes: &[NodeId]) -> Result<(), String> {
+        for machine in &self.cluster.machines {
+            let mut machine = machine.lock();
+            if nodes.contains(&machine.id) {
+                machine.crash(false);
+                (0..machine.slots()).for_each(|slot| machine.exchange_disk_at(slot));
+            }
+        }
+        self.cluster.start_nodes()
     }
 
     /// Repeats the command at any remaining node until it succeeds. Lost messages and a power loss can interrupt the first attempts.

@@ -143,6 +143,14 @@ impl Network {
         self.state.lock().cuts.insert((from, to));
     }
 
+    /// Mends all links of one process.
+    pub(super) fn reconnect(&self, process: NodeId) {
+        self.state
+            .lock()
+            .cuts
+            .retain(|(from, to)| *from != process && *to != process);
+    }
+
     /// Loses the requests of a process that have a larger payload, as a switch port with the wrong MTU does.
     pub fn limit_payloads(&self, from: NodeId, bytes: usize) {
         self.state.lock().payload_limits.insert(from, bytes);

@@ -17,6 +17,8 @@ use super::trace::Trace;
 use crate::random::{Random, mix};
 use disks::empty_disk;
 use parking_lot::Mutex;
+use ringfort_admin_api::step::Step;
+use ringfort_admin_server::Recover;
 use ringfort_catalog::Catalog;
 use ringfort_control::admission::{Admission, ClaimToken, IsClaimed};
 use ringfort_control::file::{Secrecy, create_folder, write_durably};
@@ -28,6 +30,8 @@ use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_objects::Objects;
 use ringfort_objects::damage::{DamageLog, VerificationPace};
 use ringfort_ring::id::{ClusterId, NodeId};
+use ringfort_server::member::recovery::NodeRecovery;
+use ringfort_server::settings::storage::not_opened;
 use ringfort_storage_node::assembly::{Admitting, Assembly, OpenNode, Options, Others, Started};
 use ringfort_storage_node::node::{Node, NodeConfig};
 use ringfort_wire::authority::Authority;
@@ -128,6 +132,12 @@ pub struct Machine {
     pub moved_from: Option<String>,
     /// Why its last process has exited by itself.
     pub refusal: Arc<OnceLock<String>>,
+    /// Whether it is gone for good, with its disks.
+    pub(super) is_dead: bool,
+    /// The zone with which it joins.
+    pub(super) zone: String,
+    /// The steps that its last start has printed.
+    pub(super) start_advice: Vec<Step>,
     joining: Option<Joining>,
     world: World,
     starts: u64,
@@ -155,6 +165,8 @@ pub struct Running {
     pub admission: Option<Arc<Admission>>,
     /// Carries out `unsafe-recover`.
     pub recoverer: Arc<Recoverer>,
+    /// The same, as the admin API calls it.
+    pub(super) recovery: Arc<dyn Recover>,
 }
 
 /// Where a node listens at first.
@@ -224,6 +236,9 @@ impl Machine {
             has_index_dir: false,
             moved_from: None,
             refusal: Arc::default(),
+            is_dead: false,
+            start_advice: Vec::new(),
+            zone: String::new(),
             joining: None,
             world: world.clone(),
             starts: 0,
@@ -272,7 +287,12 @@ impl Machine {
             environment.clone(),
             &layouts,
         );
-        let open = open.map_err(in_words)?;
+        self.start_advice.clear();
+        let open = open.map_err(|error| {
+            let failure = not_opened(error, &folder, layouts.current().as_deref(), self.id);
+            self.start_advice = failure.steps;
+            failure.message
+        })?;
         if self.starts == 0 && self.id == NodeId::from_u128(1) {
             world.authority.save(&folder).map_err(in_words)?;
         }
@@ -325,7 +345,7 @@ impl Machine {
             service,
             admission,
             jobs,
-            ..
+            recovery: store,
         } = started.map_err(in_words)?;
         let (network, life) = (world.network.clone(), process.life.clone());
         let (at, id, served) = (self.address.clone(), self.id, Arc::clone(&service));
@@ -363,6 +383,11 @@ impl Machine {
             node,
             service,
             admission,
+            recovery: Arc::new(NodeRecovery {
+                recoverer: Arc::clone(&recoverer),
+                catalog,
+                store,
+            }),
             recoverer,
         });
         self.is_damaged &= self.check_disks_open().is_err();
@@ -396,6 +421,23 @@ impl Machine {
             copy_folder(from, &to).expect("the folder of the simulation can be written");
         }
         self.joining = Some(Joining::new(secret));
+    }
+
+    /// The machine dies for good, with its disks.
+    pub(super) fn destroy(&mut self) {
+        self.crash(true);
+        self.disks().for_each(MachineDisk::destroy);
+        self.is_dead = true;
+    }
+
+    /// A new machine with empty disks takes this one's place. It joins with this token's secret.
+    pub(super) fn renew(&mut self, secret: [u8; 32]) {
+        for folder in self.disk_folders() {
+            create_folder(&folder).expect("the folder of the simulation can be written");
+        }
+        self.reinstall(secret);
+        (0..self.slots()).for_each(|slot| self.exchange_disk_at(slot));
+        self.is_dead = false;
     }
 
     /// A clone of the machine, at another address. It does not run yet.

@@ -49,6 +49,12 @@ promises! {
     Recovers: "a recovery restores service, and keeps what is left",
     Restores: "a restore brings back whatever was acknowledged before the copies, and stayed unchanged",
 
+    // Advice
+    AdviceHeals: "the printed steps lead from two faults back to health",
+    AdviceSaves: "after the printed steps, every version that `extract` could save is served",
+    LossPreviewed: "every loss or rollback lies within a confirmed preview",
+    WaitsEnd: "a printed wait ends within its stated time",
+
     // Health and administration
     ReportConsistent: "a report agrees with itself",
     NoFalseAlarm: "a healthy store shows no problem and no loss",

@@ -43,6 +43,7 @@ impl Joining {
             id: machine.id,
             name: short(machine.id),
             address: machine.address.clone(),
+            zone: machine.zone.clone(),
             disks: node.disks(),
             ..request(self.secret, 0, world.seed)
         };

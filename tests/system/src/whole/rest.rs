@@ -5,11 +5,13 @@ use super::cluster::Cluster;
 use super::exemption::Exemption;
 use super::faults::NOT_STARTED;
 use super::network::short;
-use super::operator::{bring_all_in, look_after};
+use super::obedient::Obedient;
+use super::operator::undo_changes;
 use super::pieces;
 use super::promise::Promise;
+use ringfort_admin_api::finding::FindingCode::{DiskClosed, DiskGone, DiskOut};
 use ringfort_ring::id::{DiskId, NodeId, PartitionId};
-use ringfort_ring::layout::{Layout, Members};
+use ringfort_ring::layout::{DiskStanding, Layout, Members};
 use ringfort_types::id::Payload;
 use ringfort_wire::message::{
     DigestsRequest, PartitionDigest, Request, Response, StartScrubRequest,
@@ -24,7 +26,7 @@ use tokio::time::sleep;
 /// How long a cluster without faults may take: some sweeps, some collections of garbage, and what waits for them.
 const WITHIN_S: u64 = 400;
 
-/// Waits until the cluster is at rest. `has_operator`: whether somebody looks after its disks meanwhile.
+/// Waits until the cluster is at rest. `has_operator`: whether somebody follows the advice about its disks meanwhile.
 ///
 /// # Errors
 /// What keeps it from that, in a sentence.
@@ -36,11 +38,13 @@ pub async fn await_rest(cluster: &Cluster, has_operator: bool) -> Result<(), Str
         Some(_) => 5,
     };
     let mut why = String::new();
+    let mut operator = Obedient::new(cluster);
     for _ in 0..within_s {
         let mut returned = Ok(());
         if has_operator {
-            look_after(cluster).await?;
-            returned = bring_all_in(cluster).await;
+            undo_changes(cluster).await;
+            look_after_disks(cluster, &mut operator).await?;
+            returned = check_disks(cluster);
         }
         match returned.and(look(cluster, true).await) {
             Ok(()) => return Ok(()),
@@ -49,6 +53,43 @@ pub async fn await_rest(cluster: &Cluster, has_operator: bool) -> Result<(), Str
         sleep(Duration::from_secs(1)).await;
     }
     Err(format!("not at rest after {within_s} s: {why}"))
+}
+
+/// These faults stay within the margin, so no step may give up data.
+async fn look_after_disks(cluster: &Cluster, operator: &mut Obedient<'_>) -> Result<(), String> {
+    let are_open = cluster
+        .machines
+        .iter()
+        .all(|it| it.lock().check_disks_open().is_ok());
+    // A disk that does not open breaks a promise, which its replacement would hide.
+    if are_open && check_disks(cluster).is_err() {
+        operator.obey(&[DiskClosed, DiskOut, DiskGone]).await?;
+    }
+    match operator.done.iter().find(|it| it.gives_up_data) {
+        Some(step) => Err(format!("the advice gives up data: {}", step.text)),
+        None => Ok(()),
+    }
+}
+
+/// Fails unless the disks in the machines are those in service, and take writes.
+fn check_disks(cluster: &Cluster) -> Result<(), String> {
+    let layout = cluster.layout().ok_or("there is no layout")?;
+    let engines = Vec::from_iter(
+        cluster
+            .bays()
+            .into_iter()
+            .filter_map(|it| cluster.engine_in(it)),
+    );
+    for disk in &layout.disks {
+        let engine = engines.iter().find(|it| it.disk_id() == disk.id);
+        if engine.is_some() != (disk.standing == DiskStanding::In) {
+            return Err(format!("disk {} is still {:?}", disk.id, disk.standing));
+        }
+        if let Some(why) = engine.and_then(|it| it.stats().writes_closed) {
+            return Err(format!("disk {} is closed: {why:?}", disk.id));
+        }
+    }
+    Ok(())
 }
 
 /// Reads everything on all disks back until nothing rotten is left. What nothing names any more may be on one disk alone:

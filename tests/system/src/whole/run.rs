@@ -2,6 +2,7 @@
 
 use super::closing::Closing;
 use super::cluster::Cluster;
+use super::double_fault;
 use super::exemption::Exemption;
 use super::fault::Fault;
 use super::faults::{Faults, Happened, NOT_STARTED};
@@ -14,6 +15,7 @@ use super::promise::Promise;
 use super::rest::{await_rest, await_scrubbed};
 use super::settings::{Bias, Settings};
 use super::tally::{self, Tally};
+use super::theme::Theme;
 use super::trace::{Phases, Trace};
 use super::workload::Asked;
 use crate::clients;
@@ -179,6 +181,11 @@ async fn whole(seed: u64, bias: &Bias, folder: &Path, is_shown: bool) -> Report 
 }
 
 async fn use_it(cluster: &Cluster, settings: &Settings, report: &mut Report) -> Result<(), String> {
+    if settings.theme == Theme::Advice {
+        cluster.world.trace.begin("setup");
+        cluster.form().await?;
+        return double_fault::check_drawn(cluster, report).await;
+    }
     let (clients, model) = (cluster.clients(cluster.world.seed), Model::new(settings));
     let run = Run {
         cluster,
@@ -216,6 +223,9 @@ async fn use_it(cluster: &Cluster, settings: &Settings, report: &mut Report) -> 
         cluster.world.network.limit_pages(None);
     }
     parts.disrupt(run, report).await?;
+    if settings.faults.contains(&Fault::DoubleFault) && report.violations.is_empty() {
+        return double_fault::check_drawn(cluster, report).await;
+    }
     if !closes || !report.violations.is_empty() {
         return Ok(());
     }

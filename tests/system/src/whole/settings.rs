@@ -1,6 +1,7 @@
 //! What a seed decides before anything runs: how large the cluster is, how long it is used, what may go wrong.
 
 use super::ageing;
+use super::double_fault;
 use super::exemption::Exemption;
 use super::fault::Fault;
 use super::feature::{self, Feature, Features};
@@ -243,6 +244,9 @@ impl Settings {
     /// The settings with which a seed runs.
     #[must_use]
     pub fn of(seed: u64, bias: &Bias) -> Self {
+        if bias.theme == Some(Theme::Advice) {
+            return double_fault::alone(seed, bias);
+        }
         let mut settings = Self::draw(seed, bias.theme_of(seed)).biased(bias);
         settings.features = feature::allowed(&bias.features_of(seed), &settings);
         draw_levels(&mut settings, seed, bias);
@@ -266,6 +270,7 @@ impl Settings {
         draw_length(&mut settings, seed, bias);
         if !bias.is_narrowed() {
             ageing::complete(&mut settings);
+            double_fault::draw(&mut settings);
         }
         if let Some(only) = &bias.only_faults {
             settings.faults.retain(|fault| only.contains(fault));

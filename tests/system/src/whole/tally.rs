@@ -5,7 +5,7 @@ use super::fault::Fault;
 use super::promise::Promise;
 use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The checks and exemptions of one seed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +18,8 @@ pub struct Tally {
     pub refused: BTreeSet<Exemption>,
     /// The faults that could have missed, but had an effect.
     pub hits: BTreeSet<Fault>,
+    /// The printed steps that were obeyed, by kind.
+    pub steps: BTreeMap<String, u64>,
 }
 
 thread_local! {
@@ -41,6 +43,10 @@ pub(super) fn note_check(promise: Promise) {
 
 pub(super) fn note_hit(fault: Fault) {
     TALLY.with_borrow_mut(|tally| tally.hits.insert(fault));
+}
+
+pub(super) fn note_step(kind: &str) {
+    TALLY.with_borrow_mut(|tally| *tally.steps.entry(kind.to_owned()).or_default() += 1);
 }
 
 pub(super) fn has_hit(fault: Fault) -> bool {

@@ -34,6 +34,8 @@ pub enum Theme {
     Codes,
     /// Every bucket has a change feed, and a consumer that often fails follows one of them, while processes crash and partitions move.
     Feed,
+    /// A small store meets two faults, and an operator follows the printed steps. Nothing else runs. Only a flag chooses this theme.
+    Advice,
 }
 
 impl Theme {
@@ -61,7 +63,10 @@ impl Theme {
     /// The theme of that name.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
-        Self::CYCLE.into_iter().find(|it| format!("{it:?}") == name)
+        Self::CYCLE
+            .into_iter()
+            .chain([Self::Advice])
+            .find(|it| format!("{it:?}") == name)
     }
 
     /// Narrows the settings of a mixed seed down to this theme.
@@ -96,7 +101,7 @@ impl Theme {
                 calm_ms: mixed.calm_ms / 2,
                 ..mixed
             },
-            Self::Mixed => mixed,
+            Self::Mixed | Self::Advice => mixed,
             Self::OlderVersions => Settings {
                 gateways: 3,
                 pause_ms: 1_000,

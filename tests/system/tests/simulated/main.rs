@@ -1,5 +1,6 @@
 //! Tests on simulated clusters and models. They share one program, because each program costs a link of the whole product.
 
+mod advice;
 mod buckets;
 mod clones;
 mod copies;

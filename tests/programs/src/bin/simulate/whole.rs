@@ -36,7 +36,7 @@ simulate --whole [FLAGS]
   --having A,B         run only the seeds that draw these features, among others
   --only-faults A,B    keep only these of the faults that seeds draw
   --fault NAME         replace the faults that seeds draw; can be repeated
-  --theme NAME         give every seed this theme
+  --theme NAME         give every seed this theme; with `Advice`, seeds only meet two faults and follow the printed steps
   --disks N            give each machine this many disks, from 1 to 4
   --level N            start at this feature level, unless the theme needs more; later features follow an upgrade
   --no-exemptions      fail on the product's known faults too
@@ -101,6 +101,7 @@ struct Sums {
     with_several_disks: u64,
     faults: FaultCoverage,
     asked: Asked,
+    steps: BTreeMap<String, u64>,
     themes: BTreeMap<Theme, u64>,
     /// Seeds by their first and last feature level.
     levels: BTreeMap<(u8, u8), u64>,
@@ -345,6 +346,7 @@ fn print_totals(arguments: &Arguments, all: &Sums) {
         println!("{phase:<12} {:>12} {:>10}", cost.events, cost.ms / 1_000);
     }
     println!("operations by kind: {:?}", all.asked);
+    println!("printed steps obeyed, by kind: {:?}", all.steps);
     println!("number of seeds with each theme: {:?}", all.themes);
     println!("{}", all.faults);
     println!(
@@ -480,6 +482,9 @@ impl Sums {
         self.lasted_ms += report.lasted_ms;
         self.with_many_segments += u64::from(report.segments >= MANY_SEGMENTS);
         self.faults.add(report);
+        for (kind, times) in &report.tally.steps {
+            *self.steps.entry(kind.clone()).or_default() += times;
+        }
         for (kind, times) in &report.asked {
             *self.asked.entry(kind.clone()).or_default() += times;
         }

@@ -5,8 +5,9 @@ use crate::whole::cluster::Bay;
 use crate::whole::damage::Written;
 use crate::whole::fault::Fault;
 use crate::whole::index_folder::IndexCopy;
-use crate::whole::operator::{bring_in, is_out};
+use crate::whole::operator::is_out;
 use crate::whole::tally;
+use ringfort_admin_api::change::{ChangeRequest, PostLayoutChange, WantedChange};
 use ringfort_engine::disk::watchdog::IoKind;
 use ringfort_ring::change::LayoutChange;
 use std::time::Duration;
@@ -145,14 +146,11 @@ impl Faults<'_> {
         engine.is_some_and(|it| it.stats().writes_closed.is_some())
     }
 
-    /// The operator exchanges the disk, or restarts its node and may give the disk another chance.
+    /// Somebody exchanges the disk or restarts its node, without asking `doctor`.
     pub(super) fn look_after_failed(&mut self, bay: Bay) -> Result<(), String> {
         match self.random.index(3) {
             0 => self.exchange_disk(bay),
             way => self.crash(bay.machine, way == 1),
-        }
-        if self.disk_random.chance(700) {
-            self.cluster.trusted.lock().extend(self.cluster.id_in(bay));
         }
         self.start(bay.machine)?;
         self.damage.is_looked_after();
@@ -180,7 +178,6 @@ impl Faults<'_> {
         }
         self.later(lasts_ms, End::Cable(bay));
 
-        self.cluster.trusted.lock().insert(disk);
         let operator = self.cluster.operator.clone();
         let trace = self.cluster.world.trace.clone();
         self.outs.spawn(async move {
@@ -204,19 +201,25 @@ impl Faults<'_> {
             .id_in(bay)
             .filter(|it| is_out(self.cluster, *it))
         {
+            tally::note_hit(Fault::ReturningDisk);
+            // The return races with other faults. If they outlast it, the obedient operator completes it.
             let admin = self.cluster.admin(0);
-            let trace = self.cluster.world.trace.clone();
+            let body = ChangeRequest {
+                changes: vec![WantedChange::Use {
+                    what: id.to_string(),
+                }],
+                ..ChangeRequest::default()
+            };
             self.returns.spawn(async move {
-                while bring_in(&admin, id, &trace).await.is_err() {
+                while admin
+                    .call(PostLayoutChange { body: body.clone() })
+                    .await
+                    .is_err()
+                {
                     sleep(RETRY_EVERY).await;
                 }
             });
         }
         Ok(())
-    }
-
-    pub(super) fn is_trusted_disk_out(&self) -> bool {
-        let trusted = self.cluster.trusted.lock();
-        trusted.iter().any(|it| is_out(self.cluster, *it))
     }
 }

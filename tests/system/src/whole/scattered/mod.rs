@@ -8,10 +8,11 @@ mod harm;
 use super::cluster::{Bay, Cluster};
 use super::fault::Fault;
 use super::index_folder::IndexCopy;
+use super::obedient::Obedient;
 use super::rest::{await_rest, await_scrubbed, look};
 use super::restore::Outcome;
 use super::run::Report;
-use super::{salvage, tally, upgrade};
+use super::{tally, upgrade};
 use crate::clients::body;
 use crate::clients::client::{Client, Request, create_bucket, is_unavailable};
 use crate::clients::cluster::Cluster as Clients;
@@ -19,6 +20,8 @@ use crate::clients::inventory::{Bodies, Inventory};
 use crate::random::{Random, mix};
 use harm::{Harm, Log, Stakes};
 use http::Method;
+use ringfort_admin_api::finding::FindingCode::{PartitionsWithoutQuorum, RestoreMerging};
+use ringfort_admin_api::step::{Step, StepAction};
 use ringfort_ring::code::Code;
 use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_ring::layout::Layout;
@@ -82,18 +85,14 @@ pub(super) async fn check(
         read => read.map_err(|why| format!("before any command: {why}"))?,
     }
 
-    if needs_consent(cluster).await? {
-        if !may_need_consent {
-            return Err(
-                "`doctor` asks for a recovery, although every partition has an intact majority"
-                    .into(),
-            );
+    match &regain_votes(cluster).await?[..] {
+        [] => {}
+        [only] if may_need_consent && only.action == StepAction::Recover => {
+            report.count_asked("printed recovery", 1)
         }
-        scatter.note("the operator runs the printed command");
-        salvage::obey(cluster)
-            .await?
-            .ok_or("`doctor` has withdrawn its command")?;
-        report.count_asked("printed recovery", 1);
+        steps => {
+            return Err(format!("`doctor` asks for more than the damage needs: {steps:?}").into());
+        }
     }
     // No operator helps: a little damage must not cost a disk.
     await_rest(cluster, false).await?;
@@ -243,15 +242,16 @@ impl Scatter<'_> {
     }
 }
 
-/// Waits until all replicas vote again, or `doctor` prints a command. Returns whether it has printed one.
-async fn needs_consent(cluster: &Cluster) -> Outcome<bool> {
+/// Follows `doctor` until all replicas vote again, and returns the steps that this took.
+async fn regain_votes(cluster: &Cluster) -> Outcome<Vec<Step>> {
+    let mut operator = Obedient::new(cluster);
     let mut why = String::new();
     for _ in 0..HEALS_WITHIN_S {
-        if salvage::printed_command(cluster).await?.is_some() {
-            return Ok(true);
-        }
+        operator
+            .solve(&[PartitionsWithoutQuorum, RestoreMerging])
+            .await?;
         match look(cluster, false).await {
-            Ok(()) => return Ok(false),
+            Ok(()) => return Ok(operator.done),
             Err(found) => why = found,
         }
         sleep(Duration::from_secs(1)).await;

@@ -1,9 +1,10 @@
 //! Damaged disks leave no majority, and the operator runs the command that `doctor` prints.
 
 use super::*;
+use crate::advice::regain_quorum;
 use ringfort_ring::id::Epoch;
 use ringfort_tests::whole::extraction::{self, all_keys, copy_disks};
-use ringfort_tests::whole::salvage::{obey, printed_command};
+use ringfort_tests::whole::obedient::Obedient;
 use ringfort_types::id::{ObjectKey, RowKey};
 
 /// Ends all identities of these machines' disks at once, as a start does after damage that nothing names.
@@ -19,6 +20,13 @@ async fn damage(cluster: &Cluster, machines: &[usize]) {
     for commit in commits {
         commit.await.unwrap();
     }
+}
+
+/// The command of a first step that gives up data, if `doctor` prints one.
+async fn printed_command(cluster: &Cluster) -> Option<String> {
+    let report = Obedient::new(cluster).doctor().await.unwrap();
+    let mut first = report.findings.iter().filter_map(|it| it.steps.first());
+    first.find(|it| it.gives_up_data)?.command.clone()
 }
 
 async fn create_key(cluster: &Cluster, name: &str) -> String {
@@ -39,7 +47,7 @@ fn an_intact_majority_refills_a_damaged_disk_without_a_command() {
         fill(&cluster).await;
         let before = served(&cluster).await;
         damage(&cluster, &[0]).await;
-        assert_eq!(printed_command(&cluster).await.unwrap(), None);
+        assert_eq!(printed_command(&cluster).await, None);
         assert_eq!(served(&cluster).await, before);
         sleep(Duration::from_secs(5)).await;
         await_rest(&cluster, false).await.unwrap();
@@ -60,8 +68,8 @@ fn the_printed_command_brings_everything_back() {
                 sleep(Duration::from_secs(10)).await;
                 let report = cluster.admin(0).call(GetDiagnosis {}).await.unwrap();
                 assert!(report.findings.iter().all(|it| it.code != "not-ready"));
-                let preview = obey(&cluster).await.unwrap().unwrap();
-                let warnings = preview.salvage_warnings().join("; ");
+                let preview = regain_quorum(&cluster).await.unwrap().unwrap();
+                let warnings = preview.salvage_warnings.join("; ");
                 assert!(warnings.contains("roll back") && warnings.contains("locks"));
                 assert_eq!(
                     warnings.contains("versioning"),
@@ -87,7 +95,7 @@ fn a_damaged_disk_keeps_its_data_while_another_is_down() {
         sleep(Duration::from_secs(20)).await;
         let kept = engine(&cluster, 0).stats();
         assert!(kept.rows >= held.rows && kept.chunks > 0);
-        assert_eq!(printed_command(&cluster).await.unwrap(), None);
+        assert_eq!(printed_command(&cluster).await, None);
 
         damage(&cluster, &[1]).await;
         let mut wanted = RecoveryOptions::default();
@@ -126,7 +134,7 @@ fn a_hidden_revocation_does_not_make_a_key_work_again() {
         damage(&cluster, &[0, 1]).await;
         disk.submit(revived).await.unwrap();
 
-        let listed = obey(&cluster).await.unwrap().unwrap().access_keys;
+        let listed = regain_quorum(&cluster).await.unwrap().unwrap().access_keys;
         assert!(listed.contains(&kept) && listed.contains(&revoked) && !listed.contains(&deleted));
         let catalog = catalog(&cluster);
         assert_eq!(catalog.unconfirmed().await.unwrap(), [name.as_str()]);
@@ -160,7 +168,11 @@ fn the_objects_of_a_vanished_bucket_can_still_be_extracted() {
                 .await
                 .unwrap();
         }
-        let warnings = obey(&cluster).await.unwrap().unwrap().salvage_warnings();
+        let warnings = regain_quorum(&cluster)
+            .await
+            .unwrap()
+            .unwrap()
+            .salvage_warnings;
         assert!(warnings.concat().contains("`ringfort extract`"));
         let buckets = catalog(&cluster).list_buckets().await.unwrap();
         assert!(buckets.iter().all(|it| it.name.as_str() != "versioned"));
@@ -179,7 +191,7 @@ fn below_its_level_the_command_is_a_cluster_restore() {
         fill(&cluster).await;
         let before = served(&cluster).await;
         damage(&cluster, &[0, 1]).await;
-        let command = printed_command(&cluster).await.unwrap().unwrap();
+        let command = printed_command(&cluster).await.unwrap();
         assert_eq!(command, "ringfort cluster restore");
         let refused = recover(&cluster, RecoveryOptions::default()).await;
         assert!(refused.unwrap_err().contains(&command));

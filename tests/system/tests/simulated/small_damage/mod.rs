@@ -11,6 +11,7 @@
 mod fields;
 mod store;
 
+use crate::advice::regain_quorum;
 use fields::{Damage, HEAD_LEN, all_damage};
 use http::{Method, StatusCode};
 use ringfort_control::disk_layout;
@@ -23,7 +24,6 @@ use ringfort_tests::whole::cluster::Cluster;
 use ringfort_tests::whole::many::quick_folder;
 use ringfort_tests::whole::node::{Machine, copy_folder};
 use ringfort_tests::whole::restore::Outcome;
-use ringfort_tests::whole::salvage::obey;
 use ringfort_tests::whole::settings::{DISK_BYTES, Settings};
 use ringfort_tests::whole::trace::Trace;
 use ringfort_types::id::RowKey;
@@ -236,12 +236,12 @@ async fn await_served(
         sleep(Duration::from_secs(2)).await;
         let has_consent = effort > Effort::Nothing;
         missing = unserved(&mut client, faults, has_consent).await?;
-        if let Some(preview) = Box::pin(obey(cluster)).await? {
+        if let Some(preview) = Box::pin(regain_quorum(cluster)).await? {
             let unnamed = faults.iter().filter(|it| it.is_unnamed()).count();
             if has_consent || unnamed <= faults.len() / 2 {
                 return Err("doctor prints a needless command".into());
             }
-            if !preview.salvage_warnings().concat().contains("roll back") {
+            if !preview.salvage_warnings.concat().contains("roll back") {
                 return Err("the preview does not warn of a rollback".into());
             }
             effort = Effort::Command;

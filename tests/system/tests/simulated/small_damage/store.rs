@@ -1,5 +1,6 @@
 //! A small store that has every kind of record and file.
 
+use crate::advice::regain_quorum;
 use crate::verify::Store;
 use bytes::Bytes;
 use http::Method;
@@ -16,7 +17,6 @@ use ringfort_tests::whole::cluster::Cluster;
 use ringfort_tests::whole::many::quick_folder;
 use ringfort_tests::whole::node::copy_folder;
 use ringfort_tests::whole::rest::await_rest;
-use ringfort_tests::whole::salvage::obey;
 use ringfort_types::id::{BucketId, RowKey};
 use std::sync::Arc;
 use std::time::Duration;
@@ -104,7 +104,7 @@ async fn recover_once(cluster: &Cluster) {
     }
     cluster.start_nodes().unwrap();
     sleep(Duration::from_secs(10)).await;
-    assert!(obey(cluster).await.unwrap().is_some());
+    assert!(regain_quorum(cluster).await.unwrap().is_some());
     sleep(Duration::from_secs(40)).await;
     await_rest(cluster, false).await.unwrap();
 }
