@@ -272,7 +272,13 @@ fn on_machines<T: Send>(nodes: u8, work: impl AsyncFnOnce(&Cluster) -> T + Send)
         let runtime = builder.enable_time().start_paused(true).build().unwrap();
         runtime.block_on(async {
             let cluster = Cluster::new(1, &settings, folder.path(), &Trace::new(false), None);
-            work(&cluster).await
+            let outcome = work(&cluster).await;
+            // A running process and the network refer to each other, so thousands of cases would leak all their disks.
+            for machine in &cluster.machines {
+                machine.lock().crash(false);
+            }
+            cluster.gateways.0[0].lock().crash();
+            outcome
         })
     };
     std::thread::scope(|scope| {
