@@ -163,7 +163,10 @@ def test_two_sites_switch_and_lose_only_what_they_report(tmp_path, set_up):
         assert "unsent" in second.run("replication", "failback", "--all").stderr
         for bucket, decision in zip(BUCKETS, ("--keep", "--discard"), strict=True):
             folder = tmp_path / bucket
-            first.ringfort("replication", "unsent", bucket, "--fetch", folder, decision)
+            assert "outdated" in first.run("replication", "unsent", bucket, "--discard", "--preview", "0-0").stderr
+            preview = first.ringfort("replication", "unsent", bucket, codes=(0, 1))["preview"]
+            bound = ["--preview", preview] if decision == "--discard" else []
+            first.ringfort("replication", "unsent", bucket, "--fetch", folder, decision, *bound)
             changes = json.loads((folder / "unsent.json").read_text())["changes"]
             saved = {it["version_id"]: it["file"] and hashlib.sha256((folder / it["file"]).read_bytes()).digest() for it in changes}
             expected = {it["VersionId"]: it["digest"] for it in lost if it["Bucket"] == bucket}

@@ -76,7 +76,13 @@ def test_versions_without_an_intact_copy_are_named(one_node):
     reader = "{access_key}:{secret_key}".format(**one_node.admin("operator", "add", "reader", "--read-only"))
     for args, code in [(["doctor"], 1), (["status"], 0), (["damage", "list"], 1)]:
         assert "in a class" not in command(one_node, *args, "--json", code=code, token=reader).stdout
-    assert "accepted as lost: 2" in command(one_node, "damage", "accept", "--bucket", "kept", code=0).stdout
+    accept = ("damage", "accept", "--bucket", "kept")
+    of_one, of_both = (
+        json.loads(command(one_node, *accept, *more, "--dry-run", "--json", code=0).stdout)["preview"]
+        for more in (["--key", "in a class"], [])
+    )
+    assert "outdated" in command(one_node, *accept, "--preview", of_one, code=1).stderr
+    assert "accepted as lost: 2" in command(one_node, *accept, "--preview", of_both, code=0).stdout
     command(one_node, "damage", "check", code=0)
 
     assert "NoSuchBucket" in verify(one_node, "--objects", "--bucket", "absent", code=1).stderr

@@ -108,3 +108,22 @@ fn move_own_files(copy: &Path, first: &Path) -> Result<(), FileError> {
     // This file ends the promotion.
     file::rename(&copy.join(MADE), &first.join(MADE))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringfort_ring::id::{ClusterId, DiskId};
+    use ringfort_ring::layout::DiskEntry;
+
+    #[test]
+    fn only_a_lone_server_with_all_its_data_is_promoted() {
+        let mut layout = crate::server::spare::tests::layout(ClusterId::from_u128(7));
+        let [holder, empty] = [1, 2].map(DiskId::from_u128);
+        layout.disks.push(DiskEntry::new(empty, 0, 0));
+        layout.disks[0].capacity_bytes = 0;
+        assert!(is_complete(&layout, &[Held::Disk(holder)]));
+        assert!(!is_complete(&layout, &[Held::Disk(empty)]));
+        layout.nodes.push(layout.nodes[0].clone());
+        assert!(!is_complete(&layout, &[Held::Disk(holder)]));
+    }
+}

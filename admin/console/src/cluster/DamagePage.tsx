@@ -137,12 +137,14 @@ const checkAgain = (is_accepted: boolean) =>
     },
   });
 
-const accept = ({ bucket, key, version_id }: Version) =>
+const accept = ({ bucket, key, version_id, subject, remedy }: Version) =>
   openAction({
     title: `Accept the loss of “${key}”?`,
     submit: "Accept",
     isDestructive: true,
-    effect: "This deletes nothing, and reads of this version still fail. It is no longer reported as a problem.",
+    effect: [".catalog", "metadata"].includes(subject)
+      ? `This cannot be undone. ${inConsoleTerms(remedy)}`
+      : "This deletes nothing, and reads of this version still fail. It is no longer reported as a problem.",
     command: ringfort("damage accept", [], { bucket, key, "version-id": version_id }),
     async onSubmit(_, progress) {
       for await (const { next } of pages((cursor) =>

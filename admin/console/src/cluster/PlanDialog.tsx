@@ -12,8 +12,8 @@ import { Table } from "../ui/Table";
 import { CapacityTable } from "./Capacity";
 import { type Change, layoutCommand } from "./layoutCommand";
 
-export const changeLayout = (change: Change) =>
-  unwrap(admin.POST("/admin/v1/layout/changes", { body: { changes: [change] } }));
+export const changeLayout = (change: Change, preview?: string) =>
+  unwrap(admin.POST("/admin/v1/layout/changes", { body: { changes: [change], preview } }));
 
 const planLayout = (change: Change) => unwrap(admin.POST("/admin/v1/layout/plan", { body: { changes: [change] } }));
 
@@ -29,7 +29,7 @@ function PlanDialog({ title, effect, change }: { title: string; effect: string; 
   async function apply() {
     if (outcome(await planLayout(change)) !== outcome(plan.data))
       throw new Error("The cluster has changed meanwhile. Check the new plan, then apply it.");
-    await changeLayout(change);
+    await changeLayout(change, plan.data?.effect?.preview);
   }
   return (
     <FormDialog
@@ -49,6 +49,7 @@ function PlanDialog({ title, effect, change }: { title: string; effect: string; 
 }
 
 function details(plan: Received<"LayoutPlan">) {
+  const { effect } = plan;
   return (
     <>
       {plan.warnings.map((warning) => (
@@ -60,6 +61,9 @@ function details(plan: Received<"LayoutPlan">) {
       ))}
       <Facts
         facts={{
+          "Gives up": effect && plan.given_up?.join(", "),
+          "Readable partitions": effect && `${effect.readable_before} → ${effect.readable_after}`,
+          "Writable partitions": effect && `${effect.writable_before} → ${effect.writable_after}`,
           "To copy": plan.replicas > 0 ? `${bytes(plan.bytes)} in ${count(plan.replicas, "replica")}` : "Nothing",
           Duration:
             plan.replicas > 0 &&

@@ -70,6 +70,13 @@ impl Backup {
         })
     }
 
+    /// Stops the machine, and puts the copy back without preparing it.
+    pub fn roll_back(&self, cluster: &Cluster) -> Outcome {
+        let platters = self.platters.iter().map(SimulatedDisk::copy_of_synced);
+        let mut machine = cluster.machines[self.machine].lock();
+        Ok(machine.put_back(platters.collect(), self.folder.path())?)
+    }
+
     /// Only the data disks, and what the guide says to keep: the authority and the keys.
     pub fn without_system_disk(self, cluster: &Cluster) -> Outcome<Self> {
         let (from, folder) = (

@@ -113,8 +113,18 @@ fn the_schedule_finds_what_nobody_reads_and_respects_an_accepted_loss() {
         sleep(RECHECKS).await;
         assert_eq!(readable(&cluster).await, ClaimState::Confirmed);
         store.lose_chunk("plain", "a").await;
+        sleep(RECHECKS).await;
+        let mut body = DamageQuery {
+            is_dry_run: true,
+            ..DamageQuery::default()
+        };
+        let dry_run = PostDamageAccept { body: body.clone() };
+        body.preview = cluster.admin(0).call(dry_run).await.unwrap().preview;
+        body.is_dry_run = false;
         store.lose_chunk("plain", "c").await;
         sleep(RECHECKS).await;
+        let refused = cluster.admin(0).call(PostDamageAccept { body }).await;
+        assert!(refused.unwrap_err().to_string().contains("outdated"));
         assert_eq!(open(&cluster).await, lost(&["a", "c"]));
 
         let one = DamageQuery {

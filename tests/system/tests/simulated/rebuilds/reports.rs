@@ -233,3 +233,26 @@ fn a_chunk_is_no_longer_lost_once_its_pieces_read_back() {
         store.until_status("everything is whole", is_whole).await;
     });
 }
+
+#[test]
+fn a_layout_change_stops_if_the_loss_has_grown_since_its_plan() {
+    on_cluster_with(1, Settings::calm(), async |cluster| {
+        let store = Store::new(&cluster, 1).await;
+        let what = store.engine(2).disk_id().to_string();
+        let mut body = ChangeRequest {
+            changes: vec![WantedChange::Out { what }],
+            ..ChangeRequest::default()
+        };
+        let admin = cluster.admin(0);
+        let plan = admin
+            .call(PostLayoutPlan { body: body.clone() })
+            .await
+            .unwrap();
+        assert_eq!(plan.given_up.len(), 1);
+        body.preview = plan.effect.map(|it| it.preview);
+
+        cluster.machines[1].lock().crash(true);
+        let why = admin.call(PostLayoutChange { body }).await.unwrap_err();
+        assert!(why.to_string().contains("unreadable instead of 0"), "{why}");
+    });
+}

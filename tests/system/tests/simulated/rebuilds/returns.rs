@@ -3,9 +3,12 @@
 use super::*;
 use ringfort_admin_api::change::{ChangeRequest, PostLayoutChange, WantedChange};
 use ringfort_admin_api::health::GetDiagnosis;
+use ringfort_admin_api::message::GetStatus;
+use ringfort_control::recover::RecoveryOptions;
 use ringfort_ring::layout::DiskStanding;
 use ringfort_ring::readmit::is_pending;
 use ringfort_tests::whole::disk::MachineDisk;
+use ringfort_tests::whole::restore::recoverer;
 
 /// The machine whose disk goes out.
 const AWAY: usize = 2;
@@ -307,5 +310,36 @@ fn the_check_refuses_an_index_whose_damage_the_page_cache_hides() {
 
         let why = store.bring_back().await.unwrap_err();
         assert!(why.contains("index"), "{why}");
+    });
+}
+
+#[test]
+fn a_disk_that_a_recovery_takes_back_is_scrubbed() {
+    on_cluster_with(1, Settings::calm(), async |cluster| {
+        let mut store = Store::new(&cluster, 2).await;
+        store.pull_cable(AWAY).await;
+        store.until_out(AWAY).await;
+        store.power_cycle(AWAY);
+        sleep(Duration::from_secs(10)).await;
+        cluster.machines[1].lock().crash(true);
+        let mut wanted = RecoveryOptions::default();
+        wanted.nodes.insert(cluster.machines[1].lock().id);
+        recoverer(&cluster, 0)
+            .unwrap()
+            .carry_out(&wanted)
+            .await
+            .unwrap();
+
+        let id = store.engine(AWAY).disk_id().to_string();
+        for _ in 0..60 {
+            let status = cluster.admin(0).call(GetStatus {}).await.unwrap();
+            let (_, disk) = status.disks().find(|(_, it)| it.id == id).unwrap();
+            let last = disk.scrub.as_ref().and_then(|it| it.last.as_ref());
+            if last.is_some_and(|it| it.is_ordered) {
+                return;
+            }
+            sleep(Duration::from_secs(1)).await;
+        }
+        panic!("no scrub was ordered");
     });
 }

@@ -176,12 +176,46 @@ fn the_objects_of_a_vanished_bucket_can_still_be_extracted() {
         assert!(warnings.concat().contains("`ringfort extract`"));
         let buckets = catalog(&cluster).list_buckets().await.unwrap();
         assert!(buckets.iter().all(|it| it.name.as_str() != "versioned"));
+        let report = cluster.admin(0).call(GetDiagnosis {}).await.unwrap();
+        let mut problems = report.findings.iter().filter(|it| it.is_problem);
+        assert!(problems.any(|it| it.code == "bucket-vanished"));
 
         // Garbage collection has time to delete both rows and chunks.
         sleep(Duration::from_secs(150)).await;
         let disks = copy_disks(&cluster);
         let extracted = extraction::run(&cluster, &disks, all_keys(&cluster)).await;
         assert_eq!(extracted.unwrap().summary.objects, 15);
+    });
+}
+
+/// A member is rolled back just as the salvage begins. Too few disks are left to refill it, so the layout never records that.
+#[test]
+fn a_salvage_reads_no_unconfirmed_disk() {
+    on_cluster(7, async |cluster| {
+        fill(&cluster).await;
+        let old = Backup::snapshot(&cluster, 1).unwrap();
+        cluster.machines[1].lock().crash(true);
+        cluster.machines[1].lock().start().unwrap();
+        sleep(Duration::from_secs(10)).await;
+
+        cluster.machines[2].lock().crash(true);
+        damage(&cluster, &[0]).await;
+        let mut wanted = RecoveryOptions::default();
+        wanted.nodes.insert(cluster.machines[2].lock().id);
+        let roll_back = async {
+            while cluster.layout().unwrap().era.0 == 0 {
+                sleep(Duration::from_millis(1)).await;
+            }
+            old.roll_back(&cluster).unwrap();
+            cluster.machines[1].lock().start().unwrap();
+        };
+        tokio::join!(
+            async { recover(&cluster, wanted).await.unwrap() },
+            roll_back
+        );
+        sleep(Duration::from_secs(60)).await;
+        let joined = engine(&cluster, 0).partition(PartitionId(0)).joined;
+        assert!(!ringfort_ring::restore::merges(joined));
     });
 }
 
