@@ -140,6 +140,10 @@ pub const DISK_RETURNS: Level = Level(6);
 pub const SALVAGE: Level = Level(6);
 /// A disk lists the holes in its log for which it has ended its identities, in the file `holes`.
 pub const HOLE_LISTS: Level = Level(6);
+/// `cluster restore --auto` marks disks in a newer format, and their merge raises the cluster to this level.
+pub const AUTO_RESTORE: Level = Level(6);
+/// A disk keeps a second copy of its backup pin. An older release would end the pin, but leave that copy in force.
+pub const PIN_COPIES: Level = Level(6);
 /// A row that no replica can read can be written again without its state, or without its inline body.
 pub const LOST_ROWS: Level = Level(6);
 

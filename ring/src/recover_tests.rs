@@ -340,6 +340,7 @@ fn only_a_full_later_copy_casts_doubt_and_only_until_a_member_has_merged() {
             joined,
             floor: at(floor),
             past: is_full.then(|| past.clone()),
+            has_holes: false,
         };
         let mut copies: Vec<_> = disks.into_iter().zip(floors).map(copy).collect();
         choose_copies(&members, &mut copies);
@@ -348,6 +349,16 @@ fn only_a_full_later_copy_casts_doubt_and_only_until_a_member_has_merged() {
             is_doubted,
             "{copies:?}"
         );
+
+        // A hole may hide the delete, so the first disk's own floor proves nothing.
+        copies[0].has_holes = true;
+        let held = disks.map(|disk| (at(10), disk));
+        assert_eq!(
+            is_perhaps_deleted(&copies, &held[..1]),
+            is_doubted || floors == [20, 20]
+        );
+        copies[1].has_holes = true;
+        assert!(!is_perhaps_deleted(&copies, &held));
     }
 }
 
@@ -440,6 +451,7 @@ fn a_key_that_no_intact_member_holds_below_a_floor_is_suspect() {
             },
             floor: at(floors[it]),
             past: None,
+            has_holes: false,
         });
         let found = salvage::may_hide_deletion(&members, &copies, &[(at(10), disk(0))]);
         assert_eq!(found, is_suspect, "{states:?} {floors:?}");

@@ -90,6 +90,8 @@ pub struct PartitionCopy {
     pub floor: Ballot,
     /// The partition's membership at the time of the backup, or `None` if the disk was not a voting member then.
     pub past: Option<PastRow>,
+    /// Whether the backup has lost records that nothing names. One of them may have deleted a row that the disk now shows again.
+    pub has_holes: bool,
 }
 
 /// Chooses the restored disks whose data is merged to rebuild a replicated partition. Removes all other disks from `copies`.
@@ -126,10 +128,13 @@ pub fn choose_copies(members: &[Replica], copies: &mut Vec<PartitionCopy>) {
 /// tombstone's ballot, and leaves no other trace. So the key is suspect if some voting member's floor exceeds both of these:
 ///
 /// - every ballot in `held`, because the delete would have come after those writes;
-/// - the floor of every disk in `held`, because those disks would have been backed up before the delete.
+/// - the floor of every disk in `held`, because those disks would have been backed up before the delete. A disk with holes does not
+///   count here, because it may have seen the delete and lost it.
 pub fn is_perhaps_deleted(copies: &[PartitionCopy], held: &[(Ballot, DiskId)]) -> bool {
-    let holds = |copy: &&PartitionCopy| held.iter().any(|(_, disk)| *disk == copy.disk);
-    let floors = copies.iter().filter(holds).map(|copy| copy.floor);
+    let holds = |copy: &PartitionCopy| held.iter().any(|(_, disk)| *disk == copy.disk);
+    let vouching = copies.iter().filter(|copy| holds(copy) && !copy.has_holes);
+    let floors = vouching.map(|copy| copy.floor);
     let highest = floors.chain(held.iter().map(|(ballot, _)| *ballot)).max();
-    (copies.iter()).any(|copy| copy.past.is_some() && Some(copy.floor) > highest)
+    let mut lacking = copies.iter().filter(|copy| !holds(copy));
+    lacking.any(|copy| copy.past.is_some() && Some(copy.floor) > highest)
 }

@@ -2,29 +2,46 @@
 //! lost. It checks all disks before it changes any.
 
 mod own_files;
+mod refusals;
 
-use crate::failure::Failure;
+use crate::failure::{Failure, INCOMPLETE};
 use crate::folder::{self, remembered_path};
-use crate::node::{NodeArgs, remembered_disks};
+use crate::node::NodeArgs;
 use crate::server::{self, restored};
 use crate::settings::absolute;
 use ringfort_control::disk_layout;
 use ringfort_control::file::{self, FileError, Secrecy};
 use ringfort_control::layout_store::look_at_layout;
 use ringfort_control::mirror::LayoutCopy;
-use ringfort_control::restored::warnings;
+use ringfort_control::restored::{gaps, risks};
+use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::os::OsDisk;
-use ringfort_engine::restore::{CopyKind, DiskCopy};
+use ringfort_engine::restore::{CopyKind, DiskCopy, Selection};
 use ringfort_ring::control::place;
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeEntry};
-use ringfort_ring::level;
-use ringfort_storage_node::folders::{Held, look_into};
+use ringfort_storage_node::restore::PreparedDisk;
 use serde::Serialize;
 use std::collections::BTreeSet;
-use std::io::ErrorKind;
+use std::ffi::OsString;
+use std::io::{self, ErrorKind};
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+/// Opens the disk in a folder.
+pub type OpenDisk<'a> = &'a dyn Fn(&Path) -> io::Result<Arc<dyn Disk>>;
+
+/// What to restore, and how.
+#[derive(Clone, Debug)]
+pub struct RestoreRequest {
+    /// The data folder.
+    pub data: PathBuf,
+    /// The disks' folders. If this is empty, the saved settings in `data` name them.
+    pub disks: Vec<PathBuf>,
+    pub kind: CopyKind,
+    /// Whether the operator agrees to a feature level that older releases cannot run.
+    pub may_raise_level: bool,
+}
 
 /// What a restore has found.
 #[derive(Debug, Serialize)]
@@ -39,101 +56,189 @@ pub struct RestoreReport {
     pub is_rebuilt: bool,
     /// Whether the folders belong to a lone server. Its next start finishes the restore, without `unsafe-recover`.
     pub is_alone: bool,
+    /// The time of the pin that the disks return to, or `None` if they keep everything.
+    pub returns_to_ms: Option<u64>,
+    /// What else the operator should know. This does not affect the exit code.
+    pub warnings: Vec<String>,
+    /// The folders that hold a disk.
+    #[serde(skip)]
+    pub disks: Vec<PathBuf>,
 }
 
-/// Restores the data folder `data` and the disks in `named`. If `named` is empty, restores the disks that the folder's saved
-/// settings list. This function blocks, and is safe to repeat.
-pub fn restore(
-    data: &Path,
-    named: &[PathBuf],
-    kind: CopyKind,
-    may_raise_level: bool,
-) -> Result<RestoreReport, Failure> {
-    let data = &absolute(data)?;
-    let demo_disks = server::disks_of(data)?;
-    let folders: Vec<PathBuf> = match named {
-        [] if demo_disks.is_empty() => remembered(data)?,
-        [] => demo_disks.clone(),
-        named => Result::from_iter(named.iter().map(|it| absolute(it)))?,
-    };
-    let mut disks = folders.clone();
-    disks.retain(|it| matches!(look_into(it), Held::Disk(_) | Held::Unknown));
-    if disks.is_empty() {
-        let why = "put the copy back first, or name the node's data disks with --disk";
-        let first = folders[0].display();
-        return Err(Failure::usage(format!("{first} holds no disk: {why}")));
+impl RestoreReport {
+    #[must_use]
+    pub fn exit_code(&self) -> u8 {
+        if self.is_whole { 0 } else { INCOMPLETE }
     }
+}
 
-    // Check everything before the first change.
+/// Restores a data folder and its disks. This function blocks, and is safe to repeat.
+pub fn restore(request: &RestoreRequest) -> Result<RestoreReport, Failure> {
+    let folders = Folders::find(request)?;
+    let data = &folders.data;
+    file::create_folder(data).map_err(|error| folder::with_remedy(data, error))?;
+    ringfort_os::owner::adopt_folder(data, &folders.disks[0])
+        .map_err(|error| failed_at(data, &error))?;
     let _lock = folder::open(data)?;
-    let mut homes = restored::copies(&disks);
-    homes.push(data.clone());
-    let layout = newest_layout(&homes, &disks)?;
-    let copies = check_all(&disks, kind)?;
-    let node = own_files::owner(data, &layout, disks.iter().zip(&copies))?;
-    let is_server = restored::is_server(&homes, node);
-    let is_alone = is_server && (layout.nodes.len() == 1 || !demo_disks.is_empty());
-    if is_alone && layout.level < level::CLUSTER_RESTORE && !may_raise_level {
-        return Err(Failure::usage(format!(
-            "a restore raises this store from feature level {} to {}, which older releases cannot run: add --raise-level",
-            layout.level,
-            level::CLUSTER_RESTORE
-        )));
-    }
-    if may_raise_level && !is_alone {
-        return Err(Failure::usage(
-            "--raise-level is for a lone server: for a cluster, give it to `ringfort unsafe-recover --restored`",
-        ));
-    }
+    Plan::check(request, folders, &|it| Ok(Arc::new(OsDisk::open(it)?)))?.carry_out()
+}
 
-    // Restore the process's own files.
-    let is_rebuilt = match is_server {
-        true => restored::rebuild(data, &homes, &layout, node)?,
-        false => own_files::rebuild(data, &layout, node)?,
-    };
-    if demo_disks.is_empty() {
-        let mut kept: NodeArgs = folder::read_json(&remembered_path(data))?.unwrap_or_default();
-        kept.data = Some(data.clone());
-        kept.disk = folders;
-        folder::write_json(&remembered_path(data), &kept, Secrecy::Plain)?;
-    }
-    for home in &homes {
-        LayoutCopy::restore(home, &layout).map_err(Failure::start)?;
-    }
-    let demo_nodes = demo_disks.iter().filter_map(|it| it.parent());
-    for folder in demo_nodes.filter(|it| it.is_dir()).chain([data.as_path()]) {
-        ringfort_control::restored::mark(folder).map_err(Failure::start)?;
-    }
+/// Returns what [`restore`] would report, or how it would refuse. Writes nothing, and blocks.
+pub fn preview(request: &RestoreRequest, open: OpenDisk<'_>) -> Result<RestoreReport, Failure> {
+    Ok(Plan::check(request, Folders::find(request)?, open)?.report)
+}
 
-    let mut holes = missing_disks(&layout, &copies, |it| is_alone || it == node);
-    let pinned_at_ms = copies[0].pinned_at_ms();
-    let pin = pinned_at_ms.filter(|_| kind == CopyKind::Pinned);
-    let mut marks = Vec::new();
-    for (folder, copy) in disks.iter().zip(copies) {
-        let (id, _) = copy.ids();
-        let shown = folder.display();
-        if let Some(then) = copy.pinned_layout() {
-            file::create_folder(&folder.join(disk_layout::FOLDER)).map_err(Failure::start)?;
-            disk_layout::write(folder, then).map_err(Failure::start)?;
+/// The folders of one process.
+struct Folders {
+    data: PathBuf,
+    /// The folders of its disks, whether or not they have been put back.
+    expected: Vec<PathBuf>,
+    /// Those that hold a disk. There is at least one.
+    disks: Vec<PathBuf>,
+    /// The disks of a server that runs several nodes.
+    demo_disks: Vec<PathBuf>,
+    /// The folders with the process's own files: their copies on a server's disks, and `data`.
+    homes: Vec<PathBuf>,
+}
+
+impl Folders {
+    fn find(request: &RestoreRequest) -> Result<Self, Failure> {
+        let data = absolute(&request.data)?;
+        let demo_disks = server::disks_of(&data)?;
+        let expected: Vec<PathBuf> = match &request.disks[..] {
+            [] if demo_disks.is_empty() => remembered(&data)?,
+            [] => demo_disks.clone(),
+            named => Result::from_iter(named.iter().map(|it| absolute(it)))?,
+        };
+        let mut disks = expected.clone();
+        disks.retain(|it| may_hold_disk(it));
+        if disks.is_empty() {
+            let why = "put the copy back first, or name the node's data disks with --disk";
+            let first = expected[0].display();
+            return Err(Failure::usage(format!("{first} holds no disk: {why}")));
         }
-        let failed = |why| Failure::failed(format!("{shown}: {why}. Repeat this command"));
-        let found = copy.restore(&layout).map_err(failed)?;
-        holes.extend(found.iter().map(|hole| format!("{shown}/{hole}")));
-        marks.push(disk_layout::mark_restored(folder, id, &layout, pin).map_err(Failure::start)?);
+        let mut homes = restored::copies(&disks);
+        homes.push(data.clone());
+        Ok(Self {
+            data,
+            expected,
+            disks,
+            demo_disks,
+            homes,
+        })
+    }
+}
+
+/// A restore that has checked everything, and changed nothing yet.
+struct Plan {
+    folders: Folders,
+    layout: Layout,
+    node: NodeEntry,
+    is_server: bool,
+    disks: Vec<PreparedDisk>,
+    report: RestoreReport,
+}
+
+impl Plan {
+    fn check(
+        request: &RestoreRequest,
+        folders: Folders,
+        open: OpenDisk<'_>,
+    ) -> Result<Self, Failure> {
+        // Reading the records may take hours, so every other refusal comes first.
+        let layout = newest_layout(&folders.homes, &folders.disks)?;
+        let selections = select_all(request, &folders.disks, open)?;
+        let node = own_files::owner(
+            &folders.data,
+            &layout,
+            folders.disks.iter().zip(&selections),
+        )?
+        .clone();
+        let is_server = restored::is_server(&folders.homes, &node);
+        let is_alone = is_server && (layout.nodes.len() == 1 || !folders.demo_disks.is_empty());
+        refusals::check_level(request, layout.level, is_alone)?;
+        let copies = verify_all(request, &folders.disks, selections)?;
+
+        let mut holes = missing_disks(&layout, &copies, |it| is_alone || *it == node);
+        let mut disks = Vec::new();
+        for (folder, copy) in folders.disks.iter().zip(copies) {
+            holes.extend(
+                copy.holes()
+                    .iter()
+                    .map(|hole| format!("{}/{hole}", folder.display())),
+            );
+            disks.push(PreparedDisk::plan(folder, copy, &layout));
+        }
+        let marks = Vec::from_iter(disks.iter().map(|it| &it.mark));
+        let returns_to_ms = marks[0].pinned_at_ms;
+        // In a cluster, `unsafe-recover` reports these gaps. A lone server does not need that command.
+        if is_alone && returns_to_ms.is_none() {
+            holes.extend(gaps(&layout, &marks));
+        }
+
+        let report = RestoreReport {
+            is_whole: holes.is_empty() && disks.iter().all(|it| it.copy.is_whole()),
+            pinned_at_ms: disks[0].copy.pinned_at_ms(),
+            holes,
+            is_rebuilt: false,
+            is_alone,
+            returns_to_ms,
+            warnings: risks(&layout, &marks),
+            disks: folders.disks.clone(),
+        };
+        Ok(Self {
+            folders,
+            layout,
+            node,
+            is_server,
+            disks,
+            report,
+        })
     }
 
-    // In a cluster, `unsafe-recover` prints these warnings. A lone server does not need that command, so report them here.
-    if is_alone && pin.is_none() {
-        holes.extend(warnings(&layout, &Vec::from_iter(&marks)));
+    fn carry_out(mut self) -> Result<RestoreReport, Failure> {
+        let Folders {
+            data,
+            homes,
+            demo_disks,
+            ..
+        } = &self.folders;
+        let layout = &self.layout;
+        self.report.is_rebuilt = match self.is_server {
+            true => restored::rebuild(data, homes, layout, &self.node)?,
+            false => own_files::rebuild(data, layout, &self.node)?,
+        };
+        if demo_disks.is_empty() {
+            let mut kept: NodeArgs = folder::read_json(&remembered_path(data))?.unwrap_or_default();
+            kept.data = Some(data.clone());
+            kept.disk = self.folders.expected;
+            folder::write_json(&remembered_path(data), &kept, Secrecy::Plain)?;
+        }
+        for home in homes {
+            LayoutCopy::restore(home, layout).map_err(Failure::start)?;
+        }
+        let demo_nodes = demo_disks.iter().filter_map(|it| it.parent());
+        for folder in demo_nodes.filter(|it| it.is_dir()).chain([data.as_path()]) {
+            ringfort_control::restored::mark(folder).map_err(Failure::start)?;
+        }
+
+        for disk in self.disks {
+            let shown = disk.folder.display().to_string();
+            disk.apply(layout)
+                .map_err(|why| Failure::failed(format!("{shown}: {why}. Repeat this command")))?;
+        }
+        Ok(self.report)
     }
-    let is_whole = kind != CopyKind::Live && holes.is_empty();
-    Ok(RestoreReport {
-        is_whole,
-        pinned_at_ms,
-        holes,
-        is_rebuilt,
-        is_alone,
-    })
+}
+
+/// Whether a folder has a disk's files, or cannot be listed. Opening the disk to find out would create its lock file.
+fn may_hold_disk(folder: &Path) -> bool {
+    let is_of_disk =
+        |name: &OsString| name == "anchor" || name.to_string_lossy().starts_with("segment-");
+    match file::names_in(folder) {
+        Ok(names) => names.iter().flatten().any(is_of_disk),
+        Err(_) => true,
+    }
 }
 
 /// Returns a message for each of this process's disks that has no copy, and for each disk that left the cluster after the pin.
@@ -146,7 +251,7 @@ fn missing_disks(
         let is_used = |disk: &&DiskEntry| disk.standing != DiskStanding::Out;
         BTreeSet::from_iter(layout.disks.iter().filter(is_used).map(|it| it.id))
     };
-    let left = &used(copies[0].pinned_layout().unwrap_or(now)) - &used(now);
+    let left = &used(copies[0].selection().pinned_layout().unwrap_or(now)) - &used(now);
     let mut missing = &used(now) - &BTreeSet::from_iter(copies.iter().map(|it| it.ids().0));
     missing.retain(|id| now.node_of(*id).is_some_and(&is_own));
 
@@ -162,7 +267,19 @@ fn missing_disks(
 /// path may still be a disk of the original store, which must not be touched.
 fn remembered(data: &Path) -> Result<Vec<PathBuf>, Failure> {
     let kept: NodeArgs = folder::read_json(&remembered_path(data))?.unwrap_or_default();
-    let disks = remembered_disks(data)?;
+    let moved_along = |disk: &Path| match &kept.data {
+        Some(then) => Some(data.join(disk.strip_prefix(then).ok()?)),
+        // Earlier releases did not save the data folder's own path.
+        None => Some(data.join(disk.file_name()?)).filter(|it| may_hold_disk(it)),
+    };
+    let mut disks = Vec::from_iter(
+        kept.disk
+            .iter()
+            .map(|it| moved_along(it).unwrap_or_else(|| it.clone())),
+    );
+    if disks.is_empty() {
+        disks.push(data.join("disk1"));
+    }
     match disks.iter().find(|it| !it.starts_with(data)) {
         Some(outside) if kept.data.as_deref() != Some(data) => Err(Failure::usage(format!(
             "{} has moved, so {} may be a disk of its original: name the restored folders, a server's with --data and a node's \
@@ -185,32 +302,50 @@ fn newest_layout(homes: &[PathBuf], disks: &[PathBuf]) -> Result<Layout, Failure
     ))
 }
 
-/// Locks and checks all disks in parallel, without changing any.
-fn check_all(disks: &[PathBuf], kind: CopyKind) -> Result<Vec<DiskCopy>, Failure> {
-    let check = |folder: &Path| DiskCopy::check(Arc::new(OsDisk::open(folder)?), kind);
-    let checked = std::thread::scope(|scope| {
-        let threads = Vec::from_iter(disks.iter().map(|it| scope.spawn(move || check(it))));
-        Vec::from_iter(threads.into_iter().map(|it| it.join()))
-    });
-
-    let mut copies: Vec<DiskCopy> = Vec::new();
-    for (folder, copy) in disks.iter().zip(checked) {
-        let refusal = |why: String| {
-            Failure::failed(format!(
-                "{}: {why}. Nothing was changed. Take another backup, or leave out --to-pin and --atomic to save what this one has",
-                folder.display()
-            ))
-        };
-        let copy = copy.unwrap_or_else(|panic| resume_unwind(panic));
-        let copy = copy.map_err(|error| match error.kind() {
-            ErrorKind::InvalidData => refusal(error.to_string()),
-            _ => Failure::failed(format!("{}: {error}", folder.display())),
-        })?;
-        let pinned = copy.pinned_at_ms();
-        if kind == CopyKind::Pinned && copies.iter().any(|it| it.pinned_at_ms() != pinned) {
-            return Err(refusal("the other disks have another pin".to_owned()));
+/// Opens all disks, and chooses their segments. They must all return to the same pin, or to none.
+fn select_all(
+    request: &RestoreRequest,
+    disks: &[PathBuf],
+    open: OpenDisk<'_>,
+) -> Result<Vec<Selection>, Failure> {
+    let mut selections: Vec<Selection> = Vec::new();
+    for folder in disks {
+        let disk = open(folder).map_err(|error| failed_at(folder, &error))?;
+        let selection = Selection::read(disk, request.kind)
+            .map_err(|why| refusals::of_selection(request, folder, &why))?;
+        if selections
+            .iter()
+            .any(|it| it.returns_to_ms() != selection.returns_to_ms())
+        {
+            return Err(refusals::of_mixed_pins(request, folder));
         }
-        copies.push(copy);
+        selections.push(selection);
     }
-    Ok(copies)
+    Ok(selections)
+}
+
+/// Verifies the records of all disks in parallel.
+fn verify_all(
+    request: &RestoreRequest,
+    disks: &[PathBuf],
+    selections: Vec<Selection>,
+) -> Result<Vec<DiskCopy>, Failure> {
+    let checked = std::thread::scope(|scope| {
+        let threads = selections
+            .into_iter()
+            .map(|it| scope.spawn(move || DiskCopy::verify(it)));
+        Vec::from_iter(Vec::from_iter(threads).into_iter().map(|it| it.join()))
+    });
+    let copies = disks.iter().zip(checked).map(|(folder, copy)| {
+        let copy = copy.unwrap_or_else(|panic| resume_unwind(panic));
+        copy.map_err(|error| match error.kind() {
+            ErrorKind::InvalidData => refusals::of_damage(request, folder, &error.to_string()),
+            _ => failed_at(folder, &error),
+        })
+    });
+    copies.collect()
+}
+
+fn failed_at(folder: &Path, error: &io::Error) -> Failure {
+    Failure::failed(format!("{}: {error}", folder.display()))
 }

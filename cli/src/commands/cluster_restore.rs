@@ -1,10 +1,11 @@
 //! `ringfort cluster restore`.
 
+use crate::commands::bucket_restore::parse_time;
 use crate::commands::output::{moment, print_json, printable};
-use crate::failure::{Failure, INCOMPLETE};
+use crate::failure::Failure;
 use crate::settings::{data_folder, whole_folders};
-use ringfort_engine::restore::CopyKind;
-use ringfort_server::restore::{RestoreReport, restore};
+use ringfort_engine::restore::{CopyKind, PinChoice};
+use ringfort_server::restore::{RestoreReport, RestoreRequest, restore};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -16,18 +17,33 @@ pub(crate) struct RestoreArgs {
     /// A disk's folder (repeatable) [default: those that --data remembers]
     #[arg(long, env = "RINGFORT_DISK", value_delimiter = ',')]
     disk: Vec<PathBuf>,
-    /// The copy was made under `ringfort backup pin`: check it, and set aside what was written after the pin
+    /// Restore a backup: return to its pin if it has one, save what is intact, and list what is missing
+    #[arg(long, conflicts_with_all = ["to_pin", "atomic"])]
+    auto: bool,
+    /// With --auto: the time of the pin to return to, or `none` to keep later writes [default: a pin that is held]
+    #[arg(long, value_name = "TIME|none", requires = "auto", conflicts_with_all = ["to_pin", "atomic"], value_parser = parse_pin)]
+    pin: Option<PinChoice>,
+    /// Return to the copy's pin, but refuse a damaged copy
     #[arg(long)]
     to_pin: bool,
     /// The disks are the originals, a snapshot, or a copy made while the process was stopped
     #[arg(long, conflicts_with = "to_pin")]
     atomic: bool,
-    /// Let a lone server raise its feature level to 5, which a restore needs
+    /// Agree to the feature level that the restore needs: 6 with --auto, otherwise 5 for a lone server
     #[arg(long)]
     raise_level: bool,
     /// Print JSON
     #[arg(long)]
     json: bool,
+}
+
+pub(crate) fn parse_pin(text: &str) -> Result<PinChoice, String> {
+    match text {
+        "none" => Ok(PinChoice::None),
+        time => parse_time(time)
+            .map(PinChoice::At)
+            .map_err(|why| format!("{why}, or `none`")),
+    }
 }
 
 pub(crate) fn run(args: &RestoreArgs) -> Result<ExitCode, Failure> {
@@ -41,36 +57,29 @@ pub(crate) fn run(args: &RestoreArgs) -> Result<ExitCode, Failure> {
     let kind = match (args.to_pin, args.atomic) {
         (true, _) => CopyKind::Pinned,
         (_, true) => CopyKind::Atomic,
+        _ if args.auto => CopyKind::Auto(args.pin.unwrap_or_default()),
         _ => CopyKind::Live,
     };
-    let report = restore(&data, &disks, kind, args.raise_level)?;
+    let report = restore(&RestoreRequest {
+        data,
+        disks,
+        kind,
+        may_raise_level: args.raise_level,
+    })?;
     match args.json {
         true => print_json(&report)?,
         false => print(&report, kind),
     }
-    Ok(ExitCode::from(if report.is_whole { 0 } else { INCOMPLETE }))
+    Ok(ExitCode::from(report.exit_code()))
 }
 
 fn print(report: &RestoreReport, kind: CopyKind) {
     for hole in &report.holes {
         anstream::println!("{}", printable(hole));
     }
-    match (kind, report.pinned_at_ms.map(moment)) {
-        (CopyKind::Pinned, Some(at)) => {
-            anstream::println!(
-                "Checked the disks, and returned them to the pin of {at}. Later writes are UNDONE, and kept in their files unpinned-*: delete those once you have checked the store."
-            )
-        }
-        (CopyKind::Atomic, _) => anstream::println!(
-            "Marked the disks as restored. With --atomic, their records are not checked."
-        ),
-        (_, Some(at)) => anstream::println!(
-            "This copy may be INCOMPLETE. Unless that was refused, repeat this command with --to-pin for its pin of {at}."
-        ),
-        (_, None) => anstream::println!(
-            "Saved what this copy has. It had no pin, so it may be INCOMPLETE: objects of any age may be missing without a trace, \
-             and deleted ones may be back."
-        ),
+    anstream::println!("{}", outcome(report, kind));
+    for warning in &report.warnings {
+        anstream::println!("Warning: {warning}.");
     }
     if report.is_rebuilt {
         anstream::println!(
@@ -82,5 +91,28 @@ fn print(report: &RestoreReport, kind: CopyKind) {
         false => anstream::println!(
             "Do this on every node. Then start all, and run `ringfort unsafe-recover --restored` on one."
         ),
+    }
+}
+
+fn outcome(report: &RestoreReport, kind: CopyKind) -> String {
+    if let Some(at) = report.returns_to_ms.map(moment) {
+        let state = match report.is_whole {
+            true => "The copy is whole.",
+            false => {
+                "The copy may be INCOMPLETE. Go on: other replicas fill in what they can, and `ringfort doctor` then names damaged objects."
+            }
+        };
+        return format!(
+            "Checked the disks, and returned them to the pin of {at}. Later writes are UNDONE, and kept in their files unpinned-*: \
+             delete those once you have checked the store.\n{state}"
+        );
+    }
+    match (kind, report.pinned_at_ms.map(moment)) {
+        (CopyKind::Atomic, _) => "Marked the disks as restored. With --atomic, their records are not checked.".to_owned(),
+        (CopyKind::Live, Some(at)) => format!(
+            "This copy may be INCOMPLETE. To return to its pin of {at}, put it back afresh, and repeat this command with --auto."
+        ),
+        _ => "Saved what this copy has. With no pin, it may be INCOMPLETE: if its files were copied while the store ran, objects of \
+              any age may be missing without a trace, and deleted ones may be back.".to_owned(),
     }
 }

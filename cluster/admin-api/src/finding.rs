@@ -398,6 +398,8 @@ findings! {
     KmsKeyNotExported = "kms-key-not-exported", Cluster, [], "Run `ringfort kms export`, and keep the file elsewhere.";
     /// The disks are pinned for a backup, and free no space.
     BackupPinned = "backup-pinned", Cluster, [], "Once the copy has ended, run `ringfort backup unpin`.";
+    /// A node has started with a backup's pin, whose deadline has passed.
+    BackupPinOverdue = "backup-pin-overdue", Cluster, [], "If the store is a backup that has booted, restore it. Otherwise run `ringfort backup unpin`.";
     /// A backup's pin has expired, or a full disk has broken it.
     BackupPinEnded = "backup-pin-ended", Cluster, [], "Run `ringfort backup unpin`. Then pin and copy again.";
     /// Background jobs delete nothing after a restore, a recovery, or a start with a backup's pin.

@@ -23,6 +23,8 @@ use std::sync::Arc;
 
 const FILE_NAME: &str = "control";
 const FORMAT_VERSION: u8 = 2;
+/// The file with the old and the new address of a node that has accepted a recovery at the new one.
+const CONFIRMED_MOVE: &str = "moved";
 
 /// A node's durable acceptor.
 pub struct ControlAcceptor {
@@ -117,9 +119,27 @@ impl ControlAcceptor {
         })
     }
 
-    /// Makes it abstain while the layout has its node at another address.
-    pub fn set_arrival(&self, arrival: Arrival) {
-        *self.arrival.lock() = Some(arrival);
+    /// Makes it abstain while the layout has its node at another address, unless a recovery has confirmed that move. Blocks.
+    ///
+    /// # Errors
+    /// I/O errors.
+    pub fn set_arrival(&self, arrival: Arrival) -> Result<(), FileError> {
+        let path = self.path.with_file_name(CONFIRMED_MOVE);
+        let stored = file::read(&path)?;
+        let is_confirmed =
+            stored.is_some() && stored == self.describe_move(&arrival).map(String::into_bytes);
+        if stored.is_some() && !is_confirmed {
+            file::remove(&path)?;
+        }
+        *self.arrival.lock() = (!is_confirmed).then_some(arrival);
+        Ok(())
+    }
+
+    /// The node's address in the layout and its present one, if they differ.
+    fn describe_move(&self, arrival: &Arrival) -> Option<String> {
+        let layout = self.layouts.current()?;
+        let (_, own) = layout.node(self.node)?;
+        (own.address != arrival.address).then(|| format!("{} {}\n", own.address, arrival.address))
     }
 
     /// Records in a folder that its node's promises are lost. Blocks on the disk.
@@ -190,10 +210,15 @@ impl ControlAcceptor {
     pub fn begin_anew(&self) -> Result<(), FileError> {
         let mut state = self.state.lock();
         if state.is_lost {
+            // The operator has chosen this copy, wherever it runs. A restart may come before the layout has its new address.
+            let mut arrival = self.arrival.lock();
+            if let Some(moved) = arrival.as_ref().and_then(|it| self.describe_move(it)) {
+                let path = self.path.with_file_name(CONFIRMED_MOVE);
+                file::write_durably(&path, moved.as_bytes(), Secrecy::Plain)?;
+            }
             write(&self.path, &State::default())?;
             *state = State::default();
-            // The operator has chosen this copy, wherever it runs.
-            *self.arrival.lock() = None;
+            *arrival = None;
         }
         Ok(())
     }

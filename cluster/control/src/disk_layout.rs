@@ -6,12 +6,14 @@ use crate::{checksummed, layout_store};
 use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_ring::layout::{Layout, Member};
 use ringfort_ring::restore::PastRow;
-use ringfort_wire::message::RestoreMark;
+use ringfort_wire::message::{Preparation, RestoreMark};
 use std::path::Path;
 
 pub const FOLDER: &str = "member";
 const MARK: &str = "member/restored";
 const FORMAT_VERSION: u8 = 1;
+/// The mark of `--auto`, which is followed by its preparation. An older release refuses it.
+const AUTO_FORMAT_VERSION: u8 = 2;
 
 /// The layout that a disk last applied. Writes nothing.
 pub fn read(disk: &Path) -> Result<Option<Layout>, FileError> {
@@ -23,15 +25,9 @@ pub fn write(disk: &Path, layout: &Layout) -> Result<(), FileError> {
     layout_store::write(&disk.join(FOLDER), layout)
 }
 
-/// Marks a disk as restored on purpose. `fallback` stands in for a copy of the layout that is missing or unreadable.
-pub fn mark_restored(
-    disk: &Path,
-    id: DiskId,
-    fallback: &Layout,
-    pinned_at_ms: Option<u64>,
-) -> Result<RestoreMark, FileError> {
-    let own = read(disk).unwrap_or_default();
-    let layout = own.as_ref().unwrap_or(fallback);
+/// Returns the mark for a restored disk that had applied `layout`. `newest` is the newest layout in its node's backup.
+#[must_use]
+pub fn new_mark(id: DiskId, layout: &Layout, newest: &Layout) -> RestoreMark {
     let id_of = |member: &Member| Some(layout.disks.get(usize::from(member.disk))?.id);
     let rows = (0..).zip(&layout.rows).filter_map(|(number, row)| {
         let member = row.deciders().iter().find(|it| id_of(it) == Some(id))?;
@@ -42,15 +38,12 @@ pub fn mark_restored(
         };
         Some((PartitionId(number), past))
     });
-    let mark = RestoreMark {
+    RestoreMark {
         is_pending: true,
-        revoked: &layout.revoked | &fallback.revoked,
+        revoked: &layout.revoked | &newest.revoked,
         rows: rows.collect(),
-        pinned_at_ms,
         ..RestoreMark::default()
-    };
-    file::create_folder(&disk.join(FOLDER))?;
-    write_mark(disk, &mark).map(|()| mark)
+    }
 }
 
 /// Whether a disk is marked, and has not served since.
@@ -63,6 +56,13 @@ pub fn read_mark(disk: &Path) -> Result<RestoreMark, FileError> {
     let path = disk.join(MARK);
     let decode = |bytes: &[u8]| match file::unframe(Kind::Restored, bytes)? {
         (FORMAT_VERSION, body) => postcard::from_bytes(body).map_err(|_| "it is malformed"),
+        (AUTO_FORMAT_VERSION, body) => {
+            let (mark, preparation) = postcard::from_bytes(body).map_err(|_| "it is malformed")?;
+            Ok(RestoreMark {
+                preparation,
+                ..mark
+            })
+        }
         _ => Err("this release does not support its format version"),
     };
     let damaged = |why: &str| file::damaged(&path, why);
@@ -70,7 +70,14 @@ pub fn read_mark(disk: &Path) -> Result<RestoreMark, FileError> {
 }
 
 pub fn write_mark(disk: &Path, mark: &RestoreMark) -> Result<(), FileError> {
-    let body = postcard::to_allocvec(mark).expect("a mark is plain data");
-    let framed = file::frame(Kind::Restored, FORMAT_VERSION, &body);
+    let (version, body) = match mark.preparation {
+        Preparation::Manual => (FORMAT_VERSION, postcard::to_allocvec(mark)),
+        auto => (AUTO_FORMAT_VERSION, postcard::to_allocvec(&(mark, auto))),
+    };
+    let framed = file::frame(
+        Kind::Restored,
+        version,
+        &body.expect("a mark is plain data"),
+    );
     checksummed::write(&disk.join(MARK), &framed, Secrecy::Plain)
 }

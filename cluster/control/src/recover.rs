@@ -8,6 +8,7 @@
 mod copies;
 mod effect;
 mod outlook;
+mod pins;
 mod salvage;
 
 use crate::layout_store::LayoutStore;

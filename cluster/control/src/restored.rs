@@ -5,8 +5,8 @@ use crate::file::{self, FileError};
 use crate::{checksummed, horizons};
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::Layout;
-use ringfort_ring::level;
-use ringfort_wire::message::RestoreMark;
+use ringfort_ring::level::{self, Level};
+use ringfort_wire::message::{Preparation, RestoreMark};
 use std::path::Path;
 
 /// Makes the node abstain, because it has forgotten promises. It also forgets the disks' horizons, which may be newer than the
@@ -35,8 +35,48 @@ pub fn short_partitions(layout: &Layout, marks: &[&RestoreMark]) -> u64 {
     short.count() as u64
 }
 
-/// Why these copies may lack data that is older than all of them.
+/// Whether `cluster restore --auto` has prepared any of these copies.
+pub(crate) fn is_auto(marks: &[&RestoreMark]) -> bool {
+    marks.iter().any(|it| it.preparation != Preparation::Manual)
+}
+
+/// The feature level at which these copies merge. `cluster restore --auto` has asked for consent to its level.
+pub(crate) fn merge_level(layout: &Layout, marks: &[&RestoreMark]) -> Level {
+    layout.level.max(match is_auto(marks) {
+        true => level::AUTO_RESTORE,
+        false => level::CLUSTER_RESTORE,
+    })
+}
+
+/// What a restore risks below feature level 6.
+const OLDER_LEVEL_WARNING: &str = "below feature level 6, nothing holds deletions after a restore: the backup's lifecycle rules \
+    run at once, and may delete what you came for. A key whose newest record is damaged may also roll back. `ringfort cluster \
+    restore --auto --raise-level` prevents both";
+
+/// All warnings of a merge.
 pub fn warnings(layout: &Layout, marks: &[&RestoreMark]) -> Vec<String> {
+    [gaps(layout, marks), risks(layout, marks)].concat()
+}
+
+/// What may go wrong even if no copy is missing.
+pub fn risks(layout: &Layout, marks: &[&RestoreMark]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if marks
+        .iter()
+        .any(|it| it.preparation == Preparation::AutoWithHoles)
+    {
+        let why = "some copies have holes: a key whose newest record is in no other copy may roll back, vanish or return. \
+                   Afterwards, check your buckets, access keys and locks";
+        warnings.push(why.to_owned());
+    }
+    if merge_level(layout, marks) < level::LOST_ROWS {
+        warnings.push(OLDER_LEVEL_WARNING.to_owned());
+    }
+    warnings
+}
+
+/// Why these copies may lack data that is older than all of them.
+pub fn gaps(layout: &Layout, marks: &[&RestoreMark]) -> Vec<String> {
     let mut warnings = Vec::new();
     if let count @ 1.. = short_partitions(layout, marks) {
         let why = "partitions lack copies, or moved between them: objects of any age may be LOST";
@@ -44,10 +84,6 @@ pub fn warnings(layout: &Layout, marks: &[&RestoreMark]) -> Vec<String> {
     }
     if (marks.iter()).any(|it| it.pinned_at_ms != marks[0].pinned_at_ms) {
         let why = "the copies are not all from one pin: what changed between them may be LOST";
-        warnings.push(why.to_owned());
-    }
-    if layout.level < level::LOST_ROWS {
-        let why = "below feature level 6, a key whose newest record is damaged may roll back: deleted objects, old locks and revoked rights may return";
         warnings.push(why.to_owned());
     }
     warnings

@@ -54,6 +54,34 @@ pub fn create_folder(path: &Path, mode: u32) -> io::Result<()> {
     copy_owner(&marker, &folder)
 }
 
+/// Makes a data folder that has lost its files part of the store that owns `disk`, so that new files in it get that store's user.
+/// A folder of root changes its owner only if it holds nothing of root's.
+///
+/// # Errors
+/// Any system error.
+pub fn adopt_folder(folder: &Path, disk: &Path) -> io::Result<()> {
+    let lock = crate::lock::LOCK_FILE;
+    let marker = foreign_marker(&disk.join(lock)).filter(|_| marker_in(folder).is_none());
+    let Some(marker) = marker else {
+        return Ok(());
+    };
+
+    let opened = File::open(folder)?;
+    let found = opened.metadata()?;
+    let mut is_free = found.uid() == 0 && found.mode() & STICKY_BIT == 0 && !folder.is_symlink();
+    for entry in folder.read_dir()? {
+        let entry = entry?;
+        is_free &= entry.metadata()?.uid() == marker.uid() || entry.file_name() == "lost+found";
+    }
+    if is_free {
+        copy_owner(&marker, &opened)?;
+    }
+    if is_free || found.uid() == marker.uid() {
+        copy_owner(&marker, &create_file(&folder.join(lock), 0o600)?)?;
+    }
+    Ok(())
+}
+
 /// Returns a sentence that tells the operator how to give `folder` to this process's user.
 #[must_use]
 pub fn chown_advice(folder: &Path) -> String {
@@ -117,6 +145,40 @@ fn copy_owner(from: &Metadata, to: &File) -> io::Result<()> {
 mod tests {
     use super::*;
     use std::os::unix::fs::{PermissionsExt as _, chown};
+
+    #[test]
+    fn a_rebuilt_data_folder_gets_the_user_of_its_disk() {
+        if !geteuid().is_root() {
+            return;
+        }
+        for (folder_uid, has_file_of_root, expected) in [
+            (0, false, [7, 7]),
+            (7, true, [7, 7]),
+            (0, true, [0, 0]),
+            (8, false, [8, 0]),
+        ] {
+            let disk = tempfile::tempdir().unwrap();
+            fchown(
+                File::create(disk.path().join("anchor")).unwrap(),
+                Some(7),
+                None,
+            )
+            .unwrap();
+            let data = tempfile::tempdir().unwrap();
+            let at = |name: &str| data.path().join(name);
+            chown(data.path(), Some(folder_uid), None).unwrap();
+            if has_file_of_root {
+                File::create(at("other")).unwrap();
+            }
+
+            adopt_folder(data.path(), disk.path()).unwrap();
+            create_file(&at("new"), 0o600).unwrap();
+            assert_eq!(
+                [".", "new"].map(|it| at(it).metadata().unwrap().uid()),
+                expected
+            );
+        }
+    }
 
     #[test]
     fn root_gives_away_only_what_it_creates_in_another_users_store() {

@@ -37,6 +37,11 @@ fn stand_in(path: &Path, found: &Contents) -> Option<Vec<u8>> {
     read_copy(path).filter(|copy| is_rotten(found, copy) && !may_be_edited(path, found, copy))
 }
 
+/// Whether a file is damaged, and has an intact copy.
+pub(crate) fn can_mend(path: &Path) -> bool {
+    read_copy(path).is_some_and(|copy| is_rotten(&file::read(path), &copy))
+}
+
 /// Repairs the files of a locked folder from their copies, and brings the copies up to date. A failure is only logged, because a
 /// process must be able to start on a full disk.
 pub(crate) fn mend(folder: &Path) {

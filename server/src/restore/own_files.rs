@@ -8,7 +8,7 @@ use crate::node::NodeArgs;
 use crate::{secrets, server};
 use ringfort_control::file::Secrecy;
 use ringfort_control::layout_store::look_at_layout;
-use ringfort_engine::restore::DiskCopy;
+use ringfort_engine::restore::Selection;
 use ringfort_ring::layout::{Layout, NodeEntry};
 use ringfort_wire::authority::Authority;
 use ringfort_wire::identity::Identity;
@@ -19,12 +19,22 @@ use std::path::{Path, PathBuf};
 pub(super) fn owner<'a, 'd>(
     data: &Path,
     layout: &'a Layout,
-    disks: impl Iterator<Item = (&'d PathBuf, &'d DiskCopy)>,
+    disks: impl Iterator<Item = (&'d PathBuf, &'d Selection)>,
 ) -> Result<&'a NodeEntry, Failure> {
     let has_one_node = server::disks_of(data)?.is_empty();
     let own = look_at_layout(data).ok().flatten();
     let own_cluster = own.map_or(layout.cluster, |it| it.cluster);
-    let identity = Identity::load(data).map_err(Failure::start)?;
+    let identity = match Identity::load(data) {
+        // A preview may not mend a file from its second copy, as the restore does.
+        Err(_)
+            if ["node.crt", "node.key"]
+                .iter()
+                .any(|it| folder::copies::can_mend(&data.join(it))) =>
+        {
+            None
+        }
+        loaded => loaded.map_err(Failure::start)?,
+    };
 
     let mut owner = identity.map(|it| it.name().id);
     for (folder, copy) in disks {

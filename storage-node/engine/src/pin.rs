@@ -5,21 +5,27 @@
 //!
 //! When a pin ends, its file is overwritten rather than deleted. Otherwise a backup tool that never deletes files, such as rsync
 //! without `--delete`, would keep the old file, and a later backup would appear to be pinned.
+//!
+//! A disk that starts with a held pin may be a snapshot that has booted before its restore. So that pin no longer expires. A pin
+//! that expires or breaks keeps its list, because a restore can use it for as long as the segments exist.
 
 use crate::Engine;
 use crate::disk::Disk;
-use crate::disk::sectors::read_unless_damaged;
+use crate::inventory::read_file;
 use crate::recovery::io_failure;
+use crate::restore::RECORDED_HOLES_NAME;
 use crate::store::Store;
 use crate::types::EngineError;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::layout::{DiskStanding, Layout};
+use ringfort_ring::level;
 use ringfort_types::extensions::encode;
 use ringfort_wire::locks::{Mutex, MutexGuard};
 use ringfort_wire::message::{PinState, PinStatus};
 use std::io::{self, IoSlice};
 
 const PIN_NAME: &str = "pin";
+const COPY_NAME: &str = "pin.copy";
 const MAGIC: &[u8] = b"RFPIN001";
 
 /// The contents of the file `pin`, which lists the segments that are kept unchanged for a backup.
@@ -36,15 +42,19 @@ pub(crate) struct PinFile {
 ringfort_pins::pin!("file-pin", types: [(PinStatus, Timestamp, Vec<u64>, Option<Layout>)]);
 
 impl PinFile {
-    /// Reads the disk's pin file. Returns `None` if the file is missing or damaged; the disk then counts as not pinned.
+    /// Whether a disk with these files has a pin, even a damaged one.
+    pub(crate) fn is_among(names: &[String]) -> bool {
+        names.iter().any(|it| it == PIN_NAME || it == COPY_NAME)
+    }
+
+    /// Reads the disk's pin. Returns `None` if both of its files are missing or damaged.
     pub(crate) fn read(disk: &dyn Disk) -> io::Result<Option<Self>> {
-        let file = match disk.open(PIN_NAME) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            opened => opened?,
-        };
-        let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
-        let is_read = read_unless_damaged(disk, &*file, 0, &mut bytes)?;
-        Ok(is_read.then(|| Self::decode(&bytes)).flatten())
+        for name in [PIN_NAME, COPY_NAME] {
+            if let Some(pin) = read_file(disk, name)?.and_then(|it| Self::decode(&it)) {
+                return Ok(Some(pin));
+            }
+        }
+        Ok(None)
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
@@ -62,10 +72,20 @@ impl PinFile {
     pub(crate) fn write(&self, disk: &dyn Disk) -> io::Result<()> {
         let body = encode(&(self.status, self.horizon, &self.segments, &self.layout));
         let crc = crc32c::crc32c(&body).to_le_bytes();
-        replace_file(disk, PIN_NAME, &[MAGIC, &crc, &body].concat())
+        let bytes = [MAGIC, &crc, &body].concat();
+        // The copy changes first, so that it never holds a pin that has ended.
+        let may_copy = self
+            .layout
+            .as_ref()
+            .is_some_and(|it| it.level >= level::PIN_COPIES);
+        if may_copy || disk.list()?.iter().any(|it| it == COPY_NAME) {
+            replace_file(disk, COPY_NAME, &bytes)?;
+        }
+        replace_file(disk, PIN_NAME, &bytes)
     }
 
     fn remove(disk: &dyn Disk) -> io::Result<()> {
+        remove_if_there(disk, COPY_NAME)?;
         remove_if_there(disk, PIN_NAME).and_then(|()| disk.sync_directory())
     }
 }
@@ -94,21 +114,31 @@ pub(crate) struct PinSlot {
     /// Locked while the pin changes and while compaction unlinks a segment, so that the two never overlap.
     changing: Mutex<()>,
     status: Mutex<Option<PinStatus>>,
+    /// The time of the pin that the disk started with, if that was held or broken.
+    booted_with_ms: Option<u64>,
 }
 
 impl PinSlot {
     pub(crate) fn load(disk: &dyn Disk, names: &[String]) -> Result<Self, EngineError> {
-        let has_file = names.iter().any(|name| name == PIN_NAME);
+        let has_file = PinFile::is_among(names);
         let pin = has_file.then(|| PinFile::read(disk)).transpose();
         let pin = pin.map_err(io_failure("read a pin"))?;
         let status = pin.flatten().map(|it| it.status);
         // If the disk was just restored from a backup, delete the backup's pin file. Otherwise an operator could restore to that
         // pin a second time, which would undo all writes made from now on.
         let status = status.filter(|it| it.state != PinState::Restored);
+        // Without the record of a restore's holes, any pin would pass for whole.
+        let has_holes = names.iter().any(|it| it == RECORDED_HOLES_NAME);
+        let status = status.filter(|_| !has_holes);
         if has_file && status.is_none() {
             PinFile::remove(disk).map_err(io_failure("remove a pin"))?;
         }
+        if has_holes {
+            let removed = remove_if_there(disk, RECORDED_HOLES_NAME);
+            removed.map_err(io_failure("remove the record of a restore's holes"))?;
+        }
         Ok(Self {
+            booted_with_ms: status.filter(awaits_unpin).map(|it| it.at_ms),
             changing: Mutex::new(()),
             status: Mutex::new(status),
         })
@@ -132,6 +162,11 @@ impl PinSlot {
     }
 }
 
+/// Whether a pin that a disk has started with still waits for the operator. It cannot expire, but a full disk breaks it.
+fn awaits_unpin(pin: &PinStatus) -> bool {
+    matches!(pin.state, PinState::Held | PinState::Broken)
+}
+
 impl Store {
     /// Ends the backup pin, so that compaction can resume. `next` receives the pin's status and returns its final state, or
     /// `None` to leave the pin unchanged. Returns the previous status.
@@ -145,12 +180,17 @@ impl Store {
             && let Some(state) = next(status)
         {
             status.state = state;
-            let ended = PinFile {
+            let mut ended = PinFile {
                 status,
                 horizon: Timestamp::ZERO,
                 segments: Vec::new(),
                 layout: None,
             };
+            if matches!(state, PinState::Expired | PinState::Broken)
+                && let Some(held) = PinFile::read(&*self.disk).map_err(io_failure("read a pin"))?
+            {
+                ended = PinFile { status, ..held };
+            }
 
             // A full disk may have no room for the new file. Delete the old one then, so that compaction can resume.
             let written = ended
@@ -224,6 +264,14 @@ impl Engine {
         .await
     }
 
+    /// Returns the pin that the disk has started with, until the operator ends it. Such a disk may be a backup that has booted.
+    #[must_use]
+    pub fn booted_pin(&self) -> Option<PinStatus> {
+        let slot = &self.inner.store.pin;
+        let status = *slot.status.lock();
+        status.filter(|it| awaits_unpin(it) && Some(it.at_ms) == slot.booted_with_ms)
+    }
+
     /// Ends the backup pin (which pauses compaction) if it has expired or the disk is full. Returns the status of the most recent
     /// pin, even if it has ended.
     ///
@@ -231,8 +279,9 @@ impl Engine {
     /// `Io`.
     pub async fn check_pin(&self, now_ms: u64) -> Result<Option<PinStatus>, EngineError> {
         let is_full = self.is_full();
+        let may_expire = self.booted_pin().is_none();
         let next = move |pin: PinStatus| match pin.state {
-            PinState::Held if now_ms >= pin.until_ms => Some(PinState::Expired),
+            PinState::Held if now_ms >= pin.until_ms && may_expire => Some(PinState::Expired),
             PinState::Held if is_full => Some(PinState::Broken),
             _ => None,
         };

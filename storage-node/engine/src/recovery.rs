@@ -58,6 +58,7 @@ use rot::lost_partitions;
 use std::io;
 use std::sync::Arc;
 use survey::LogSummary;
+pub(crate) use survey::wiped_after;
 use tail::TailRecord;
 
 /// The parts of an opened engine.

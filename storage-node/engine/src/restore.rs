@@ -10,17 +10,23 @@
 //! A damaged record is not a hole if a later record has replaced or removed it (`superseded.rs`). The restore leaves such a
 //! record alone, and the next start skips it. Overwriting it would be risky: a crash could destroy its header, which names its
 //! row or chunk. A repeated restore could then no longer tell that the record was replaced.
+//!
+//! Padding makes a segment look intact. So `CopyKind::Auto` first records the holes in a file, which a repeated restore reads, and
+//! the next start removes.
 
+mod selection;
 mod superseded;
+
+pub use selection::{PinChoice, Refusal, Selection};
 
 use crate::anchor::{ANCHOR_NAME, Anchor, AnchorFacts};
 use crate::disk::Disk;
-use crate::disk::sectors::confirming;
 use crate::hole_list::HOLES_NAME;
 use crate::index::place::forget_index;
 use crate::index::redb_index::INDEX_NAME;
-use crate::pin::{PinFile, remove_if_there};
-use crate::salvage::LogReader;
+use crate::inventory::read_file;
+use crate::pin::{remove_if_there, replace_file};
+use crate::recovery::wiped_after;
 use crate::segment::file::{HEADER_LEN, SegmentFile, segment_name};
 use crate::segment::location::{Location, Position};
 use crate::segment::record_format::{
@@ -31,7 +37,7 @@ use crate::segment::writer::write_end_marker;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{ClusterId, DiskId, PartitionId};
 use ringfort_ring::layout::Layout;
-use ringfort_wire::message::PinState;
+use ringfort_wire::message::{PinState, Preparation};
 use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::sync::Arc;
@@ -39,6 +45,9 @@ use superseded::DamagedPayloads;
 
 /// The size in bytes of a record that stores one fact, such as "this partition is lost".
 const FACT_LEN: usize = 2 * HEAD_LEN;
+/// The file with a line of text for each hole that a restore has found. The file itself is the evidence, so it needs no checksum.
+pub(crate) const RECORDED_HOLES_NAME: &str = "restore-holes";
+const SET_ASIDE_PREFIX: &str = "unpinned-";
 
 /// How the backup copy of a disk was made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,23 +58,25 @@ pub enum CopyKind {
     Pinned,
     /// All files were copied at one instant, or while the disk was stopped. Such a copy needs no repair.
     Atomic,
+    /// The copy itself tells: it counts as `Pinned` if it has a pin, and otherwise as `Live`. Damage is listed, but never refused.
+    Auto(PinChoice),
 }
 
 /// A backup copy of a disk that has been checked, but not yet modified. All methods block.
 #[derive(Debug)]
 pub struct DiskCopy {
-    disk: Arc<dyn Disk>,
-    log: LogReader,
-    kind: CopyKind,
-    pin: Option<PinFile>,
+    selection: Selection,
     /// A message for the operator about each missing segment and damaged range.
     holes: Vec<String>,
+    /// Whether records are lost that nothing will name after the repair.
+    hides_records: bool,
     /// The damaged byte ranges to overwrite with padding, each with the number of its segment.
     gaps: Vec<(u64, Range<u64>)>,
     /// The segments that need an end marker, each with the offset at which its intact records end.
     open_ends: Vec<(u64, u64)>,
-    /// The damaged rows that stay in the log. Padding such a row would make the key's previous value current.
-    damaged_rows: Vec<Location>,
+    /// The damaged records that stay in the log. Padding a row would make the key's previous value current. Padding a chunk would
+    /// hide its loss from the links that share its bytes.
+    kept_damage: Vec<Location>,
     last_sequence: u64,
     newest_row: Timestamp,
 }
@@ -107,83 +118,89 @@ impl DiskCopy {
     /// # Errors
     /// `InvalidData` if a pinned or atomic copy is incomplete or damaged; any system error.
     pub fn check(disk: Arc<dyn Disk>, kind: CopyKind) -> io::Result<Self> {
-        let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why);
-        let disk = confirming(disk);
-        let log = LogReader::open(Arc::clone(&disk))?
-            .ok_or_else(|| io::Error::other("it holds no disk"))?;
-        let pin = PinFile::read(&*disk)?
-            .filter(|it| matches!(it.status.state, PinState::Held | PinState::Restored));
+        Self::verify(Selection::read(disk, kind)?)
+    }
 
-        let there = log.segments();
-        let (kept, missing): (Vec<u64>, Vec<u64>) = match (kind, &pin) {
-            (CopyKind::Pinned, Some(pin)) => pin
-                .segments
-                .iter()
-                .copied()
-                .partition(|it| there.binary_search(it).is_ok()),
-            (CopyKind::Pinned, None) => {
-                return Err(invalid(
-                    "no pin was in force when it was copied, or it has run since its restore",
-                ));
-            }
-            (CopyKind::Atomic, _) if log.synced().is_none() => {
-                return Err(invalid("its anchor is missing or damaged"));
-            }
-            // If neither the index nor the inventory is readable, this check cannot notice missing segments. That is safe for
-            // both kinds of backup. A `Live` backup is never reported as complete. An `Atomic` backup is checked again when the
-            // disk starts.
-            _ => (there, log.missing_segments().unwrap_or_default()),
-        };
-
-        let is_missing = |it| format!("{} is missing", segment_name(it));
+    /// Does the same for segments that are already chosen.
+    ///
+    /// # Errors
+    /// As for [`Self::check`].
+    pub fn verify(selection: Selection) -> io::Result<Self> {
+        let kind = selection.kind;
+        let kept = selection.kept.clone();
+        let is_missing = |it: &u64| format!("{} is missing", segment_name(*it));
+        let mut holes = recorded_holes(&*selection.disk)?;
+        holes.extend(selection.missing.iter().map(is_missing));
         let mut copy = Self {
-            disk,
-            log,
-            kind,
-            pin,
-            holes: missing.into_iter().map(is_missing).collect(),
+            selection,
+            hides_records: !holes.is_empty(),
+            holes,
             gaps: Vec::new(),
             open_ends: Vec::new(),
-            damaged_rows: Vec::new(),
+            kept_damage: Vec::new(),
             last_sequence: 0,
             newest_row: Timestamp::ZERO,
         };
         if kind != CopyKind::Atomic {
             copy.find_holes(&kept)?;
         }
+        copy.holes.sort_unstable();
+        copy.holes.dedup();
 
+        let must_be_whole = matches!(kind, CopyKind::Pinned | CopyKind::Atomic);
         match copy.holes.first() {
-            Some(hole) if kind != CopyKind::Live => Err(invalid(hole)),
+            Some(hole) if must_be_whole => {
+                Err(io::Error::new(io::ErrorKind::InvalidData, hole.as_str()))
+            }
             _ => Ok(copy),
+        }
+    }
+
+    /// Returns the segments and the pin that the restore uses.
+    #[must_use]
+    pub fn selection(&self) -> &Selection {
+        &self.selection
+    }
+
+    /// Returns a message for each missing or damaged part.
+    #[must_use]
+    pub fn holes(&self) -> &[String] {
+        &self.holes
+    }
+
+    /// Whether the copy is known to be complete. An atomic copy is taken on trust.
+    #[must_use]
+    pub fn is_whole(&self) -> bool {
+        let is_atomic = self.selection.kind == CopyKind::Atomic;
+        self.holes.is_empty() && (is_atomic || self.selection.used_pin().is_some())
+    }
+
+    /// Returns what the merge needs to know about this restore.
+    #[must_use]
+    pub fn preparation(&self) -> Preparation {
+        match self.selection.kind {
+            CopyKind::Auto(_) if self.hides_records => Preparation::AutoWithHoles,
+            CopyKind::Auto(_) => Preparation::Auto,
+            CopyKind::Live | CopyKind::Pinned | CopyKind::Atomic => Preparation::Manual,
         }
     }
 
     /// Returns the ids of the disk and of its cluster.
     #[must_use]
     pub fn ids(&self) -> (DiskId, ClusterId) {
-        self.log.ids()
+        self.selection.log.ids()
     }
 
     /// Returns the time at which the disk's segments were pinned (frozen) for this backup, or `None` if they were copied without
     /// a pin.
     #[must_use]
     pub fn pinned_at_ms(&self) -> Option<u64> {
-        self.pin.as_ref().map(|it| it.status.at_ms)
-    }
-
-    /// Returns the cluster's layout as it was when the disk was pinned for the backup. Returns `None` unless the backup is
-    /// restored as `CopyKind::Pinned`.
-    ///
-    /// Do not use the backup's own layout files instead. They may show partition moves that happened after the pin.
-    #[must_use]
-    pub fn pinned_layout(&self) -> Option<&Layout> {
-        let pin = self.pin.as_ref().filter(|_| self.kind == CopyKind::Pinned);
-        pin?.layout.as_ref()
+        self.selection.valid_pin().map(|it| it.status.at_ms)
     }
 
     fn segment(&self, number: u64) -> io::Result<SegmentFile> {
         let (disk_id, cluster) = self.ids();
-        let file = self.disk.open(&segment_name(number))?;
+        let file = self.selection.disk.open(&segment_name(number))?;
         SegmentFile::open(file, disk_id, cluster, number)
     }
 
@@ -197,11 +214,13 @@ impl DiskCopy {
 
         let superseded =
             damaged.find_superseded(kept, |number, visit| self.read_headers(number, visit))?;
-        for row in &self.damaged_rows {
-            if !superseded.contains(&row.position) {
-                let Position { segment, offset } = row.position;
-                self.holes
-                    .push(describe_damage(segment, offset..offset + row.record_len()));
+        for record in &self.kept_damage {
+            if !superseded.contains(&record.position) {
+                let Position { segment, offset } = record.position;
+                self.holes.push(describe_damage(
+                    segment,
+                    offset..offset + record.record_len(),
+                ));
             }
         }
         for flaw in flaws {
@@ -241,10 +260,13 @@ impl DiskCopy {
             }
 
             let at = record.location.position;
-            if self.is_damaged_row(&record) {
-                self.damaged_rows.push(record.location);
+            let is_next_wiped = !record.is_payload_good
+                && wiped_after(&*self.selection.disk, &segment, &record)?.is_some();
+            if self.keeps_damaged(&record) {
+                self.kept_damage.push(record.location);
             } else if !record.is_payload_good {
                 flaw.records.push(at);
+                flaw.may_hide_records |= is_next_wiped;
                 continue;
             }
             if !flaw.is_empty() {
@@ -252,6 +274,7 @@ impl DiskCopy {
                 flaws.push(flaw);
             }
             flaw = Flaw::starting_at(number, at.offset + record.location.record_len());
+            flaw.may_hide_records = is_next_wiped;
         }
 
         if !flaw.is_empty() {
@@ -260,13 +283,18 @@ impl DiskCopy {
         Ok(flaws)
     }
 
-    /// Whether `record` is a row that was damaged after its sync. A later row may just have been copied while it was written.
-    fn is_damaged_row(&self, record: &Record) -> bool {
-        let is_synced = self
-            .log
-            .synced()
-            .is_none_or(|it| record.location.position < it);
-        !record.is_payload_good && is_synced && matches!(record.entry, Entry::Row { .. })
+    /// Whether `record` is damaged, and stays in the log. A record that was not synced may just have been copied while it was written.
+    fn keeps_damaged(&self, record: &Record) -> bool {
+        let is_synced = self.selection.used_pin().is_some()
+            || self
+                .selection
+                .log
+                .synced()
+                .is_none_or(|it| record.location.position < it);
+        let is_auto = matches!(self.selection.kind, CopyKind::Auto(_));
+        !record.is_payload_good
+            && is_synced
+            && (is_auto || matches!(record.entry, Entry::Row { .. }))
     }
 
     /// Passes every record of one segment to `visit`, without verifying its payload.
@@ -288,6 +316,7 @@ impl DiskCopy {
         let name = segment_name(segment);
         if let Some(to) = flaw.to {
             self.holes.push(describe_damage(segment, from..to));
+            self.hides_records = true;
             self.gaps.push((segment, from..to));
             return;
         }
@@ -296,8 +325,11 @@ impl DiskCopy {
         // Report damage in two cases only: the backup was pinned, or synced records may be missing from the segment's end.
         let offset = from.next_multiple_of(COMMIT_ALIGN);
         let end = Position { segment, offset };
-        if self.kind == CopyKind::Pinned || self.log.synced().is_none_or(|it| end < it) {
+        if self.selection.used_pin().is_some()
+            || self.selection.log.synced().is_none_or(|it| end < it)
+        {
             self.holes.push(format!("{name} breaks off at byte {from}"));
+            self.hides_records = true;
         }
         self.open_ends.push((segment, from));
     }
@@ -310,20 +342,9 @@ impl DiskCopy {
     /// # Errors
     /// Any system error.
     pub fn restore(self, layout: &Layout) -> io::Result<Vec<String>> {
-        let disk = &*self.disk;
-        if let Some(mut pin) = self.pin.clone() {
-            // If a pinned segment needs repair, first mark the pin as `Dismissed`. After the repair, the segment looks intact
-            // although it has lost records. Without the mark, a second restore would treat the backup as complete.
-            let gaps = self.gaps.iter().map(|it| it.0);
-            let mut mended = gaps.chain(self.open_ends.iter().map(|it| it.0));
-            pin.status.state = match mended.any(|it| pin.segments.contains(&it)) {
-                true => PinState::Dismissed,
-                false => PinState::Restored,
-            };
-            pin.write(disk)?;
-        }
-
-        if self.kind == CopyKind::Atomic {
+        let disk = &*self.selection.disk;
+        if self.selection.kind == CopyKind::Atomic {
+            self.record_findings()?;
             // If the backup has no index file, force a rebuild. An index on another device was not copied at the same instant as
             // the log, so the two may not match.
             if !disk.list()?.iter().any(|name| name == INDEX_NAME) {
@@ -342,24 +363,12 @@ impl DiskCopy {
         remove_if_there(disk, ANCHOR_NAME)?;
         remove_if_there(disk, HOLES_NAME)?;
         disk.sync_directory()?;
+        self.record_findings()?;
         forget_index(disk)?;
 
-        let there = self.log.segments();
-        if let (CopyKind::Pinned, Some(pin)) = (self.kind, &self.pin) {
+        if let Some(pin) = self.selection.used_pin() {
             horizon = pin.horizon;
-            let names = disk.list()?;
-            // Move aside every segment that is not in the pin's list. Such a segment may even be older than the pin: rsync
-            // without `--delete`, for example, keeps files that compaction deleted long ago.
-            let is_other = |it: &&u64| pin.segments.binary_search(it).is_err();
-            for number in there.iter().filter(is_other) {
-                // Rename the segment instead of deleting it: it may hold the only copy of writes made after the pin.
-                let name = segment_name(*number);
-                let mut aside = format!("unpinned-{name}");
-                while names.contains(&aside) {
-                    aside.push('+');
-                }
-                disk.rename(&name, &aside)?;
-            }
+            self.set_aside_others(&pin.segments)?;
         }
 
         // Overwrite each damaged range with filler records. The filler says "raise partition 0's floor to zero", which is valid
@@ -374,7 +383,13 @@ impl DiskCopy {
 
         // Add a segment that marks this disk's replica of every partition as lost. The backup lacks the disk's later votes, so
         // the disk must not vote again until it has rejoined.
-        let previous = there.last().copied().unwrap_or(0);
+        // The segment must not get a missing segment's number, or it would pass for that one.
+        let there = self.selection.log.segments();
+        let previous = there
+            .last()
+            .max(self.selection.missing.last())
+            .copied()
+            .unwrap_or(0);
         let (disk_id, cluster) = self.ids();
         let first_sequence = self.last_sequence + 1;
         let last = SegmentFile::create(
@@ -401,6 +416,60 @@ impl DiskCopy {
         };
         Anchor::create(disk, facts).map(|()| self.holes)
     }
+
+    /// Stores what a repeated restore must know, because the repair makes a damaged segment look intact.
+    fn record_findings(&self) -> io::Result<()> {
+        let disk = &*self.selection.disk;
+        let preparation = self.preparation();
+        if preparation == Preparation::AutoWithHoles {
+            replace_file(disk, RECORDED_HOLES_NAME, self.holes.join("\n").as_bytes())?;
+        }
+        let Some(mut pin) = self.selection.pin.clone() else {
+            return Ok(());
+        };
+
+        // Any other restore may be repeated by release 0.5.0, which ignores that file. So it gives up a pin that it has to repair.
+        let gaps = self.gaps.iter().map(|it| it.0);
+        let mut mended = gaps.chain(self.open_ends.iter().map(|it| it.0));
+        if preparation == Preparation::Manual && mended.any(|it| pin.segments.contains(&it)) {
+            pin.status.state = PinState::Dismissed;
+        } else if self.selection.valid_pin().is_some() {
+            pin.status.state = PinState::Restored;
+        }
+        pin.write(disk)
+    }
+
+    /// Renames every segment that is not `pinned`, instead of deleting it: it may hold the only copy of writes made after the pin.
+    ///
+    /// Such a segment may also be older than the pin. For example, rsync without `--delete` keeps files that compaction has deleted.
+    fn set_aside_others(&self, pinned: &[u64]) -> io::Result<()> {
+        let names = self.selection.disk.list()?;
+        let is_other = |it: &u64| pinned.binary_search(it).is_err();
+        for number in self.selection.log.segments().into_iter().filter(is_other) {
+            let name = segment_name(number);
+            let mut aside = format!("{SET_ASIDE_PREFIX}{name}");
+            while names.contains(&aside) {
+                aside.push('+');
+            }
+            self.selection.disk.rename(&name, &aside)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the holes that an earlier run has recorded.
+fn recorded_holes(disk: &dyn Disk) -> io::Result<Vec<String>> {
+    if !disk.list()?.iter().any(|it| it == RECORDED_HOLES_NAME) {
+        return Ok(Vec::new());
+    }
+    Ok(match read_file(disk, RECORDED_HOLES_NAME)? {
+        Some(text) => Vec::from_iter(
+            String::from_utf8_lossy(&text)
+                .split('\n')
+                .map(str::to_owned),
+        ),
+        None => vec![format!("{RECORDED_HOLES_NAME} is unreadable")],
+    })
 }
 
 fn describe_damage(segment: u64, range: Range<u64>) -> String {

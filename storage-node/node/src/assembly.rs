@@ -280,7 +280,7 @@ impl Assembly {
 
         let mut jobs = self.jobs_of(&open.node, stops);
         if let Some(arrival) = self.arrival(open.node.id()) {
-            open.acceptor.set_arrival(arrival.clone());
+            open.acceptor.set_arrival(arrival.clone())?;
             open.node.set_arrival(arrival.clone());
             jobs.push(self.announce_arrival(&open.node, arrival, stops));
         }

@@ -7,4 +7,5 @@ pub mod folders;
 pub mod node;
 pub mod repair;
 mod replica;
+pub mod restore;
 pub mod service;

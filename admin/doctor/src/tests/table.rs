@@ -27,7 +27,7 @@ const LONG: u64 = 1_000_000;
 fn pin(state: PinState) -> PinStatus {
     PinStatus {
         at_ms: 1,
-        until_ms: 2,
+        until_ms: u64::MAX,
         disks: 3,
         state,
     }
@@ -274,6 +274,13 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
         KmsKeyNotExported => master_key(it).is_exported = false,
         DeletionsHeld => it.deletion_hold = Some(ringfort_admin_api::hold::HoldEvidence::BootedPin),
         BackupPinned => it.pins.push(pin(PinState::Held)),
+        BackupPinOverdue => {
+            it.at_ms += 1;
+            it.pins.push(PinStatus {
+                until_ms: 0,
+                ..pin(PinState::Held)
+            });
+        }
         BackupPinEnded => it.pins.push(pin(PinState::Expired)),
         KmsKeyNotCopied => master_key(it).missing_on.push("n2".into()),
         KmsKeyBesideData => master_key(it).shares_device = true,

@@ -5,8 +5,9 @@ use futures_util::future::join_all;
 use ringfort_ring::id::{DiskId, NodeId, PartitionId};
 use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_ring::recover::Loss;
-use ringfort_wire::message::RestoreMark;
+use ringfort_wire::error::{CallError, NodeErrorCode};
 use ringfort_wire::message::{DiskFault, ListProcessesRequest, SurveyCopyReply, SurveyCopyRequest};
+use ringfort_wire::message::{Preparation, RestoreMark, SurveyPreparationRequest};
 use std::collections::BTreeMap;
 
 pub(super) type Copies = BTreeMap<DiskId, SurveyCopyReply>;
@@ -14,9 +15,13 @@ pub(super) type Copies = BTreeMap<DiskId, SurveyCopyReply>;
 impl RecoveryForecast {
     /// The marks of the copies that wait for the merge.
     pub fn marks(&self) -> Vec<&RestoreMark> {
-        let marks = self.copies.values().map(|it| &it.mark);
-        marks.filter(|it| it.is_pending).collect()
+        pending_marks(&self.copies)
     }
+}
+
+pub(super) fn pending_marks(copies: &Copies) -> Vec<&RestoreMark> {
+    let marks = copies.values().map(|it| &it.mark);
+    marks.filter(|it| it.is_pending).collect()
 }
 
 impl Recoverer {
@@ -43,10 +48,24 @@ impl Recoverer {
                 whole.mark.rows.extend(rows);
                 whole.joined.extend(joined);
             }
-            Some((disk, whole?))
+            let mut whole = whole?;
+            if whole.mark.is_pending {
+                whole.mark.preparation = self.preparation(node.id, disk).await?;
+            }
+            Some((disk, whole))
         });
         let answers = join_all(Vec::from_iter(asked)).await;
         answers.into_iter().flatten().collect()
+    }
+
+    /// How a disk was prepared, or `None` if it does not answer. A release that does not know the question has no `--auto`.
+    async fn preparation(&self, node: NodeId, disk: DiskId) -> Option<Preparation> {
+        match self.ask(node, SurveyPreparationRequest { disk }).await {
+            Err(CallError::Refused(it)) if it.code == NodeErrorCode::UnknownRequest => {
+                Some(Preparation::Manual)
+            }
+            answer => answer.ok(),
+        }
     }
 }
 
@@ -62,7 +81,7 @@ pub(super) fn unready(base: &Layout, loss: &Loss, copies: &Copies) -> Vec<String
             )),
             _ if disk.standing == DiskStanding::Out || loss.disks.contains(&id) => None,
             Some(copy) => (!copy.mark.is_pending).then(|| {
-                format!("disk {id} is not prepared: stop {name}, run `ringfort cluster restore` there, and start it again")
+                format!("disk {id} is not prepared: stop {name}, run `ringfort cluster restore --auto` there, and start it again")
             }),
             None => Some(format!(
                 "disk {id} of {name} is not open: wait while its index is rebuilt, or give it up if it is lost. If the copy is \

@@ -1,8 +1,9 @@
 //! Asks the remaining nodes what a recovery would do and what stands in its way.
 
-use super::copies::unready;
+use super::copies::{pending_marks, unready};
 use super::{Recoverer, RecoveryForecast, RecoveryOptions, is_done, left_of};
 use crate::recovery::AcceptedRecovery;
+use crate::restored::{is_auto, merge_level};
 use ringfort_ring::consent::Availability;
 use ringfort_ring::control::place;
 use ringfort_ring::id::{DiskId, Era, NodeId};
@@ -64,8 +65,9 @@ impl Recoverer {
         let has_lost_control = !is_by_control && standings.values().any(|it| it.is_lost);
         if wanted.is_restore && !is_by_control {
             obstacles.extend(unready(&base, &loss, &copies));
+            obstacles.extend(super::pins::mismatch(&base, &copies));
             let needed = level::CLUSTER_RESTORE;
-            if base.level < needed && !wanted.raises_level {
+            if base.level < needed && !wanted.raises_level && !is_auto(&pending_marks(&copies)) {
                 obstacles.push(format!(
                     "a restore needs feature level {needed}, which older releases cannot read: agree with `ringfort \
                      unsafe-recover --restored --raise-level`"
@@ -97,6 +99,10 @@ impl Recoverer {
         let compute = if wanted.is_restore { restore } else { recover };
         let mut recovery =
             compute(&base, era, &loss, control.as_deref()).map_err(|why| why.to_string())?;
+        if wanted.is_restore {
+            recovery.layout.level = merge_level(&base, &pending_marks(&copies));
+            recovery.layout.hold_deletions(loss.declared_ms);
+        }
         let revoked = copies.values().flat_map(|it| &it.mark.revoked);
         (recovery.layout.revoked).extend(revoked.filter(|it| base.node(**it).is_none()));
         if is_by_control && wanted.is_restore {

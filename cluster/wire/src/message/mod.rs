@@ -293,6 +293,8 @@ requests! {
     56 NoteRecovery(NoteRecoveryRequest) -> NoteRecoveryReply;
     /// What a restored disk held.
     160 SurveyCopy(SurveyCopyRequest) -> SurveyCopyReply;
+    /// How a restored disk was prepared. A release without feature level 6 refuses this as unknown.
+    161 SurveyPreparation(SurveyPreparationRequest) -> Preparation;
     /// Hand over the certificate authority.
     57 FetchAuthority(FetchAuthorityRequest) -> FetchAuthorityReply;
     /// Hand over the built-in encryption keys. Requires feature level 3.

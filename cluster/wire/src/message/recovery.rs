@@ -107,6 +107,27 @@ pub struct RestoreMark {
     pub perhaps_deleted: BTreeSet<RowKey>,
     /// The pin that it has returned to.
     pub pinned_at_ms: Option<u64>,
+    /// How it was prepared. A SurveyCopy leaves this out, and a SurveyPreparation asks for it.
+    #[serde(skip)]
+    pub preparation: Preparation,
+}
+
+/// How did `cluster restore` prepare this disk?
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SurveyPreparationRequest {
+    pub disk: DiskId,
+}
+
+/// How `cluster restore` has prepared a disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Preparation {
+    /// Without `--auto`, or not at all.
+    #[default]
+    Manual,
+    /// With `--auto`. Any damaged record still names its row or chunk.
+    Auto,
+    /// With `--auto`, and the copy has lost records that nothing names.
+    AutoWithHoles,
 }
 
 impl RestoreMark {

@@ -80,6 +80,7 @@ impl Request {
             | Self::SeenHorizons(_)
             | Self::SurveyRecovery(_)
             | Self::SurveyCopy(_)
+            | Self::SurveyPreparation(_)
             | Self::TakeRecovery(_)
             | Self::NoteRecovery(_) => false,
         }

@@ -375,6 +375,7 @@ const KINDS: [(u16, &str); 72] = [
     (55, "TakeRecovery"),
     (56, "NoteRecovery"),
     (160, "SurveyCopy"),
+    (161, "SurveyPreparation"),
     (57, "FetchAuthority"),
     (90, "FetchKeys"),
     (91, "StoreKeys"),

@@ -222,7 +222,7 @@ fn is_padding_at(disk: &dyn Disk, segment: &SegmentFile, offset: u64) -> io::Res
 
 /// Returns the rest of a damaged record's last sector, if that whole sector reads as zeros. The rest then looks like a commit's
 /// padding, but it may have held further records.
-fn wiped_after(
+pub(crate) fn wiped_after(
     disk: &dyn Disk,
     segment: &SegmentFile,
     damaged: &Record,

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
+mod auto;
 mod superseded;
 
 use super::*;
@@ -32,7 +33,7 @@ fn open(disk: &SimulatedDisk) -> Result<Engine, EngineError> {
     Engine::open(Arc::new(disk.clone()), options()).map(|it| it.0)
 }
 
-fn restore(disk: &SimulatedDisk, kind: CopyKind) -> io::Result<Vec<String>> {
+fn layout() -> Layout {
     let node = NodeSpec {
         id: NodeId::from_u128(1),
         name: "n1".to_owned(),
@@ -49,8 +50,11 @@ fn restore(disk: &SimulatedDisk, kind: CopyKind) -> io::Result<Vec<String>> {
         control: vec![node.id],
         nodes: vec![node],
     };
-    let layout = ringfort_ring::assign::first_layout(&topology, PARTITIONS).unwrap();
-    DiskCopy::check(Arc::new(disk.clone()), kind)?.restore(&layout)
+    ringfort_ring::assign::first_layout(&topology, PARTITIONS).unwrap()
+}
+
+fn restore(disk: &SimulatedDisk, kind: CopyKind) -> io::Result<Vec<String>> {
+    DiskCopy::check(Arc::new(disk.clone()), kind)?.restore(&layout())
 }
 
 /// Overwrites three rows in four, and compacts. Returns the bytes freed.

@@ -9,7 +9,7 @@ use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::Layout;
 use ringfort_ring::quorum::Replica;
 use ringfort_wire::blocking::spawn_blocking;
-use ringfort_wire::message::{RestoreMark, SurveyCopyReply};
+use ringfort_wire::message::{Preparation, RestoreMark, SurveyCopyReply};
 use std::path::Path;
 
 impl DiskReplica {
@@ -66,6 +66,10 @@ impl DiskReplica {
         let written = written.unwrap_or_else(|error| Err(error.to_string()));
         let what = "update the folder `member`".to_owned();
         written.map_err(|message| EngineError::Io { what, message })
+    }
+
+    pub(crate) fn preparation(&self) -> Preparation {
+        self.start().mark.lock().preparation
     }
 
     pub(crate) fn survey_copy(&self, partitions: &[PartitionId]) -> SurveyCopyReply {

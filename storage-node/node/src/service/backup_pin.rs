@@ -17,6 +17,7 @@ pub(super) async fn answer(node: &Node, request: PinRequest) -> PinReply {
         let work = async {
             match request {
                 PinRequest::Show => engine.check_pin(now_ms).await,
+                PinRequest::ShowBooted => Ok(engine.booted_pin()),
                 PinRequest::Take { at_ms, for_ms } => engine
                     .pin(
                         at_ms,

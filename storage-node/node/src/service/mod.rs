@@ -159,6 +159,9 @@ async fn answer(node: &Node, peer: &Peer, request: Request, data: Payload) -> An
         Request::StartRepair(_) => Response::StartRepair(health::start_repair(node)),
         Request::SurveyRecovery(_) => Response::SurveyRecovery(usable_disks(node)),
         Request::SurveyCopy(it) => Response::SurveyCopy(survey_copy(node, &it)?),
+        Request::SurveyPreparation(it) => {
+            Response::SurveyPreparation(node.disk(it.disk)?.preparation())
+        }
         Request::Pin(it) => Response::Pin(backup_pin::answer(node, it).await),
 
         // Garbage collection and change feeds.

@@ -20,6 +20,7 @@ use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_engine::restore::{CopyKind, DiskCopy};
 use ringfort_ring::change::LayoutChange;
 use ringfort_ring::level;
+use ringfort_storage_node::restore::PreparedDisk;
 use std::error::Error;
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -109,14 +110,7 @@ impl Backup {
         for (slot, disk) in machine.disks().enumerate() {
             let disk_folder = folder.join(disk_name(slot));
             let copy = DiskCopy::check(Arc::new(disk.platter.clone()), self.kind)?;
-            if let Some(pinned) = copy.pinned_layout() {
-                disk_layout::write(&disk_folder, pinned)?;
-            }
-            let pin = copy
-                .pinned_at_ms()
-                .filter(|_| self.kind == CopyKind::Pinned);
-            disk_layout::mark_restored(&disk_folder, copy.ids().0, &layout, pin)?;
-            copy.restore(&layout)?;
+            PreparedDisk::plan(&disk_folder, copy, &layout).apply(&layout)?;
         }
         machine.moved_from = None;
         Ok(restored::mark(&folder)?)
@@ -301,7 +295,6 @@ pub async fn check(
     let backups = back_up(cluster, source, &mut writer, &mut random).await?;
     start_from(cluster, &backups, random.chance(500)).await?;
     let wanted = options();
-    let mut interrupted = Vec::new();
     for _ in 0..random.below(3) {
         let (machine, cut_after) = (
             random.index(count),
@@ -313,15 +306,11 @@ pub async fn check(
             tokio::time::timeout(cut_after, recoverer.carry_out(&wanted)),
             sleep(cut_after)
         ));
-        interrupted.push(machine);
         cluster.machines[machine].lock().crash(true);
         cluster.start_nodes()?;
     }
     let recoverer = recoverer(cluster, random.index(count))?;
     insist(async || Ok(recoverer.carry_out(&wanted).await.map(drop)?)).await?;
-    if interrupted.len() > 1 {
-        confirm_moves(cluster, &interrupted).await?;
-    }
     await_service(cluster).await?;
     insist(async || Ok(super::rest::look(cluster, false).await?)).await?;
     writer.check().await?;
@@ -334,29 +323,6 @@ pub async fn check(
         Some(name) => Err(format!("{name:?} differs after a restore from {source:?}").into()),
         None => Ok(await_rest(cluster, true).await?),
     }
-}
-
-/// A recovery confirms a node's new address only until the node restarts. If a majority restarts before the layout has their
-/// addresses, they ask for `--moved-from`.
-async fn confirm_moves(cluster: &Cluster, restarted: &[usize]) -> Outcome {
-    sleep(Duration::from_secs(5)).await;
-    for machine in restarted {
-        let mut machine = cluster.machines[*machine].lock();
-        let advice = machine
-            .running
-            .as_ref()
-            .and_then(|it| it.node.arrival_advice())
-            .unwrap_or_default();
-        if let Some(old) = advice
-            .split('`')
-            .find_map(|it| it.strip_prefix("--moved-from "))
-        {
-            machine.moved_from = Some(old.to_owned());
-            machine.crash(false);
-            machine.start()?;
-        }
-    }
-    Ok(())
 }
 
 async fn back_up(

@@ -264,6 +264,7 @@ impl Filling {
             Response::TakeRecovery(TakeRecoveryReply::Refused(self.text.clone())),
             Response::NoteRecovery(NoteRecoveryReply {}),
             Response::SurveyCopy(SurveyCopyReply::default()),
+            Response::SurveyPreparation(Preparation::Auto),
             Response::FetchAuthority(FetchAuthorityReply::Held {
                 key: self.text.clone(),
                 certificate: self.bytes.clone(),

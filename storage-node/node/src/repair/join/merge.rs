@@ -14,6 +14,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::control::place;
 use ringfort_ring::id::{DiskId, Generation, PartitionId, Shard};
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeStanding};
+use ringfort_ring::level;
 use ringfort_ring::merkle::Leaves;
 use ringfort_ring::piece::{Piece, PieceId};
 use ringfort_ring::placement::partition_of_shard;
@@ -24,8 +25,9 @@ use ringfort_types::id::{BucketId, Payload};
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_wire::error::{CallError, NodeErrorCode};
 use ringfort_wire::message::{
-    Call, DigestsRequest, FetchChunkReply, FetchChunkRequest, LeafSet, ScanChunksRequest,
-    SurveyCopyReply, SurveyCopyRequest, SurveyRecoveryRequest, SyncStatusRequest,
+    Call, DigestsRequest, FetchChunkReply, FetchChunkRequest, LeafSet, Preparation,
+    ScanChunksRequest, SurveyCopyReply, SurveyCopyRequest, SurveyPreparationRequest,
+    SurveyRecoveryRequest, SyncStatusRequest,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -140,6 +142,15 @@ impl Merge<'_> {
         CopyState::of(learning.own.joined).map(|_| learning.old.as_slice())
     }
 
+    /// Whether `cluster restore --auto` found that the disk's copy has lost records that nothing names.
+    async fn has_holes(&self, disk: DiskId) -> MergeResult<bool> {
+        if self.layout.level < level::AUTO_RESTORE {
+            return Ok(false);
+        }
+        let (preparation, _) = self.ask(disk, SurveyPreparationRequest { disk }).await?;
+        Ok(preparation == Preparation::AutoWithHoles)
+    }
+
     /// Asks all disks what they hold of the partitions. Fails if a disk in service does not answer.
     ///
     /// A disk that is marked as out of service need not answer, and is not even asked if its node is out too. If it does answer
@@ -169,6 +180,7 @@ impl Merge<'_> {
                 continue;
             }
             let (mut reply, _) = answer?;
+            let has_holes = self.has_holes(disk).await?;
             if is_salvaged {
                 self.check_newest_copy(entry).await?;
             }
@@ -213,6 +225,7 @@ impl Merge<'_> {
                     joined,
                     floor,
                     past,
+                    has_holes,
                 };
                 survey.copies.entry(id).or_default().push(copy);
             }

@@ -1,0 +1,73 @@
+//! After `cluster restore --auto`, all copies must come from one pin, or all from none. Otherwise one node's later rows would win
+//! the merge, although the other nodes have set their bodies aside.
+
+use super::copies::{Copies, pending_marks};
+use crate::restored::{is_auto, short_partitions};
+use ringfort_ring::layout::{DiskStanding, Layout};
+use ringfort_ring::level;
+use ringfort_wire::message::{Preparation, RestoreMark};
+use std::collections::BTreeSet;
+
+/// Why these copies must not be merged with each other.
+pub(super) fn mismatch(base: &Layout, copies: &Copies) -> Option<String> {
+    // A disk that was out has missed the pin, but has no later rows either.
+    let used = base
+        .disks
+        .iter()
+        .filter(|it| it.standing != DiskStanding::Out);
+    let marks = used.filter_map(|it| {
+        Some((
+            base.node_of(it.id)?.name.as_str(),
+            &copies.get(&it.id)?.mark,
+        ))
+    });
+    let marks = Vec::from_iter(marks.filter(|(_, mark)| mark.is_pending));
+    if !is_auto(&pending_marks(copies)) {
+        return None;
+    }
+    mixed_pins(base, &marks).or_else(|| lacking_consent(base, &marks))
+}
+
+fn mixed_pins(base: &Layout, marks: &[(&str, &RestoreMark)]) -> Option<String> {
+    let pins = marks.iter().map(|(_, mark)| mark.pinned_at_ms);
+    let common = pins
+        .clone()
+        .max_by_key(|pin| (pins.clone().filter(|it| it == pin).count(), *pin))?;
+    let odd = marks.iter().filter(|(_, mark)| mark.pinned_at_ms != common);
+    let odd = Vec::from_iter(BTreeSet::from_iter(odd.map(|(node, _)| *node)));
+    if odd.is_empty() {
+        return None;
+    }
+
+    let names = odd.join(", ");
+    let others = marks.iter().filter(|(node, _)| !odd.contains(node));
+    let fallback = match short_partitions(base, &Vec::from_iter(others.map(|(_, mark)| *mark))) {
+        0 => format!(
+            "leave {names} stopped, and run `ringfort unsafe-recover --restored --give-up {}`: the other nodes have a quorum of \
+             every partition",
+            odd.join(" --give-up ")
+        ),
+        short => format!(
+            "put back every node's copy afresh, and run `ringfort cluster restore --auto --pin none` on each. Giving up {names} \
+             instead would leave {short} partitions without a quorum"
+        ),
+    };
+    Some(format!(
+        "the copies are not all from one pin, so the merge would lose objects. Stop {names}, put back the same backup as on the \
+         other nodes, and restore it with the same flags. If you have no such copy, {fallback}"
+    ))
+}
+
+/// A node that was prepared without `--auto` may run a release that cannot follow to its level.
+fn lacking_consent(base: &Layout, marks: &[(&str, &RestoreMark)]) -> Option<String> {
+    let (node, _) = marks
+        .iter()
+        .find(|(_, mark)| mark.preparation == Preparation::Manual)?;
+    (base.level < level::AUTO_RESTORE).then(|| {
+        format!(
+            "other nodes were prepared for feature level {}: stop {node}, run `ringfort cluster restore --auto --raise-level` \
+             there, and start it again",
+            level::AUTO_RESTORE
+        )
+    })
+}

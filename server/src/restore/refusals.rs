@@ -1,0 +1,136 @@
+//! The refusals of `cluster restore`. Their advice always leads to `--auto`, after which the merge refuses mixed pins. Advice to
+//! leave out a flag on one node would lose objects.
+
+use super::{RestoreRequest, failed_at};
+use crate::failure::Failure;
+use ringfort_admin_api::figures::{moment, quoted};
+use ringfort_admin_api::step::{Step, StepAction};
+use ringfort_engine::restore::{CopyKind, Refusal};
+use ringfort_ring::level::{self, Level};
+use std::path::Path;
+
+/// Refuses to raise the feature level without consent.
+pub(super) fn check_level(
+    request: &RestoreRequest,
+    found: Level,
+    is_alone: bool,
+) -> Result<(), Failure> {
+    let needed = match request.kind {
+        CopyKind::Auto(_) => level::AUTO_RESTORE,
+        _ if is_alone => level::CLUSTER_RESTORE,
+        _ if request.may_raise_level => {
+            return Err(Failure::usage(
+                "without --auto, --raise-level is for a lone server: for a cluster, give it to `ringfort unsafe-recover --restored`",
+            ));
+        }
+        _ => found,
+    };
+    if found < needed && !request.may_raise_level {
+        return Err(Failure::usage(format!(
+            "a restore raises this store from feature level {found} to {needed}, which older releases cannot run: add --raise-level"
+        )));
+    }
+    Ok(())
+}
+
+pub(super) fn of_selection(request: &RestoreRequest, folder: &Path, refusal: &Refusal) -> Failure {
+    let why = refusal.to_string();
+    let steps = match refusal {
+        Refusal::Io(error) => return failed_at(folder, error),
+        Refusal::NoAnchor => return of_damage(request, folder, &why),
+        Refusal::NoPin | Refusal::DamagedPin => without_the_pin(request),
+        Refusal::OtherPin { at_ms } => {
+            let text = format!(
+                "Put back the right backup: this one was pinned at {}.",
+                moment(*at_ms)
+            );
+            vec![Step::new(StepAction::Manual, text)]
+        }
+        Refusal::SetAside => {
+            let text = "To keep them, put the copy back afresh, and repeat this command.";
+            vec![Step::new(StepAction::Manual, text)]
+        }
+        Refusal::NeedsChoice { at_ms, missing, .. } => {
+            let at = moment(*at_ms);
+            let command = command(request, &format!(" --pin {at}"));
+            let mut text = format!("Run `{command}`, which UNDOES all later writes.");
+            if *missing > 0 {
+                text += &format!(
+                    " This disk no longer has {missing} of that pin's segments, so older objects may be LOST too."
+                );
+            }
+            let to_pin = Step::new(StepAction::Restore, text).giving_up_data();
+            vec![
+                keep_everything(request),
+                to_pin.only_if(&format!("you want the backup of {at} instead")),
+            ]
+        }
+    };
+    refuse(request, folder, &why).with_steps(steps)
+}
+
+pub(super) fn of_mixed_pins(request: &RestoreRequest, folder: &Path) -> Failure {
+    refuse(request, folder, "the other disks have another pin").with_steps(without_the_pin(request))
+}
+
+pub(super) fn of_damage(request: &RestoreRequest, folder: &Path, why: &str) -> Failure {
+    // `--atomic` has asked to keep the writes after a pin.
+    let command = command(
+        request,
+        if request.kind == CopyKind::Atomic {
+            " --pin none"
+        } else {
+            ""
+        },
+    );
+    let text = format!(
+        "Run `{command}`, which saves what is intact. Other replicas fill in the rest if they can."
+    );
+    refuse(request, folder, why).with_steps(vec![Step::new(StepAction::Restore, text)])
+}
+
+fn without_the_pin(request: &RestoreRequest) -> Vec<Step> {
+    vec![
+        Step::new(
+            StepAction::Manual,
+            "Put back a pinned backup, the same one for every disk.",
+        ),
+        keep_everything(request).only_if("you have none"),
+    ]
+}
+
+fn keep_everything(request: &RestoreRequest) -> Step {
+    let command = command(request, " --pin none");
+    let text = format!(
+        "Run `{command}` to keep all that this copy has. In a cluster, every node needs the same --pin."
+    );
+    Step::new(StepAction::Restore, text)
+}
+
+/// With `--auto`, only a flag or a folder can be wrong.
+fn refuse(request: &RestoreRequest, folder: &Path, why: &str) -> Failure {
+    let message = format!("{}: {why}. Nothing was changed", folder.display());
+    match request.kind {
+        CopyKind::Auto(_) => Failure::usage(message),
+        _ => Failure::failed(message),
+    }
+}
+
+/// Returns the command that restores the same folders with `--auto` and `flags`.
+fn command(request: &RestoreRequest, flags: &str) -> String {
+    let word = |path: &Path| quoted(&path.to_string_lossy());
+    let mut command = format!(
+        "ringfort cluster restore --auto{flags} --data {}",
+        word(&request.data)
+    );
+    command.extend(
+        request
+            .disks
+            .iter()
+            .map(|it| format!(" --disk {}", word(it))),
+    );
+    if request.may_raise_level && matches!(request.kind, CopyKind::Auto(_)) {
+        command.push_str(" --raise-level");
+    }
+    command
+}
