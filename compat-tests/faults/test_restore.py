@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 import pytest
@@ -25,6 +26,7 @@ from harness.store import Store
 pytestmark = pytest.mark.skipif("RINGFORT_BIN" not in os.environ, reason="needs processes of its own")
 
 INCOMPLETE = 4
+NOBODY = 65534
 OLD = {f"old/{n}": made_bytes(n, 300_000 if n % 4 == 0 else 900) for n in range(32)}
 SHAPES = {"one-disk": (("a",), ()), "three-disks": (("a", "b", "c"), ()), "three-nodes": (("a",), ("--nodes", "3"))}
 
@@ -44,6 +46,21 @@ def copy(source: Path, to: Path) -> None:
     done = subprocess.run(["cp", "-a", "--sparse=always", source, to], capture_output=True, text=True, env={**os.environ, "LC_ALL": "C"})
     # A running process renames its small files.
     assert all("No such file" in it or "replaced while" in it for it in done.stderr.splitlines()), done.stderr
+
+
+def restic(folder: Path, *words: object) -> None:
+    """Runs in `folder`, and keeps its repository there."""
+    argv = ["restic", "--no-cache", "--repo", "repo", *map(str, words)]
+    done = subprocess.run(argv, cwd=folder, env={**os.environ, "RESTIC_PASSWORD": "test"}, capture_output=True, text=True)
+    # 3: a temporary file has vanished.
+    assert done.returncode in (0, 3), done.stderr
+
+
+def flip_bit(disk: Path, needle: bytes, files: str = "segment-*") -> None:
+    path = next(it for it in sorted(disk.glob(files)) if needle in it.read_bytes())
+    with path.open("r+b") as file:
+        file.seek(file.read().index(needle))
+        file.write(bytes([needle[0] ^ 1]))
 
 
 def fill(s3: Any) -> None:
@@ -112,8 +129,8 @@ def test_a_server_returns_to_its_pin_with_one_command(store_in: Callable[..., St
 
     if len(store.disks) > 1:
         assert "of its original" in ringfort("cluster", "restore", "--data", restored.data, code=2)
-    for _ in range(2):
-        report = json.loads(restore(restored, "--to-pin", "--json"))
+    for flag in ("--auto", "--to-pin", "--auto"):
+        report = json.loads(restore(restored, flag, "--json"))
         assert (report["is_whole"], report["pinned_at_ms"]) == (True, pin["at_ms"])
     check(restored.start().s3())
     restored.stop()
@@ -172,6 +189,27 @@ def test_a_pin_outlasts_a_restart_but_not_its_time(store_in: Callable[..., Store
     wait_until(lambda: "backup-pin-ended" in findings(store), "the pin's end", 30)
     assert "expired" in store.ringfort("backup", "unpin", codes=(1,))["problems"][0]
     assert not {"backup-pinned", "backup-pin-ended"} & findings(store)
+
+
+@pytest.mark.long
+def test_a_booted_snapshot_keeps_its_pin_and_later_writes_need_a_choice(store_in: Callable[..., Store]) -> None:
+    store, idle, pinned = store_in("live").start(), store_in("idle"), store_in("pinned")
+    fill(store.s3())
+    store.ringfort("backup", "pin", "--for", "10s")
+    store.process.kill()
+    store.start()
+    wait_until(lambda: {"backup-pin-overdue", "deletions-held"} <= findings(store), "the deadline", 30)
+    store.stop()
+    copy(store.data, idle.data)
+    restore(idle, "--auto")
+
+    store.start().s3().put_object(Bucket="data", Key="old/0", Body=b"late")
+    store.stop()
+    copy(store.data, pinned.data)
+    ringfort(*advice(restore(pinned, "--auto", code=2), r"cluster restore --auto --pin \d"))
+    check(pinned.start().s3())
+    ringfort(*advice(restore(store, "--auto", code=2), "cluster restore"), code=INCOMPLETE)
+    check(store.start().s3(), OLD | {"old/0": b"late"})
 
 
 @pytest.mark.long
@@ -253,16 +291,10 @@ def test_the_level_of_an_older_store_rises_only_with_consent(tmp_path: Path) -> 
 
 
 @pytest.mark.long
-def test_restic_copies_a_pinned_server_while_compaction_has_work(store_in: Callable[..., Store], tmp_path: Path) -> None:
-    def restic(*words: object) -> None:
-        argv = ["restic", "--no-cache", "--repo", str(tmp_path / "repo"), *map(str, words)]
-        done = subprocess.run(argv, cwd=store.folder, env={**os.environ, "RESTIC_PASSWORD": "test"}, capture_output=True, text=True)
-        # 3: a temporary file has vanished.
-        assert done.returncode in (0, 3), done.stderr
-
+def test_restic_copies_a_pinned_server_while_compaction_has_work(store_in: Callable[..., Store]) -> None:
     store, restored = store_in("live").start(), store_in("copy")
     s3 = store.s3()
-    restic("init")
+    restic(store.folder, "init")
     fill(s3)
     cold = {f"cold/{n}": made_bytes(n, 2_000) for n in range(200)}
     for key, body in cold.items():
@@ -273,12 +305,12 @@ def test_restic_copies_a_pinned_server_while_compaction_has_work(store_in: Calla
         pinned = sorted(store.data.glob("disk1/segment-*"))[:-1]
         for key in cold:
             s3.put_object(Bucket="data", Key=f"{key}.warm", Body=b"")
-        restic("backup", store.data.name)
+        restic(store.folder, "backup", store.data.name)
         assert all(it.exists() for it in pinned)
         store.ringfort("backup", "unpin")
     wait_until(lambda: sum(not it.exists() for it in pinned) >= 2, "compaction of what was pinned", 60)
     store.stop()
-    restic("restore", "latest", "--target", restored.folder)
+    restic(store.folder, "restore", "latest", "--target", restored.folder)
     restore(restored, "--to-pin")
     check(restored.start().s3(), OLD | cold | {f"{key}.warm": made_bytes(key, 60_000) for key in cold})
 
@@ -346,7 +378,7 @@ def test_five_nodes_with_a_code_come_back_on_other_addresses(tmp_path: Path) -> 
                 s3.delete_object(Bucket="data", Key=f"old/{number}")
                 copy(tmp_path / node.name, tmp_path / "backup" / node.name)
             cluster.admin("backup", "unpin")
-        put_back(cluster, "--to-pin")
+        put_back(cluster, "--auto")
         addresses = [f"127.0.0.1:{port}" for port in free_ports(5)]
         for node, listen in zip(cluster.nodes, addresses, strict=True):
             node.restart_argv = [cluster.binary, "node", "--data", str(tmp_path / node.name), "--listen", listen]
@@ -355,6 +387,73 @@ def test_five_nodes_with_a_code_come_back_on_other_addresses(tmp_path: Path) -> 
         recover_as_doctor_says(cluster)
         check(s3)
         wait_until(lambda: {it["address"] for it in cluster.status()["nodes"]} == set(addresses), "the new addresses", 60)
+
+
+@pytest.mark.long
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+def test_root_restores_a_coded_cluster_from_restic_with_flipped_bits_in_each_copy() -> None:
+    # The service's user cannot enter pytest's folder, and perhaps not the binary's.
+    with TemporaryDirectory() as name, filled_cluster(Path(name), 3, RINGFORT_CODE="2+1") as (cluster, s3):
+        top = Path(name)
+        top.chmod(0o755)
+        binary = shutil.copy(cluster.binary, top)
+        for node in cluster.nodes:
+            node.terminate()
+            subprocess.run(["chown", "-R", f"{NOBODY}:{NOBODY}", top / node.name], check=True)
+            node.restart_argv[:1] = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups", binary]
+            cluster.restart(node)
+        wait_until(cluster.is_whole, "all replicas", 60)
+        needles = {"in-a-header": b"x", "small": b"in a body"}
+        for key, body in needles.items():
+            s3.put_object(Bucket="data", Key=key, Body=body)
+        cluster.wait_converged()
+        restic(top, "init")
+        cluster.admin("backup", "pin", "--for", "1h")
+        for key in OLD:
+            s3.put_object(Bucket="data", Key=key, Body=made_bytes(key, 300_000))
+        restic(top, "backup", "n1", "n2", "n3")
+        cluster.admin("backup", "unpin")
+        for process in cluster.processes:
+            process.kill()
+        for node in cluster.nodes:
+            shutil.rmtree(top / node.name)
+
+        restic(top, "restore", "latest", "--target", top)
+        # The first mention of a large object's key is in the header of its fragment.
+        for node, needle in zip(cluster.nodes, (b"in-a-header", b"in a body", b"old/8"), strict=True):
+            data = top / node.name
+            flip_bit(data / "disk1", needle)
+            flip_bit(data / "disk1", b"RFPIN", "pin")
+            words = advice(ringfort("cluster", "restore", "--to-pin", "--data", data, code=1), "cluster restore --auto")
+            for _ in range(2):
+                assert "is damaged" in ringfort(*words, code=INCOMPLETE)
+            assert {it.stat().st_uid for it in data.rglob("*")} == {NOBODY}
+        recover_as_doctor_says(cluster)
+        check(s3, OLD | needles)
+        cluster.admin("jobs", "release")
+
+
+@pytest.mark.long
+def test_the_merge_refuses_mixed_pins_and_its_advice_loses_nothing(tmp_path: Path) -> None:
+    with filled_cluster(tmp_path, 3, RINGFORT_CODE="2+1") as (cluster, s3):
+        cluster.wait_converged()
+        cluster.admin("backup", "pin", "--for", "1h")
+        s3.put_object(Bucket="data", Key="old/0", Body=made_bytes("later", 300_000))
+        for process in cluster.processes:
+            process.kill()
+        for node in cluster.nodes:
+            is_odd = node.name == "n3"
+            ringfort("cluster", "restore", "--data", tmp_path / node.name, "--atomic" if is_odd else "--auto")
+            node.start()
+        at = ("--admin-endpoint", f"http://{cluster.node_admin[0]}", "--admin-token", cluster.admin_token)
+        wait_until(lambda: http_status(f"{at[1]}/admin/v1/status") == 401, "the admin API", 60)
+        wait_until(lambda: len(cluster.admin("unsafe-recover", "--restored", "--dry-run")["restore"]["copies"]) == 3, "all disks", 60)
+        refusal = ringfort("unsafe-recover", "--restored", *at, "--confirm", cluster.cluster_id, code=1)
+        cluster.nodes[2].kill()
+        ringfort(*advice(refusal, "unsafe-recover --restored --give-up n3"), *at, "--confirm", cluster.cluster_id)
+        cluster.restart(cluster.gateways[0])
+        wait_until(lambda: "restore-merging" not in json.dumps(cluster.admin("doctor", codes=(0, 1))), "the merge", 60)
+        check(s3)
 
 
 @pytest.mark.long

@@ -382,6 +382,39 @@ mod tests {
         ));
     }
 
+    #[test]
+    fn a_recovery_confirms_one_new_address_until_the_layout_has_it() {
+        let case = Case::new();
+        let mut layout = crate::restored::tests::three_nodes();
+        case.layouts.adopt(layout.clone()).unwrap();
+        let start_at = |address: &str| {
+            let acceptor = case.open();
+            let arrival = Arrival {
+                node: OWN,
+                address: address.to_owned(),
+                moved_from: None,
+            };
+            acceptor.set_arrival(arrival).unwrap();
+            acceptor
+        };
+        let abstains = |address| {
+            matches!(
+                start_at(address).prepare(at(5), (Era(0), 0)),
+                Err(AcceptorError::Moved)
+            )
+        };
+
+        ControlAcceptor::mark_lost(case.folder.path()).unwrap();
+        assert!(abstains("new:1"));
+        start_at("new:1").begin_anew().unwrap();
+        assert!(!abstains("new:1"));
+
+        layout.version += 1;
+        layout.nodes[0].address = "later:1".to_owned();
+        case.layouts.adopt(layout).unwrap();
+        assert!(abstains("new:1"));
+    }
+
     /// An acceptor that answered with an empty memory would let a second layout of a version be chosen.
     #[test]
     fn a_member_that_lost_its_file_stands_aside_until_it_is_replaced() {

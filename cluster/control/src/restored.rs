@@ -90,9 +90,46 @@ pub fn gaps(layout: &Layout, marks: &[&RestoreMark]) -> Vec<String> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
-    use ringfort_ring::id::ClusterId;
+    use ringfort_ring::id::{ClusterId, DiskId, NodeId};
+    use ringfort_ring::topology::{DiskSpec, NodeSpec, Topology};
+
+    /// The nodes n1 to n3, with one disk each and three replicas.
+    pub(crate) fn three_nodes() -> Layout {
+        let nodes = Vec::from_iter((1..=3).map(|it| NodeSpec {
+            id: NodeId::from_u128(it),
+            name: format!("n{it}"),
+            address: format!("n{it}:1"),
+            zone: format!("n{it}"),
+            disks: vec![DiskSpec {
+                id: DiskId::from_u128(it),
+                capacity_bytes: 1 << 30,
+            }],
+        }));
+        let topology = Topology {
+            cluster: ClusterId::from_u128(7),
+            replicas: 3,
+            control: nodes.iter().map(|it| it.id).collect(),
+            nodes,
+        };
+        ringfort_ring::assign::first_layout(&topology, 4).unwrap()
+    }
+
+    #[test]
+    fn auto_raises_the_level_and_so_needs_no_warning_about_deletions() {
+        let mut layout = three_nodes();
+        layout.level = level::CLUSTER_RESTORE;
+        let mut mark = RestoreMark::default();
+        assert!(
+            risks(&layout, &[&mark])
+                .concat()
+                .contains("lifecycle rules")
+        );
+        mark.preparation = Preparation::Auto;
+        assert_eq!(merge_level(&layout, &[&mark]), level::AUTO_RESTORE);
+        assert!(risks(&layout, &[&mark]).is_empty());
+    }
 
     #[test]
     fn a_merge_that_may_take_older_values_says_so() {

@@ -71,3 +71,55 @@ fn lacking_consent(base: &Layout, marks: &[(&str, &RestoreMark)]) -> Option<Stri
         )
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk_layout;
+    use crate::restored::tests::three_nodes;
+    use Preparation::{Auto, Manual};
+    use ringfort_wire::message::SurveyCopyReply;
+
+    /// Stores a mark for each disk, reads it back, and returns the merge's obstacle.
+    fn obstacle(base: &Layout, pins: [Option<u64>; 3], preparations: [Preparation; 3]) -> String {
+        let folder = tempfile::tempdir().unwrap();
+        crate::file::create_folder(&folder.path().join(disk_layout::FOLDER)).unwrap();
+        let copies = base.disks.iter().enumerate().map(|(at, disk)| {
+            let mut mark = disk_layout::new_mark(disk.id, base, base);
+            mark.pinned_at_ms = pins[at];
+            mark.preparation = preparations[at];
+            disk_layout::write_mark(folder.path(), &mark).unwrap();
+            let mark = disk_layout::read_mark(folder.path()).unwrap();
+            (
+                disk.id,
+                SurveyCopyReply {
+                    mark,
+                    ..SurveyCopyReply::default()
+                },
+            )
+        });
+        mismatch(base, &copies.collect()).unwrap_or_default()
+    }
+
+    #[test]
+    fn mixed_pins_are_refused_and_only_a_spare_node_is_given_up() {
+        let mut base = three_nodes();
+        base.level = level::AUTO_RESTORE;
+        let one_odd = [Some(1), None, Some(1)];
+        assert_eq!(obstacle(&base, one_odd, [Manual; 3]), "");
+        assert_eq!(obstacle(&base, [None; 3], [Auto; 3]), "");
+        assert_eq!(obstacle(&base, [Some(1); 3], [Auto, Manual, Auto]), "");
+        assert!(
+            obstacle(&base, one_odd, [Manual, Manual, Auto]).contains("--restored --give-up n2`")
+        );
+
+        let all_odd = obstacle(&base, [Some(1), Some(2), None], [Auto; 3]);
+        assert!(
+            all_odd.contains("--pin none") && !all_odd.contains("--give-up"),
+            "{all_odd}"
+        );
+
+        base.level = level::CLUSTER_RESTORE;
+        assert!(obstacle(&base, [Some(1); 3], [Auto, Manual, Auto]).contains("stop n2"));
+    }
+}

@@ -89,6 +89,19 @@ fn the_loss_of_any_one_file_costs_only_its_records() {
 }
 
 #[test]
+fn the_loss_of_all_later_segments_is_not_filled_by_the_restore() {
+    let (disk, _engine) = pinned();
+    let copy = disk.copy_of_synced();
+    for number in &select(&disk, KEEP_ALL).unwrap().kept[2..] {
+        copy.remove(&segment_name(*number)).unwrap();
+    }
+    let missing = select(&copy, AUTO).unwrap().missing;
+    restore(&copy, AUTO).unwrap();
+    assert_eq!(select(&copy, AUTO).unwrap().missing, missing);
+    assert!(first_values(&open(&copy).unwrap()) > 0);
+}
+
+#[test]
 fn a_pin_has_a_second_copy_from_level_6() {
     for reached in [level::BACKUP_PINS, level::PIN_COPIES] {
         let disk = SimulatedDisk::new(1);
