@@ -75,20 +75,20 @@ pub(crate) fn run(args: &RestoreArgs) -> Result<ExitCode, Failure> {
 
 fn print(report: &RestoreReport, kind: CopyKind) {
     for hole in &report.holes {
-        anstream::println!("{}", printable(hole));
+        outln!("{}", printable(hole));
     }
-    anstream::println!("{}", outcome(report, kind));
+    outln!("{}", outcome(report, kind));
     for warning in &report.warnings {
-        anstream::println!("Warning: {warning}.");
+        outln!("Warning: {warning}.");
     }
     if report.is_rebuilt {
-        anstream::println!(
+        outln!(
             "Rebuilt the data folder: start with your usual flags. Last, run `ringfort kms import FILE`: access keys need the built-in master key."
         );
     }
     match report.is_alone {
-        true => anstream::println!("Now start the server, and run `ringfort doctor`."),
-        false => anstream::println!(
+        true => outln!("Now start the server, and run `ringfort doctor`."),
+        false => outln!(
             "Do this on every node. Then start all, and run `ringfort unsafe-recover --restored` on one."
         ),
     }
