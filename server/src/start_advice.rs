@@ -75,6 +75,26 @@ pub fn missing_majority(folders: &[PathBuf]) -> Vec<Step> {
     steps
 }
 
+/// For a disk that the system does not let the process use. No other disk of the process works.
+#[must_use]
+pub fn unusable_disk(folder: &Path, has_other_replicas: bool) -> Vec<Step> {
+    let text = "Remove that cause, and start again. It may be a loose cable, a read-only mount, or a lack of space.";
+    let mut steps = vec![put_back(folder, text.to_owned())];
+    if !has_other_replicas {
+        let text = format!(
+            "Save what it can still read: `ringfort extract --disk {} --to FOLDER`, with a --disk for each other disk.",
+            word(folder)
+        );
+        steps.push(Step::new(StepAction::Extract, text).only_if("the disk is failing"));
+    }
+    steps.extend(replace(
+        folder,
+        !has_other_replicas,
+        "the disk is broken for good",
+    ));
+    steps
+}
+
 /// For a disk that lacks a file without which it cannot open. No other disk of the process works.
 #[must_use]
 pub fn damaged_disk(data: &Path, folder: &Path, has_other_replicas: bool) -> Vec<Step> {

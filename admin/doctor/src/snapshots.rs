@@ -133,7 +133,7 @@ fn not_final(bucket: &str, list: &SnapshotList, now_ms: u64) -> Option<Finding> 
                 oldest.name,
                 span(age_ms / 1000)
             ),
-            "It waits for every disk that holds keys of the bucket. Bring back the nodes and disks that are away; their own findings say how.",
+            "It waits for every disk that holds keys of the bucket. Bring back the nodes and disks that are away, as their own findings say.",
         )
         .passing()
         .risking("A write that was under way when it was taken may still join it.")

@@ -21,7 +21,7 @@ fn alternatives_are_numbered_and_losses_are_marked() {
         Vec::from_iter(explain(&failure).lines()),
         [
             "n3 is down.",
-            "   To do: try these in order, and stop at the first that works.",
+            "   To do: try these in order, and stop at the first that works. Then check with `ringfort doctor`.",
             "       1. Start n3.",
             "       2. If it is lost, add a node.",
             "          Accept. [may lose data]"
@@ -47,6 +47,7 @@ fn errors_at_the_start_lose_nothing_first_and_their_commands_parse() {
         )
         .steps,
         missing_disk(folder, true, "--disk"),
+        unusable_disk(folder, false),
         missing_majority(&folders),
         damaged_disk(data, folder, true),
         damaged_disk(data, folder, false),

@@ -4,7 +4,7 @@ use crate::drain::DrainOptions;
 use crate::failure::Failure;
 use crate::machine::MACHINE;
 use crate::settings::DurationArg;
-use crate::start_advice::damaged_disk;
+use crate::start_advice::{damaged_disk, unusable_disk};
 use crate::startup::Plan;
 use clap::Args;
 use ringfort_control::conductor::ConductorSettings;
@@ -299,6 +299,12 @@ pub fn not_opened(error: OpenError, data: &Path, layout: Option<&Layout>, node: 
             error @ (NodeStartError::OtherCluster { .. } | NodeStartError::NoDisk),
         ) => Failure::usage(error),
         // A disk may be back in a moment.
+        OpenError::Disks(
+            ref error @ (NodeStartError::Disk { ref folder, .. }
+            | NodeStartError::Folder { ref folder, .. }),
+        ) if layout.is_some() => {
+            Failure::failed(error).with_steps(unusable_disk(Path::new(folder), has_other_replicas))
+        }
         OpenError::Disks(error) => Failure::failed(error),
     }
 }

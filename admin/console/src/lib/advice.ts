@@ -143,6 +143,8 @@ export function inConsoleTerms(message: string, code = ""): string {
 }
 
 function placeOf(command: string) {
+  // A button makes one change, and half of a planned step may do harm.
+  if ((command.match(/--(?:out|use|drain|remove|control|weight) /g) ?? []).length > 1) return;
   for (const [pattern, place] of COMMANDS) {
     const match = new RegExp(`^(?:${pattern})(?: |$)`).exec(command);
     if (match) return place.replace("$1", () => match[1] ?? "");
