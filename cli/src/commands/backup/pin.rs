@@ -49,9 +49,9 @@ fn conclude(
     let is_good = report.problems.is_empty();
     admin.print(report, |report| {
         for problem in &report.problems {
-            anstream::println!("{}", printable(problem));
+            outln!("{}", printable(problem));
         }
-        anstream::println!("{}", if is_good { good } else { bad });
+        outln!("{}", if is_good { good } else { bad });
     })?;
     Ok(success_if(is_good))
 }
