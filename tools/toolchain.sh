@@ -66,6 +66,16 @@ need_helm() {
   fi
 }
 
+# need_api_server FOLDER: Kubernetes' API server and its database, which validate the chart. Without them, that test is skipped.
+need_api_server() {
+  command -v kube-apiserver >/dev/null && return 0
+  if command -v micromamba >/dev/null; then
+    micromamba create -q -y -p "$1" -c conda-forge kubernetes-server=1.34.3 etcd=3.4.16
+  else
+    echo "Install kube-apiserver and etcd, or micromamba, to check the chart with an API server."
+  fi
+}
+
 # need_cargo_deny FOLDER: from conda-forge, or else compiled from crates.io.
 need_cargo_deny() {
   local version=0.19.0

@@ -4,6 +4,7 @@ A pod is a process with a network, an address and a volume of its own, started b
 """
 
 import base64
+import json
 import os
 import re
 import shlex
@@ -69,7 +70,7 @@ def test_manifests_are_those_of_helm():
     production |= {"setup": "buckets: {one: {}}\n", "setupSecret": "users"}
     for values in ({"secret": "mine"}, production, {"secret": "mine", "storageClass": "fast", "replicas": 5, "nodes": nodes}):
         assert by_hand("store", values) == by_helm("store", values)
-    for values in (USUAL, USUAL | {"userId": "auto", "setup": "buckets: {}"}):
+    for values in (USUAL, USUAL | {"userId": "auto", "setup": "buckets: {}"}, USUAL | {"restore": "one", "restoreFlags": ["--json"]}):
         assert by_hand("store", values | {"secret": "mine"}) == by_helm("store", values | {"secret": "mine"})
     assert ("Secret", "store-keys") in by_helm("store", {})
 
@@ -79,6 +80,7 @@ def test_helm_rejects_wrong_values():
         pytest.skip("helm is not installed")
     wrong = [{"replicas": 2}, {"nodes.count": 2}, {"replica": 1}, {"image": "ringfort:0.6.0"}, {"nodes.storage": "100GB"}]
     wrong += [{"userId": 0}, {"userId": "me"}, {"imageTag": "a:b"}, {"service.type": "Public"}, {"nodes.podAnnotations.port": 1}]
+    wrong += [{"restore": True}, {"restore": "a/b"}]
     for values in wrong:
         with pytest.raises(AssertionError, match="schema"):
             by_helm("store", values)
@@ -190,7 +192,7 @@ def test_pods_run_as_any_user_but_root(given, expected):
 def test_values_that_an_older_chart_lacks_have_defaults_in_the_templates():
     """`helm upgrade --reuse-values` ignores the new values.yaml. A null removes a value."""
     pods = {"podAnnotations": None}
-    older = {"imageTag": None, "userId": None, "service": None, "nodes": pods, "gateways": pods}
+    older = {"imageTag": None, "userId": None, "service": None, "restore": None, "restoreFlags": None, "nodes": pods, "gateways": pods}
     given = {"secret": "mine", "setup": "buckets: {}"}
     assert rendered("store", **given, **older) == rendered("store", **given)
 
@@ -254,6 +256,17 @@ class Pods:
         exec_in = f'nsenter --net=/run/netns/$pod env -i {environment} "$@"'
         return f'kubectl() {{ local pod=$2; [ "$1 $3" = "exec --" ]; shift 3; {exec_in}; }}\n{script}'
 
+    def run_job(self, manifests, number):
+        """Runs the restore Job of a node on that node's volume, without a network."""
+        pod = manifests["Job", f"store-restore-1-{number}"]["spec"]["template"]["spec"]
+        (container,), user = pod["containers"], pod["securityContext"]["runAsUser"]
+        volume = pod["volumes"][0]["persistentVolumeClaim"]["claimName"].removeprefix("data-")
+        words = [*(f"{it['name']}={it['value']}" for it in container["env"]), *container["command"], *container.get("args", [])]
+        job = f"mount --bind /srv/{volume} /data; setpriv --reuid {user} --regid {user} --clear-groups env -i {shlex.join(words)}"
+        script = manifests["ConfigMap", "store-script"]["data"]["restore.sh"]
+        run = 'printf %s "$SCRIPT" >/script/restore.sh; unshare --mount --net sh -ec "$JOB" 2>&1'
+        return self.machine.run(run, check=False, SCRIPT=script, JOB=job)
+
     def cut_power(self):
         """Returns when no process holds a folder any more: one may still wait for its disk."""
         self.machine.run(
@@ -316,5 +329,41 @@ def test_pods_with_only_ipv6_and_an_unknown_user_serve_and_scale_down(tmp_path):
         pods.counts["store-node"] = 3
         pods.start()
         pods.client("get")
+    finally:
+        machine.stop()
+
+
+@pytest.mark.skipif(not os.path.exists("/bin/busybox"), reason="busybox is missing: install busybox-static")
+def test_jobs_restore_the_volumes_once(tmp_path):
+    shutil.copy(os.environ["RINGFORT_BIN"], tmp_path / "ringfort")
+    machine = Machine(tmp_path)
+    try:
+        machine.run("install ringfort /usr/bin/")
+        pods, restoring = Pods(machine, rendered("store", partitions=16)), rendered("store", restore="one")
+        pods.start()
+        pods.client("put")
+        cluster = json.loads(machine.run(pods.kubectl("kubectl exec store-node-0 -- ringfort status --json || true")))["cluster_id"]
+        machine.run(pods.kubectl("kubectl exec store-node-0 -- ringfort backup pin --for 1h"))
+        assert pods.run_job(restoring, 0).returncode != 0, "the node still runs"
+
+        # The volumes are now what snapshots would hold. One is damaged, so its restore exits with 4.
+        pods.cut_power()
+        machine.run("LC_ALL=C sed -i s/kept/Kept/ /srv/store-node-1/ringfort/disk1/segment-*; rm -r /srv/store-gateway-0/ringfort")
+        for number in (0, 1, 2, 1):
+            done = pods.run_job(restoring, number)
+            assert done.returncode == 0 and ("damaged" in done.stdout) == (number == 1), done.stdout
+        pods.start(lost=list(pods.addresses))
+        for number in range(3):
+            machine.wait_for(f"curl -s http://store-node-{number}:9011/admin/v1/status -w '%{{http_code}}' | grep 401$", "the admin API")
+        merge, doctor = blocks("With Helm", "restore-services.md")[2].splitlines()
+        machine.run(pods.kubectl(f"{merge.replace(' -it', '')} --confirm {cluster}"))
+        for pod in pods.addresses:
+            pods.wait_ready(pod)
+        pods.client("get")
+        assert "jobs release" in machine.run(pods.kubectl(f"{doctor} || true"))
+
+        pods.cut_power()
+        again = pods.run_job(restoring, 0)
+        assert again.returncode == 1 and "Nothing was changed" in again.stdout
     finally:
         machine.stop()

@@ -32,6 +32,9 @@ FUNCTIONS = {
     "dict": lambda *items: dict(zip(items[::2], items[1::2], strict=True)),
     "merge": lambda first, second: second | first,
     "get": lambda mapping, key: mapping.get(key, ""),
+    "ternary": lambda one, other, condition: one if condition else other,
+    "int": int,
+    "until": range,
     "upper": str.upper,
     "b64enc": lambda text: base64.b64encode(text.encode()).decode(),
     "sha256sum": lambda text: hashlib.sha256(text.encode()).hexdigest(),
@@ -45,7 +48,7 @@ FUNCTIONS = {
 
 
 class Template:
-    """Pipelines, variables, `range` without nesting, and `if` with at most one `else if`."""
+    """Pipelines, variables, `range` without nesting or around a whole file, and `if` with at most one `else if`."""
 
     def __init__(self, scope):
         self.scope = scope
@@ -76,6 +79,8 @@ class Template:
             return FUNCTIONS[token]
         if token[0] == '"' or token.isdigit():
             return json.loads(token)
+        if token.startswith("$."):
+            token = token[1:]
         if token[0] == "$" or token == ".":
             return self.scope[token]
         found = self.scope
@@ -88,6 +93,8 @@ class Template:
 
     def render(self, text):
         text = re.sub(r"\s*\{\{-", "{{", text)
+        if whole := re.fullmatch(r"\{\{ range (\$\w+) := (.*?) \}\}(.*)\{\{ end \}\}\n", text, re.S):
+            return "".join(Template(self.scope | {whole[1]: it}).render(whole[3]) for it in self.value(TOKEN.findall(whole[2])))
         text = re.sub(r"\{\{ range (.*?) \}\}(.*?)\{\{ end \}\}", self.repeat, text, flags=re.S)
         out, shown = [], [True]
         for plain, code in re.findall(r"(.*?)(?:\{\{\s*(.*?)\s*\}\}|\Z)", text, re.S):
@@ -119,7 +126,7 @@ def by_helm(release, values):
 def by_hand(release, values):
     (defaults,), (chart,) = (read_yaml((CHART / name).read_text()) for name in ("values.yaml", "Chart.yaml"))
     scope = {
-        "Release": {"Name": release, "Namespace": "default"},
+        "Release": {"Name": release, "Namespace": "default", "Revision": 1},
         "Chart": {"AppVersion": chart["appVersion"]},
         "Values": defaults | {key: defaults[key] | value if isinstance(value, dict) else value for key, value in values.items()},
     }

@@ -73,3 +73,9 @@ secret: ""
 setup: ""
 # A secret whose keys become files in the gateways' /secrets, for `secret: {file: /secrets/KEY}` in `setup`.
 setupSecret: ""
+
+# A new name, such as today's date, stops all pods and runs `ringfort cluster restore --auto` on each node's volume. Empty: the store runs.
+# See "Restore under systemd or Kubernetes" in the guide.
+restore: ""
+# Further flags for that command, such as [--pin, none].
+restoreFlags: []

@@ -56,6 +56,10 @@ if [ ! -e /proc/net/if_inet6 ]; then
 fi
 busybox mkdir -p "$RINGFORT_DATA"
 if [ "$role" = node ]; then
+  # From now on, restore.sh refuses the names that it has used on this volume.
+  for mark in "$RINGFORT_DATA"/restoring-*; do
+    [ ! -e "$mark" ] || busybox mv "$mark" "$RINGFORT_DATA/restored-${mark##*/restoring-}"
+  done
   export RINGFORT_ADVERTISE="$RINGFORT_NAME.$NODE:9010"
   # A node keeps the zone that it joined with, even if its pod moves.
   if [ -n "${ZONE-}" ] && [ ! -e "$RINGFORT_DATA/settings.json" ]; then

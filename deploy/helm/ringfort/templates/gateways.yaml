@@ -4,7 +4,7 @@ metadata:
   name: {{ .Release.Name }}-gateway
 spec:
   serviceName: {{ .Release.Name }}-gateway
-  replicas: {{ .Values.gateways.count }}
+  replicas: {{ ternary .Values.gateways.count 0 (not .Values.restore) }}
   # No gateway waits for another.
   podManagementPolicy: Parallel
   selector:

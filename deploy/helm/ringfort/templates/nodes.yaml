@@ -4,7 +4,7 @@ metadata:
   name: {{ .Release.Name }}-node
 spec:
   serviceName: {{ .Release.Name }}-node
-  replicas: {{ .Values.nodes.count }}
+  replicas: {{ ternary .Values.nodes.count 0 (not .Values.restore) }}
   # No node is ready before all first nodes have joined, or after a power cut before a majority is back.
   podManagementPolicy: Parallel
   selector:

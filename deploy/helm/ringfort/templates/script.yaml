@@ -6,3 +6,5 @@ data:
   nodes: "{{ .Values.nodes.count }}"
   start.sh: |
 {{ .Files.Get "files/start.sh" | indent 4 }}
+  restore.sh: |
+{{ .Files.Get "files/restore.sh" | indent 4 }}
