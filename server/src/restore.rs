@@ -1,6 +1,8 @@
 //! `ringfort cluster restore`: prepares the folders of a stopped node or server that come from a backup, or whose system disk is
 //! lost. It checks all disks before it changes any.
 
+pub mod backup;
+pub mod kit;
 mod own_files;
 mod refusals;
 
@@ -9,6 +11,7 @@ use crate::folder::{self, remembered_path};
 use crate::node::NodeArgs;
 use crate::server::{self, restored};
 use crate::settings::absolute;
+use kit::Kit;
 use ringfort_control::disk_layout;
 use ringfort_control::file::{self, FileError, Secrecy};
 use ringfort_control::layout_store::look_at_layout;
@@ -41,6 +44,8 @@ pub struct RestoreRequest {
     pub kind: CopyKind,
     /// Whether the operator agrees to a feature level that older releases cannot run.
     pub may_raise_level: bool,
+    /// The file of a recovery kit.
+    pub kit: Option<PathBuf>,
 }
 
 /// What a restore has found.
@@ -135,6 +140,7 @@ struct Plan {
     layout: Layout,
     node: NodeEntry,
     is_server: bool,
+    kit: Option<Kit>,
     disks: Vec<PreparedDisk>,
     report: RestoreReport,
 }
@@ -157,6 +163,13 @@ impl Plan {
         let is_server = restored::is_server(&folders.homes, &node);
         let is_alone = is_server && (layout.nodes.len() == 1 || !folders.demo_disks.is_empty());
         refusals::check_level(request, layout.level, is_alone)?;
+        let kit = request.kit.as_deref().map(Kit::read).transpose()?;
+        if let Some(kit) = &kit {
+            kit.check_cluster(layout.cluster)?;
+        }
+        if !is_server {
+            own_files::check_secrets(&folders.data, &layout, &node, kit.as_ref())?;
+        }
         let copies = verify_all(request, &folders.disks, selections)?;
 
         let mut holes = missing_disks(&layout, &copies, |it| is_alone || *it == node);
@@ -191,6 +204,7 @@ impl Plan {
             layout,
             node,
             is_server,
+            kit,
             disks,
             report,
         })
@@ -206,8 +220,16 @@ impl Plan {
         let layout = &self.layout;
         self.report.is_rebuilt = match self.is_server {
             true => restored::rebuild(data, homes, layout, &self.node)?,
-            false => own_files::rebuild(data, layout, &self.node)?,
+            false => own_files::rebuild(data, &self.node, self.kit.as_ref())?,
         };
+        if let Some(kit) = &self.kit {
+            if self.is_server && self.report.is_rebuilt {
+                kit.install_secrets(data)?;
+            }
+            for folder in kit::keyring_folders(data)? {
+                kit.install_keys(&folder, layout.cluster)?;
+            }
+        }
         if demo_disks.is_empty() {
             let mut kept: NodeArgs = folder::read_json(&remembered_path(data))?.unwrap_or_default();
             kept.data = Some(data.clone());

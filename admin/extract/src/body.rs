@@ -27,7 +27,7 @@ impl From<ExtractError> for BodyError {
     }
 }
 
-fn lost(why: impl Display) -> BodyError {
+pub(crate) fn lost(why: impl Display) -> BodyError {
     BodyError::Unavailable(Status::Lost, why.to_string())
 }
 
@@ -75,6 +75,22 @@ pub(crate) fn copy(
     }
     if size != head.size {
         return Err(lost(format!("its body has {size} of {} bytes", head.size)));
+    }
+    Ok(())
+}
+
+/// Verifies a body's stored bytes without decrypting them. Passes the size of each chunk to `count`.
+pub(crate) fn verify(
+    disks: &Disks,
+    head: &ObjectHead,
+    inline: &Bytes,
+    mut count: impl FnMut(u64),
+) -> Result<(), BodyError> {
+    if inline.len() as u64 != head.inline_len() {
+        return Err(lost("its body was already lost when the disks were copied"));
+    }
+    for chunk in list(disks, &head.body)?.chunks {
+        count(read_chunk(disks, &chunk)?.len() as u64);
     }
     Ok(())
 }

@@ -6,7 +6,6 @@ use crate::partitions::Partitions;
 use crate::register::{Register, RowRecord};
 use crate::report::{Damage, Line};
 use crate::scan::Log;
-use crate::target::Target;
 use bytes::Bytes;
 use ringfort_engine::EngineError;
 use ringfort_engine::salvage::{Entry, LogReader};
@@ -44,24 +43,26 @@ impl Disks {
         })
     }
 
-    /// Reports what the scan has found to be missing.
-    pub(crate) fn report_gaps(&self, layouts: &[Layout], target: &mut Target<'_>) -> Result<()> {
+    /// What the scan has found to be missing.
+    pub(crate) fn gaps(&self, layouts: &[Layout]) -> Result<impl Iterator<Item = Result<Line>>> {
+        let mut lines = Vec::new();
         let (missing, of) = (self.partitions.uncovered(), self.partitions.count);
         if missing > 0 {
-            target.report(Line::Partitions { missing, of })?;
+            lines.push(Line::Partitions { missing, of });
         }
         let cluster = self.logs.first().map(|it| it.reader.ids().1);
-        let layout = layouts
+        let newest = layouts
             .iter()
             .filter(|it| Some(it.cluster) == cluster)
             .max_by_key(|it| it.version);
+        // The layout's files may show moves that happened after the pin.
+        let layout = self.logs.iter().find_map(Log::pinned_layout).or(newest);
         let partitions = layout.map_or(0, |it| self.partitions.in_minority(it));
         if partitions > 0 {
-            target.report(Line::Minority { partitions, of })?;
+            lines.push(Line::Minority { partitions, of });
         }
-        self.index
-            .damage()?
-            .try_for_each(|damage| target.report(Line::Damage(damage?)))
+        let damage = self.index.damage()?.map(|it| it.map(Line::Damage));
+        Ok(lines.into_iter().map(Ok).chain(damage))
     }
 
     /// What reads have found since the last call.

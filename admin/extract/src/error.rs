@@ -28,6 +28,7 @@ pub(crate) fn cannot_write(path: &Path) -> impl Fn(io::Error) -> ExtractError {
 
 pub(crate) fn index_failure(error: impl Display) -> ExtractError {
     ExtractError::Failed(format!(
-        "cannot use .extract/index in the --to folder: {error}. If that folder has room, delete the file and repeat the command"
+        "cannot use the scratch index: {error}. Make room in the --to or --scratch folder, delete any file .extract/index there, \
+         and repeat the command"
     ))
 }

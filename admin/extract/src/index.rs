@@ -3,7 +3,7 @@
 //! It is one sorted table, whose keys begin with a [`Section`]. Adding a record twice changes nothing, so a scan can repeat a segment.
 //! Only the release that wrote it reads it.
 
-use crate::error::{ExtractError, Result, index_failure};
+use crate::error::{ExtractError, Result, cannot_write, index_failure};
 use crate::partitions::Fact;
 use crate::register::{Register, RegisterMerge, RowRecord};
 use crate::report::Damage;
@@ -18,6 +18,9 @@ use ringfort_types::extensions::encode;
 use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
+use std::fs;
+use std::io::ErrorKind;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 const TABLE: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("records");
@@ -36,6 +39,7 @@ enum Section {
     Joins,
     Syncs,
     Losses,
+    Restores,
     KeyPartitions,
     Buckets,
     Rows,
@@ -60,6 +64,22 @@ pub(crate) struct Place {
 type StoredPlace = (usize, u64, u64, u32, u32);
 /// A removal has no partition.
 type StoredRow = (ObjectKey, Option<PartitionId>, Ballot, u64, StoredPlace);
+
+/// A record that stores or deletes a chunk or a fragment.
+#[derive(Clone, Copy, serde::Serialize, serde::Deserialize)]
+struct StoredPiece {
+    id: ChunkId,
+    sequence: u64,
+    is_deletion: bool,
+    place: StoredPlace,
+}
+
+impl StoredPiece {
+    fn supersedes(&self, other: &Self) -> bool {
+        let is_on_same_disk = Place::of(self.place).disk == Place::of(other.place).disk;
+        self.id == other.id && is_on_same_disk && self.sequence > other.sequence
+    }
+}
 
 impl Place {
     fn stored(self) -> StoredPlace {
@@ -97,6 +117,8 @@ pub(crate) struct IndexWriter {
     database: Database,
     batch: BTreeMap<Vec<u8>, Vec<u8>>,
     batch_bytes: usize,
+    /// Whether the index serves a check. It then also holds the whole catalog.
+    is_for_check: bool,
 }
 
 impl IndexWriter {
@@ -109,12 +131,7 @@ impl IndexWriter {
             }
             opened => opened.map_err(index_failure)?,
         };
-        let mut writer = Self {
-            database,
-            batch: BTreeMap::new(),
-            batch_bytes: 0,
-        };
-        writer.commit()?;
+        let mut writer = Self::new(database, false)?;
         let key = Section::Fingerprint.key(&[&fingerprint]);
         if !writer.has(&key)? {
             let transaction = writer.database.begin_write().map_err(index_failure)?;
@@ -123,6 +140,37 @@ impl IndexWriter {
             writer.put(key, Vec::new())?;
             writer.commit()?;
         }
+        Ok(writer)
+    }
+
+    /// Creates an index in `folder`, and unlinks its file at once.
+    #[allow(clippy::disallowed_methods, reason = "the folder is no disk of a node")]
+    pub(crate) fn for_check(folder: &Path) -> Result<Self> {
+        let mut options = fs::OpenOptions::new();
+        options.read(true).write(true).create_new(true).mode(0o600);
+        let mut number = u64::from(std::process::id());
+        let file = loop {
+            let path = folder.join(format!(".ringfort-check-{number}"));
+            match options.open(&path) {
+                Err(error) if error.kind() == ErrorKind::AlreadyExists => number += 1,
+                opened => break opened.and_then(|file| fs::remove_file(path).map(|()| file)),
+            }
+        };
+        let file = file.map_err(cannot_write(folder))?;
+        let database = Database::builder()
+            .set_cache_size(CACHE_BYTES)
+            .create_file(file);
+        Self::new(database.map_err(index_failure)?, true)
+    }
+
+    fn new(database: Database, is_for_check: bool) -> Result<Self> {
+        let mut writer = Self {
+            database,
+            batch: BTreeMap::new(),
+            batch_bytes: 0,
+            is_for_check,
+        };
+        writer.commit()?;
         Ok(writer)
     }
 
@@ -162,18 +210,19 @@ impl IndexWriter {
             }
             Entry::Chunk { id, owner, .. } => {
                 self.add_key_partition(owner.bucket, owner.partition)?;
-                self.add_piece(*id, place)
+                self.add_piece(*id, record, place)
             }
             Entry::Link { id, target, .. } => self.add_piece(
                 *id,
+                record,
                 Place {
                     disk,
                     location: *target,
                 },
             ),
-            Entry::Fact { key, value } => self.add_fact(disk, *key, *value),
-            // A manifest's digests decide whether bytes are right, so a deleted copy is as good as any.
-            Entry::DeleteChunk { .. } | Entry::EndMarker => Ok(()),
+            Entry::Fact { key, value } => self.add_fact(disk, *key, *value, record),
+            Entry::DeleteChunk { id } => self.add_piece(*id, record, place),
+            Entry::EndMarker => Ok(()),
         }
     }
 
@@ -185,9 +234,9 @@ impl IndexWriter {
         sequence: u64,
         place: Place,
     ) -> Result<()> {
-        let is_bucket_record =
-            row.bucket == BucketId::SYSTEM && row.key.as_str().starts_with(BUCKET_PREFIX);
-        if !is_bucket_record {
+        let is_wanted_record = row.bucket == BucketId::SYSTEM
+            && (self.is_for_check || row.key.as_str().starts_with(BUCKET_PREFIX));
+        if !is_wanted_record {
             if row.bucket.may_use_reserve() || row.part.is_some() {
                 return Ok(());
             }
@@ -209,9 +258,15 @@ impl IndexWriter {
         )
     }
 
-    fn add_piece(&mut self, id: ChunkId, place: Place) -> Result<()> {
+    fn add_piece(&mut self, id: ChunkId, record: &LogRecord, place: Place) -> Result<()> {
+        let piece = StoredPiece {
+            id,
+            sequence: record.sequence,
+            is_deletion: matches!(*record.entry, Entry::DeleteChunk { .. }),
+            place: place.stored(),
+        };
         let key = Section::Pieces.key(&[&chunk_of(id.0), &id.0, &place.order()]);
-        self.put(key, encode(&(id, place.stored())))
+        self.put(key, encode(&piece))
     }
 
     fn add_key_partition(&mut self, bucket: BucketId, partition: PartitionId) -> Result<()> {
@@ -219,12 +274,19 @@ impl IndexWriter {
         self.put(Section::KeyPartitions.key(&[&value]), value)
     }
 
-    fn add_fact(&mut self, disk: usize, key: FactKey, value: Ballot) -> Result<()> {
+    fn add_fact(
+        &mut self,
+        disk: usize,
+        key: FactKey,
+        value: Ballot,
+        record: &LogRecord,
+    ) -> Result<()> {
         let (section, partition) = match key {
             FactKey::Floor(partition) => (Section::Floors, partition),
             FactKey::Epoch(partition) => (Section::Epochs, partition),
             FactKey::Joined(partition) => (Section::Joins, partition),
             FactKey::Synced(partition) => (Section::Syncs, partition),
+            FactKey::Lost(partition) if record.is_from_restore => (Section::Restores, partition),
             FactKey::Lost(partition) => (Section::Losses, partition),
             FactKey::Bound(_) | FactKey::Generation(_) => return Ok(()),
         };
@@ -268,6 +330,7 @@ impl IndexWriter {
         self.commit()?;
         Ok(Index {
             table: self.table()?,
+            is_for_check: self.is_for_check,
             _database: self.database,
         })
     }
@@ -276,6 +339,7 @@ impl IndexWriter {
 /// The finished index.
 pub(crate) struct Index {
     table: ReadOnlyTable<&'static [u8], &'static [u8]>,
+    is_for_check: bool,
     _database: Database,
 }
 
@@ -308,6 +372,9 @@ impl Index {
         // It is stored as the join epoch plus one.
         read(Section::Losses, |it| {
             Fact::Lost(Epoch(it.time.0.saturating_sub(1)))
+        })?;
+        read(Section::Restores, |it| {
+            Fact::Restored(Epoch(it.time.0.saturating_sub(1)))
         })
     }
 
@@ -321,12 +388,21 @@ impl Index {
         self.entries(Section::Buckets.key(&[]))?.collect()
     }
 
-    /// A chunk's fragments by index, and then its whole copies.
+    /// A chunk's fragments by index, and then its whole copies. Records that their disk has deleted or replaced come last,
+    /// because no scrub repairs them.
     pub(crate) fn pieces(&self, chunk: ChunkId) -> Result<Vec<(ChunkId, Place)>> {
         let entries = self.entries(Section::Pieces.key(&[&chunk_of(chunk.0)]))?;
-        entries
-            .map(|it| it.map(|(id, place)| (id, Place::of(place))))
-            .collect()
+        let all: Vec<StoredPiece> = entries.collect::<Result<_>>()?;
+        let mut pieces = Vec::from_iter(all.iter().copied().filter(|it| !it.is_deletion));
+        // A manifest's digests decide whether bytes are right, so an extraction can use a deleted copy. A restore cannot.
+        let is_deleted =
+            |piece: &StoredPiece| all.iter().any(|it| it.is_deletion && it.supersedes(piece));
+        pieces.retain(|piece| !self.is_for_check || !is_deleted(piece));
+        pieces.sort_by_key(|piece| all.iter().any(|it| it.supersedes(piece)));
+        Ok(pieces
+            .into_iter()
+            .map(|it| (it.id, Place::of(it.place)))
+            .collect())
     }
 
     /// The registers that some disk still holds, by key. Each key is followed by its older versions, newest first.

@@ -4,10 +4,13 @@
 //! 2. `register` merges the records of a key, and `walk` decides which of its versions count.
 //! 3. `body` verifies and decrypts their bytes, and `target` gives each finished file its name.
 //!
+//! `ringfort backup check` shares the first steps, and writes no files: see [`check()`].
+//!
 //! Memory does not grow with the number or the size of the objects. Whatever is missing or in doubt goes into the [`report`].
 
 mod body;
 mod buckets;
+mod check;
 mod disks;
 mod error;
 mod index;
@@ -21,12 +24,14 @@ mod target;
 mod tests;
 mod walk;
 
+pub use check::{CheckOptions, check};
 pub use error::ExtractError;
 
 use disks::Disks;
 use index::IndexWriter;
 use report::{Line, Summary};
 use ringfort_engine::disk::Disk;
+use ringfort_engine::restore::PinChoice;
 use ringfort_kms::OfflineKeys;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -47,6 +52,8 @@ pub struct Source {
 pub struct ExtractOptions {
     /// An empty folder, a new one, or that of an earlier run on the same disks.
     pub to: PathBuf,
+    /// Reads only the segments that `cluster restore --auto` would keep with this choice. `None` reads all.
+    pub pin: Option<PinChoice>,
     /// Names or ids of buckets. None means all.
     pub buckets: Vec<String>,
     /// Only keys that begin with this.
@@ -82,14 +89,16 @@ pub async fn extract(
     keys: OfflineKeys,
     observe: &mut dyn FnMut(Event<'_>),
 ) -> Result<Summary, ExtractError> {
-    let logs = scan::open(sources)?;
+    let logs = scan::open(sources, options.pin)?;
     let folder = TargetFolder::open(&options.to, scan::contents(&logs))?;
     // Its lock also keeps a second run out of the folder.
     let mut writer = IndexWriter::open(&folder.index_path(), scan::fingerprint(&logs))?;
     let mut target = Target::begin(&folder, options.skips_syncs, observe)?;
-    scan::run(&logs, &mut writer, &mut target)?;
+    scan::run(&logs, &mut writer, &mut |event| target.observe(event))?;
     let disks = Disks::new(logs, writer.finish()?)?;
-    disks.report_gaps(&options.layouts, &mut target)?;
+    for gap in disks.gaps(&options.layouts)? {
+        target.report(gap?)?;
+    }
 
     let mut walk = Walk {
         disks: &disks,

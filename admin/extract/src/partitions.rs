@@ -18,6 +18,8 @@ pub(crate) enum Fact {
     Joined(Epoch),
     Synced(Epoch),
     Lost(Epoch),
+    /// `cluster restore` has ended the replica's right to vote, but kept its data. Must be noted after all joins.
+    Restored(Epoch),
 }
 
 /// The facts of each disk in each partition.
@@ -25,6 +27,8 @@ pub(crate) struct Partitions {
     /// How many partitions hold keys. Those of pools and storage classes follow them.
     pub(crate) count: u32,
     ids: Vec<DiskId>,
+    /// Each disk's latest join in any partition.
+    last_joins: Vec<Epoch>,
     facts: BTreeMap<PartitionId, BTreeMap<usize, PartitionFacts>>,
 }
 
@@ -33,6 +37,7 @@ impl Partitions {
     pub(crate) fn new(ids: Vec<DiskId>, seen: &[(PartitionId, bool)]) -> Self {
         Self {
             count: infer_count(seen),
+            last_joins: vec![Epoch(0); ids.len()],
             ids,
             facts: BTreeMap::new(),
         }
@@ -48,9 +53,14 @@ impl Partitions {
         match fact {
             Fact::Floor(floor) => facts.floor = facts.floor.max(floor),
             Fact::Epoch(epoch) => facts.epoch = facts.epoch.max(epoch),
-            Fact::Joined(epoch) => facts.joined = facts.joined.max(epoch),
+            Fact::Joined(epoch) => {
+                facts.joined = facts.joined.max(epoch);
+                self.last_joins[disk] = self.last_joins[disk].max(epoch);
+            }
             Fact::Synced(epoch) => facts.synced = facts.synced.max(epoch),
-            Fact::Lost(epoch) => facts.lost = facts.lost.max(Some(epoch)),
+            // The disk drops no data before it has joined the restored cluster.
+            Fact::Restored(epoch) if self.last_joins[disk] <= epoch => {}
+            Fact::Lost(epoch) | Fact::Restored(epoch) => facts.lost = facts.lost.max(Some(epoch)),
         }
     }
 

@@ -21,6 +21,8 @@ pub enum Line {
     Damage(Damage),
     /// A bucket. One without a name has lost its record, or was deleted with its objects.
     Bucket { id: String, name: Option<String> },
+    /// A record of the catalog, such as a bucket or an access key, without an intact copy. Only a check looks for these.
+    LostRecord { name: String },
     /// A version.
     Object(Box<Object>),
     /// The last line.
@@ -43,6 +45,8 @@ pub struct Damage {
 pub enum Status {
     /// Its file is complete.
     Written,
+    /// A check has verified its body.
+    Intact,
     /// Its body was not asked for.
     Listed,
     /// It has no body.
@@ -63,6 +67,7 @@ impl From<Status> for &'static str {
     fn from(status: Status) -> Self {
         match status {
             Status::Written => "written",
+            Status::Intact => "intact",
             Status::Listed => "listed",
             Status::DeleteMarker => "delete-marker",
             Status::Uncertain => "uncertain",
@@ -134,7 +139,7 @@ impl From<&ObjectHead> for Head {
 pub struct Summary {
     /// Whether nothing is missing, damaged or in doubt.
     pub is_complete: bool,
-    /// The versions that were written or listed.
+    /// The versions that were written, verified or listed.
     pub objects: u64,
     /// Their size.
     pub bytes: u64,
@@ -156,11 +161,12 @@ impl Summary {
         let (gaps, added) = match line {
             Line::Partitions { missing, .. } => (&mut self.missing_partitions, *missing),
             Line::Minority { partitions, .. } => (&mut self.minority_partitions, *partitions),
+            Line::LostRecord { .. } => (&mut self.lost, 1),
             Line::Damage(_) => (&mut self.damaged_places, 1),
             Line::Bucket { name: None, .. } => (&mut self.unnamed_buckets, 1),
             Line::Bucket { .. } | Line::Summary(_) => return,
             Line::Object(object) => match object.status {
-                Status::Written | Status::Listed => {
+                Status::Written | Status::Intact | Status::Listed => {
                     self.objects += 1;
                     self.bytes += object.head.as_ref().map_or(0, |it| it.size);
                     return;

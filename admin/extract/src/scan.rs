@@ -3,12 +3,15 @@
 use crate::error::{ExtractError, Result};
 use crate::index::IndexWriter;
 use crate::report::Damage;
-use crate::target::Target;
 use crate::{Event, Source};
+use ringfort_engine::disk::Disk;
+use ringfort_engine::restore::{CopyKind, PinChoice, Refusal, Selection};
 use ringfort_engine::salvage::{LogItem, LogReader};
+use ringfort_ring::layout::Layout;
 use ringfort_types::extensions::encode;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
+use std::sync::Arc;
 
 /// An interruption loses the work of at most so many.
 const SEGMENTS_PER_COMMIT: u64 = 256;
@@ -20,9 +23,27 @@ pub(crate) struct Log {
     digest: [u8; 32],
     pub(crate) reader: LogReader,
     pub(crate) segments: Vec<u64>,
+    /// Set if only the segments of a backup's pin count.
+    pin: Option<Selection>,
 }
 
 impl Log {
+    pub(crate) fn pinned_layout(&self) -> Option<&Layout> {
+        self.pin.as_ref()?.pinned_layout()
+    }
+
+    fn pinned_at_ms(&self) -> Option<u64> {
+        self.pin.as_ref()?.returns_to_ms()
+    }
+
+    /// Whether a segment belongs to the state that is being read, even if its file is missing.
+    fn includes(&self, segment: u64) -> bool {
+        let is_in = |list: &[u64]| list.binary_search(&segment).is_ok();
+        self.pin
+            .as_ref()
+            .is_none_or(|it| is_in(&it.kept) || is_in(&it.missing))
+    }
+
     pub(crate) fn damage(
         &self,
         file: &str,
@@ -38,10 +59,10 @@ impl Log {
     }
 }
 
-pub(crate) fn open(sources: &[Source]) -> Result<Vec<Log>> {
+pub(crate) fn open(sources: &[Source], choice: Option<PinChoice>) -> Result<Vec<Log>> {
     let mut logs: Vec<Log> = Vec::new();
     for Source { name, disk } in sources.iter().cloned() {
-        let reader = LogReader::open(disk)
+        let reader = LogReader::open(disk.clone())
             .map_err(|error| ExtractError::Failed(format!("cannot read {name}: {error}")))?;
         let Some(reader) = reader else {
             let why = format!(
@@ -59,15 +80,42 @@ pub(crate) fn open(sources: &[Source]) -> Result<Vec<Log>> {
             );
             return Err(ExtractError::Invalid(why));
         }
-        let segments = reader.segments();
+        let pin =
+            select(&disk, choice).map_err(|why| ExtractError::Invalid(format!("{name}: {why}")))?;
+        let segments = pin
+            .as_ref()
+            .map_or_else(|| reader.segments(), |it| it.kept.clone());
         logs.push(Log {
             name,
             digest: digest(&reader, &segments),
             reader,
             segments,
+            pin,
         });
     }
+    if choice.is_some()
+        && let Some(odd) = logs
+            .iter()
+            .find(|it| it.pinned_at_ms() != logs[0].pinned_at_ms())
+    {
+        return Err(ExtractError::Invalid(format!(
+            "{} and {} are not from the same pin: give only the copies of one backup",
+            logs[0].name, odd.name
+        )));
+    }
     Ok(logs)
+}
+
+/// Returns the pinned segments, or `None` if all segments count.
+fn select(disk: &Arc<dyn Disk>, choice: Option<PinChoice>) -> Result<Option<Selection>, Refusal> {
+    let read = |choice| Selection::read(Arc::clone(disk), CopyKind::Auto(choice));
+    let selection = match choice {
+        Some(choice) => read(choice)?,
+        // A restore has returned the disk to its pin, and has dropped the index. Only the pin can tell what is missing.
+        None if matches!(read(PinChoice::None), Err(Refusal::SetAside)) => read(PinChoice::Held)?,
+        None => return Ok(None),
+    };
+    Ok(selection.returns_to_ms().map(|_| selection))
 }
 
 /// Changes with the choice of disks, and with whatever a node or a copy adds to them. Not with their order or their paths.
@@ -91,7 +139,11 @@ fn digest(reader: &LogReader, segments: &[u64]) -> [u8; 32] {
     blake3::hash(&encode(&(reader.ids(), synced, files))).into()
 }
 
-pub(crate) fn run(logs: &[Log], index: &mut IndexWriter, target: &mut Target<'_>) -> Result<()> {
+pub(crate) fn run(
+    logs: &[Log],
+    index: &mut IndexWriter,
+    observe: &mut dyn FnMut(Event<'_>),
+) -> Result<()> {
     let mut left: u64 = logs.iter().map(|it| it.segments.len() as u64).sum();
     for (disk, log) in logs.iter().enumerate() {
         let mut scan = DiskScan {
@@ -101,7 +153,7 @@ pub(crate) fn run(logs: &[Log], index: &mut IndexWriter, target: &mut Target<'_>
             gaps: 0,
         };
         for segment in &log.segments {
-            target.observe(Event::Scanning(left));
+            observe(Event::Scanning(left));
             scan.segment(*segment)?;
             left -= 1;
             if left.is_multiple_of(SEGMENTS_PER_COMMIT) {
@@ -148,14 +200,21 @@ impl DiskScan<'_> {
     /// would pass for the newest.
     fn check_files(&mut self) -> Result<()> {
         let reader = &self.log.reader;
-        if reader.synced().is_none() {
+        // A pin lists its segments, so it needs neither the anchor nor the index.
+        let pin = self.log.pin.as_ref();
+        let padded = pin.map_or(Ok(Vec::new()), Selection::padded_holes);
+        for hole in padded.unwrap_or_else(|error| vec![error.to_string()]) {
+            self.gap("restore-holes", None, hole)?;
+        }
+        if pin.is_none() && reader.synced().is_none() {
             self.gap(
                 "anchor",
                 None,
                 "it cannot be read, so the end of the log may be missing".to_owned(),
             )?;
         }
-        let missing = match reader.missing_segments() {
+        let missing = pin.map_or_else(|| reader.missing_segments(), |it| Ok(it.missing.clone()));
+        let missing = match missing {
             Ok(missing) => missing,
             Err(why) => {
                 return self.gap(
@@ -192,6 +251,10 @@ impl DiskScan<'_> {
 
     fn note(&mut self, file: &str, item: LogItem) -> Result<()> {
         match item {
+            // The disk's index also names rows that were written after the pin.
+            LogItem::Record(record) if !self.log.includes(record.location.position.segment) => {
+                Ok(())
+            }
             LogItem::Record(record) => self.index.add(self.disk, &record),
             LogItem::Hole(range) => {
                 let reason = match range.end.saturating_sub(range.start) {

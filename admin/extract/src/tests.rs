@@ -5,6 +5,7 @@
 mod damage;
 mod folder;
 mod merge;
+mod pins;
 
 use crate::report::Summary;
 use crate::{Event, ExtractError, ExtractOptions, Source, extract};

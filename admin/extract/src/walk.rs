@@ -23,7 +23,7 @@ use std::time::{Duration, SystemTime};
 
 const PERHAPS_DELETED: &str = "it was perhaps deleted: a later copy of its partition lacks it";
 const SUBSTITUTE: &str = "it is an older value: the newest is lost";
-const UNDECIDED: &str = "it was perhaps deleted: the record that would say so is lost";
+pub(crate) const UNDECIDED: &str = "it was perhaps deleted: the record that would say so is lost";
 
 pub(crate) struct Walk<'a> {
     pub(crate) disks: &'a Disks,
@@ -34,13 +34,13 @@ pub(crate) struct Walk<'a> {
 
 /// Whose value is being written.
 #[derive(Clone, Copy)]
-struct Subject<'a> {
-    bucket: &'a Bucket,
+pub(crate) struct Subject<'a> {
+    pub(crate) bucket: &'a Bucket,
     key: &'a str,
-    is_latest: bool,
-    doubt: Option<&'static str>,
+    pub(crate) is_latest: bool,
+    pub(crate) doubt: Option<&'static str>,
     /// The position of a version that only snapshots show. Another version may have its id.
-    hidden_at: Option<Ballot>,
+    pub(crate) hidden_at: Option<Ballot>,
 }
 
 /// A line of the report, and its new file.
@@ -85,14 +85,8 @@ impl Walk<'_> {
         if own.is_none() && !self.has_objects(bucket, &rows_prefix(key), |_| true)? {
             return Ok(());
         }
-        let doubt = own.and_then(|it| self.doubt_of(it));
-        let subject = Subject {
-            bucket,
-            key,
-            is_latest: true,
-            doubt,
-            hidden_at: None,
-        };
+        let doubt = own.and_then(|it| doubt_of(self.disks, it));
+        let subject = Subject::latest(bucket, key, doubt);
         let newest = own.and_then(|it| self.disks.newest(it));
         let is_lost = match own.zip(newest.as_ref()) {
             Some((register, value)) => {
@@ -130,7 +124,7 @@ impl Walk<'_> {
                 self.publish((subject.without_record(), None))?;
             }
             let undecided = (of_key.is_none() || newest.is_none()).then_some(UNDECIDED);
-            let doubt = subject.doubt.or(self.doubt_of(&register)).or(undecided);
+            let doubt = subject.doubt.or(doubt_of(disks, &register)).or(undecided);
             let readable = newest.or_else(|| values.flatten().next());
             if let Some(value) = readable.and_then(|it| resolve(of_key, id, it)) {
                 let mut subject = Subject { doubt, ..subject };
@@ -309,19 +303,24 @@ impl Walk<'_> {
         Ok(false)
     }
 
-    fn doubt_of(&self, register: &Register) -> Option<&'static str> {
-        let is_doubtful = self.disks.partitions.is_perhaps_deleted(register);
-        is_doubtful.then_some(PERHAPS_DELETED)
-    }
-
     fn publish(&mut self, (object, draft): Outcome) -> Result<()> {
         self.target.publish(Line::Object(Box::new(object)), draft)
     }
 }
 
-impl Subject<'_> {
+impl<'a> Subject<'a> {
+    pub(crate) fn latest(bucket: &'a Bucket, key: &'a str, doubt: Option<&'static str>) -> Self {
+        Self {
+            bucket,
+            key,
+            is_latest: true,
+            doubt,
+            hidden_at: None,
+        }
+    }
+
     /// The line of a version, as long as no body is known.
-    fn describe(self, state: &KeyState) -> Object {
+    pub(crate) fn describe(self, state: &KeyState) -> Object {
         let head = state.head.as_deref();
         let made_ms = state.versions().newest.map(|it| it.made_ms);
         let hidden = self.hidden_at.map(|it| format!("hidden-{}", id_text(it)));
@@ -338,7 +337,7 @@ impl Subject<'_> {
         }
     }
 
-    fn without_record(self) -> Object {
+    pub(crate) fn without_record(self) -> Object {
         Object {
             status: Status::Lost,
             reason: Some("these disks have no intact copy of its newest record".to_owned()),
@@ -347,12 +346,17 @@ impl Subject<'_> {
     }
 }
 
+pub(crate) fn doubt_of(disks: &Disks, register: &Register) -> Option<&'static str> {
+    let is_doubtful = disks.partitions.is_perhaps_deleted(register);
+    is_doubtful.then_some(PERHAPS_DELETED)
+}
+
 fn rows_prefix(key: &str) -> String {
     format!("{key}\0")
 }
 
 /// The rows of a key's older versions, newest first. Without the key's value, all count but aliases.
-fn counted_rows(
+pub(crate) fn counted_rows(
     disks: &Disks,
     subject: Subject<'_>,
     of_key: Option<&KeyState>,
@@ -369,7 +373,7 @@ fn counted_rows(
 }
 
 /// An older or hidden version. `None` for the tombstone of its row.
-fn resolve(of_key: Option<&KeyState>, id: Ballot, row: Value) -> Option<Value> {
+pub(crate) fn resolve(of_key: Option<&KeyState>, id: Ballot, row: Value) -> Option<Value> {
     let state = match of_key {
         Some(of_key) => of_key.resolve_kept_row(id, Some(row.state))?,
         None => row.state.versions().newest.map(|_| row.state)?,

@@ -166,6 +166,16 @@ impl AdminArgs {
         }
     }
 
+    /// The store's local data folder, and the token that this command uses.
+    pub(crate) fn folder_and_token(&self) -> Result<(PathBuf, String), Failure> {
+        let data = self.connection.data().ok_or_else(|| {
+            Failure::usage(
+                "give --data with the folder of a server, or of a node of the control set",
+            )
+        })?;
+        Ok((data, self.connection.bearer()?))
+    }
+
     /// The name of the profile that [`Self::client`] uses, if any.
     pub(crate) fn profile_name(&self) -> Result<Option<&str>, Failure> {
         let name = self.profile.as_deref().unwrap_or(DEFAULT_NAME);

@@ -1,5 +1,6 @@
 //! `ringfort backup`: a cluster's metadata in one file, without object data.
 
+mod check;
 mod file;
 mod pin;
 mod restore;
@@ -46,6 +47,9 @@ pub(crate) enum BackupCommand {
     Pin(pin::PinArgs),
     /// End the pin after the copy. Exits with 1 if it has not held on every disk
     Unpin(AdminArgs),
+    /// Read a copy of the folders without changing it, and say what `cluster restore --auto` would bring back. Exits with 4 if
+    /// something is missing or damaged
+    Check(check::CheckArgs),
 }
 
 /// The key of a sealed backup.
@@ -151,6 +155,7 @@ pub(crate) async fn run(command: BackupCommand) -> Result<ExitCode, Failure> {
         BackupCommand::Create(args) => metadata(&args).await?,
         BackupCommand::Show(args) => show(&args)?,
         BackupCommand::Restore(args) => restore::run(&args).await?,
+        BackupCommand::Check(args) => return check::run(&args),
         BackupCommand::Pin(args) => return pin::pin(&args).await,
         BackupCommand::Unpin(admin) => return pin::unpin(&admin).await,
     }

@@ -32,6 +32,9 @@ pub(crate) struct RestoreArgs {
     /// Agree to the feature level that the restore needs: 6 with --auto, otherwise 5 for a lone server
     #[arg(long)]
     raise_level: bool,
+    /// A recovery kit from `ringfort kms export --kit`, which replaces the secrets of a lost data folder
+    #[arg(long, value_name = "FILE")]
+    kit: Option<PathBuf>,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -65,15 +68,16 @@ pub(crate) fn run(args: &RestoreArgs) -> Result<ExitCode, Failure> {
         disks,
         kind,
         may_raise_level: args.raise_level,
+        kit: args.kit.clone(),
     })?;
     match args.json {
         true => print_json(&report)?,
-        false => print(&report, kind),
+        false => print(&report, kind, args.kit.is_some()),
     }
     Ok(ExitCode::from(report.exit_code()))
 }
 
-fn print(report: &RestoreReport, kind: CopyKind) {
+fn print(report: &RestoreReport, kind: CopyKind, has_kit: bool) {
     for hole in &report.holes {
         outln!("{}", printable(hole));
     }
@@ -81,7 +85,9 @@ fn print(report: &RestoreReport, kind: CopyKind) {
     for warning in &report.warnings {
         outln!("Warning: {warning}.");
     }
-    if report.is_rebuilt {
+    if report.is_rebuilt && has_kit {
+        outln!("Rebuilt the data folder from the kit: start with your usual flags.");
+    } else if report.is_rebuilt {
         outln!(
             "Rebuilt the data folder: start with your usual flags. Last, run `ringfort kms import FILE`: access keys need the built-in master key."
         );

@@ -1,15 +1,17 @@
 //! `ringfort extract`: objects as plain files, from disks that no cluster serves.
 
-mod folders;
+pub(super) mod folders;
 mod keys;
 
-use crate::commands::output::{bytes, print_json, printable, success_if};
+use crate::commands::cluster_restore::parse_pin;
+use crate::commands::output::{bytes, moment, print_json, printable, success_if};
 use crate::commands::wait::Progress;
 use crate::commands::wait::display::ProgressDisplay;
 use crate::failure::Failure;
 use crate::settings::whole_folders;
+use ringfort_engine::restore::{CopyKind, PinChoice, Refusal, Selection};
 use ringfort_extract::report::{self, Line, Status, Summary};
-use ringfort_extract::{Event, ExtractError, ExtractOptions, extract};
+use ringfort_extract::{Event, ExtractError, ExtractOptions, Source, extract};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -24,6 +26,12 @@ pub(crate) struct ExtractArgs {
     /// A new or empty folder for the files and the report. Give it again, with the same disks, to continue
     #[arg(long, value_name = "FOLDER")]
     to: PathBuf,
+    /// The disks were copied under `ringfort backup pin`: read them as they were at that moment
+    #[arg(long)]
+    to_pin: bool,
+    /// With --to-pin: the pin's time. Only a pin that has ended or is overdue needs it
+    #[arg(long, value_name = "TIME", requires = "to_pin", value_parser = parse_pin)]
+    pin: Option<PinChoice>,
     /// Only this bucket (repeatable)
     #[arg(long)]
     bucket: Vec<String>,
@@ -46,7 +54,10 @@ pub(crate) struct ExtractArgs {
 pub(crate) async fn run(args: ExtractArgs) -> Result<ExitCode, Failure> {
     let found = folders::search(&whole_folders(&args.disk), &args.to)?;
     let keys = args.keys.load(&found.folders)?;
+    let pin = args.to_pin.then(|| args.pin.unwrap_or_default());
+    check_pins(&found.disks, pin)?;
     let options = ExtractOptions {
+        pin,
         to: args.to,
         buckets: args.bucket,
         prefix: args.prefix.unwrap_or_default(),
@@ -68,10 +79,7 @@ pub(crate) async fn run(args: ExtractArgs) -> Result<ExitCode, Failure> {
     })
     .await;
     screen.display = None;
-    let summary = ended.map_err(|error| match error {
-        ExtractError::Invalid(why) => Failure::usage(why),
-        ExtractError::Failed(why) => Failure::failed(why),
-    })?;
+    let summary = ended.map_err(to_failure)?;
     if args.json {
         print_json(&summary)?;
     } else {
@@ -80,6 +88,55 @@ pub(crate) async fn run(args: ExtractArgs) -> Result<ExitCode, Failure> {
         }
     }
     Ok(success_if(summary.is_complete))
+}
+
+pub(super) fn to_failure(error: ExtractError) -> Failure {
+    match error {
+        ExtractError::Invalid(why) => Failure::usage(why),
+        ExtractError::Failed(why) => Failure::failed(why),
+    }
+}
+
+/// Refuses `--to-pin` for a disk without a pin, and suggests that flag for a pinned backup.
+fn check_pins(disks: &[Source], pin: Option<PinChoice>) -> Result<(), Failure> {
+    let Some(choice) = pin else {
+        if disks
+            .iter()
+            .all(|it| matches!(pin_of(it, PinChoice::Held), Ok(Some(_))))
+        {
+            errln!(
+                "warning: these disks are pinned. If they are a backup, add --to-pin, with a new --to"
+            );
+        }
+        return Ok(());
+    };
+    for disk in disks {
+        if pin_of(disk, choice)?.is_none() && choice != PinChoice::None {
+            let why = "has no pin: leave out this disk, or --to-pin";
+            return Err(Failure::usage(format!("{} {why}", disk.name)));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the time of the pin that a restore of this disk would return to.
+pub(super) fn pin_of(source: &Source, choice: PinChoice) -> Result<Option<u64>, Failure> {
+    let name = &source.name;
+    let why = match Selection::read(source.disk.clone(), CopyKind::Auto(choice)) {
+        Ok(selection) => return Ok(selection.returns_to_ms()),
+        Err(Refusal::Io(error)) => return Err(Failure::failed(format!("{name}: {error}"))),
+        Err(why) => why,
+    };
+    let advice = match &why {
+        Refusal::NeedsChoice { at_ms, .. } | Refusal::OtherPin { at_ms } => {
+            format!("Give --pin {} for that pin, or --pin none", moment(*at_ms))
+        }
+        Refusal::SetAside => "Take a fresh copy".to_owned(),
+        _ => "Give --pin none".to_owned(),
+    };
+    Err(Failure::usage(format!(
+        "{name}: {why}. {advice} to read all its writes"
+    )))
 }
 
 struct Screen {
@@ -132,6 +189,7 @@ impl Screen {
             }
             Line::Partitions { .. }
             | Line::Minority { .. }
+            | Line::LostRecord { .. }
             | Line::Bucket { .. }
             | Line::Summary(_) => None,
         };

@@ -6,6 +6,8 @@ use crate::commands::output::{Column, moment, print_columns, print_warnings, pri
 use crate::commands::wait::retry_outages;
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
+use ringfort_admin_api::backup::GetBackupLayout;
+use ringfort_admin_api::client::AdminError;
 use ringfort_admin_api::kms::{
     CreateKmsKey, GetKmsKeys, KmsExported, KmsKeyFile, KmsKeyStatus, KmsKeyVersion, KmsRotation,
     KmsSource, MASTER_KEY, PostKmsExport, PostKmsExported, PostKmsImport, PostKmsKey,
@@ -13,6 +15,7 @@ use ringfort_admin_api::kms::{
 };
 use ringfort_control::file::{self, Secrecy};
 use ringfort_kms::KeyFile;
+use ringfort_server::restore::kit::Kit;
 use ringfort_server::settings::kms::read_keys;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -96,6 +99,9 @@ pub(crate) struct ExportArgs {
     /// The file to create; it must not exist
     #[arg(long, short)]
     output: PathBuf,
+    /// Write a recovery kit for `ringfort cluster restore --kit`: add the admin token and the cluster's CA from --data
+    #[arg(long)]
+    kit: bool,
     #[command(flatten)]
     admin: AdminArgs,
 }
@@ -153,10 +159,10 @@ async fn list(admin: &AdminArgs, only: Option<&str>) -> Result<(), Failure> {
         let needed = list.keys.iter().filter(|it| !it.is_retired);
         let errors: BTreeSet<&String> = needed.flat_map(|it| &it.error).collect();
         for error in errors {
-            anstream::println!("unavailable: {}", printable(error));
+            outln!("unavailable: {}", printable(error));
         }
         if list.unsealed_credentials > 0 {
-            anstream::println!(
+            outln!(
                 "credentials that no gateway has sealed yet: {}",
                 list.unsealed_credentials
             );
@@ -166,7 +172,7 @@ async fn list(admin: &AdminArgs, only: Option<&str>) -> Result<(), Failure> {
             .iter()
             .any(|it| it.key.source != KmsSource::BuiltIn)
         {
-            anstream::println!(
+            outln!(
                 "keys from a file or Vault are cached for {} s",
                 list.cache_time_s
             );
@@ -222,29 +228,27 @@ async fn rotate(args: RotateArgs) -> Result<(), Failure> {
 
 fn print_rotation(rotation: &KmsRotation, wanted: &RotateKmsKey) {
     print_new(&rotation.key);
-    anstream::println!(
+    outln!(
         "existing objects still need the older generations: `ringfort rewrite rewrap` moves them to the new one"
     );
     for id in &rotation.lost_access_keys {
-        anstream::println!(
+        outln!(
             "the secret of the access key {id} is lost: delete the key, then restore it from a backup or create another"
         );
     }
     for label in &rotation.lost_destinations {
-        anstream::println!(
+        outln!(
             "the definition of {label} is lost: restore it from a backup, or add it again with --replace"
         );
     }
     if wanted.force && wanted.name != MASTER_KEY && rotation.key.source == KmsSource::Vault {
-        anstream::println!(
+        outln!(
             "a cluster that you restore from a backup may not find this key in Vault: run `ringfort kms create {}` there",
             wanted.name
         );
     }
     if wanted.force && wanted.name == MASTER_KEY {
-        anstream::println!(
-            "restart all gateways: the keys of sessions and listings may have been replaced"
-        );
+        outln!("restart all gateways: the keys of sessions and listings may have been replaced");
     }
 }
 
@@ -264,14 +268,14 @@ async fn retire(args: RetireArgs) -> Result<(), Failure> {
     }
     args.admin.print(&answer, |answer| {
         for key in &answer.retired {
-            anstream::println!(
+            outln!(
                 "generation {} of {} is retired, fingerprint {}",
                 key.generation,
                 key.name,
                 key.fingerprint
             );
         }
-        anstream::println!(
+        outln!(
             "nothing was destroyed; tiered objects in earlier metadata backups may still need it"
         );
     })
@@ -279,16 +283,16 @@ async fn retire(args: RetireArgs) -> Result<(), Failure> {
 
 fn print_new(key: &KmsKeyVersion) {
     let (name, generation, source) = (&key.name, key.generation, source_of(key));
-    anstream::println!(
+    outln!(
         "created generation {generation} of {name} ({source}), fingerprint {}",
         key.fingerprint
     );
     if key.source == KmsSource::BuiltIn {
-        anstream::println!("save it with `ringfort kms export --output FILE`");
+        outln!("save it with `ringfort kms export --output FILE`");
     }
 }
 
-async fn export(ExportArgs { output, admin }: ExportArgs) -> Result<(), Failure> {
+async fn export(ExportArgs { output, kit, admin }: ExportArgs) -> Result<(), Failure> {
     // The file is written under the second name first. Either may hold the last copy of a key.
     for path in [output.clone(), output.with_added_extension("new")] {
         if path.symlink_metadata().is_ok() {
@@ -298,10 +302,16 @@ async fn export(ExportArgs { output, admin }: ExportArgs) -> Result<(), Failure>
             )));
         }
     }
-    let keys = admin.call(PostKmsExport {}).await?;
-    file::write_durably(&output, keys.text.as_bytes(), Secrecy::Secret).map_err(Failure::failed)?;
+    let text = match kit {
+        true => gather_kit(&admin).await?.to_text()?,
+        false => admin.call(PostKmsExport {}).await?.text,
+    };
+    file::write_durably(&output, text.as_bytes(), Secrecy::Secret).map_err(Failure::failed)?;
     // Only what reads back counts as exported.
-    let keys = read_keys(&output)?.0;
+    let keys = match kit {
+        true => Kit::read(&output)?.keys.0,
+        false => read_keys(&output)?.0,
+    };
     let saved = KmsExported {
         fingerprints: keys
             .iter()
@@ -311,12 +321,28 @@ async fn export(ExportArgs { output, admin }: ExportArgs) -> Result<(), Failure>
     let body = saved.clone();
     admin.call(PostKmsExported { body }).await?;
     admin.print(&saved, |_| {
-        anstream::println!("generations exported: {}", keys.len());
-        anstream::println!(
+        outln!("generations exported: {}", keys.len());
+        if kit {
+            outln!("also saved: the admin token, and the CA if the store has one");
+        }
+        outln!(
             "{} contains their secrets: protect it, and keep it away from the cluster",
             output.display()
         );
     })
+}
+
+async fn gather_kit(admin: &AdminArgs) -> Result<Kit, Failure> {
+    let (data, token) = admin.folder_and_token()?;
+    let cluster = admin.call(GetBackupLayout {}).await?.cluster_id;
+    let mut kit = Kit::gather(&data, cluster, token)?;
+    match admin.client()?.call(PostKmsExport {}).await {
+        Err(AdminError::Refused { problem, .. }) if problem.code == "NoBuiltInKeys" => {
+            errln!("warning: {}", printable(&problem.message));
+        }
+        exported => kit.keys = KeyFile::parse(&exported?.text).map_err(Failure::failed)?,
+    }
+    Ok(kit)
 }
 
 async fn import(ImportArgs { file, admin }: ImportArgs) -> Result<(), Failure> {
@@ -335,7 +361,7 @@ async fn import(ImportArgs { file, admin }: ImportArgs) -> Result<(), Failure> {
     let imported = admin.call(PostKmsImport { body: keys }).await?;
     admin.print(&imported, |imported| {
         let known = imported.total.saturating_sub(imported.added);
-        anstream::println!(
+        outln!(
             "generations: {} added, {known} already there",
             imported.added
         );

@@ -9,7 +9,7 @@ mod copy;
 use crate::layout_store::LayoutStore;
 use crate::mirror::{MirrorFolder, is_majority};
 use copy::KeyringFile;
-pub use copy::{FILE_NAME, read_entries};
+pub use copy::{FILE_NAME, add_entries, read_entries};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use ringfort_jobs::report;
 use ringfort_ring::id::{ClusterId, NodeId};

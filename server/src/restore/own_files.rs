@@ -1,6 +1,7 @@
 //! Finds the node that a set of restored disks belongs to, and rebuilds its data folder from the layout and from the files that
 //! the operator has kept.
 
+use super::kit::Kit;
 use crate::failure::Failure;
 use crate::folder::{self, admin_token, remembered_path};
 use crate::member;
@@ -55,27 +56,44 @@ pub(super) fn owner<'a, 'd>(
     node.ok_or_else(|| Failure::usage("these disks were removed from their cluster: `ringfort extract` reads what they still hold"))
 }
 
+/// Refuses a data folder that needs a rebuild, unless the folder or the kit has the CA and the admin token.
+pub(super) fn check_secrets(
+    data: &Path,
+    layout: &Layout,
+    node: &NodeEntry,
+    kit: Option<&Kit>,
+) -> Result<(), Failure> {
+    if member::load(data, Role::Node)?.is_some() {
+        return Ok(());
+    }
+    let in_kit = kit.map(Kit::authority).transpose()?.flatten();
+    let authority = Authority::load(data).map_err(Failure::start)?.or(in_kit);
+    let has_token = kit.is_some()
+        || admin_token::chosen_for_new_folder(data)?.is_some()
+        || folder::admin_token_path(data).exists();
+    if has_token && authority.is_some_and(|it| it.cluster() == layout.cluster) {
+        return Ok(());
+    }
+    Err(Failure::usage(format!(
+        "{} lacks the files of node {}: add --kit with this cluster's recovery kit, or copy its authority.key, authority.crt and \
+         admin-token into the data folder, with mode 0600. Without them, `ringfort extract` still reads the objects",
+        data.display(),
+        node.name
+    )))
+}
+
 /// Recreates the node's settings, id and membership in `data` if the membership is missing, and returns whether it did.
 /// The membership is written last, so an interrupted rebuild starts over.
-pub(super) fn rebuild(data: &Path, layout: &Layout, node: &NodeEntry) -> Result<bool, Failure> {
+pub(super) fn rebuild(data: &Path, node: &NodeEntry, kit: Option<&Kit>) -> Result<bool, Failure> {
     if member::load(data, Role::Node)?.is_some() {
         return Ok(false);
     }
-
-    let authority = Authority::load(data).map_err(Failure::start)?;
-    let given = admin_token::chosen_for_new_folder(data)?;
-    let path = folder::admin_token_path(data);
-    if authority.is_none_or(|it| it.cluster() != layout.cluster)
-        || given.is_none() && !path.exists()
-    {
-        return Err(Failure::usage(format!(
-            "{} lacks the files of node {}: copy this cluster's authority.key, authority.crt and admin-token into it, with mode \
-             0600, and repeat this command. Without them, `ringfort extract` still reads the objects",
-            data.display(),
-            node.name
-        )));
+    if let Some(kit) = kit {
+        kit.install_secrets(data)?;
     }
 
+    let given = admin_token::chosen_for_new_folder(data)?;
+    let path = folder::admin_token_path(data);
     let token = given.map_or_else(|| secrets::read_line(&path), Ok)?;
     let kept = NodeArgs {
         name: Some(node.name.clone()),

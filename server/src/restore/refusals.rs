@@ -129,6 +129,7 @@ fn command(request: &RestoreRequest, flags: &str) -> String {
             .iter()
             .map(|it| format!(" --disk {}", word(it))),
     );
+    command.extend(request.kit.iter().map(|it| format!(" --kit {}", word(it))));
     if request.may_raise_level && matches!(request.kind, CopyKind::Auto(_)) {
         command.push_str(" --raise-level");
     }

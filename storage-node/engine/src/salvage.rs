@@ -58,6 +58,8 @@ pub struct LogRecord {
     pub sequence: u64,
     /// Where the record lies in the log.
     pub location: Location,
+    /// Whether `cluster restore` wrote the record, rather than a running engine.
+    pub is_from_restore: bool,
 }
 
 impl LogReader {
@@ -149,6 +151,8 @@ impl LogReader {
                         entry: Box::new(record.entry),
                         sequence,
                         location,
+                        // An engine always knows a synced position: at least the header of its first segment.
+                        is_from_restore: record.head.synced == Position::default(),
                     })
                 }
                 ScanItem::Bad { from, to } if is_synced(from) => LogItem::Hole(from..to),
@@ -240,6 +244,7 @@ impl LogReader {
                     entry,
                     sequence,
                     location,
+                    is_from_restore: false,
                 })) {
                     return Ok(());
                 }

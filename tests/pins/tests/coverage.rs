@@ -31,6 +31,10 @@ const UNPINNED: &[&str] = &[
     "gateway/import/src/origin.rs",
     "gateway/minio/",
     "gateway/s3/src/form/policy.rs",
+    // The scratch index, which only the release that wrote it reads.
+    "admin/extract/src/index.rs",
+    // Some fields of `StoredId` and `ServerManifest`, which are pinned.
+    "server/src/restore/backup.rs NodeIds",
     // It has no values.
     "ring/src/change.rs Never",
 ];

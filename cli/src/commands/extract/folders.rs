@@ -8,19 +8,22 @@ use ringfort_extract::Source;
 use ringfort_ring::layout::Layout;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 /// As in `node-1/disk1`.
 const DEPTH_MAX: usize = 2;
 
 #[derive(Default)]
-pub(super) struct Found {
-    pub(super) disks: Vec<Source>,
+pub(crate) struct Found {
+    pub(crate) disks: Vec<Source>,
     /// All that were searched. They may hold keyrings.
-    pub(super) folders: Vec<PathBuf>,
-    pub(super) layouts: Vec<Layout>,
+    pub(crate) folders: Vec<PathBuf>,
+    pub(crate) layouts: Vec<Layout>,
+    /// How much has been read from all disks.
+    pub(crate) read_bytes: Arc<AtomicU64>,
 }
 
-pub(super) fn search(given: &[PathBuf], to: &Path) -> Result<Found, Failure> {
+pub(crate) fn search(given: &[PathBuf], to: &Path) -> Result<Found, Failure> {
     let to = std::path::absolute(to).map_err(|error| Failure::usage(format!("--to: {error}")))?;
     let around_target = to.ancestors().find_map(|it| it.canonicalize().ok());
     let mut found = Found::default();
@@ -45,12 +48,47 @@ pub(super) fn search(given: &[PathBuf], to: &Path) -> Result<Found, Failure> {
             ));
         }
     }
-    found.disks.sort_by(|one, other| one.name.cmp(&other.name));
-    found.disks.dedup_by(|one, other| one.name == other.name);
-    Ok(found)
+    Ok(found.without_repeats())
+}
+
+/// Like [`search`], but also takes data folders that hold no disk.
+pub(crate) fn search_backup(given: &[PathBuf], scratch: &Path) -> Result<Found, Failure> {
+    let resolve = |flag: &str, path: &Path| {
+        let real = path.canonicalize();
+        real.map_err(|error| Failure::usage(format!("{flag}{}: {error}", path.display())))
+    };
+    let scratch = resolve("--scratch ", scratch)?;
+    let mut found = Found::default();
+    for folder in given {
+        let refusal = |why: &str| Err(Failure::usage(format!("{} {why}", folder.display())));
+        let real = resolve("", folder)?;
+        if !real.is_dir() {
+            return refusal("is not a folder. `ringfort backup show` verifies a metadata backup");
+        }
+        if scratch.starts_with(&real) {
+            return refusal("contains the scratch folder: give another --scratch");
+        }
+        let before = found.disks.len() + found.layouts.len();
+        found.visit(real, 0)?;
+        if found.disks.len() + found.layouts.len() == before {
+            return refusal("holds no copy: name the copies of the --data and --disk folders");
+        }
+    }
+    if found.disks.is_empty() {
+        return Err(Failure::usage(
+            "found no disk: add the copies of the --disk folders",
+        ));
+    }
+    Ok(found.without_repeats())
 }
 
 impl Found {
+    fn without_repeats(mut self) -> Self {
+        self.disks.sort_by(|one, other| one.name.cmp(&other.name));
+        self.disks.dedup_by(|one, other| one.name == other.name);
+        self
+    }
+
     fn visit(&mut self, folder: PathBuf, depth: usize) -> Result<(), Failure> {
         let names = match file::names_in(&folder) {
             Ok(names) => names.unwrap_or_default(),
@@ -68,7 +106,7 @@ impl Found {
                 .map_err(|error| Failure::failed(format!("cannot read {name}: {error}")))?;
             self.disks.push(Source {
                 name,
-                disk: Arc::new(disk),
+                disk: Arc::new(disk.counting(Arc::clone(&self.read_bytes))),
             });
         }
         // Hidden folders may be a file system's snapshots.

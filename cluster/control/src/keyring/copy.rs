@@ -86,6 +86,31 @@ fn merge(
         .map_err(|error| error.to_string())
 }
 
+/// Adds the keys that it lacks to the keyring in a stopped node's folder. Blocks.
+///
+/// # Errors
+/// If the keyring belongs to another store, or cannot be written.
+pub fn add_entries(
+    folder: &Path,
+    cluster: ClusterId,
+    mut new: Vec<KeyringEntry>,
+) -> Result<(), String> {
+    let own = MirrorFolder {
+        folder: folder.to_owned(),
+        marker: folder.to_owned(),
+    };
+    let entries = Entries::default();
+    merge(&own, cluster, &entries)?;
+    new.retain(|it| {
+        entries
+            .lock()
+            .iter()
+            .all(|held| held.material != it.material)
+    });
+    entries.lock().extend(new);
+    merge(&own, cluster, &entries)
+}
+
 /// The keys in a keyring's file, or else in its second copy. `None` if there is neither. Repairs nothing. Blocks.
 ///
 /// # Errors

@@ -11,11 +11,13 @@ use std::io::{self, IoSlice};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// A data folder that is open for reading only. A shared lock keeps nodes from starting on it meanwhile.
 #[derive(Debug)]
 pub struct ReadOnlyDisk {
     folder: PathBuf,
+    read_bytes: Arc<AtomicU64>,
     _lock: SharedFolderLock,
 }
 
@@ -31,8 +33,15 @@ impl ReadOnlyDisk {
         };
         Ok(Self {
             folder: folder.to_owned(),
+            read_bytes: Arc::default(),
             _lock: lock,
         })
+    }
+
+    /// Adds the size of every read to `read_bytes`, for a display of progress.
+    #[must_use]
+    pub fn counting(self, read_bytes: Arc<AtomicU64>) -> Self {
+        Self { read_bytes, ..self }
     }
 }
 
@@ -42,7 +51,8 @@ impl Disk for ReadOnlyDisk {
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(Arc::new(ReadOnlyFile(File::open(self.folder.join(name))?)))
+        let file = File::open(self.folder.join(name))?;
+        Ok(Arc::new(ReadOnlyFile(file, Arc::clone(&self.read_bytes))))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -70,11 +80,13 @@ impl Disk for ReadOnlyDisk {
     }
 }
 
+/// A file, and the count of bytes read.
 #[derive(Debug)]
-struct ReadOnlyFile(File);
+struct ReadOnlyFile(File, Arc<AtomicU64>);
 
 impl DiskFile for ReadOnlyFile {
     fn read_exact_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
+        self.1.fetch_add(into.len() as u64, Ordering::Relaxed);
         self.0.read_exact_at(into, offset)
     }
 

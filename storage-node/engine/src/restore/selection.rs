@@ -149,6 +149,14 @@ impl Selection {
         self.used_pin()?.layout.as_ref()
     }
 
+    /// Returns the holes that an earlier restore has padded, which a scan can no longer see.
+    ///
+    /// # Errors
+    /// Any system error.
+    pub fn padded_holes(&self) -> io::Result<Vec<String>> {
+        super::recorded_holes(&*self.disk)
+    }
+
     pub(super) fn used_pin(&self) -> Option<&PinFile> {
         self.pin.as_ref().filter(|_| self.uses_pin)
     }
