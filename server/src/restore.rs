@@ -233,7 +233,7 @@ impl Plan {
         if demo_disks.is_empty() {
             let mut kept: NodeArgs = folder::read_json(&remembered_path(data))?.unwrap_or_default();
             kept.data = Some(data.clone());
-            kept.disk = self.folders.expected;
+            kept.disk.clone_from(&self.folders.expected);
             folder::write_json(&remembered_path(data), &kept, Secrecy::Plain)?;
         }
         for home in homes {
