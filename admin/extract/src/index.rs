@@ -157,9 +157,10 @@ impl IndexWriter {
             }
         };
         let file = file.map_err(cannot_write(folder))?;
+        let backend = redb::backends::FileBackend::new(file).map_err(index_failure)?;
         let database = Database::builder()
             .set_cache_size(CACHE_BYTES)
-            .create_file(file);
+            .create_with_backend(backend);
         Self::new(database.map_err(index_failure)?, true)
     }
 
