@@ -57,6 +57,14 @@ def missing_tests(page: Path) -> Iterator[str]:
         yield from (f"{page.relative_to(ROOT)}: there is no test {name}" for name in names if name not in defined)
 
 
+def undeclared_holds(page: Path) -> Iterator[str]:
+    """The cell before the tests must begin with yes or no."""
+    for row in re.findall(r"^\| (.*) \|$(?!\n\|-)", prose(page), re.M):
+        cells = row.split(" | ")
+        if not re.match(r"(yes|no)(,|$)", cells[-2]):
+            yield f"{page.relative_to(ROOT)}: say whether the deletion hold stops {cells[0]}"
+
+
 def unlisted_pages(index: Path, pattern: str) -> Iterator[str]:
     """The index must link to every page in its folder that matches the pattern."""
     folder = index.parent
@@ -68,6 +76,7 @@ def unlisted_pages(index: Path, pattern: str) -> Iterator[str]:
 
 def problems() -> Iterator[str]:
     yield from missing_tests(DOCS / "internals/deletions.md")
+    yield from undeclared_holds(DOCS / "internals/deletions.md")
     for name, _ in grep(r"\]\(", "*.md"):
         for link in local_links(ROOT / name):
             if not resolves(ROOT / name, link):

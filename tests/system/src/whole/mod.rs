@@ -28,6 +28,7 @@
 //! - [`fault`], [`faults`]: what goes wrong meanwhile; `damage`: what takes away synced bytes, and whose;
 //! - `ageing`: the disk faults that seeds take turns in; `scattered`: a little damage on several disks at once;
 //! - [`relocation`]: new addresses, and lost system disks; [`restore`]: backups of all machines;
+//! - [`hold`]: the release of deletions after a restore or a recovery;
 //! - [`obedient`]: an operator who does only what is printed; [`double_fault`]: the test of that advice;
 //! - [`operator`]: how people change the layout; `upgrade`: how they raise the feature level;
 //! - [`mutation`]: lies that the checkers must see;
@@ -58,6 +59,7 @@ pub mod feed;
 pub mod focus;
 pub mod gateway;
 pub mod health;
+pub mod hold;
 mod incident;
 mod index_folder;
 pub mod joins;

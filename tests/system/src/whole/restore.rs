@@ -178,7 +178,7 @@ pub async fn await_service(cluster: &Cluster) -> Outcome {
     insist(async || Ok(gateway.catalog().raise_generations(true).await.map(drop)?)).await
 }
 
-async fn insist(mut step: impl AsyncFnMut() -> Outcome) -> Outcome {
+pub(super) async fn insist(mut step: impl AsyncFnMut() -> Outcome) -> Outcome {
     for _ in 0..40 {
         if step().await.is_ok() {
             return Ok(());

@@ -294,3 +294,22 @@ fn a_placeholder_at_the_source_deletes_no_copy() {
         assert_eq!(stores.ask("GET /bucket/a", "").await.body, "good");
     });
 }
+
+#[test]
+fn a_restored_import_deletes_nothing_until_the_release() {
+    use ringfort_tests::whole::hold;
+    on_stores(false, async |stores| {
+        stores.put_all("abcdefgh", "1").await;
+        stores.list_bucket_as_created_in(2001);
+        stores.start().await;
+        hold::begin(&stores.cluster).await.unwrap();
+        stores.delete_all("a").await;
+        stores.put_all("i", "new").await;
+        let info = stores.run(SYNC).await;
+        assert_eq!((info.copied.versions, info.deleted, info.failed), (1, 0, 1));
+
+        hold::release(&stores.cluster).await.unwrap();
+        assert_eq!(stores.run(SYNC).await.deleted, 1);
+        stores.check_equal().await;
+    });
+}

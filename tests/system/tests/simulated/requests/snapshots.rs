@@ -377,3 +377,30 @@ fn a_schedule_keeps_its_newest_snapshots_and_deletes_no_others() {
         assert_eq!(root.snapshots().await.pop().unwrap().name, newer.name);
     });
 }
+
+#[test]
+fn a_restored_schedule_deletes_no_snapshot_until_the_release() {
+    use ringfort_tests::whole::hold;
+    as_root(async |root| {
+        root.create_versioned(BUCKET).await;
+        hold::begin(&root.cluster).await.unwrap();
+        let name = BUCKET.to_owned();
+        let body = SnapshotSchedule {
+            every_seconds: 10,
+            keep: 1,
+        };
+        root.admin()
+            .call(PutSnapshotSchedule { name, body })
+            .await
+            .unwrap();
+        sleep(Duration::from_secs(32)).await;
+        let kept = root.snapshots().await;
+        let preview = hold::ask(&root.cluster, Some(1)).await.unwrap();
+        assert!(kept.len() >= 3 && preview.is_held, "{kept:?}");
+        assert_eq!(preview.due[0].what, "snapshot");
+
+        hold::release(&root.cluster).await.unwrap();
+        sleep(Duration::from_secs(25)).await;
+        assert!(root.snapshots().await[0].created_ms > kept[1].created_ms);
+    });
+}

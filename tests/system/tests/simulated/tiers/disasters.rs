@@ -33,6 +33,9 @@ impl Store {
         pass_seconds(5).await;
         recoverer.carry_out(&wanted).await.unwrap();
         pass_seconds(20).await;
+        ringfort_tests::whole::hold::release(&self.cluster)
+            .await
+            .unwrap();
     }
 
     /// Leaves a register as a survivor has it that had missed all its writes.

@@ -5,6 +5,7 @@
 mod deleting;
 mod disasters;
 mod faults;
+mod holds;
 mod losses;
 mod reading;
 mod restores;

@@ -226,3 +226,28 @@ async fn a_leftover_goes_even_if_its_only_record_is_damaged() {
     assert_eq!(cluster.collect(3).await.chunks_deleted, 1);
     cluster.comes_to_chunks([0; 3]).await;
 }
+
+/// If a recovery has lost a key or a bucket, what it has left behind may be all that remains of an object.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hold_keeps_orphans_parts_and_what_a_bucket_has_left() {
+    let mut cluster = Collected::new().await;
+    cluster.upload_part(1, "ended", 100 << 10).await;
+    cluster.delete(BUCKET, "ended").await;
+    let unlisted = BucketRef {
+        id: BucketId([5; 16]),
+        generation: Generation(2),
+        ..BUCKET
+    };
+    let raised = cluster.coordinator().raise(unlisted, unlisted.generation);
+    raised.await.unwrap();
+    cluster.put(unlisted, "k", b"value").await;
+
+    for (held_since_ms, gone) in [(Some(0), [0, 0, 0]), (None, [1, 2, 1])] {
+        let mut layout = Layout::clone(&cluster.layout);
+        layout.deletions_held_since_ms = held_since_ms;
+        layout.version += if held_since_ms.is_some() { 1 } else { 2 };
+        cluster.layouts.send_replace(Some(Arc::new(layout)));
+        let it = cluster.collect(3).await;
+        assert_eq!([it.parts_emptied, it.chunks_deleted, it.rows_buried], gone);
+    }
+}
