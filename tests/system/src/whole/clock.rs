@@ -32,6 +32,12 @@ impl SimulatedClock {
         self.error_ms.store(error_ms, Ordering::Relaxed);
     }
 
+    /// How far it is ahead of the true time.
+    #[must_use]
+    pub fn error_ms(&self) -> i64 {
+        self.error_ms.load(Ordering::Relaxed)
+    }
+
     /// What a process of this machine is handed; `seed` decides its randomness.
     #[must_use]
     pub fn environment(&self, seed: u64) -> Environment {

@@ -121,17 +121,23 @@ impl<'a> Closing<'a> {
         self.await_former_members().await;
         let read = inventory.read_all().await;
         if let Ok(served) = &read {
-            if let Some(source) = settings.restore.filter(|_| self.can_restore()) {
+            if let Some(source) = settings
+                .restore
+                .filter(|it| it.is_aged() || self.can_restore())
+            {
                 self.cluster.world.trace.begin("restore");
                 let restored =
                     restore::check(self.cluster, self.clients, source, &mut inventory, served);
                 let restored = Box::pin(restored).await.map_err(|it| it.to_string());
                 report.check(Promise::Restores, restored.clone());
                 restored?;
+                self.ahead_ms = self.cluster.client_clock.error_ms();
                 // Extraction expects a cluster at rest, and the restore's client has just deleted its objects.
-                let bucket = self.buckets().await?.remove("restored");
-                let bucket = bucket.ok_or("a restored bucket is not listed")?;
-                self.await_gone(Gone::RowsOf(bucket), 0).await?;
+                for (name, bucket) in self.buckets().await? {
+                    if name == "restored" || name.starts_with("aged-") {
+                        self.await_gone(Gone::RowsOf(bucket), 0).await?;
+                    }
+                }
                 self.cluster.world.trace.begin("closing");
             }
             let breaches = extraction::check(self.cluster, served).await;

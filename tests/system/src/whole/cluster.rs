@@ -2,7 +2,6 @@
 
 use super::admin;
 use super::clock::SimulatedClock;
-use super::damage::Flip;
 use super::disk::MachineDisk;
 use super::exemption::Exemption;
 use super::gateway::{GatewayMachine, Gateways};
@@ -67,8 +66,6 @@ pub struct Cluster {
     pub has_late_garbage: AtomicBool,
     /// A lie that its checkers must see.
     pub lie: Option<Mutation>,
-    /// The bits that were flipped to lose a chunk.
-    pub(super) flips: Mutex<Vec<Flip>>,
     /// The disks whose logs may have lost synced bytes.
     pub(super) harmed: Mutex<BTreeSet<DiskId>>,
     /// The replicas that it is formed with.
@@ -132,7 +129,6 @@ impl Cluster {
             client_clock: SimulatedClock::new(start),
             has_late_garbage: AtomicBool::new(false),
             lie,
-            flips: Mutex::default(),
             harmed: Mutex::default(),
             replicas: match settings.nodes == 1 && settings.disks < settings::REPLICAS {
                 true => 1,

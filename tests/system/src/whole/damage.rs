@@ -9,10 +9,7 @@ use super::rest::look;
 use crate::random::Random;
 use ringfort_engine::disk::Disk as _;
 use ringfort_engine::disk::simulated::SimulatedDisk;
-use ringfort_engine::salvage::{LogItem, LogReader};
-use ringfort_ring::id::DiskId;
 use std::fmt;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -72,32 +69,6 @@ impl Damage {
 async fn is_whole(cluster: &Cluster) -> bool {
     let looked = timeout(Duration::from_millis(100), look(cluster, false));
     matches!(looked.await, Ok(Ok(())))
-}
-
-/// Where a bit of a chunk was flipped.
-pub(super) struct Flip {
-    pub(super) disk: Option<DiskId>,
-    pub(super) file: String,
-    pub(super) offset: u64,
-}
-
-impl Flip {
-    /// Where the record with this bit begins, if it is on that disk.
-    pub(super) fn record_on(&self, disk: &SimulatedDisk) -> Option<u64> {
-        let log = LogReader::open(Arc::new(disk.clone())).ok()?;
-        let log = log.filter(|it| Some(it.ids().0) == self.disk)?;
-        let mut segments = log.segments().into_iter();
-        let segment = segments.find(|it| LogReader::file_name(*it) == self.file)?;
-        let mut starts = Vec::new();
-        let mut note = |item: LogItem| {
-            if let LogItem::Record(record) = item {
-                starts.push(record.location.position.offset);
-            }
-            true
-        };
-        log.scan(segment, &mut note).ok()?;
-        starts.into_iter().filter(|it| *it <= self.offset).max()
-    }
 }
 
 /// What stands in a disk's segments at a moment, and is to rot.

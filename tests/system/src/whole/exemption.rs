@@ -34,7 +34,7 @@ macro_rules! exemptions {
 
 exemptions! {
     // The cluster
-    DamagedCopyNotRestored: Restores, Design, "a restore may refuse the copy of a disk that has lost synced bytes";
+    DamagedCopyNotRestored: Restores, Design, "without `--auto`, a restore may refuse the copy of a disk that has lost synced bytes";
     NoRoomToStart: DisksReopen, Design, "a node on a full file system may ask for room before it starts";
     SingleReplica: SurvivesClocks, Design, "with fewer than three replicas, writes need every node";
     FirstWriteAfterJump: SurvivesClocks, Design, "after clocks were ahead, a gateway's first write to a partition may get SlowDown";
@@ -51,7 +51,6 @@ exemptions! {
     LossAtAnotherStore: NoFalseAlarm, Design, "a loss that is reported while a tier loses bodies may be real";
     UnknownAtOldLevel: ReportClears, Design, "below level 4, some checks keep no record, and their claims stay unknown";
     NowhereToMove: DrainEmpties, Design, "a move waits or is refused if no other node can take the data";
-    RottenRecordStays: ExtractMatches, Design, "the record in which a lost chunk's bit was flipped stays in the log after the chunk is back";
     ChangedDuringSearch: SearchMatches, Design, "a replica or an expiry has changed the bucket during the search";
 
     // Objects

@@ -1,7 +1,6 @@
 //! Runs `ringfort extract` on copies of the disks, and compares its files with what the cluster serves.
 
 use super::cluster::Cluster;
-use super::exemption::Exemption;
 use super::health::KEY_FILE_KEYS;
 use super::network::short;
 use crate::clients::inventory::Bodies;
@@ -139,17 +138,6 @@ impl Extraction {
     }
 }
 
-/// Whether this very record was made to rot. Nothing repairs an outdated record: see `docs/internals/design/disks.md`.
-fn was_flipped(cluster: &Cluster, disks: &[SimulatedDisk], place: &Damage) -> bool {
-    let number = (0..disks.len()).find(|it| disk_name(*it) == place.disk);
-    let (Some(number), Some(offset)) = (number, place.offset) else {
-        return false;
-    };
-    let flips = cluster.flips.lock();
-    let mut in_file = flips.iter().filter(|it| it.file == place.file);
-    in_file.any(|it| it.record_on(&disks[number]) == Some(offset))
-}
-
 /// The breaches on a cluster that nobody writes to. Only disks that were harmed may show damage.
 pub(super) async fn check(cluster: &Cluster, served: &Bodies) -> Vec<String> {
     let disks = copy_disks(cluster);
@@ -163,12 +151,8 @@ pub(super) async fn check(cluster: &Cluster, served: &Bodies) -> Vec<String> {
         let id = number.and_then(|it| Engine::id_in(&disks[it]));
         id.is_some_and(|it| cluster.harmed.lock().contains(&it))
     };
-    let is_excused = |place: &Damage| {
-        was_harmed(place)
-            || (was_flipped(cluster, &disks, place) && Exemption::RottenRecordStays.excuses())
-    };
     let mut damage = extraction.damage;
-    damage.retain(|it| !is_excused(it));
+    damage.retain(|it| !was_harmed(it));
     if summary.missing_partitions > 0 || !damage.is_empty() {
         breaches.push(format!("it reports gaps: {summary:?} {damage:?}"));
     }

@@ -3,6 +3,7 @@
 use super::cluster::Cluster;
 use super::restore::{Backup, Outcome, await_service, insist, options, recoverer, start_from};
 use ringfort_admin_api::hold::{PostJobsRelease, ReleasePage, ReleaseRequest};
+use ringfort_ring::change::LayoutChange;
 
 /// Restores all machines from snapshots of this moment, which loses nothing.
 pub async fn begin(cluster: &Cluster) -> Outcome {
@@ -15,6 +16,20 @@ pub async fn begin(cluster: &Cluster) -> Outcome {
 /// Releases whatever is due, once a gateway has heard of the newest era.
 pub async fn release(cluster: &Cluster) -> Outcome {
     insist(async || ask(cluster, Some(u64::MAX)).await.map(drop)).await
+}
+
+/// Ends a hold without a preview, which needs no gateway.
+pub(super) async fn end(cluster: &Cluster) -> Result<(), String> {
+    if let Some(layout) = cluster
+        .layout()
+        .filter(|it| it.deletions_held_since_ms.is_some())
+    {
+        cluster
+            .operator
+            .change(LayoutChange::ReleaseDeletions(layout.era))
+            .await?;
+    }
+    Ok(())
 }
 
 /// Goes through all pages of `jobs release`.

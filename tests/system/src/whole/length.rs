@@ -63,6 +63,9 @@ pub(super) fn draw_length(settings: &mut Settings, seed: u64, bias: &Bias) {
         || settings.theme == Theme::Recovery
         || !bias.is_narrowed() && random.chance(400);
     settings.restore = restores.then(|| random.pick(&Source::ALL));
+    if bias.only_backups {
+        settings.restore = Some(random.pick(&Source::AGED));
+    }
     settings.ending = if is_slow {
         Ending::Both
     } else if settings.focus.is_staged()

@@ -56,7 +56,8 @@ pub fn flags_of(bias: &Bias) -> Vec<String> {
     }
     let words = flags.into_iter().map(|(it, value)| [it.to_owned(), value]);
     let hashing = bias.hashes_messages.then(|| "--hash-messages".to_owned());
-    words.flatten().chain(hashing).collect()
+    let backups = bias.only_backups.then(|| "--only-backups".to_owned());
+    words.flatten().chain(hashing).chain(backups).collect()
 }
 
 fn list(names: &BTreeSet<impl Debug>) -> String {

@@ -48,6 +48,8 @@ promises! {
     OutageStaysPartial: "a partial outage stays partial",
     Recovers: "a recovery restores service, and keeps what is left",
     Restores: "a restore brings back whatever was acknowledged before the copies, and stayed unchanged",
+    BackupCheckPredicts: "`backup check` says which versions a restore brings back",
+    DeletionsWait: "after a restore, nothing expires until the operator has seen what is due, and has released it",
 
     // Advice
     AdviceHeals: "the printed steps lead from two faults back to health",

@@ -40,11 +40,12 @@ pub async fn await_rest(cluster: &Cluster, has_operator: bool) -> Result<(), Str
     let mut why = String::new();
     let mut operator = Obedient::new(cluster);
     for _ in 0..within_s {
-        let mut returned = Ok(());
+        // Replicas differ in their orphans, which stay for as long as deletions are held.
+        let mut returned = super::hold::end(cluster).await;
         if has_operator {
             undo_changes(cluster).await;
             look_after_disks(cluster, &mut operator).await?;
-            returned = check_disks(cluster);
+            returned = returned.and(check_disks(cluster));
         }
         match returned.and(look(cluster, true).await) {
             Ok(()) => return Ok(()),

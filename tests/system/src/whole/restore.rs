@@ -1,5 +1,8 @@
 //! All machines come back from copies, or from their data disks alone, and an operator follows the guide.
 
+mod aged;
+mod rot;
+
 use super::cluster::Cluster;
 use super::node::{copy_folder, disk_name};
 use super::rest::await_rest;
@@ -101,15 +104,24 @@ impl Backup {
 
     /// Stops the machine, puts the copy back, and does what `cluster restore` does.
     pub fn put_back(&self, cluster: &Cluster) -> Outcome {
+        self.copy_back(cluster)?;
+        self.prepare(cluster, self.kind)
+    }
+
+    fn copy_back(&self, cluster: &Cluster) -> Outcome {
         let mut machine = cluster.machines[self.machine].lock();
         let platters = self.platters.iter().map(SimulatedDisk::copy_of_synced);
-        machine.put_back(platters.collect(), self.folder.path())?;
+        Ok(machine.put_back(platters.collect(), self.folder.path())?)
+    }
+
+    fn prepare(&self, cluster: &Cluster, kind: CopyKind) -> Outcome {
+        let mut machine = cluster.machines[self.machine].lock();
         let folder = machine.folder();
         let layout = LayoutStore::open(&folder, cluster.world.cluster)?.current();
         let layout = layout.ok_or("a copy has no layout")?;
         for (slot, disk) in machine.disks().enumerate() {
             let disk_folder = folder.join(disk_name(slot));
-            let copy = DiskCopy::check(Arc::new(disk.platter.clone()), self.kind)?;
+            let copy = DiskCopy::check(Arc::new(disk.platter.clone()), kind)?;
             PreparedDisk::plan(&disk_folder, copy, &layout).apply(&layout)?;
         }
         machine.moved_from = None;
@@ -197,11 +209,26 @@ pub enum Source {
     PinnedFiles,
     /// The data disks, after a power cut.
     DataDisks,
+    /// Pinned copies of files, which are damaged and a month old.
+    AgedFiles,
+    /// The same with pinned snapshots, which somebody has also booted.
+    BootedSnapshots,
 }
 
 impl Source {
     /// All of them.
-    pub const ALL: [Self; 3] = [Self::Snapshots, Self::PinnedFiles, Self::DataDisks];
+    pub const ALL: [Self; 5] = [
+        Self::Snapshots,
+        Self::PinnedFiles,
+        Self::DataDisks,
+        Self::AgedFiles,
+        Self::BootedSnapshots,
+    ];
+    pub(super) const AGED: [Self; 2] = [Self::AgedFiles, Self::BootedSnapshots];
+
+    pub(super) fn is_aged(self) -> bool {
+        Self::AGED.contains(&self)
+    }
 }
 
 /// A client that remembers all values that its keys may return to.
@@ -212,6 +239,33 @@ struct Writer {
 }
 
 impl Writer {
+    const BUCKET: &str = "restored";
+
+    /// Changes every key once. With `is_missed`, one copy lacks these writes.
+    async fn begin(
+        cluster: &Cluster,
+        clients: &Clients,
+        is_missed: bool,
+        random: &mut Random,
+    ) -> Outcome<Self> {
+        let mut writer = Self {
+            client: Client::new(clients, Duration::from_secs(30)),
+            random: Random::new(random.bits()),
+            values: Default::default(),
+        };
+        create_bucket(clients, Self::BUCKET).await?;
+        if is_missed {
+            cluster.machines[random.index(cluster.machines.len())]
+                .lock()
+                .crash(true);
+        }
+        for key in 0..KEYS {
+            writer.change(key).await?;
+        }
+        cluster.start_nodes()?;
+        Ok(writer)
+    }
+
     async fn change(&mut self, key: usize) -> Outcome {
         let id = body::id(
             &self.random.bits().to_string(),
@@ -278,20 +332,12 @@ pub async fn check(
     inventory: &mut Inventory,
     served: &Bodies,
 ) -> Outcome {
-    let mut random = Random::new(mix(cluster.world.seed ^ 0x7265_7374));
-    let mut writer = Writer {
-        client: Client::new(clients, Duration::from_secs(30)),
-        random: Random::new(random.bits()),
-        values: Default::default(),
-    };
-    create_bucket(clients, "restored").await?;
-    // One copy lacks these writes.
-    let count = cluster.machines.len();
-    cluster.machines[random.index(count)].lock().crash(true);
-    for key in 0..KEYS {
-        writer.change(key).await?;
+    if source.is_aged() {
+        return Box::pin(aged::check(cluster, clients, source, inventory, served)).await;
     }
-    cluster.start_nodes()?;
+    let mut random = Random::new(mix(cluster.world.seed ^ 0x7265_7374));
+    let mut writer = Writer::begin(cluster, clients, true, &mut random).await?;
+    let count = cluster.machines.len();
     let backups = back_up(cluster, source, &mut writer, &mut random).await?;
     start_from(cluster, &backups, random.chance(500)).await?;
     let wanted = options();
@@ -317,11 +363,15 @@ pub async fn check(
     Inventory::new(clients, vec!["restored".to_owned()])
         .delete_objects()
         .await?;
-    let back = inventory.read_all().await?;
-    let mut names = served.keys().chain(back.keys());
-    match names.find(|name| served.get(name) != back.get(name)) {
-        Some(name) => Err(format!("{name:?} differs after a restore from {source:?}").into()),
-        None => Ok(await_rest(cluster, true).await?),
+    compare(served, &inventory.read_all().await?)?;
+    Ok(await_rest(cluster, true).await?)
+}
+
+fn compare(expected: &Bodies, back: &Bodies) -> Outcome {
+    let mut names = expected.keys().chain(back.keys());
+    match names.find(|name| expected.get(name) != back.get(name)) {
+        Some(name) => Err(format!("{name:?} differs after the restore").into()),
+        None => Ok(()),
     }
 }
 
@@ -335,7 +385,8 @@ async fn back_up(
         cluster.layout().ok_or("there is no layout")?,
         cluster.admin(0),
     );
-    let is_pinned = source == Source::PinnedFiles && layout.level >= level::CLUSTER_RESTORE;
+    let is_pinned = (source == Source::PinnedFiles || source.is_aged())
+        && layout.level >= level::CLUSTER_RESTORE;
     let no_problems = |problems: Vec<String>| -> Outcome {
         problems
             .first()
@@ -361,7 +412,7 @@ async fn back_up(
     let copying = async {
         let mut backups = Vec::new();
         for machine in order {
-            backups.push(match is_pinned {
+            backups.push(match is_pinned && source != Source::BootedSnapshots {
                 true => Backup::of_files(cluster, machine).await?,
                 false => Backup::snapshot(cluster, machine)?,
             });

@@ -13,15 +13,18 @@ use super::objects::Model;
 use super::part::{Parts, Run};
 use super::promise::Promise;
 use super::rest::{await_rest, await_scrubbed};
+use super::restore::{self, Source};
 use super::settings::{Bias, Settings};
 use super::tally::{self, Tally};
 use super::theme::Theme;
 use super::trace::{Phases, Trace};
 use super::workload::Asked;
 use crate::clients;
+use crate::clients::inventory::{Bodies, Inventory};
 use crate::clients::pace::Pace;
 use crate::random::mix;
 use crate::recorded;
+use futures_util::FutureExt as _;
 use ringfort_ring::id::Epoch;
 use ringfort_ring::recover::first_version;
 use serde::{Deserialize, Serialize};
@@ -158,7 +161,10 @@ async fn whole(seed: u64, bias: &Bias, folder: &Path, is_shown: bool) -> Report 
     };
     let events_max = EVENTS_PER_NODE_MAX * u64::from(settings.nodes)
         + EVENTS_PER_OPERATION_MAX * u64::from(settings.operations);
-    let using = Box::pin(use_it(&cluster, &settings, &mut report));
+    let using = match settings.restore.filter(|_| bias.only_backups) {
+        Some(source) => only_restore(&cluster, &settings, source, &mut report).boxed_local(),
+        None => use_it(&cluster, &settings, &mut report).boxed_local(),
+    };
     let ended = trace.limit(events_max, using).await;
     report.check(Promise::Ends, ended.clone().map(drop));
     if let Ok(Err(why)) = ended {
@@ -231,6 +237,37 @@ async fn use_it(cluster: &Cluster, settings: &Settings, report: &mut Report) -> 
     }
     Box::pin(close(cluster, &clients, settings, report)).await?;
     parts.check_emptied(run, report).await
+}
+
+/// Forms the seed's cluster, and restores it with no data but that of the restore's own check.
+async fn only_restore(
+    cluster: &Cluster,
+    settings: &Settings,
+    source: Source,
+    report: &mut Report,
+) -> Result<(), String> {
+    let clients = cluster.clients(cluster.world.seed);
+    cluster.world.trace.begin("setup");
+    cluster.form().await?;
+    let run = Run {
+        cluster,
+        clients: &clients,
+        settings,
+        model: &Model::new(settings),
+    };
+    super::upgrade::unlock_features(run).await?;
+    cluster.world.trace.begin("restore");
+    let mut inventory = Inventory::new(&clients, Vec::new());
+    let restored = Box::pin(restore::check(
+        cluster,
+        &clients,
+        source,
+        &mut inventory,
+        &Bodies::new(),
+    ))
+    .await;
+    report.check(Promise::Restores, restored.map_err(|it| it.to_string()));
+    Ok(())
 }
 
 /// Lets all parts work while things go wrong.

@@ -90,6 +90,8 @@ pub struct Bias {
     pub without: BTreeSet<Exemption>,
     /// Whether the trace's hash covers the contents of messages, so that two runs can be compared.
     pub hashes_messages: bool,
+    /// Whether a seed skips its workloads and faults, and only restores an aged backup of its cluster.
+    pub only_backups: bool,
 }
 
 impl Bias {

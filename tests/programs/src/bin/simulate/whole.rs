@@ -35,6 +35,7 @@ simulate --whole [FLAGS]
   --features A,B       replace the features that seeds draw; `none` is the empty list
   --having A,B         run only the seeds that draw these features, among others
   --only-faults A,B    keep only these of the faults that seeds draw
+  --only-backups       skip the workloads and faults, and only restore a damaged backup a month later
   --fault NAME         replace the faults that seeds draw; can be repeated
   --theme NAME         give every seed this theme; with `Advice`, seeds only meet two faults and follow the printed steps
   --disks N            give each machine this many disks, from 1 to 4
@@ -180,6 +181,7 @@ fn parse(words: &[String]) -> Result<Wish, String> {
                 bias.without
                     .extend(all.filter(|it| it.ground() == Ground::KnownFault));
             }
+            "--only-backups" => bias.only_backups = true,
             "--hash-messages" => bias.hashes_messages = true,
             "--mutations" => runs_mutations = true,
             "--mutation" => {

@@ -6,7 +6,6 @@ use super::holdings::{self, Held, fatal_set};
 use super::periods::{CLEARS_WITHIN, LOSS_SHOWS_WITHIN, READ_SHOWS_WITHIN};
 use super::stage::Stage;
 use crate::whole::cluster::Cluster;
-use crate::whole::damage::Flip;
 use crate::whole::network::{Life, OPERATOR};
 use crate::whole::rest::await_rest;
 use bytes::Bytes;
@@ -15,7 +14,7 @@ use http::Method;
 use ringfort_admin_api::claim::ClaimKind;
 use ringfort_admin_api::message::GetStatus;
 use ringfort_engine::disk::Disk as _;
-use ringfort_engine::{ChunkFacts, Engine, Mutation};
+use ringfort_engine::{ChunkFacts, Mutation};
 use ringfort_ring::id::NodeId;
 use ringfort_ring::quorum::QuorumRule;
 use ringfort_types::id::ChunkId;
@@ -213,15 +212,12 @@ async fn save(cluster: &Cluster, held: Held) -> Result<Saved, String> {
 fn rot(cluster: &Cluster, piece: &Saved) {
     let platter = cluster.disk_in(piece.held.bay).platter;
     let data = &piece.data[..];
-    let disk = Engine::id_in(&platter.copy_of_synced());
     let names = platter.list().unwrap_or_default();
     for name in names.iter().filter(|it| it.starts_with("segment-")) {
         let bytes = platter.bytes(name).unwrap_or_default();
         let places = bytes.windows(data.len()).enumerate();
         for (at, _) in places.filter(|(_, it)| it[0] == data[0] && *it == data) {
-            let (file, offset) = (name.clone(), (at + data.len() / 2) as u64);
-            platter.flip_bit(name, offset, 0);
-            cluster.flips.lock().push(Flip { disk, file, offset });
+            platter.flip_bit(name, (at + data.len() / 2) as u64, 0);
         }
     }
 }

@@ -6,6 +6,7 @@ use crate::whole::damage::{FOLIO_BYTES, SECTOR_BYTES};
 use crate::whole::restore::Outcome;
 use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_engine::salvage::{Entry, LogItem, LogReader};
+use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::Layout;
 use ringfort_types::id::RowKey;
@@ -17,7 +18,7 @@ const HEAD_BYTES: u64 = 64;
 
 /// What happens to a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Harm {
+pub(crate) enum Harm {
     /// A bit flips in its payload, so its header still names it.
     Body,
     /// A bit flips in its header.
@@ -42,10 +43,11 @@ struct Record {
     stake: Option<Stake>,
     /// Whether damage to this record alone could change what is served.
     is_irreplaceable: bool,
+    entry: Box<Entry>,
 }
 
 /// The records on one disk.
-pub(super) struct Log {
+pub(crate) struct Log {
     bay: Bay,
     platter: SimulatedDisk,
     records: Vec<Record>,
@@ -53,10 +55,14 @@ pub(super) struct Log {
 
 /// The disk on which each stake is damaged.
 #[derive(Default)]
-pub(super) struct Stakes(Vec<(Stake, Bay)>);
+pub(crate) struct Stakes(Vec<(Stake, Bay)>);
 
 impl Log {
-    pub(super) fn read(bay: Bay, platter: SimulatedDisk, layout: &Layout) -> Outcome<Self> {
+    pub(in crate::whole) fn read(
+        bay: Bay,
+        platter: SimulatedDisk,
+        layout: &Layout,
+    ) -> Outcome<Self> {
         let reader = LogReader::open(Arc::new(platter.copy_of_synced()))?;
         let reader = reader.ok_or("a disk has no log")?;
         let mut records = Vec::new();
@@ -73,6 +79,7 @@ impl Log {
                         payload_from,
                         stake: stake_of(&record.entry),
                         is_irreplaceable: is_recent || !has_other_copy(&record.entry, layout),
+                        entry: record.entry,
                     });
                 }
                 true
@@ -85,8 +92,34 @@ impl Log {
         })
     }
 
+    /// Leaves out the records of all other segments.
+    pub(crate) fn only_in(mut self, segments: &[u64]) -> Self {
+        self.records.retain(|it| segments.contains(&it.segment));
+        self
+    }
+
+    /// The highest ballot among the rows with this key.
+    pub(crate) fn newest_ballot(&self, name: &str) -> Option<Ballot> {
+        let ballots = self.records.iter().filter_map(|it| match &*it.entry {
+            Entry::Row { key, ballot, .. } if key.key.as_str() == name => Some(*ballot),
+            _ => None,
+        });
+        ballots.max()
+    }
+
+    /// Flips a bit in the payload of each chosen record, whatever the other disks hold.
+    pub(crate) fn harm_each(&self, stakes: &mut Stakes, is_chosen: impl Fn(&Entry) -> bool) {
+        for record in self.records.iter().filter(|it| is_chosen(&it.entry)) {
+            let file = LogReader::file_name(record.segment);
+            self.platter.flip_bit(&file, record.payload_from, 0);
+            stakes
+                .0
+                .extend(record.stake.clone().map(|it| (it, self.bay)));
+        }
+    }
+
     /// Draws a record, and harms it if all that this touches is intact on the other disks. Returns what it has done.
-    pub(super) fn try_harm(
+    pub(crate) fn try_harm(
         &self,
         harm: Harm,
         stakes: &mut Stakes,

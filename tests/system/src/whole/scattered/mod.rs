@@ -3,7 +3,7 @@
 //! Every record keeps an intact copy, so no answer may be wrong, and every version must come back. That may take the command that
 //! `doctor` prints, but only if neither an index nor a header names the damage on enough members of a partition.
 
-mod harm;
+pub(super) mod harm;
 
 use super::cluster::{Bay, Cluster};
 use super::fault::Fault;
