@@ -318,7 +318,9 @@ fn print_done(done: &RecoveryDone) {
             done.untold.join(", ")
         );
     }
-    anstream::println!("missing replicas are being rebuilt: see `ringfort doctor`");
+    anstream::println!(
+        "missing replicas are being rebuilt, and deletions may wait for you: see `ringfort doctor`"
+    );
 }
 
 fn print_history(history: &RecoveryHistory) {

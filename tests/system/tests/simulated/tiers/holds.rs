@@ -4,7 +4,9 @@ use super::*;
 use ringfort_admin_api::backup_pin::{DeleteBackupPin, PinRequest, PostBackupPin};
 use ringfort_admin_api::health::GetDiagnosis;
 use ringfort_admin_api::hold::{PostJobsRelease, ReleaseRequest};
+use ringfort_admin_api::snapshot::{PutSnapshotSchedule, SnapshotSchedule};
 use ringfort_tests::whole::hold;
+use ringfort_tests::whole::network::Weather;
 
 impl Store {
     /// Stores an older version in the tier, with a rule that [`Self::pass_a_day`] makes due.
@@ -130,5 +132,65 @@ fn one_node_that_starts_with_a_pin_holds_all_deletions_until_unpin() {
 
         admin.call(DeleteBackupPin {}).await.unwrap();
         store.await_empty_tier().await;
+    });
+}
+
+#[test]
+fn the_preview_counts_a_version_that_only_surplus_snapshots_protect() {
+    on_store(SHORT_DAY_S, async |store| {
+        hold::begin(&store.cluster).await.unwrap();
+        store.put("due", 200, &[]).await;
+        let name = "bucket".to_owned();
+        let body = SnapshotSchedule {
+            every_seconds: 10,
+            keep: 1,
+        };
+        let admin = store.cluster.admin(0);
+        admin
+            .call(PutSnapshotSchedule { name, body })
+            .await
+            .unwrap();
+        pass_seconds(8).await;
+        store.put_expiring("due").await;
+        pass_seconds(10).await;
+        store.pass_a_day().await;
+        let finding = store.hold_finding().await.unwrap();
+        assert!(finding.contains("2 older versions"), "{finding}");
+    });
+}
+
+#[test]
+fn the_pages_of_a_long_preview_add_up() {
+    on_store(SHORT_DAY_S, async |store| {
+        hold::begin(&store.cluster).await.unwrap();
+        for number in 0..12 {
+            let bucket = format!("bucket-{number}");
+            store.send(&format!("PUT /{bucket}"), &[], "").await;
+            store.send(&format!("PUT /{bucket}/k"), &[], "x").await;
+            let rule = ("k", "<Expiration><Days>1</Days></Expiration>");
+            store.set_rules(&bucket, &[rule]).await;
+        }
+        store.pass_a_day().await;
+        store.cluster.world.network.set_weather(Weather {
+            late_permille: 1_000,
+            late_max_ms: 200,
+            lost_permille: 0,
+        });
+
+        let body = ReleaseRequest {
+            up_to: Some(11),
+            ..ReleaseRequest::default()
+        };
+        let first = store
+            .cluster
+            .admin(0)
+            .call(PostJobsRelease { body })
+            .await
+            .unwrap();
+        assert!(first.next.is_some() && first.is_held);
+        for (up_to, is_held) in [(11, true), (12, false)] {
+            let all = hold::ask(&store.cluster, Some(up_to)).await.unwrap();
+            assert_eq!((all.total(), all.is_held), (12, is_held));
+        }
     });
 }
