@@ -47,9 +47,7 @@ promises! {
     DamageStaysSmall: "different damage on several disks loses nothing, and needs at most the printed command",
     OutageStaysPartial: "a partial outage stays partial",
     Recovers: "a recovery restores service, and keeps what is left",
-    Restores: "a restore brings back whatever was acknowledged before the copies, and stayed unchanged",
-    BackupCheckPredicts: "`backup check` says which versions a restore brings back",
-    DeletionsWait: "after a restore, nothing expires until the operator has seen what is due, and has released it",
+    Restores: "a restore brings back whatever was acknowledged before the copies, and stayed unchanged; `backup check` predicts that, and nothing expires before the release",
 
     // Advice
     AdviceHeals: "the printed steps lead from two faults back to health",

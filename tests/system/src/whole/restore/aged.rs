@@ -12,7 +12,6 @@ use crate::clients::inventory::{Bodies, Inventory};
 use crate::random::{Random, mix};
 use crate::whole::cluster::Cluster;
 use crate::whole::obedient::Obedient;
-use crate::whole::promise::Promise;
 use crate::whole::rest::{await_rest, look};
 use crate::whole::upgrade;
 use http::Method;
@@ -99,7 +98,6 @@ pub(super) async fn check(
     drill.restore(&backups, pin).await?;
 
     sleep(RULES_ACT_WITHIN).await;
-    Promise::DeletionsWait.checked();
     compare(&written, &own.read_all().await?)?;
     compare(served, &inventory.read_all().await?)?;
     writer.check().await?;
@@ -240,7 +238,6 @@ impl Drill<'_> {
         back: &Bodies,
         doomed: &BTreeSet<String>,
     ) -> Outcome {
-        Promise::BackupCheckPredicts.checked();
         let mut back = BTreeSet::from_iter(back.keys().cloned());
         for key in [rot::LOST_ROW, rot::LOST_BODY] {
             let path = format!("/{DOOMED}/{key}");
