@@ -150,7 +150,7 @@ impl AdminArgs {
         }
         let client = self.new_client()?.warning(|text| {
             static WARNED: Once = Once::new();
-            WARNED.call_once(|| anstream::eprintln!("warning: {}", printable(text)));
+            WARNED.call_once(|| errln!("warning: {}", printable(text)));
         });
         self.client.get_or_init(|| Box::new(client.clone()));
         Ok(client)

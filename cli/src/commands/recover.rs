@@ -98,7 +98,7 @@ pub(crate) async fn run(args: RecoverArgs) -> Result<(), Failure> {
         }
         let phrase = phrase(&plan);
         if prompt(&format!("To continue, type `{phrase}`:"))? != phrase {
-            anstream::println!("nothing was done");
+            outln!("nothing was done");
             return Ok(());
         }
         wanted.preview = plan.effect.map(|it| it.preview);
@@ -107,7 +107,7 @@ pub(crate) async fn run(args: RecoverArgs) -> Result<(), Failure> {
     let done = args.admin.call(PostRecovery { body: wanted }).await?;
     args.admin.print(&done, |done| match args.keep.is_empty() {
         true => print_done(done),
-        false => anstream::println!("usable again: {}", args.keep.join(", ")),
+        false => outln!("usable again: {}", args.keep.join(", ")),
     })
 }
 
@@ -123,19 +123,19 @@ fn print_plan(plan: &RecoveryPlan) {
         return print_restore(plan, report);
     }
     if plan.is_done {
-        anstream::println!(
+        outln!(
             "{} already given up: nothing is left to do",
             plan.given_up.join(", ")
         );
         return;
     }
     for line in warnings(plan) {
-        anstream::println!("{line}");
+        outln!("{line}");
     }
 }
 
 fn print_restore(plan: &RecoveryPlan, report: &RestoreReport) {
-    let say = |line: String| anstream::println!("{}", printable(&line));
+    let say = |line: String| outln!("{}", printable(&line));
     let (id, deleted) = (&plan.cluster_id, &report.perhaps_deleted);
     if plan.is_done {
         say(format!("Restored, but perhaps deleted: {}", deleted.len()));
@@ -302,33 +302,33 @@ fn key_lines(access_keys: &[String]) -> Vec<String> {
 }
 
 fn print_done(done: &RecoveryDone) {
-    anstream::println!(
+    outln!(
         "era {} has begun with layout version {}: {}",
         done.account.era,
         done.account.version,
         done.account.what
     );
     for line in key_lines(&done.access_keys) {
-        anstream::println!("{line}");
+        outln!("{line}");
     }
-    anstream::println!("informed: {}", done.told.join(", "));
+    outln!("informed: {}", done.told.join(", "));
     if !done.untold.is_empty() {
-        anstream::println!(
+        outln!(
             "not informed yet, because they do not answer: {}",
             done.untold.join(", ")
         );
     }
-    anstream::println!(
+    outln!(
         "missing replicas are being rebuilt, and deletions may wait for you: see `ringfort doctor`"
     );
 }
 
 fn print_history(history: &RecoveryHistory) {
     if history.recoveries.is_empty() {
-        anstream::println!("this node knows of no recovery");
+        outln!("this node knows of no recovery");
     }
     for entry in &history.recoveries {
-        anstream::println!(
+        outln!(
             "{}  era {}  version {}  {}",
             moment(entry.at_ms),
             entry.era,

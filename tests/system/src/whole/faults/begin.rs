@@ -201,7 +201,8 @@ impl Faults<'_> {
             | Fault::ThinMargin
             | Fault::Drain
             | Fault::Reshaped
-            | Fault::ScatteredDamage => unreachable!("these strike a cluster at rest"),
+            | Fault::ScatteredDamage
+            | Fault::DoubleFault => unreachable!("these strike a cluster at rest"),
             Fault::Reclassed => self.redefine_class(node),
             Fault::Recoded => {
                 let code = self
