@@ -172,7 +172,7 @@ impl Signer<'_> {
 /// Someone who sends requests.
 #[derive(Clone)]
 pub(super) struct Client {
-    cluster: Arc<Cluster>,
+    pub(super) cluster: Arc<Cluster>,
     gateway: usize,
     name: String,
     key: Option<AccessKey>,
