@@ -7,7 +7,7 @@
 
 use super::*;
 use crate::Mutation;
-use crate::salvage::LogItem;
+use crate::salvage::{LogItem, LogReader};
 use crate::segment::location::Location;
 use crate::types::CorruptContent;
 use Step::*;
