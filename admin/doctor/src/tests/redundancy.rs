@@ -23,7 +23,7 @@ fn lose_chunk(status: &mut ClusterStatus) {
         .backlog
         .get_or_insert_default()
         .lost_chunks = 1;
-    crate::assessment::count_damage(&mut status);
+    crate::assessment::count_damage(status);
 }
 
 fn replace_disk(status: &mut ClusterStatus) {
