@@ -67,7 +67,7 @@ fn presence(status: &ClusterStatus, node: &NodeState) -> Option<Finding> {
                 "Node {name} {state} maintenance: its data is not rebuilt elsewhere, however long it is down."
             )
         }
-        _ if node.is_reachable => return heard(node),
+        _ if node.is_reachable => return heard(status, node),
         _ => return Some(silent(status, node)),
     };
     Some(problem(absence_code(node), name, what, planned(status)))
@@ -122,25 +122,24 @@ fn silent(status: &ClusterStatus, node: &NodeState) -> Finding {
 }
 
 /// The node answers here, but the others may not agree.
-fn heard(node: &NodeState) -> Option<Finding> {
+fn heard(status: &ClusterStatus, node: &NodeState) -> Option<Finding> {
     let (name, watch) = (node.name.as_str(), &node.watch);
+    let repair = reconnect(
+        name,
+        None,
+        "Check the network between the nodes. If the node was paused or has just started, wait a few seconds.",
+    );
+    let has_broken_link = status.steps.iter().any(|it| it.action == repair.action);
+    if has_broken_link || matches!(watch.condition.as_deref(), Some("down" | "suspect")) {
+        let what = format!("Node {name} answers this process, but not other nodes.");
+        let steps = if has_broken_link {
+            planned(status)
+        } else {
+            vec![repair]
+        };
+        return Some(problem(FindingCode::NodeMissed, name, what, steps).passing());
+    }
     match watch.condition.as_deref()? {
-        "down" | "suspect" => Some(
-            problem(
-                FindingCode::NodeMissed,
-                name,
-                format!("Node {name} answers this process, but not other nodes."),
-                [
-                    wait(
-                        Some(30),
-                        "If the node was paused or has just started, wait a few seconds.",
-                    ),
-                    reconnect(name, None, "Check the network between the nodes.")
-                        .only_if("this lasts"),
-                ],
-            )
-            .passing(),
-        ),
         "returning" => {
             let until = watch
                 .due_ms

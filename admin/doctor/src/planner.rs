@@ -34,7 +34,7 @@ pub fn plan(status: &ClusterStatus) -> Vec<Step> {
     let faults = Faults::of(status, layout);
     let mut trial = Trial::new(status, layout, &faults);
     let missed = faults.missed(status, trial.needs_recovery());
-    let attempts = attempts::revivals(&missed);
+    let mut attempts = attempts::revivals(&missed);
     if let Some(steps) = attempts::while_undecided(status, &attempts, trial.lacks_sources()) {
         return steps;
     }
@@ -43,14 +43,22 @@ pub fn plan(status: &ClusterStatus) -> Vec<Step> {
     if trial.has_control() {
         steps.extend(attempts::wait_for_disks(status));
         // The check of a disk can take hours, so in an outage the attempts come first.
-        if trial.is_available() && trial.may_return_disks() {
-            trial.return_disks();
+        if !attempts.is_empty()
+            && trial.is_available()
+            && trial.may_return_disks()
+            && trial.return_disks()
+        {
             steps.append(&mut trial.steps);
+            steps.push(look_again());
+            attempts[0].is_fallback = true;
         }
     }
 
     let mut rest = match trial.heal() {
         Some(()) => trial.steps,
+        None if faults.working.is_empty() => vec![manual(
+            "Restore a backup, or create a new store: no disk is left.",
+        )],
         None => vec![manual(
             "Keep all disks, and give up nothing: Ringfort has found no steps that end in health. Add nodes or disks, and look \
              again. Otherwise stop the store, and restore a backup or save the objects with the command `extract`.",
@@ -96,7 +104,7 @@ pub fn after_refusal(status: &ClusterStatus, changes: &[WantedChange]) -> Vec<St
     }
     let add = match leaving.contains(&node.name.as_str()) {
         true => hardware::further_node(node),
-        false => hardware::further_disk(&node.name),
+        false => hardware::further_disks(&node.name, 1),
     };
     vec![add, look_again()]
 }

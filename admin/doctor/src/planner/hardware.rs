@@ -67,7 +67,7 @@ impl Trial<'_> {
                     .min_by_key(open_disks),
             );
         }
-        self.add_disks(&nodes)
+        self.add_disks(Vec::from_iter(nodes))
     }
 
     /// Whether a disk works, and is neither nearly full nor slow.
@@ -135,12 +135,15 @@ impl Trial<'_> {
         }
     }
 
-    fn add_disks(&mut self, nodes: &BTreeSet<u16>) -> bool {
-        for &node in nodes {
-            let mut step = further_disk(&self.layout.nodes[usize::from(node)].name);
+    /// Gives each node one disk for each time that `nodes` lists it.
+    fn add_disks(&mut self, mut nodes: Vec<u16>) -> bool {
+        nodes.sort_unstable();
+        for same in nodes.chunk_by(u16::eq) {
+            let node = same[0];
+            let mut step = further_disks(&self.layout.nodes[usize::from(node)].name, same.len());
             step.text += self.outage_warning(node);
             self.push(step);
-            if self.restart_with(node, 1).is_none() {
+            if self.restart_with(node, same.len()).is_none() {
                 return false;
             }
         }
@@ -258,7 +261,7 @@ impl Trial<'_> {
             .disks
             .iter()
             .all(|it| match relieved.contains(&it.disk) {
-                true => it.partitions_after < it.partitions_before,
+                true => it.partitions_after < it.partitions_before.max(1),
                 false => {
                     relieved.is_empty()
                         || it.partitions_after <= it.partitions_before
@@ -278,7 +281,7 @@ impl Trial<'_> {
     /// Moves data off the disks that are nearly full or, if there are none, off a slow one.
     pub(super) fn relieve_disks(&mut self) {
         let working = &self.faults.working;
-        let used = working.iter().filter(|(_, it)| it.partitions > 0);
+        let used = working.iter().filter(|(_, it)| it.weight_bytes > 0);
         let full = Vec::from_iter(
             used.clone()
                 .filter(|(_, it)| is_nearly_full(it))
@@ -297,7 +300,7 @@ impl Trial<'_> {
             .iter()
             .filter_map(|it| Some(self.layout.disk(*it)?.1.node));
         if trial.lower_weights(&full)
-            || (trial.add_disks(&nodes.collect()) && trial.lower_weights(&full))
+            || (trial.add_disks(nodes.collect()) && trial.lower_weights(&full))
         {
             *self = trial;
         }
@@ -345,12 +348,22 @@ fn swap(disk: &DeadDisk<'_>, is_needed: bool) -> String {
     )
 }
 
-pub(super) fn further_disk(node: &str) -> Step {
+pub(super) fn further_disks(node: &str, count: usize) -> Step {
+    let disks = match count {
+        1 => "a disk".to_owned(),
+        _ => format!("{count} disks"),
+    };
     let text = format!(
-        "Add a disk to {node}: mount an empty one, and restart {node} with all its folders and the new one last. A server takes each \
-         with --data, and a node with --disk (its default is `disk1` inside its --data)."
+        "Add {disks} to {node}: mount each at an empty folder, and restart {node} with all its folders, the new ones last. A server \
+         takes each with --data, and a node with --disk (its default is `disk1` inside its --data)."
     );
-    add(Some(node), None, None, text)
+    let action = StepAction::AddHardware {
+        count: count as u64,
+        node: Some(node.to_owned()),
+        zone: None,
+        replaces: None,
+    };
+    Step::new(action, text)
 }
 
 pub(super) fn further_node(like: &NodeState) -> Step {

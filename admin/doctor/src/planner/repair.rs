@@ -25,7 +25,9 @@ impl Trial<'_> {
         }
 
         self.settle_nodes()?;
-        self.return_disks();
+        if self.return_disks() {
+            self.cut();
+        }
         self.replace_disks()?;
         // A recovery needs a disk for the partitions that start empty.
         if !(self.recover() || (self.grow(None) && self.recover())) {
@@ -54,11 +56,22 @@ impl Trial<'_> {
         }
         let loses_data = self.lacks_sources();
         let mut loss = self.loss.clone();
+        // What is lost but still in must go too. Otherwise it would get the partitions that start empty.
         if self.has_control() {
-            loss.nodes.retain(|it| self.layout.is_holder(*it));
+            let is_in = |id| {
+                self.layout
+                    .node(id)
+                    .is_some_and(|(_, it)| it.standing != NodeStanding::Out)
+            };
+            loss.nodes
+                .retain(|it| is_in(*it) || self.layout.is_holder(*it));
         }
-        let dead = self.faults.dead.iter();
-        let dead = dead.filter(|it| loses_data && it.state.partitions > 0 && !it.state.is_given_up);
+        let dead = self
+            .faults
+            .dead
+            .iter()
+            .filter(|it| loses_data && !it.state.is_given_up);
+        let dead = dead.filter(|it| it.state.partitions > 0 || it.state.standing == "in");
         loss.disks.extend(dead.map(|it| it.id));
 
         let mut layout = self.layout.clone();
@@ -121,8 +134,8 @@ impl Trial<'_> {
         self.layout.level >= DISK_RETURNS || self.status.features.obstacles.is_empty()
     }
 
-    /// Brings back the disks that are out but work. No move copies from them until then.
-    pub(super) fn return_disks(&mut self) {
+    /// Brings back the disks that are out but work. No move copies from them until then. Returns whether there are any.
+    pub(super) fn return_disks(&mut self) -> bool {
         let disks = self.layout.disks.iter();
         let out = disks
             .filter(|it| it.standing == DiskStanding::Out && self.loss.serving.contains(&it.id));
@@ -130,7 +143,7 @@ impl Trial<'_> {
             what: disk_name(&self.layout, it.id),
         }));
         if changes.is_empty() {
-            return;
+            return false;
         }
 
         if !self.may_return_disks() {
@@ -158,7 +171,7 @@ impl Trial<'_> {
         self.change(
             changes,
             &format!("to check and bring back in what is out but works. {otherwise}"),
-        );
+        )
     }
 
     /// Takes out the lost disks that no new disk has replaced.

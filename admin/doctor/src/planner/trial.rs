@@ -9,7 +9,7 @@ use ringfort_admin_api::step::{Step, StepAction};
 use ringfort_ring::capacity::{self, Access, MemberState};
 use ringfort_ring::change::apply;
 use ringfort_ring::id::{DiskId, PartitionId};
-use ringfort_ring::layout::{Layout, Member, NodeStanding};
+use ringfort_ring::layout::{Layout, Member, Members, NodeStanding};
 use ringfort_ring::plan::{Preview, preview_in};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::recover::{Deciders, Loss};
@@ -138,8 +138,26 @@ impl<'a> Trial<'a> {
 
     /// Simulates all moves that the layout calls for.
     pub(super) fn preview(&self) -> Preview {
-        let space = Space::new(&self.layout, &self.faults.reports());
-        preview_in(&self.layout, &self.layout, &space)
+        // The cluster takes back a move to a full disk, but a preview assumes that every move under way ends.
+        let mut layout = self.layout.clone();
+        let is_full = |disk: usize| {
+            self.faults
+                .working
+                .get(&self.layout.disks[disk].id)
+                .is_some_and(|it| it.is_full())
+        };
+        for row in layout
+            .rows
+            .iter_mut()
+            .filter(|it| it.newcomers().any(is_full))
+        {
+            row.members = Members::Stable(row.deciders().to_vec());
+        }
+        preview_in(
+            &layout,
+            &layout,
+            &Space::new(&layout, &self.faults.reports()),
+        )
     }
 
     /// Whether every partition of `layout` has all its members on working disks that are in use, and enough nodes are left for
