@@ -115,9 +115,10 @@ pub fn child(seed: u64, bias: Bias, is_shown: bool) -> io::Result<bool> {
     });
     let folder = fresh_folder()?;
     ringfort_seeded_randomness::seed(seed);
-    let own = folder.clone();
+    // Messages name the folders of failed disks, and must be the same in every run.
+    std::env::set_current_dir(&folder)?;
     let running = std::thread::Builder::new().stack_size(16 << 20);
-    let running = running.spawn(move || run(seed, &bias, &own, is_shown))?;
+    let running = running.spawn(move || run(seed, &bias, Path::new("."), is_shown))?;
     let report = running.join();
     std::fs::remove_dir_all(&folder)?;
     let report = report.map_err(|_| io::Error::other("the run itself panicked"))?;

@@ -59,7 +59,7 @@ pub(super) fn alone(seed: u64, bias: &Bias) -> Settings {
         nodes,
         disks: bias.disks.unwrap_or(disks).max(disks),
         code: code.parse().ok(),
-        has_zones: Random::new(mix(seed ^ ADVICE ^ 2)).chance(300),
+        has_zones: nodes > 1 && Random::new(mix(seed ^ ADVICE ^ 2)).chance(300),
         gateways: 1,
         faults: vec![Fault::DoubleFault],
         ..Settings::calm()
