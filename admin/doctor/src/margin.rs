@@ -8,7 +8,7 @@ use ringfort_admin_api::capacity::{CapacityState, FaultTolerance};
 use ringfort_admin_api::damage::DamageCause;
 use ringfort_admin_api::message::{ClusterStatus, DiskState, NodeState, PartitionsStatus};
 use ringfort_ring::capacity::{self, Capacity, MemberState};
-use ringfort_ring::id::{DiskId, PartitionId};
+use ringfort_ring::id::{DiskId, NodeId, PartitionId};
 use ringfort_ring::layout::{Layout, Member};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -106,7 +106,9 @@ fn for_all_gateways(status: &ClusterStatus, layout: &Layout) -> Vec<Capacity> {
     let mut sections = capacity::with_members(layout, &state_of);
 
     let gateways = processes::running(status).filter(|it| it.report.s3.is_some());
-    let views: BTreeSet<_> = gateways.map(|it| &it.report.unheard).collect();
+    let mut views: BTreeSet<_> = gateways.map(|it| it.report.unheard.clone()).collect();
+    let silent = status.nodes.iter().filter(|it| !it.is_reachable);
+    views.extend(silent.filter_map(|it| unheard_by(status, NodeId::parse(&it.id)?)));
     for unheard in views.into_iter().filter(|it| !it.is_empty()) {
         let seen = capacity::with_members(layout, |partition, member| {
             let node = layout.disks[usize::from(member.disk)].node;
@@ -121,6 +123,16 @@ fn for_all_gateways(status: &ClusterStatus, layout: &Layout) -> Vec<Capacity> {
         }
     }
     sections
+}
+
+/// Infers the view of a node that this process cannot ask: it probably misses the nodes that miss it. Returns `None` if no node
+/// hears it.
+fn unheard_by(status: &ClusterStatus, node: NodeId) -> Option<Vec<NodeId>> {
+    let reports = processes::running(status).map(|it| &it.report);
+    let of_nodes = reports.filter(|it| !it.nodes.is_empty());
+    let (missing, hearing): (Vec<_>, Vec<_>) = of_nodes.partition(|it| it.unheard.contains(&node));
+    let missed = missing.into_iter().flat_map(|it| &it.nodes);
+    (!hearing.is_empty()).then(|| missed.copied().collect())
 }
 
 /// Counts the partitions that would take writes if their disks had room.

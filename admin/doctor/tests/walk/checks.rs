@@ -130,6 +130,13 @@ pub(crate) fn have_moves_ended(world: &World) -> bool {
     !layout.rows.iter().any(Row::is_joint) && layout.rows.iter().flat_map(Row::deciders).all(stays)
 }
 
+/// Whether nothing is left of the store, neither a disk nor the control set, and the advice is to restore a backup.
+pub(crate) fn ends_with_a_backup(truth: &Truth, steps: &[Step]) -> bool {
+    steps.iter().any(|it| it.action == StepAction::Restore)
+        && truth.living() == 0
+        && !truth.has_control()
+}
+
 /// Checks a store in which `doctor` finds no problem, and the conductor has nothing to do.
 pub(crate) fn is_healthy(world: &World, truth: &Truth) -> Result<(), Violation> {
     let views: BTreeSet<Disks> = world.living().map(|it| truth.seen_from(it)).collect();

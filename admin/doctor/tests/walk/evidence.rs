@@ -84,6 +84,10 @@ impl World {
             None,
         );
         assessment::assess_redundancy(&mut status, layout);
+        // The model's pools have few partitions on purpose.
+        for storage in &mut status.capacity.bodies {
+            storage.is_outgrown = false;
+        }
         status
     }
 

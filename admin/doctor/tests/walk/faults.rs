@@ -62,6 +62,11 @@ impl Fault {
             );
         }
 
+        // The order of two faults matters only if the conductor reacts in between.
+        if let Some(earlier) = earlier.filter(|_| !world.is_slow) {
+            all.retain(|it| it.harm() <= earlier.harm());
+        }
+
         let hit_before = earlier.map_or(0, |it| it.partitions(world));
         all.reverse();
         all.sort_by_cached_key(|fault| {
@@ -73,6 +78,13 @@ impl Fault {
             by_role.insert(fault.role(world, earlier), fault);
         }
         by_role.into_values().collect()
+    }
+
+    fn harm(self) -> Option<Harm> {
+        match self {
+            Self::Disk(_, harm) => Some(harm),
+            _ => None,
+        }
     }
 
     fn nodes(self, world: &World) -> Vec<NodeId> {
@@ -105,10 +117,7 @@ impl Fault {
 
     fn role(self, world: &World, earlier: Option<Self>) -> Role {
         let layout = &world.layout;
-        let harm = match self {
-            Self::Disk(_, harm) => Some(harm),
-            _ => None,
-        };
+        let harm = self.harm();
         let before = earlier.map(|it| it.nodes(world)).unwrap_or_default();
         let zone = |node: NodeId| &layout.node(node).unwrap().1.zone;
         let mut nodes = Vec::from_iter(self.nodes(world).into_iter().map(|node| NodeRole {

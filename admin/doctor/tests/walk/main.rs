@@ -176,6 +176,9 @@ impl Walk {
             checks::margin_holds(&world, at, &truth, &status)?;
             status.steps = plan(&status);
             let report = ringfort_doctor::report(&status);
+            if checks::ends_with_a_backup(&truth, &status.steps) {
+                return Ok(());
+            }
             if let Some(next) = obey(&world, at, &report, log)? {
                 world = next;
                 continue;

@@ -184,6 +184,12 @@ impl<'a> Truth<'a> {
 
     /// Whether repairs and new hardware can save everything: the control set can decide, and every partition can be copied.
     pub(crate) fn has_lossless_way(&self) -> bool {
+        let living = self.living();
+        self.has_control() && self.partitions.iter().all(|it| it.has_sources(living))
+    }
+
+    /// Whether most of the control set is alive.
+    pub(crate) fn has_control(&self) -> bool {
         let layout = &self.world.layout;
         let is_alive = |at: &&u16| {
             !self
@@ -193,10 +199,7 @@ impl<'a> Truth<'a> {
         };
         let decides =
             |set: &[u16]| set.is_empty() || 2 * set.iter().filter(is_alive).count() > set.len();
-        let living = self.living();
-        decides(&layout.control)
-            && decides(&layout.control_before)
-            && self.partitions.iter().all(|it| it.has_sources(living))
+        decides(&layout.control) && decides(&layout.control_before)
     }
 }
 
