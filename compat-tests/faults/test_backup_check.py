@@ -63,6 +63,9 @@ def test_a_server_is_checked_and_comes_back_with_its_kit(tmp_path: Path, disks: 
         assert "running process" in ringfort("backup", "check", tmp_path, code=1)
         store.process.kill()
 
+        (tmp_path / "links").mkdir()
+        (tmp_path / "links/disk1").symlink_to(store.data)
+        assert "holds no copy" in ringfort("backup", "check", tmp_path / "links", code=2)
         before = change_times(tmp_path)
         assert check(*store.disks, "--kit", kit)["versions"]["intact"] == 5
         assert check(*store.disks, "--pin", "none", code=4)["versions"]["intact"] == 4

@@ -12,6 +12,8 @@ use std::sync::atomic::AtomicU64;
 
 /// As in `node-1/disk1`.
 const DEPTH_MAX: usize = 2;
+/// Backup tools keep whole paths, as in `n1/var/lib/ringfort/disk1`.
+const BACKUP_DEPTH_MAX: usize = 5;
 
 #[derive(Default)]
 pub(crate) struct Found {
@@ -21,6 +23,7 @@ pub(crate) struct Found {
     pub(crate) layouts: Vec<Layout>,
     /// How much has been read from all disks.
     pub(crate) read_bytes: Arc<AtomicU64>,
+    is_backup: bool,
 }
 
 pub(crate) fn search(given: &[PathBuf], to: &Path) -> Result<Found, Failure> {
@@ -58,7 +61,10 @@ pub(crate) fn search_backup(given: &[PathBuf], scratch: &Path) -> Result<Found, 
         real.map_err(|error| Failure::usage(format!("{flag}{}: {error}", path.display())))
     };
     let scratch = resolve("--scratch ", scratch)?;
-    let mut found = Found::default();
+    let mut found = Found {
+        is_backup: true,
+        ..Found::default()
+    };
     for folder in given {
         let refusal = |why: &str| Err(Failure::usage(format!("{} {why}", folder.display())));
         let real = resolve("", folder)?;
@@ -112,7 +118,12 @@ impl Found {
         // Hidden folders may be a file system's snapshots.
         for name in names().filter(|it| !it.starts_with('.') && it != "lost+found") {
             let below = folder.join(&*name);
-            if depth < DEPTH_MAX && below.is_dir() {
+            let may_enter = match self.is_backup {
+                // A link in a backup may lead to the live store.
+                true => depth < BACKUP_DEPTH_MAX && !below.is_symlink(),
+                false => depth < DEPTH_MAX,
+            };
+            if may_enter && below.is_dir() {
                 self.visit(below, depth + 1)?;
             }
         }
