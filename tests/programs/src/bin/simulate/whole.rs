@@ -403,8 +403,9 @@ fn judge(binary: &Path, (seed, bias): (u64, &Bias), is_twice: bool) -> (Report, 
     };
     let report = run_seed(binary, seed, bias);
     let mut is_broken = !report.violations.is_empty();
-    // Idle clients break no promise, so such a run would pass without testing anything.
-    if !is_broken && report.operations == 0 {
+    // Idle clients break no promise, so such a run would pass without testing anything. The check of a backup writes
+    // and reads its own objects.
+    if !is_broken && report.operations == 0 && !bias.only_backups {
         println!("seed {seed}: the clients performed no operations");
         is_broken = true;
     }

@@ -139,7 +139,6 @@ fn one_node_that_starts_with_a_pin_holds_all_deletions_until_unpin() {
 fn the_preview_counts_a_version_that_only_surplus_snapshots_protect() {
     on_store(SHORT_DAY_S, async |store| {
         hold::begin(&store.cluster).await.unwrap();
-        store.put("due", 200, &[]).await;
         let name = "bucket".to_owned();
         let body = SnapshotSchedule {
             every_seconds: 10,
@@ -150,7 +149,10 @@ fn the_preview_counts_a_version_that_only_surplus_snapshots_protect() {
             .call(PutSnapshotSchedule { name, body })
             .await
             .unwrap();
+        // A version from before the first snapshot has no stamp, so the bucket's own recovery hold would protect it.
         pass_seconds(8).await;
+        store.put("due", 200, &[]).await;
+        pass_seconds(12).await;
         store.put_expiring("due").await;
         pass_seconds(10).await;
         store.pass_a_day().await;
