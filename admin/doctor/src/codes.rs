@@ -2,9 +2,7 @@
 
 use super::{note, problem};
 use crate::advice::{change, planned, run};
-use crate::planner::applied;
 use ringfort_admin_api::capacity::{BodyStorage, CONVERT_COMMAND};
-use ringfort_admin_api::change::WantedChange;
 use ringfort_admin_api::figures::quoted;
 use ringfort_admin_api::finding::FindingCode;
 use ringfort_admin_api::health::Finding;
@@ -38,7 +36,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             let mut steps = vec![run(format!(
                 "Convert them with {convert}. The code disappears once its last chunk is collected."
             ))];
-            let again = set_code(status, storage, code).filter(|_| status.era > 0);
+            let again = (status.era > 0).then(|| set_code(storage, code));
             steps.extend(again.map(|it| {
                 change(format!("Run {it} instead."))
                     .only_if("a recovery retired the code, and you want it back")
@@ -49,9 +47,8 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 format!("Earlier objects of {class} may still have the code {code}, which needs {} disks.", storage.members),
                 steps,
             ));
-        } else if storage.is_outgrown
-            && let Some(command) = set_code(status, storage, code)
-        {
+        } else if storage.is_outgrown {
+            let command = set_code(storage, code);
             findings.push(note(
                 FindingCode::CodeOutgrown,
                 class,
@@ -62,26 +59,26 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     }
 }
 
-/// The command that gives a class a code, and keeps its zones; `None` if it would be refused.
-fn set_code(status: &ClusterStatus, storage: &BodyStorage, code: &str) -> Option<String> {
-    if let Some(layout) = &status.layout {
-        let class = WantedChange::Class {
-            name: storage.class.clone(),
-            replicas: None,
-            code: Some(code.to_owned()),
-            zones: storage.zones.clone(),
-        };
-        applied(layout, vec![class])?;
-    }
+/// The command that gives a class a code, and keeps its zones.
+fn set_code(storage: &BodyStorage, code: &str) -> String {
     let zones = storage.zones.iter().map(|zone| format!(",zone={zone}"));
     let rule = format!("{}:code={code}{}", storage.class, zones.collect::<String>());
-    Some(format!("`ringfort layout apply --class {}`", quoted(&rule)))
+    format!("`ringfort layout apply --class {}`", quoted(&rule))
 }
 
-/// The command that sets the widest code with the same parity that fits.
+/// The command that sets the widest code with the same parity that fits. This asks only the change's guard, because placing a new
+/// pool is slow.
 fn narrower(status: &ClusterStatus, storage: &BodyStorage, code: &str) -> Option<String> {
     let code: Code = code.parse().ok()?;
-    (2..code.k())
-        .rev()
-        .find_map(|k| set_code(status, storage, &format!("{k}+{}", code.m())))
+    let layout = status.layout.as_deref()?;
+    let mut pool = layout
+        .live_pools()
+        .find(|it| it.code == code && it.zones == storage.zones)?
+        .clone();
+    (2..code.k()).rev().find_map(|k| {
+        pool.code = format!("{k}+{}", code.m()).parse().ok()?;
+        layout
+            .has_room_for(&pool)
+            .then(|| set_code(storage, &pool.code.to_string()))
+    })
 }

@@ -19,6 +19,10 @@ const FEWER_COPIES: &str = "Its data has one replica or fragment less until it i
 pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     for (node, disk) in status.disks() {
         findings.extend(writes(status, node, disk));
+        // Nothing depends on a disk that has been drained.
+        if disk.is_in_layout && disk.weight_bytes == 0 && disk.partitions == 0 {
+            continue;
+        }
         findings.extend(room(status, node, disk));
         findings.extend(underweight(status, node, disk));
         findings.extend(speed(status, node, disk));
@@ -57,7 +61,7 @@ fn writes(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<
             format!("{name} takes no writes: {why}."),
         ),
         // A node that does not answer cannot say that it has replaced this disk.
-        None if !node.is_reachable && disk.partitions == 0 => return None,
+        None if !node.is_reachable && (disk.partitions == 0 || disk.is_given_up) => return None,
         None if disk.is_given_up => (
             FindingCode::DiskOut,
             format!("{name} is out: a recovery gave it up, so it is never used again."),
@@ -195,9 +199,6 @@ fn underweight(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Op
 
 fn room(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<Finding> {
     let health = disk.health.as_ref().filter(|_| is_nearly_full(disk))?;
-    if disk.is_in_layout && disk.weight_bytes == 0 && disk.partitions == 0 {
-        return None;
-    }
     let remedy = make_room(status);
     let (name, free, reserve) = (
         name(node, disk),
