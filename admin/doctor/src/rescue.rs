@@ -7,7 +7,7 @@ use ringfort_admin_api::message::ClusterStatus;
 use ringfort_admin_api::step::{Step, StepAction};
 use ringfort_ring::level::LOST_ROWS;
 
-const EXTRACT: &str = "Stop every node, and run `ringfort extract --disk FOLDER --to EMPTY_FOLDER` with a --disk for every disk, old \
+pub(crate) const EXTRACT: &str = "Stop every node, and run `ringfort extract --disk FOLDER --to EMPTY_FOLDER` with a --disk for every disk, old \
                        ones too. Then start the nodes, and upload what it has saved.";
 
 pub(super) fn steps(status: &ClusterStatus, group: &DamageGroup) -> Vec<Step> {

@@ -1,6 +1,7 @@
 //! Buckets whose record a recovery has lost.
 
-use crate::advice::{inspect, manual};
+use crate::advice::inspect;
+use crate::rescue::EXTRACT;
 use crate::{note, problem};
 use ringfort_admin_api::finding::FindingCode::BucketVanished;
 use ringfort_admin_api::health::Finding;
@@ -15,12 +16,13 @@ pub(crate) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                  The buckets had the ids {}.",
                 ids.join(", ")
             );
-            let save = manual(
-                "Stop the store, and save these objects with the command `extract`, which names each bucket by its id. Then \
-                 start the store, and upload them to a new bucket.",
+            let save = Step::new(
+                StepAction::Extract,
+                format!("{EXTRACT} It names each of these buckets by its id."),
             );
             let release = "run `ringfort jobs release`, which also ends this report.";
             let release = Step::new(StepAction::Release, release)
+                .giving_up_data()
                 .only_if("you have saved them, or do not need them");
             findings.push(problem(BucketVanished, "", what, [save, release]));
         }

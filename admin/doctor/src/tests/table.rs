@@ -58,6 +58,7 @@ fn lag(it: &mut ClusterStatus, is_at_node: bool) {
 fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
     let why = Some(error.to_owned());
     match code {
+        BucketVanished => it.vanished_buckets = Some(Ok(vec!["b".into()])),
         NotFormed => it.cluster_id = None,
         PartitionsWithoutQuorum => it.partitions.without_quorum = 1,
         WritesRefused => it.partitions.without_room = 1,
