@@ -75,12 +75,32 @@ def test_a_server_is_checked_and_comes_back_with_its_kit(tmp_path: Path, disks: 
 
         for lost in [*tmp_path.rglob("keyring*"), *(it for it in store.data.iterdir() if it.is_file() and not flags)]:
             lost.unlink(missing_ok=True)
-        assert check(*store.disks)["versions"]["intact"] == 5
+        keyless = check(*store.disks)
+        assert keyless["lacks_keys"] and keyless["versions"]["intact"] == 5
         ringfort("cluster", "restore", "--auto", "--kit", kit, *(f"--data={it}" for it in store.disks))
         store.start()
         read_back(s3)
     finally:
         store.process.kill()
+
+
+def test_a_hole_in_the_only_replica_and_unreadable_settings_are_reported(tmp_path: Path) -> None:
+    store = Store(tmp_path, "a", ("--partitions", "16"))
+    try:
+        fill(store.start().s3())
+        store.ringfort("backup", "pin", "--for", "1h")
+    finally:
+        store.process.kill()
+    (store.data / "disk1/index.redb").unlink()
+    assert check(store.data)["versions"]["uncertain_partitions"] == 0
+    for segment in store.data.glob("disk1/segment-*"):
+        flip(segment, b"small")
+    versions = check(store.data, code=4)["versions"]
+    assert versions["intact"] == 4 and versions["uncertain_partitions"] > 0
+
+    (store.data / "settings.json").write_text("x")
+    check(store.data, code=2)
+    ringfort("cluster", "restore", "--auto", "--data", store.data, code=2)
 
 
 @pytest.mark.long

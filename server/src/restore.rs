@@ -163,6 +163,8 @@ impl Plan {
         let is_server = restored::is_server(&folders.homes, &node);
         let is_alone = is_server && (layout.nodes.len() == 1 || !folders.demo_disks.is_empty());
         refusals::check_level(request, layout.level, is_alone)?;
+        // The restore rewrites the saved settings, so they must be readable.
+        folder::read_json::<NodeArgs>(&remembered_path(&folders.data))?;
         let kit = request.kit.as_deref().map(Kit::read).transpose()?;
         if let Some(kit) = &kit {
             kit.check_cluster(layout.cluster)?;

@@ -55,7 +55,7 @@ pub fn check(
         summary,
         read_bytes: 0,
     };
-    for gap in disks.gaps(&options.layouts)? {
+    for gap in disks.gaps(&options.layouts, &disks.holed()?)? {
         check.report(&gap?);
     }
     check.catalog()?;

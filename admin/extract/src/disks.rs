@@ -9,6 +9,7 @@ use crate::scan::Log;
 use bytes::Bytes;
 use ringfort_engine::EngineError;
 use ringfort_engine::salvage::{Entry, LogReader};
+use ringfort_ring::id::DiskId;
 use ringfort_ring::layout::Layout;
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::KeyState;
@@ -43,8 +44,20 @@ impl Disks {
         })
     }
 
-    /// What the scan has found to be missing.
-    pub(crate) fn gaps(&self, layouts: &[Layout]) -> Result<impl Iterator<Item = Result<Line>>> {
+    /// The disks on which the scan may have missed records.
+    pub(crate) fn holed(&self) -> Result<BTreeSet<DiskId>> {
+        let names = self.index.damage()?.map(|it| it.map(|damage| damage.disk));
+        let names: BTreeSet<String> = names.collect::<Result<_>>()?;
+        let logs = self.logs.iter().filter(|it| names.contains(&it.name));
+        Ok(logs.map(|it| it.reader.ids().0).collect())
+    }
+
+    /// What the scan has found to be missing. The disks in `holed` count towards no majority.
+    pub(crate) fn gaps(
+        &self,
+        layouts: &[Layout],
+        holed: &BTreeSet<DiskId>,
+    ) -> Result<impl Iterator<Item = Result<Line>>> {
         let mut lines = Vec::new();
         let (missing, of) = (self.partitions.uncovered(), self.partitions.count);
         if missing > 0 {
@@ -57,7 +70,7 @@ impl Disks {
             .max_by_key(|it| it.version);
         // The layout's files may show moves that happened after the pin.
         let layout = self.logs.iter().find_map(Log::pinned_layout).or(newest);
-        let partitions = layout.map_or(0, |it| self.partitions.in_minority(it));
+        let partitions = layout.map_or(0, |it| self.partitions.in_minority(it, holed));
         if partitions > 0 {
             lines.push(Line::Minority { partitions, of });
         }

@@ -33,6 +33,7 @@ use report::{Line, Summary};
 use ringfort_engine::disk::Disk;
 use ringfort_engine::restore::PinChoice;
 use ringfort_kms::OfflineKeys;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use target::{Target, TargetFolder};
@@ -96,7 +97,7 @@ pub async fn extract(
     let mut target = Target::begin(&folder, options.skips_syncs, observe)?;
     scan::run(&logs, &mut writer, &mut |event| target.observe(event))?;
     let disks = Disks::new(logs, writer.finish()?)?;
-    for gap in disks.gaps(&options.layouts)? {
+    for gap in disks.gaps(&options.layouts, &BTreeSet::new())? {
         target.report(gap?)?;
     }
 

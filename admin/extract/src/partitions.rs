@@ -69,8 +69,9 @@ impl Partitions {
         self.copies().map(|it| u64::from(it == 0)).sum()
     }
 
-    /// How many partitions are covered, but could have taken writes without any of these disks.
-    pub(crate) fn in_minority(&self, layout: &Layout) -> u64 {
+    /// How many partitions are covered, but could have taken writes without any of these disks. The disks in `holed` cannot
+    /// vouch for a write.
+    pub(crate) fn in_minority(&self, layout: &Layout, holed: &BTreeSet<DiskId>) -> u64 {
         let rows = (0..self.count).map(PartitionId).zip(&layout.rows);
         let short = rows.filter(|(partition, row)| {
             let full = self
@@ -82,7 +83,10 @@ impl Partitions {
                 .iter()
                 .filter_map(|it| layout.disks.get(usize::from(it.disk)));
             !full.is_empty()
-                && members.filter(|it| !full.contains(&it.id)).count() > row.deciders().len() / 2
+                && members
+                    .filter(|it| !full.contains(&it.id) || holed.contains(&it.id))
+                    .count()
+                    > row.deciders().len() / 2
         });
         short.count() as u64
     }

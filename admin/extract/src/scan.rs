@@ -19,7 +19,7 @@ const INDEX_FILE: &str = "index.redb";
 
 /// A disk's log, and its name in messages.
 pub(crate) struct Log {
-    name: String,
+    pub(crate) name: String,
     digest: [u8; 32],
     pub(crate) reader: LogReader,
     pub(crate) segments: Vec<u64>,

@@ -97,13 +97,13 @@ pub(super) fn to_failure(error: ExtractError) -> Failure {
     }
 }
 
-/// Refuses `--to-pin` for a disk without a pin, and suggests that flag for a pinned backup.
+/// Refuses `--to-pin` for a disk without a pin, and suggests that flag for a pinned backup that was not restored yet.
 fn check_pins(disks: &[Source], pin: Option<PinChoice>) -> Result<(), Failure> {
     let Some(choice) = pin else {
-        if disks
-            .iter()
-            .all(|it| matches!(pin_of(it, PinChoice::Held), Ok(Some(_))))
-        {
+        if disks.iter().all(|it| {
+            matches!(pin_of(it, PinChoice::Held), Ok(Some(_)))
+                && pin_of(it, PinChoice::None).is_ok()
+        }) {
             errln!(
                 "warning: these disks are pinned. If they are a backup, add --to-pin, with a new --to"
             );

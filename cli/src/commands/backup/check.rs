@@ -10,6 +10,7 @@ use crate::commands::wait::Progress;
 use crate::commands::wait::display::ProgressDisplay;
 use crate::failure::{Failure, USAGE};
 use report::{CheckReport, NodeReport, Versions};
+use ringfort_control::keyring;
 use ringfort_engine::restore::{CopyKind, PinChoice};
 use ringfort_extract::{CheckOptions, Event, check};
 use ringfort_ring::level;
@@ -55,7 +56,14 @@ pub(super) fn run(args: &CheckArgs) -> Result<ExitCode, Failure> {
     let backup = Backup::sort(disks.collect(), &found.folders, &found.layouts)?;
     let mut display = ProgressDisplay::new(args.json)?;
 
+    let has_keys = |folder: &PathBuf| {
+        matches!(
+            keyring::read_entries(&folder.join(keyring::FILE_NAME)),
+            Ok(Some(_))
+        )
+    };
     let mut report = CheckReport {
+        lacks_keys: kit.is_none() && !found.folders.iter().any(has_keys),
         missing_nodes: backup.missing_nodes,
         needs_raise_level: backup.level < level::AUTO_RESTORE,
         ..CheckReport::default()

@@ -16,6 +16,8 @@ pub(super) struct CheckReport {
     pub(super) missing_nodes: Vec<String>,
     pub(super) needs_raise_level: bool,
     pub(super) is_kit_stale: bool,
+    /// Whether neither a keyring nor a kit was given.
+    pub(super) lacks_keys: bool,
     /// Why the copies cannot be merged.
     pub(super) refusal: Option<String>,
     /// `None` if they were not checked.
@@ -41,6 +43,8 @@ pub(super) struct Versions {
     lost: u64,
     lost_records: u64,
     missing_partitions: u64,
+    /// Most of their replicas have holes or no copy, so they may have lost versions that nothing names.
+    uncertain_partitions: u64,
     /// The first of the lost and uncertain ones.
     named: Vec<Line>,
 }
@@ -81,8 +85,9 @@ impl CheckReport {
         #[rustfmt::skip]
         let notes = [
             (!self.missing_nodes.is_empty(), missing.as_str()),
-            (has_holes, "Damage may hide further writes, unless another replica has them. Scrub the store, and take a new backup."),
+            (has_holes, "A copy is damaged or incomplete. Scrub the store, and then take a new backup."),
             (self.needs_raise_level, "The restore needs --raise-level. These results assume it."),
+            (self.lacks_keys, "These copies hold NO ENCRYPTION KEYS. Keep a recovery kit, unless all keys are in a key file or Vault."),
             (self.is_kit_stale, "The kit is STALE: save a new one with `ringfort kms export --kit --output FILE`."),
         ];
         lines.extend(notes.iter().filter(|it| it.0).map(|it| it.1.to_owned()));
@@ -138,6 +143,7 @@ impl Versions {
     pub(super) fn note(&mut self, line: &Line) {
         match line {
             Line::Partitions { missing, .. } => self.missing_partitions = *missing,
+            Line::Minority { partitions, .. } => self.uncertain_partitions = *partitions,
             Line::LostRecord { .. } => self.lost_records += 1,
             Line::Object(object) => match object.status {
                 Status::Intact => {
@@ -149,8 +155,8 @@ impl Versions {
                 Status::Uncertain => self.uncertain += 1,
                 _ => self.lost += 1,
             },
-            // The nodes' reports already name the damage and the missing disks.
-            Line::Minority { .. } | Line::Damage(_) | Line::Bucket { .. } | Line::Summary(_) => {}
+            // The nodes' reports already name the damage.
+            Line::Damage(_) | Line::Bucket { .. } | Line::Summary(_) => {}
         }
         if self.named.len() < NAMED_MAX && describe_loss(line).is_some() {
             self.named.push(line.clone());
@@ -161,13 +167,14 @@ impl Versions {
         let mut lines = Vec::from_iter(self.named.iter().filter_map(describe_loss));
         let size = bytes(self.intact_bytes);
         lines.push(format!(
-            "Versions that would come back: {} ({size}). Lost: {}.",
+            "Versions that would come back: {} ({size}). Known to be lost: {}.",
             self.intact, self.lost
         ));
         #[rustfmt::skip]
         let counts = [
             ("Lost records of buckets, keys and settings", self.lost_records),
             ("Partitions without a copy, whose objects cannot be named", self.missing_partitions),
+            ("Partitions that may have LOST MORE, because most of their replicas have holes or no copy", self.uncertain_partitions),
             ("Intact versions that were perhaps deleted", self.uncertain),
             ("Versions in tiers, whose bodies are NOT in the backup", self.tiered),
         ];
