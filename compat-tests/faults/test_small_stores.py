@@ -30,6 +30,7 @@ def fill_and_stop(store):
     s3.create_bucket(Bucket="kept")
     for key, body in BODIES.items():
         s3.put_object(Bucket="kept", Key=key, Body=body, ServerSideEncryption="AES256")
+    assert store.run("kms", "export", "--output", store.folder / "keys").returncode == 0
     store.stop()
 
 
@@ -74,7 +75,7 @@ def test_a_server_moves_to_a_new_disk_without_a_recovery(server, is_interrupted)
     assert_kept(alone.start())
     alone.ringfort("layout", "pause")
     alone.ringfort("layout", "resume")
-    wait_until(lambda: alone.run("doctor").returncode == 0, "a healthy store", 60)
+    wait_until(lambda: alone.run("doctor").returncode == 0, "a healthy store", 30, 1)
 
 
 def test_a_third_disk_lets_any_disk_fail(server):

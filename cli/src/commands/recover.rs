@@ -78,6 +78,11 @@ pub(crate) async fn run(args: RecoverArgs) -> Result<(), Failure> {
             .filter(|_| !plan.is_done && !args.admin.json)
         {
             print_effect(effect);
+            if let count @ 1.. = plan.at_risk.len() {
+                outln!(
+                    "at risk     {count} partitions may LOSE data, even if they become readable"
+                );
+            }
             if plan.obstacles.is_empty() && (args.dry_run || !can_prompt()) {
                 print_bound_command(&format!("--confirm {}", plan.cluster_id), &effect.preview);
             }
