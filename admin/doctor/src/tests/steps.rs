@@ -9,7 +9,11 @@ use ringfort_admin_api::step::{Step, StepAction, in_words};
 use ringfort_cli::CommandLine;
 use ringfort_ring::id::{ClusterId, DiskId, Epoch};
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout};
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+
+/// The commands that have passed. Building the parser is slow, and many tests meet the same commands.
+static PARSED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// Checks that the finding's remedy consists of steps, and that the real parser takes their commands.
 pub(crate) fn check_steps(finding: &Finding) {
@@ -30,9 +34,13 @@ pub(crate) fn check_command(step: &Step) {
         return assert!(!needs_one.contains(&step.action), "no command in {step:?}");
     };
     let command = command.replace("DAYS", "7").replace("NUMBER", "1");
+    if PARSED.lock().unwrap().contains(&command) {
+        return;
+    }
     if let Err(error) = CommandLine::parse(&words(&command)) {
         panic!("{command}: {error}");
     }
+    PARSED.lock().unwrap().insert(command);
 }
 
 /// Splits a line as a shell does, if it has only single quotes.
