@@ -81,7 +81,7 @@ pub(super) async fn check_drawn(cluster: &Cluster, report: &mut Report) -> Resul
         upgrade::raise(cluster, Level::NEWEST, &watch::channel(true).1).await?;
     }
     let mut random = Random::new(mix(cluster.world.seed ^ ADVICE));
-    let strikes = [(); 2].map(|()| Strike::draw(cluster, &mut random));
+    let strikes = Strike::draw_pair(cluster, &mut random);
     report.faults.insert(Fault::DoubleFault, 1);
     check(cluster, &strikes, report).await;
     Ok(())
@@ -115,6 +115,8 @@ async fn strike_and_obey(
         let struck = strike.apply(cluster, &mut ledger, &mut random).await;
         struck.map_err(|why| why.to_string())?;
     }
+    // Nodes measure their free space only now and then.
+    sleep(Duration::from_secs(2)).await;
     let survivors = surviving_disks(cluster);
 
     heal(cluster, operator).await?;

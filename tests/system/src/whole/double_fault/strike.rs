@@ -55,8 +55,37 @@ pub struct Strike {
 }
 
 impl Strike {
+    /// Draws two faults. Chance alone would rarely need a recovery, so a third of the pairs destroy data on different disks.
+    pub(super) fn draw_pair(cluster: &Cluster, random: &mut Random) -> Vec<Self> {
+        use Breakage::{DamagedHeader, DeadDisk, DeadNode, StoppedNode};
+        let is_severe = random.chance(330);
+        let disks = cluster.bays().len();
+        let mut strikes: Vec<Self> = Vec::new();
+        while strikes.len() < 2 {
+            let strike = Self::draw(cluster, random);
+            let is_elsewhere = disks == 1 || strikes.iter().all(|it| it.disk != strike.disk);
+            if !is_severe
+                || is_elsewhere && matches!(strike.breakage, DeadNode | DeadDisk | DamagedHeader)
+            {
+                strikes.push(strike);
+            }
+        }
+
+        // A recovery rolls keys back only if the survivor has missed some writes.
+        if is_severe && cluster.machines.len() > 1 && random.chance(500) {
+            let spared = (0..disks).find(|disk| strikes.iter().all(|it| it.disk != *disk));
+            let stop = spared.map(|disk| Self {
+                breakage: StoppedNode,
+                disk,
+                pause_s: 0,
+            });
+            strikes.splice(..0, stop);
+        }
+        strikes
+    }
+
     /// Draws a fault that leaves some disk of the store alive.
-    pub(super) fn draw(cluster: &Cluster, random: &mut Random) -> Self {
+    fn draw(cluster: &Cluster, random: &mut Random) -> Self {
         use Breakage::*;
         let disks = cluster.bays().len();
         let mut kinds = vec![
