@@ -132,7 +132,7 @@ pub(crate) fn have_moves_ended(world: &World) -> bool {
 
 /// Whether nothing is left of the store, neither a disk nor the control set, and the advice is to restore a backup.
 pub(crate) fn ends_with_a_backup(truth: &Truth, steps: &[Step]) -> bool {
-    steps.iter().any(|it| it.text.ends_with("no disk is left."))
+    steps.iter().any(|it| it.action == StepAction::Restore)
         && truth.living() == 0
         && !truth.has_control()
 }
