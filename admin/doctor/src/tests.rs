@@ -554,7 +554,7 @@ fn who_answers_and_cannot_decide_is_told() {
             status.control.lost.push("n3".to_owned());
         },
         &["control-lost n3"],
-        &["n3 has lost", "--control n1`, and", "--control n1,n2,n3`"],
+        &["n3 has lost", "--control n1`. Wait", "--control n1,n2,n3`"],
     );
     check(
         |status| {

@@ -112,7 +112,7 @@ impl<'a> Faults<'a> {
             let is_wanted = disk.has_folder
                 || disk.state.standing == "in"
                 || (needs_recovery && disk.state.partitions > 0);
-            !disk.state.is_given_up && is_wanted
+            !disk.state.is_given_up && !has_damaged_index(disk.state) && is_wanted
         });
         Missed {
             nodes: nodes.collect(),

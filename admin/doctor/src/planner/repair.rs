@@ -253,8 +253,8 @@ pub(crate) fn salvage(layout: &Layout, needs_restore: bool, flags: &str) -> Step
         ),
     };
     let text = format!(
-        "Keep the disks, and {command}. That salvages all that the disks can still read, but the keys of the damaged records may \
-         roll back. If a node's log names missing segment files, put back any that you still have, and restart it before you go on."
+        "Keep the disks. If a node's log names missing segment files, put back any that you still have, and restart it before you \
+         go on. Then {command}. That salvages all that the disks can still read, but the keys of the damaged records may roll back."
     );
     Step::new(action, text).giving_up_data()
 }

@@ -7,7 +7,7 @@ use ringfort_admin_api::change::WantedChange;
 use ringfort_admin_api::message::ClusterStatus;
 use ringfort_admin_api::step::{Step, StepAction, in_words};
 use ringfort_ring::assign::first_layout;
-use ringfort_ring::id::{ClusterId, DiskId, Epoch, Era, NodeId};
+use ringfort_ring::id::{ClusterId, DiskId, Epoch, Era, NodeId, PartitionId};
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
 use ringfort_ring::level::Level;
 use ringfort_ring::recover::first_version;
@@ -210,4 +210,23 @@ fn a_larger_replacement_is_offered_its_whole_size() {
         disk.capacity_before_bytes = disk.size_bytes;
     }
     assert_eq!(report(&status).findings, []);
+}
+
+#[test]
+fn damaged_indexes_are_rebuilt_before_anything_is_salvaged() {
+    let status = after(|it| {
+        it.nodes[0].disks[0]
+            .backlog
+            .get_or_insert_default()
+            .ended_in = vec![(PartitionId(0), Epoch(1))];
+        for node in &mut it.nodes[1..] {
+            node.disks[0].writes_closed = Some("the index may be damaged (block 21)".into());
+            node.disks[0].fault = Some(DiskFault::Failed);
+        }
+    });
+    assert_eq!(
+        status.steps[0].action,
+        StepAction::Restart { node: "n2".into() }
+    );
+    assert_eq!(commands(&status.steps), ["doctor"]);
 }

@@ -29,6 +29,7 @@ fn lose_chunk(status: &mut ClusterStatus) {
 fn replace_disk(status: &mut ClusterStatus) {
     let mut old = node(9).disks.remove(0);
     (old.is_absent, old.partitions, old.standing) = (true, 0, "out".to_owned());
+    old.writes_closed = Some("the node does not have this disk".to_owned());
     status.nodes[0].disks.push(old);
 }
 
@@ -166,7 +167,7 @@ fn a_wait_without_a_change_needs_every_replica() {
         die(status, 2, "down");
         status.nodes[2].watch.standing = "out".to_owned();
     };
-    assert!(why_not(&[], give_up).contains("Add another node"));
+    assert!(why_not(&[], give_up).contains("add another node"));
 }
 
 #[test]

@@ -122,7 +122,9 @@ fn no_remedy_replaces_a_disk_that_is_intact_or_may_be_the_last() {
                 die(it, 2, "down");
             }
         });
-        findings.iter().any(|it| it.remedy.contains("new-disk"))
+        findings
+            .iter()
+            .any(|it| it.remedy.contains("Mount an empty disk"))
     };
     for fault in [
         Opening,
