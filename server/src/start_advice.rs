@@ -63,7 +63,7 @@ pub fn missing_majority(folders: &[PathBuf]) -> Vec<Step> {
     );
     steps.push(restart(
         "",
-        "Start again once the missing disks are mounted.",
+        "Start again, even if only some of them are back.",
     ));
     let mut replacements = folders.iter().map(|it| new_disk(it, true));
     steps.extend(
@@ -98,7 +98,9 @@ pub fn unusable_disk(folder: &Path, has_other_replicas: bool) -> Vec<Step> {
 /// For a disk that lacks a file without which it cannot open. No other disk of the process works.
 #[must_use]
 pub fn damaged_disk(data: &Path, folder: &Path, has_other_replicas: bool) -> Vec<Step> {
-    let mut steps = vec![manual("Put the file back if you can, and start again.")];
+    let mut steps = vec![manual(
+        "Put the file back if you can (not an older copy), and start again.",
+    )];
     if has_other_replicas {
         steps.extend(replace(
             folder,

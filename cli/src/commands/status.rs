@@ -475,6 +475,8 @@ mod tests {
             incomplete: 0,
         };
         let left = |partitions, replicas| LayoutPlan {
+            effect: Default::default(),
+            given_up: Default::default(),
             capacity: Default::default(),
             version: 1,
             partitions,
