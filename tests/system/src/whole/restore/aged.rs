@@ -15,6 +15,8 @@ use crate::whole::obedient::Obedient;
 use crate::whole::rest::{await_rest, look};
 use crate::whole::upgrade;
 use http::Method;
+use ringfort_admin_api::claim::ClaimKind;
+use ringfort_admin_api::finding::FindingCode;
 use ringfort_admin_api::health::GetDiagnosis;
 use ringfort_admin_api::step::{StepAction, commands_in};
 use ringfort_engine::restore::{CopyKind, DiskCopy, PinChoice, Refusal, Selection};
@@ -108,7 +110,7 @@ pub(super) async fn check(
     drill.release().await?;
     drill.empty_buckets().await?;
     restart_gateways(cluster, usual_day);
-    Obedient::new(cluster).heal().await?;
+    heal(cluster).await?;
     await_rest(cluster, true).await?;
     compare(served, &inventory.read_all().await?)
 }
@@ -298,11 +300,23 @@ impl Drill<'_> {
 
     async fn empty_buckets(&mut self) -> Outcome {
         // A lost row must be accepted before it can be deleted.
-        Obedient::new(self.cluster).heal().await?;
+        heal(self.cluster).await?;
         let mut all = self.inventory(&[EXPIRING, VERSIONED, DOOMED, Writer::BUCKET]);
         all.delete_objects().await?;
         Ok(all.delete_markers().await?)
     }
+}
+
+/// Follows `doctor` until the data is served and safe. A seed may have had other problems before, such as a key without an export.
+async fn heal(cluster: &Cluster) -> Outcome {
+    let claims = [
+        ClaimKind::Serving,
+        ClaimKind::Readable,
+        ClaimKind::Redundant,
+    ];
+    let mut codes = FindingCode::ALL.to_vec();
+    codes.retain(|it| claims.contains(&it.definition().claim));
+    Ok(Obedient::new(cluster).solve(&codes).await?)
 }
 
 fn restart_gateways(cluster: &Cluster, day: Duration) {
