@@ -65,7 +65,7 @@ fn losses_count_k_and_not_a_majority() {
     assert_refused(
         &layout,
         &Change::DiskOut { disk: disk(601) },
-        "unsafe-recover",
+        "too few others",
     );
     layout = after(&layout, &node_out(6));
     add_disk(&mut layout, 901);
