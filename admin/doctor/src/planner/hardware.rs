@@ -181,6 +181,10 @@ impl Trial<'_> {
                 if self.lacks_sources() || self.status.may_need_old_disks() {
                     text += " Never empty the old disk: it may hold the last copy of some data.";
                 }
+                if self.layout.nodes.len() == 1 && faults.working.is_empty() {
+                    text += " If the whole --data folder is lost too, create no marker: restore a backup there, or leave it empty \
+                             for a new store.";
+                }
                 if at + 1 == disks.len() {
                     text += &format!(" Then start {name} with its usual command.");
                 }
