@@ -106,7 +106,7 @@ pub fn after_refusal(status: &ClusterStatus, changes: &[WantedChange]) -> Vec<St
         true => hardware::further_node(node),
         false => hardware::further_disks(&node.name, 1),
     };
-    vec![add, look_again()]
+    vec![add, manual("Then repeat this command for the next steps.")]
 }
 
 /// The node or disk that a change takes out of use.
