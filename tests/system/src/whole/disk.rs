@@ -5,6 +5,7 @@
 
 use super::fault::Fault;
 use super::network::Life;
+use super::settings::DISK_BYTES;
 use super::tally;
 use super::trace::Trace;
 use crate::random::Random;
@@ -31,6 +32,7 @@ pub struct MachineDisk {
     hung_calls: watch::Sender<Option<IoKind>>,
     is_unplugged: Arc<AtomicBool>,
     is_dead: Arc<AtomicBool>,
+    is_cluttered: Arc<AtomicBool>,
     /// A lie that the checkers must see: syncs do nothing, and say that they did.
     lies: Arc<AtomicBool>,
 }
@@ -46,6 +48,7 @@ impl MachineDisk {
             hung_calls: watch::Sender::new(None),
             is_unplugged: Arc::default(),
             is_dead: Arc::default(),
+            is_cluttered: Arc::default(),
             lies: Arc::default(),
         }
     }
@@ -77,6 +80,26 @@ impl MachineDisk {
     pub fn hang(&self, calls: Option<IoKind>) {
         self.set_hung(calls.is_some());
         self.hung_calls.send_replace(calls);
+    }
+
+    pub(super) fn leave_free(&self, bytes: u64) {
+        self.platter
+            .set_capacity(Some(self.platter.used_bytes() + bytes));
+    }
+
+    /// Another program's files leave only so many bytes free.
+    pub(super) fn clutter(&self, free_bytes: u64) {
+        self.is_cluttered.store(true, Ordering::Relaxed);
+        self.leave_free(free_bytes);
+    }
+
+    /// Deletes those files, and returns whether there were any.
+    pub(super) fn clear_clutter(&self) -> bool {
+        let was_cluttered = self.is_cluttered.swap(false, Ordering::Relaxed);
+        if was_cluttered {
+            self.platter.set_capacity(Some(DISK_BYTES));
+        }
+        was_cluttered
     }
 
     /// Makes every call fail.

@@ -33,8 +33,10 @@ pub enum Breakage {
     LooseDisk,
     /// The disk answers no call until it is reconnected.
     HungDisk,
-    /// Another program fills the disk for good.
+    /// The disk has only its reserve left, and nothing on it can be deleted.
     FullDisk,
+    /// Another program takes most of the reserve too, until its files are deleted.
+    ClutteredDisk,
     /// A bit flips in the header of a record, and the index is lost.
     DamagedHeader,
     /// The same in the payload of a record.
@@ -93,6 +95,7 @@ impl Strike {
             LooseDisk,
             HungDisk,
             FullDisk,
+            ClutteredDisk,
             DamagedHeader,
             DamagedBody,
         ];
@@ -134,9 +137,8 @@ impl Strike {
             Breakage::DeadDisk => disk.destroy(),
             Breakage::LooseDisk => disk.unplug(),
             Breakage::HungDisk => disk.hang(Some(random.pick(&[IoKind::Other, IoKind::Read]))),
-            Breakage::FullDisk => disk
-                .platter
-                .set_capacity(Some(disk.platter.used_bytes() + 100_000)),
+            Breakage::FullDisk => disk.leave_free(cluster.world.engine.reserve_bytes - 1),
+            Breakage::ClutteredDisk => disk.clutter(cluster.world.engine.reserve_bytes / 3),
             Breakage::DamagedHeader | Breakage::DamagedBody => {
                 // An idle disk records how far it is synced. Damage beyond that would pass for a torn write.
                 sleep(Duration::from_millis(200)).await;

@@ -118,9 +118,7 @@ impl Machine {
 
     /// Sets the free space of each disk.
     pub fn leave_free(&self, bytes: u64) {
-        for MachineDisk { platter, .. } in self.disks() {
-            platter.set_capacity(Some(platter.used_bytes() + bytes));
-        }
+        self.disks().for_each(|disk| disk.leave_free(bytes));
     }
 
     /// Gives each disk its usual size.

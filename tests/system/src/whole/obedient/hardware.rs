@@ -59,6 +59,7 @@ pub(super) fn carry_out(
             };
             (0..*count).try_for_each(|_| add_node(cluster, &new))
         }
+        StepAction::Manual if asks_for_space(&step.text) => free_space(cluster),
         _ => return None,
     })
 }
@@ -96,6 +97,21 @@ fn node_of(action: &mut StepAction) -> Option<&mut String> {
         StepAction::AddHardware { node, .. } => node.as_mut(),
         _ => None,
     }
+}
+
+fn asks_for_space(text: &str) -> bool {
+    let text = text.to_lowercase();
+    text.contains("free space") || text.contains("free some space")
+}
+
+fn free_space(cluster: &Cluster) -> Result<(), String> {
+    let mut has_freed = false;
+    for bay in cluster.bays() {
+        has_freed |= cluster.disk_in(bay).clear_clutter();
+    }
+    has_freed
+        .then_some(())
+        .ok_or_else(|| "nothing can be deleted".to_owned())
 }
 
 /// Starts or restarts a node or a gateway.
