@@ -38,6 +38,7 @@ impl Trial<'_> {
         let is_moving = self.layout.rows.iter().any(Row::is_joint);
         if is_moving || !self.is_complete(&self.layout) || self.access(None) != Access::Whole {
             self.make_room()?;
+            self.free_sources();
             self.wait_for_moves();
         }
         if self.steps.is_empty() {
@@ -188,6 +189,26 @@ impl Trial<'_> {
         (changes.is_empty()
             || self.change(changes, "so that the data is rebuilt from the other disks"))
         .then_some(())
+    }
+
+    /// A disk with less than half its reserve refuses even the writes of a repair. No hardware helps if a move needs its vote.
+    fn free_sources(&mut self) {
+        let mut without = self.clone();
+        for (id, disk) in &self.faults.working {
+            if disk
+                .health
+                .as_ref()
+                .is_some_and(|it| disk.free_bytes < it.reserve_bytes / 2)
+            {
+                without.loss.serving.remove(id);
+            }
+        }
+        if without.lacks_sources() {
+            self.push(manual(
+                "Free space on each full file system (see `df`): the data cannot be copied until then. If you cannot, stop that \
+                 node, copy the disk to a larger file system, mount that in its place, and start the node.",
+            ));
+        }
     }
 
     pub(super) fn wait_for_moves(&mut self) {

@@ -230,3 +230,17 @@ fn damaged_indexes_are_rebuilt_before_anything_is_salvaged() {
     );
     assert_eq!(commands(&status.steps), ["doctor"]);
 }
+
+#[test]
+fn a_rebuild_that_needs_the_vote_of_an_exhausted_disk_asks_for_space() {
+    for (free_bytes, asks) in [(GIB / 4, true), (GIB / 4 * 3, false)] {
+        let status = after(|it| {
+            it.nodes[0].disks[0]
+                .backlog
+                .get_or_insert_default()
+                .ended_in = vec![(PartitionId(0), Epoch(1))];
+            it.nodes[1].disks[0].free_bytes = free_bytes;
+        });
+        assert_eq!(status.steps[0].text.starts_with("Free space"), asks);
+    }
+}
