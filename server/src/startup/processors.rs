@@ -16,6 +16,7 @@ pub(super) struct CpuTimes {
 
 impl CpuTimes {
     /// Asks the kernel. Returns `None` on a system that does not count these times.
+    #[allow(clippy::disallowed_methods, reason = "only real processes ask")]
     pub(super) fn read() -> Option<Self> {
         let threads = std::fs::read_dir("/proc/self/task").ok()?;
         // A thread may end while we read.

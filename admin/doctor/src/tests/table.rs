@@ -376,7 +376,8 @@ fn load_is_not_reported_as_a_fault() {
 
     let mut status = with(&[Overloaded], "");
     assert!(find(&report(&status), Overloaded).is_problem);
-    port(&mut status).reads.as_mut().unwrap().succeeded = 1_000;
+    let s3 = status.processes.last_mut().unwrap().report.s3.as_mut();
+    s3.unwrap().reads.as_mut().unwrap().succeeded = 1_000;
     assert!(!find(&report(&status), Overloaded).is_problem);
 }
 
