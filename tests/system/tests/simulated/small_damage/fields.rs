@@ -11,8 +11,9 @@ use std::path::Path;
 const FORMATS: &str = include_str!("../../../../../docs/reference/formats.md");
 pub(super) const HEAD_LEN: u64 = 64;
 pub(super) const SECTOR_LEN: u64 = 4_096;
-/// The files of a disk that are empty, are never read, or belong to a real server.
-const UNSWEPT: [&str; 8] = [
+/// The files of a disk that are empty, are never read by a node, or belong to a real server.
+const UNSWEPT: [&str; 9] = [
+    "restore-holes",
     "member/running",
     "index-doubt",
     "index-renewed",
