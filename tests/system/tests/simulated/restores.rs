@@ -199,6 +199,10 @@ fn a_move_between_the_copies_hides_nothing() {
             cluster.world.network.mend();
             await_service(&cluster).await.unwrap();
             assert_eq!(served(&cluster).await, before);
+            // Garbage collection removes the fragments that no member needs.
+            ringfort_tests::whole::hold::release(&cluster)
+                .await
+                .unwrap();
             let former = engine(&cluster, 1);
             until(|| former.stats().rows + former.stats().chunks == 0).await;
         });
