@@ -342,6 +342,13 @@ pub fn recover(
         }
         fates.push(fate);
     }
+    // Without a control set, the operator could not have given a disk a weight first.
+    if control.is_some() && !empty.is_empty() && next.weighted_disks() == 0 {
+        let disks = next.disks.iter_mut();
+        for disk in disks.filter(|it| it.standing == DiskStanding::In) {
+            disk.capacity_bytes = disk.size_bytes;
+        }
+    }
     fill(&mut next, &empty)?;
 
     // Stop sending new chunks to erasure-coded pools for which too few disks remain, so that writes can succeed.

@@ -511,3 +511,12 @@ fn each_era_holds_deletions_until_its_own_release() {
     assert!(held_again.deletions_held_since_ms.is_some());
     assert!(release(&held_again, 2).is_err());
 }
+
+#[test]
+fn a_recovery_without_a_control_set_uses_a_drained_disk_if_no_other_is_left() {
+    let mut layout = layout(vec![stable(&[0, 1, 2]), stable(&[3, 4, 5])]);
+    layout.disks[5].capacity_bytes = 0;
+    let recovery = recover(&layout, Era(1), &lost(&[0, 1, 2, 3, 4]), Some(&[id(5)]));
+    let fates = recovery.map(|it| it.fates);
+    assert_eq!(fates, Ok(vec![Fate::Empty, Fate::Survivors(1)]));
+}
