@@ -1,6 +1,7 @@
 //! Tracks whether requests keep failing through the store's own fault, for the health report. No IO.
 
 use parking_lot::Mutex;
+use ringfort_wire::cause::FailureCause;
 use ringfort_wire::message::{Failures, S3Report};
 use ringfort_wire::timeline::Obstacle::{self, Busy, Contention, RateLimit};
 use std::time::Duration;
@@ -90,6 +91,12 @@ impl Outcomes {
             writes: writes.lasting().or(refused_writes),
         }
     }
+}
+
+/// Whether a gateway's writes keep failing for any reason but overload.
+pub(crate) fn has_failing_writes(report: &S3Report) -> bool {
+    let writes = report.writes.as_ref();
+    writes.is_some_and(|it| FailureCause::of(&it.cause) != Some(FailureCause::Overload))
 }
 
 /// The latest series of failures among one kind of request.
@@ -204,11 +211,12 @@ mod tests {
     async fn lasting_overload_shows_but_does_not_count_against_the_gateway() {
         let outcomes = Outcomes::default();
         for second in 0..20 {
-            outcomes.record_overload(true, "too many");
+            outcomes.record_overload(true, &FailureCause::Overload.to_string());
             assert_eq!(fails_after(&outcomes, 1, &[OK, OK]).await, second >= 12);
         }
         let report = outcomes.report();
         assert!(report.has_written && report.reads.is_none());
+        assert!(!has_failing_writes(&report));
         assert_eq!(
             report.writes.map(|it| (it.failed, it.succeeded)),
             Some((20, 40))

@@ -2,6 +2,7 @@
 //! (docs/internals/design/health.md).
 
 use crate::Gateway;
+use crate::outcomes::has_failing_writes;
 use ringfort_catalog::CatalogError::{Busy, Write};
 use ringfort_coordinator::{JOB_REPORT_EVERY, WriteError};
 use ringfort_ring::hlc::CLIENT_SKEW_MAX_MS;
@@ -183,7 +184,7 @@ impl Gateway {
             let s3 = it.s3.unwrap_or_default();
             match failed {
                 ProbeStep::Read => true,
-                ProbeStep::Send => s3.writes.is_none(),
+                ProbeStep::Send => !has_failing_writes(&s3),
                 ProbeStep::Write => s3.has_written || (is_ahead && it.clock_ahead_ms == 0),
             }
         })
