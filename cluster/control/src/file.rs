@@ -323,7 +323,11 @@ pub fn damaged(path: &Path, why: impl Into<String>) -> FileError {
     }
 }
 
-fn sync_folder(folder: &Path) -> Result<(), FileError> {
+/// Makes the names in a folder durable.
+///
+/// # Errors
+/// I/O errors.
+pub fn sync_folder(folder: &Path) -> Result<(), FileError> {
     File::open(folder)
         .and_then(|folder| folder.sync_all())
         .map_err(io_error("sync folder", folder))

@@ -48,13 +48,25 @@ impl ServerHome {
             remembered(&first)
         };
         let mut copies = Vec::new();
-        let found = probe::each(&further, |disk| LayoutCopy::read(&disk.join(FOLDER)));
+        let found = probe::each(&further, |disk| {
+            (
+                promotion::has_begun(disk),
+                LayoutCopy::read(&disk.join(FOLDER)),
+            )
+        });
         let mut hung = Vec::new();
         for (disk, found) in further.iter().zip(found) {
             match found {
-                Some(Ok(Some(copy))) => copies.push((disk.join(FOLDER), copy)),
+                // The disk would look broken, and the operator might give it up.
+                Some((true, _)) => {
+                    return Err(Failure::usage(format!(
+                        "{} has replaced its server's first folder: name it first with --data, and leave out the old one",
+                        disk.display()
+                    )));
+                }
+                Some((_, Ok(Some(copy)))) => copies.push((disk.join(FOLDER), copy)),
                 // The mirror repairs or reports such a copy.
-                Some(Ok(None) | Err(_)) => {}
+                Some((_, Ok(None) | Err(_))) => {}
                 None => hung.push(disk),
             }
         }

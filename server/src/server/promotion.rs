@@ -18,6 +18,7 @@ use ringfort_control::layout_store::look_at_layout;
 use ringfort_engine::disk::os::NOT_OF_A_DISK;
 use ringfort_ring::layout::Layout;
 use ringfort_storage_node::folders::{Held, look_into};
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 const STAGING: &str = "disk1.moving";
@@ -28,11 +29,17 @@ pub(super) fn is_candidate(folder: &Path) -> bool {
     has_copy(folder) && !folder.join(MADE).exists()
 }
 
+/// Whether the promotion of a folder has begun, or has finished. The folder can then no longer be a further disk.
+pub(super) fn has_begun(folder: &Path) -> bool {
+    let has_moved = folder.join("disk1").join(ANCHOR).exists() && !folder.join(ANCHOR).exists();
+    folder.join(FOLDER).exists() && (has_moved || folder.join(STAGING).exists())
+}
+
 /// Refuses to promote the first of `folders` unless the server needs no other folders. Blocks.
 pub(super) fn check(folders: &[PathBuf]) -> Result<(), Failure> {
     check_further(&folders[1..])?;
     let first = &folders[0];
-    if first.join(STAGING).exists() || first.join("disk1").join(ANCHOR).exists() {
+    if has_begun(first) {
         return Ok(());
     }
     let layout = look_at_layout(&first.join(FOLDER)).map_err(Failure::start)?;
@@ -90,23 +97,30 @@ fn move_disk(first: &Path) -> Result<(), FileError> {
     let mut names = file::names_in(first)?.unwrap_or_default();
     names.retain(|name| NOT_OF_A_DISK.iter().all(|it| name != it));
     names.retain(|name| name == disk_layout::FOLDER || !first.join(name).is_dir());
-    // The anchor leaves first, so that the old command line cannot open half a disk after a crash.
-    names.sort_by_key(|name| name != ANCHOR);
-    for name in names {
-        file::rename(&first.join(&name), &staging.join(&name))?;
-    }
-    file::rename(&staging, &disk)
+    // The anchor leaves first, so that no release can open half a disk after a crash.
+    let (anchor, rest): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| name == ANCHOR);
+    move_durably(&anchor, first, &staging)?;
+    move_durably(&rest, first, &staging)?;
+    file::rename(&staging, &disk)?;
+    file::sync_folder(first)
 }
 
 fn move_own_files(copy: &Path, first: &Path) -> Result<(), FileError> {
-    for name in file::names_in(copy)?.unwrap_or_default() {
-        if name != "lock" && !name.to_string_lossy().starts_with(MADE) {
-            file::rename(&copy.join(&name), &first.join(&name))?;
-        }
-    }
+    let mut names = file::names_in(copy)?.unwrap_or_default();
+    names.retain(|name| name != "lock" && !name.to_string_lossy().starts_with(MADE));
+    move_durably(&names, copy, first)?;
     ControlAcceptor::reset(first)?;
     // This file ends the promotion.
-    file::rename(&copy.join(MADE), &first.join(MADE))
+    move_durably(&[MADE.into()], copy, first)
+}
+
+/// Moves files, and syncs both folders. Otherwise a power cut could undo this step, and keep the next one.
+fn move_durably(names: &[OsString], from: &Path, to: &Path) -> Result<(), FileError> {
+    for name in names {
+        file::rename(&from.join(name), &to.join(name))?;
+    }
+    file::sync_folder(to)?;
+    file::sync_folder(from)
 }
 
 #[cfg(test)]
@@ -114,6 +128,24 @@ mod tests {
     use super::*;
     use ringfort_ring::id::{ClusterId, DiskId};
     use ringfort_ring::layout::DiskEntry;
+
+    #[test]
+    fn the_old_first_folder_cannot_start_once_a_promotion_has_begun() {
+        let parent = tempfile::tempdir().unwrap();
+        let folders = ["old", "new"].map(|name| parent.path().join(name));
+        let new = &folders[1];
+        let is_refused = || {
+            let found = crate::server::home::ServerHome::find(&folders, true);
+            found.is_err_and(|it| it.message.contains("has replaced"))
+        };
+        file::create_folder(&new.join(FOLDER)).unwrap();
+        file::write_durably(&new.join(ANCHOR), b"", Secrecy::Plain).unwrap();
+        assert!(!is_refused());
+        file::create_folder(&new.join(STAGING)).unwrap();
+        assert!(is_refused());
+        move_disk(new).unwrap();
+        assert!(is_refused());
+    }
 
     #[test]
     fn only_a_lone_server_with_all_its_data_is_promoted() {
