@@ -344,7 +344,8 @@ def test_jobs_restore_the_volumes_once(tmp_path):
         pods.client("put")
         cluster = json.loads(machine.run(pods.kubectl("kubectl exec store-node-0 -- ringfort status --json || true")))["cluster_id"]
         machine.run(pods.kubectl("kubectl exec store-node-0 -- ringfort backup pin --for 1h"))
-        assert pods.run_job(restoring, 0).returncode != 0, "the node still runs"
+        failed = rendered("store", restore="failed")
+        assert pods.run_job(failed, 0).returncode != 0, "the node still runs"
 
         # The volumes are now what snapshots would hold. One is damaged, so its restore exits with 4.
         pods.cut_power()
@@ -363,7 +364,8 @@ def test_jobs_restore_the_volumes_once(tmp_path):
         assert "jobs release" in machine.run(pods.kubectl(f"{doctor} || true"))
 
         pods.cut_power()
-        again = pods.run_job(restoring, 0)
-        assert again.returncode == 1 and "Nothing was changed" in again.stdout
+        for revision in (restoring, failed):
+            again = pods.run_job(revision, 0)
+            assert again.returncode == 1 and "Nothing was changed" in again.stdout
     finally:
         machine.stop()
