@@ -172,7 +172,7 @@ def test_only_a_copy_of_a_running_server_asks_for_its_restore(store_in: Callable
         report = live.start().run("doctor")
         assert report.returncode == 1
         live.stop()
-    ringfort(*advice(report.stdout, "cluster restore"), "--data", live.data, code=INCOMPLETE)
+    ringfort(*advice(report.stdout, "cluster restore --auto"), "--data", live.data, code=INCOMPLETE)
     check(live.start().s3())
     assert "copy-not-restored" not in findings(live)
 

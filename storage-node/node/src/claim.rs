@@ -201,7 +201,7 @@ async fn reset_old_copy(
 fn refuse_old_copy(disk: &DiskReplica) {
     const WHY: &str = "this is an old copy of a disk that has run since the copy was made, and too few others hold \
                        its partitions to restore them: bring back its newer copy, or the other disks. If you \
-                       restored a backup, stop every node and run `ringfort cluster restore` on each";
+                       restored a backup, stop every node and run `ringfort cluster restore --auto` on each";
     if disk.why_out_of_service().is_none() {
         tracing::error!(disk = %disk.id(), "{WHY}");
         disk.start().refuse(DiskFault::OldCopy, WHY.to_owned());
