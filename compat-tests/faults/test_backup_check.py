@@ -73,6 +73,11 @@ def test_a_server_is_checked_and_comes_back_with_its_kit(tmp_path: Path, disks: 
         assert "Give --pin 2" in ringfort("backup", "check", *store.disks, "--pin", "2026-01-01T00:00:00Z", code=2)
         assert change_times(tmp_path) == before
 
+        for damaged in tmp_path.rglob("keyring*"):
+            damaged.write_bytes(b"rotten")
+        for given in ((), ("--kit", kit)):
+            assert "keyring is damaged" in ringfort("backup", "check", *store.disks, *given, code=4)
+
         for lost in [*tmp_path.rglob("keyring*"), *(it for it in store.data.iterdir() if it.is_file() and not flags)]:
             lost.unlink(missing_ok=True)
         keyless = check(*store.disks)

@@ -14,6 +14,7 @@ use crate::settings::absolute;
 use kit::Kit;
 use ringfort_control::disk_layout;
 use ringfort_control::file::{self, FileError, Secrecy};
+use ringfort_control::keyring;
 use ringfort_control::layout_store::look_at_layout;
 use ringfort_control::mirror::LayoutCopy;
 use ringfort_control::restored::{gaps, risks};
@@ -175,6 +176,9 @@ impl Plan {
         let copies = verify_all(request, &folders.disks, selections)?;
 
         let mut holes = missing_disks(&layout, &copies, |it| is_alone || *it == node);
+        if matches!(request.kind, CopyKind::Auto(_)) {
+            holes.extend(unreadable_keyrings(&folders.data)?);
+        }
         let mut disks = Vec::new();
         for (folder, copy) in folders.disks.iter().zip(copies) {
             holes.extend(
@@ -285,6 +289,14 @@ fn missing_disks(
     ));
     let has_left = |id| format!("disk {id} left the cluster after the pin");
     missing.chain(left.into_iter().map(has_left)).collect()
+}
+
+/// Returns a message for each keyring that has no intact copy. Without its keys, access keys and encrypted objects do not work.
+fn unreadable_keyrings(data: &Path) -> Result<Vec<String>, Failure> {
+    let folders = kit::keyring_folders(data)?.into_iter();
+    let errors = folders.filter_map(|it| keyring::read_entries(&it.join(keyring::FILE_NAME)).err());
+    let advice = "Another node or a recovery kit can also supply its encryption keys";
+    Ok(errors.map(|error| format!("{error}. {advice}")).collect())
 }
 
 /// Returns the disks that the saved settings in `data` list. Fails if the folder has moved and a disk lies outside it: that

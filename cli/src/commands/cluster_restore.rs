@@ -105,7 +105,7 @@ fn outcome(report: &RestoreReport, kind: CopyKind) -> String {
         let state = match report.is_whole {
             true => "The copy is whole.",
             false => {
-                "The copy may be INCOMPLETE. Go on: other replicas fill in what they can, and `ringfort doctor` then names damaged objects."
+                "The copy may be INCOMPLETE. Go on: any other replicas fill in what they can, and `ringfort doctor` then names damaged objects."
             }
         };
         return format!(

@@ -118,9 +118,9 @@ impl Kit {
     pub fn is_stale(&self, data: &Path) -> Result<bool, Failure> {
         let mut held = Vec::new();
         for folder in keyring_folders(data)? {
-            held.extend(
-                keyring::read_entries(&folder.join(keyring::FILE_NAME)).map_err(Failure::start)?,
-            );
+            // The restore's report names an unreadable keyring.
+            let entries = keyring::read_entries(&folder.join(keyring::FILE_NAME));
+            held.extend(entries.unwrap_or_default());
         }
         let is_in_kit = |entry: &KeyringEntry| {
             let mut keys = self.keys.0.iter();
@@ -224,6 +224,22 @@ mod tests {
             assert!(kit.check_cluster(cluster()).is_ok());
             assert!(kit.check_cluster(ClusterId::from_u128(2)).is_err());
         }
+    }
+
+    #[test]
+    fn a_damaged_keyring_is_reported_until_a_kit_refills_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let data = folder.path();
+        let reported = || crate::restore::unreadable_keyrings(data).unwrap().len();
+        assert_eq!(reported(), 0);
+
+        let path = data.join(keyring::FILE_NAME);
+        file::write_durably(&path, b"rotten", file::Secrecy::Secret).unwrap();
+        assert_eq!(reported(), 1);
+        let kit = kit(1, "token");
+        assert!(!kit.is_stale(data).unwrap());
+        kit.install_keys(data, cluster()).unwrap();
+        assert_eq!(reported(), 0);
     }
 
     #[test]

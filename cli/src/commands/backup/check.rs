@@ -114,10 +114,14 @@ fn check_node(
         disk.ok_or(io::Error::from(ErrorKind::NotFound))
     };
     let predict = || {
-        for disk in copy.disks.iter().filter_map(|it| source(it)) {
-            pin_of(disk, choice)?;
+        let outcome = preview(&request, &open);
+        // If the pin is the reason for a refusal, say which `--pin` to give to this command.
+        if outcome.is_err() {
+            for disk in copy.disks.iter().filter_map(|it| source(it)) {
+                pin_of(disk, choice)?;
+            }
         }
-        preview(&request, &open)
+        outcome
     };
 
     let outcome = std::thread::scope(|scope| {
