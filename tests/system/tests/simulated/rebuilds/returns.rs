@@ -287,7 +287,7 @@ fn the_check_repairs_damage_that_the_page_cache_hides() {
 }
 
 #[test]
-fn the_check_refuses_an_index_whose_damage_the_page_cache_hides() {
+fn the_check_replaces_an_index_whose_damage_the_page_cache_hides() {
     on_cluster_with(1, Settings::calm(), async |cluster| {
         let store = Store::new(&cluster, 8).await;
         let disk = store.engine(AWAY).disk_id();
@@ -308,8 +308,12 @@ fn the_check_refuses_an_index_whose_damage_the_page_cache_hides() {
         let len = platter.bytes(&index).unwrap().len() as u64;
         platter.spoil_behind_cache(&index, 0..len);
 
-        let why = store.bring_back().await.unwrap_err();
-        assert!(why.contains("index"), "{why}");
+        // redb's own cache holds all of so small an index, so the scrub can copy it to a new file.
+        store.bring_back().await.unwrap();
+        let counts = store.nodes().nth(AWAY).unwrap().scrub_status()[0].total;
+        assert!(counts.found() > 0 && counts.unmended() == 0, "{counts:?}");
+        platter.drop_cache();
+        assert_eq!(store.engine(AWAY).walk_index(None).await.unwrap(), None);
     });
 }
 
