@@ -15,19 +15,33 @@ use ringfort_ring::id::DiskId;
 use ringfort_wire::message::{DiskFault, ProcessState};
 
 const FEWER_COPIES: &str = "Its data has one replica or fragment less until it is back or rebuilt.";
+/// How many disks get advice whose cost grows with the layout. All disks of a large cluster can be full, or have a small weight.
+const ADVISED_MAX: usize = 8;
 
 pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    let mut full = Vec::new();
     for (node, disk) in status.disks() {
         findings.extend(writes(status, node, disk));
         // Nothing depends on a disk that has been drained.
         if disk.is_in_layout && disk.weight_bytes == 0 && disk.partitions == 0 {
             continue;
         }
-        findings.extend(room(status, node, disk));
-        findings.extend(underweight(status, node, disk));
+        if is_nearly_full(disk) {
+            full.push(disk.short_id());
+            let remedy = match full.len() <= ADVISED_MAX {
+                true => make_room(status),
+                false => vec![manual(format!("Follow the steps for disk {}.", full[0]))],
+            };
+            findings.extend(room(node, disk, remedy));
+        }
         findings.extend(speed(status, node, disk));
         findings.extend(rot(status, node, disk));
     }
+
+    let light = status
+        .disks()
+        .filter_map(|(node, disk)| underweight(status, node, disk));
+    findings.extend(light.take(ADVISED_MAX));
 }
 
 /// As people call it: by the first digits of its id.
@@ -185,7 +199,7 @@ fn underweight(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Op
 
     let short = disk_name(layout, entry.id);
     let step = change(format!(
-        "To give it its full share, run `ringfort layout apply --use {short}`."
+        "Unless you chose that weight, run `ringfort layout apply --use {short}` to give it its full share."
     ));
     applied(layout, vec![WantedChange::Use { what: short }])?;
     let what = format!(
@@ -197,9 +211,8 @@ fn underweight(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Op
     Some(note(FindingCode::DiskUnderweight, &disk.id, what, step))
 }
 
-fn room(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<Finding> {
-    let health = disk.health.as_ref().filter(|_| is_nearly_full(disk))?;
-    let remedy = make_room(status);
+fn room(node: &NodeState, disk: &DiskState, remedy: Vec<Step>) -> Option<Finding> {
+    let health = disk.health.as_ref()?;
     let (name, free, reserve) = (
         name(node, disk),
         bytes(disk.free_bytes),

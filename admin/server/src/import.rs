@@ -86,7 +86,7 @@ pub(crate) async fn report(
 
 /// The room for STANDARD objects if the disks fill evenly; `None` unless every node answers.
 pub(crate) async fn free_bytes(state: &AdminState) -> Option<u64> {
-    let (layout, status) = (state.coordinator.layout()?, status::gather(state).await);
+    let (layout, status) = (state.coordinator.layout()?, status::observe(state).await);
     let disks = status
         .nodes
         .iter()

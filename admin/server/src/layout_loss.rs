@@ -31,7 +31,7 @@ pub(crate) async fn assess(
     if !layout.disks.iter().any(|it| leaves(layout, next, it)) && thinned(layout, next) == 0 {
         return Ok(None);
     }
-    let status = Box::pin(status::gather(state)).await;
+    let status = Box::pin(status::observe(state)).await;
     let layout = Arc::clone(layout);
     let next = next.clone();
     off_thread(move || Some(judge(&status, &layout, next))).await

@@ -213,6 +213,30 @@ fn a_larger_replacement_is_offered_its_whole_size() {
 }
 
 #[test]
+fn only_eight_disks_get_costly_advice() {
+    let light = after(|it| {
+        it.nodes.extend((4..=9).map(node));
+        for node in &mut it.nodes {
+            node.disks[0].weight_bytes /= 2;
+        }
+    });
+    let findings = report(&light).findings.into_iter();
+    assert_eq!(
+        findings.filter(|it| it.code == "disk-underweight").count(),
+        8
+    );
+
+    let mut full = light;
+    for node in &mut full.nodes {
+        node.disks[0].free_bytes = 19 * GIB;
+    }
+    let mut findings = report(&full).findings;
+    findings.retain(|it| it.code == "disk-nearly-full");
+    assert!(findings[7].remedy.starts_with("Free space"));
+    assert_eq!(findings[8].remedy, "Follow the steps for disk 1111aaaa.");
+}
+
+#[test]
 fn damaged_indexes_are_rebuilt_before_anything_is_salvaged() {
     let status = after(|it| {
         it.nodes[0].disks[0]

@@ -23,8 +23,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 type Replies = Vec<(NodeId, Result<NodeStatusReply, CallError>)>;
 
-/// Asks all nodes, and builds the status from those that answer.
+/// Returns the status, with its steps back to health.
 pub(crate) async fn gather(state: &AdminState) -> ClusterStatus {
+    let mut status = observe(state).await;
+
+    // Planning can take seconds for a large layout, so it runs off the threads that serve requests.
+    let observed = status.clone();
+    match spawn_blocking(move || ringfort_doctor::planner::plan(&observed)).await {
+        Ok(steps) => status.steps = steps,
+        Err(error) => tracing::error!(%error, "cannot plan the steps back to health"),
+    }
+    status
+}
+
+/// Asks all nodes, and builds the status from those that answer. It plans no steps.
+pub(crate) async fn observe(state: &AdminState) -> ClusterStatus {
     let replicator = &state.replicator;
     let (status, damage, vanished_buckets, links, tiers, site) = tokio::join!(
         Box::pin(gather_nodes(state)),
@@ -50,13 +63,6 @@ pub(crate) async fn gather(state: &AdminState) -> ClusterStatus {
     };
     if let Some(layout) = state.coordinator.layout() {
         assess_redundancy(&mut status, &layout);
-    }
-
-    // Planning can take seconds for a large layout, so it runs off the threads that serve requests.
-    let observed = status.clone();
-    match spawn_blocking(move || ringfort_doctor::planner::plan(&observed)).await {
-        Ok(steps) => status.steps = steps,
-        Err(error) => tracing::error!(%error, "cannot plan the steps back to health"),
     }
     status
 }
