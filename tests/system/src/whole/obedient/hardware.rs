@@ -31,7 +31,7 @@ pub(super) fn carry_out(
         StepAction::Reconnect {
             node,
             disk: Some(disk),
-        } => reconnect_disk(cluster, node, disk),
+        } => reconnect_disk(cluster, node, disk, &step.text),
         StepAction::AddHardware {
             count,
             node: Some(node),
@@ -101,7 +101,7 @@ fn node_of(action: &mut StepAction) -> Option<&mut String> {
 
 fn asks_for_space(text: &str) -> bool {
     let text = text.to_lowercase();
-    text.contains("free space") || text.contains("free some space")
+    text.contains("free space") || text.contains("lack of space")
 }
 
 fn free_space(cluster: &Cluster) -> Result<(), String> {
@@ -134,7 +134,7 @@ fn reconnect_node(cluster: &Cluster, name: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn reconnect_disk(cluster: &Cluster, name: &str, disk: &str) -> Result<(), String> {
+fn reconnect_disk(cluster: &Cluster, name: &str, disk: &str, text: &str) -> Result<(), String> {
     let mut machine = living(cluster, name)?.lock();
     let slot = slot_of(&machine, disk).ok_or("the disk is gone")?;
     if machine.disk_at(slot).is_dead() {
@@ -142,6 +142,9 @@ fn reconnect_disk(cluster: &Cluster, name: &str, disk: &str) -> Result<(), Strin
     }
     machine.crash(true);
     machine.disk_at(slot).plug_in();
+    if asks_for_space(text) {
+        machine.disk_at(slot).clear_clutter();
+    }
     machine.start()
 }
 
