@@ -13,7 +13,7 @@ pub(crate) fn to_do(steps: &[Step]) -> Vec<String> {
     let mut lines = Vec::new();
     let has_fallback = steps.iter().skip(1).any(|it| it.is_fallback);
     if has_fallback {
-        lines.push("   To do: try these in order, and stop at the first that works. Then check with `ringfort doctor`.".to_owned());
+        lines.push("   To do: try these in order. After the first that works, run `ringfort doctor` to see what is left.".to_owned());
     }
     for (alternative, number) in steps.chunk_by(|_, next| !next.is_fallback).zip(1..) {
         let mut label = match has_fallback {

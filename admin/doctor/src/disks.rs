@@ -5,6 +5,7 @@ use crate::advice::{before_plan, change, manual, planned, planned_or, reconnect,
 use crate::planner::{
     applied, disk_name, is_nearly_full, is_rebuild_confirmed, is_slow, needs_operator,
 };
+use ringfort_admin_api::capacity::counted;
 use ringfort_admin_api::change::WantedChange;
 use ringfort_admin_api::figures::{bytes, moment, quoted};
 use ringfort_admin_api::finding::FindingCode;
@@ -261,8 +262,9 @@ fn rot(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<Fin
         .as_ref()
         .map_or(String::new(), |why| format!(" ({why})"));
     let what = format!(
-        "{} has {left} damaged places that are not repaired. The scrub of {} found them{why}.",
+        "{} has {} awaiting repair. The scrub of {} found the damage{why}.",
         name(node, disk),
+        counted(left, "damaged place"),
         moment(last.started_ms)
     );
     if status.is_rot_accepted(disk) {

@@ -132,7 +132,7 @@ impl MoveGoal<'_> {
         let mut nodes = status.nodes.iter();
         let node = nodes.find(|it| self.gives_up(it) && it.watch.standing != "out")?;
         let why = format!(
-            "node {} has come back in, and is in use again. To empty it, run `ringfort layout apply --drain {}`",
+            "node {} has come back in, and is in use again. Only a drain empties it: `ringfort layout plan --drain {}` shows whether the others can take its data",
             node.name,
             quoted(&node.name)
         );

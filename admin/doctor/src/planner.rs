@@ -16,11 +16,12 @@ pub(crate) use faults::{
 pub(crate) use repair::salvage;
 pub(crate) use trial::{applied, disk_name};
 
-use crate::advice::{look_again, manual};
+use crate::advice::{inspect, look_again, manual};
 use faults::Faults;
 use ringfort_admin_api::change::WantedChange;
 use ringfort_admin_api::message::ClusterStatus;
 use ringfort_admin_api::step::{Step, StepAction};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use trial::Trial;
 
 /// Returns the steps that bring the nodes and disks of `status` back to health, or none if they need nothing.
@@ -35,9 +36,11 @@ pub fn plan(status: &ClusterStatus) -> Vec<Step> {
     let mut trial = Trial::new(status, layout, &faults);
     let missed = faults.missed(status, trial.needs_recovery());
     let mut attempts = attempts::revivals(&missed);
-    if let Some(steps) = attempts::while_undecided(status, &attempts, trial.lacks_sources()) {
+    if let Some(mut steps) = attempts::while_undecided(status, &attempts, trial.lacks_sources()) {
+        trial.warn_of_outages(&mut steps);
         return steps;
     }
+    trial.warn_of_outages(&mut attempts);
 
     let mut steps = Vec::new();
     if trial.has_control() {
@@ -69,6 +72,69 @@ pub fn plan(status: &ClusterStatus) -> Vec<Step> {
     }
     steps.extend(attempts.into_iter().chain(rest));
     steps
+}
+
+/// The step that stands in for a plan that is not ready.
+#[must_use]
+pub fn still_planning() -> Step {
+    inspect(
+        "Give up nothing yet: the steps are not ready. Run `ringfort doctor` again in a minute, on the same node.",
+    )
+}
+
+/// A hash of the faults and settings that shape a plan. It ignores the progress of moves, and small changes of free space.
+#[must_use]
+pub fn fingerprint(status: &ClusterStatus) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    let control = &status.control;
+    (
+        &control.members,
+        &control.answering,
+        &control.lost,
+        &control.recovering,
+    )
+        .hash(&mut hasher);
+    (
+        status.replicas,
+        status.features.level,
+        status.may_need_old_disks(),
+    )
+        .hash(&mut hasher);
+    is_rebuild_confirmed(status).hash(&mut hasher);
+    if let Some(layout) = &status.layout {
+        (
+            layout.era.0,
+            layout.partition_count(),
+            layout.is_balancing_paused,
+        )
+            .hash(&mut hasher);
+    }
+    for process in &status.processes {
+        (&process.report.unheard, process.report.arrival.is_some()).hash(&mut hasher);
+    }
+    for node in &status.nodes {
+        (&node.id, node.is_reachable, &node.watch.standing).hash(&mut hasher);
+    }
+    for (_, disk) in status.disks() {
+        let fault = disk.fault.as_ref().map(std::mem::discriminant);
+        let ended = disk.backlog.as_ref().map_or(0, |it| it.ended_in.len());
+        (&disk.id, &disk.standing, disk.weight_bytes, fault, ended).hash(&mut hasher);
+        (
+            disk.writes_closed.is_some(),
+            disk.is_absent,
+            is_nearly_full(disk),
+            is_slow(disk),
+        )
+            .hash(&mut hasher);
+    }
+    hasher.finish()
+}
+
+/// Adds the plan's warnings about outages to steps that are not part of it.
+pub(crate) fn warn_of_outages(status: &ClusterStatus, steps: &mut [Step]) {
+    if let Some(layout) = status.layout.as_deref().filter(|_| !steps.is_empty()) {
+        Trial::new(status, layout, &Faults::of(status, layout)).warn_of_outages(steps);
+    }
 }
 
 /// Returns what to do about `changes` if the layout refuses to give up, drain or remove something. Faults come first. A healthy

@@ -1,11 +1,13 @@
 //! The steps for damaged versions. Everything that may bring them back comes before the step that accepts their loss.
 
-use crate::advice::{accept, inspect, manual, reconnect, restart, run};
+use crate::advice::{accept, inspect, manual, planned, reconnect, restart, run};
+use crate::planner::{still_planning, warn_of_outages};
 use ringfort_admin_api::damage::{CATALOG, DamageCause, DamageGroup, METADATA};
 use ringfort_admin_api::figures::quoted;
 use ringfort_admin_api::message::ClusterStatus;
 use ringfort_admin_api::step::{Step, StepAction};
 use ringfort_ring::level::LOST_ROWS;
+use ringfort_wire::message::DiskFault;
 
 pub(crate) const EXTRACT: &str = "Stop every node, and run `ringfort extract --disk FOLDER --to EMPTY_FOLDER` with a --disk for every disk, old \
                        ones too. Then start the nodes, and upload what it has saved.";
@@ -15,6 +17,10 @@ pub(super) fn steps(status: &ClusterStatus, group: &DamageGroup) -> Vec<Step> {
     let check = run("`ringfort damage check` reads them again, and confirms a repair.");
     let replace = manual(group.cause.remedy(&group.subject, &[], &group.remotes));
     if group.cause == DamageCause::BodyLost {
+        if is_too_early(status) {
+            steps.extend(planned(status));
+            return steps;
+        }
         if status.replicas == 1 {
             steps.push(run("Run `ringfort scrub --wait`: it retries bad sectors."));
         }
@@ -26,6 +32,29 @@ pub(super) fn steps(status: &ClusterStatus, group: &DamageGroup) -> Vec<Step> {
     }
     steps.extend(give_up(status, group));
     steps
+}
+
+/// Whether the plan is not ready, or a disk that may hold the versions is about to serve.
+fn is_too_early(status: &ClusterStatus) -> bool {
+    let mut disks = status.disks().filter(|(_, it)| !it.is_given_up);
+    status.steps == [still_planning()] || disks.any(|(_, it)| it.fault == Some(DiskFault::Opening))
+}
+
+/// Puts the plan's attempts to bring nodes and disks back before those of `others` that it lacks. A loss is printed above the plan.
+fn after_attempts(status: &ClusterStatus, mut others: Vec<Step>) -> Vec<Step> {
+    others.retain(|other| status.steps.iter().all(|it| it.action != other.action));
+    warn_of_outages(status, &mut others);
+    let attempts = status.steps.iter().filter(|it| {
+        matches!(
+            it.action,
+            StepAction::Restart { .. } | StepAction::Reconnect { .. }
+        )
+    });
+    attempts
+        .cloned()
+        .map(Step::fallback)
+        .chain(others)
+        .collect()
 }
 
 /// A check does not wait for nodes and disks that are out, so they may still hold what it calls lost.
@@ -45,20 +74,26 @@ fn from_disks(status: &ClusterStatus, group: &DamageGroup) -> Vec<Step> {
             .disks
             .iter()
             .filter(|it| it.is_absent || it.writes_closed.is_some());
-        for id in closed.map(|it| &it.id) {
-            if group.disks.contains(id) && !is_given_up(status, id) {
+        for disk in closed {
+            let id = &disk.id;
+            if (group.disks.contains(id) || disk.is_replaced()) && !is_given_up(status, id) {
                 let text = format!(
-                    "If you still have the old disk {id} of {name}, mount it unchanged, and restart {name}. If another disk has its folder, add a further one to --disk (a server: to --data)."
+                    "If you still have disk {id} of {name}, mount it unchanged, and restart {name}. If another disk has its folder, add a further one to --disk (a server: to --data)."
                 );
                 steps.push(reconnect(name, Some(id), text).fallback());
             }
         }
     }
+    let mut steps = after_attempts(status, steps);
     let extract = Step::new(StepAction::Extract, EXTRACT);
     if group.subject == CATALOG {
         steps.push(extract.only_if("a bucket's record stays unreadable"));
     } else if has_old_disks {
-        steps.push(extract.only_if("they stay unreadable, and you still have an old disk"));
+        steps.push(
+            extract.only_if(
+                "they stay unreadable, and you still have a disk that has failed or is out",
+            ),
+        );
     }
     steps
 }

@@ -48,7 +48,8 @@ fn judge(role: &BucketRoleInfo, has_listened: bool) -> Option<Finding> {
             name,
             format!("{name} is the leader here, but another site claims to have taken over."),
             [
-                manual("Define that site with `ringfort remote create`."),
+                inspect(format!("Run `ringfort replication role {bucket}` at both sites: it shows up to when each copy is complete.")),
+                manual("Define the other site with `ringfort remote create`."),
                 run(format!("If it should keep the bucket, run `ringfort replication standby {bucket} --of REMOTE` here.")),
                 run(format!("Otherwise, run `ringfort replication promote {bucket} --to REMOTE`.")).fallback(),
             ],
@@ -61,7 +62,8 @@ fn judge(role: &BucketRoleInfo, has_listened: bool) -> Option<Finding> {
             format!("{name} is a follower, and no leader has reported for {}.", span(silent_ms / 1_000)),
             [
                 manual(format!("Run `ringfort replication show` at the site of {peer}.")),
-                run(format!("If that site is lost, run `ringfort replication promote {bucket}` here.")).giving_up_data().fallback(),
+                inspect(format!("If that site is lost, run `ringfort replication role {bucket}` here: it shows up to when this copy is complete.")).fallback(),
+                run(format!("To take over without the later changes, run `ringfort replication promote {bucket}` here.")).giving_up_data(),
             ],
         )
         .risking("This copy may be out of date."),

@@ -1,7 +1,7 @@
 //! Findings and the claim about a site that follows another. Each bucket's objects have a claim of their own.
 
 use super::{note, problem};
-use crate::advice::{manual, run};
+use crate::advice::{inspect, manual, run};
 use ringfort_admin_api::claim::{Claim, ClaimKind};
 use ringfort_admin_api::figures::span;
 use ringfort_admin_api::finding::FindingCode;
@@ -13,6 +13,8 @@ use ringfort_admin_api::site::{REPLACED, SITE_REMOTE, SiteDifferenceKind, SiteIn
 const KIND: ClaimKind = ClaimKind::RemoteCopy;
 pub(super) const ABOUT: &str = "the site";
 const RISK: &str = "After a switch, clients would meet other keys, rights or settings.";
+const SHOW_COPIES: &str =
+    "Run `ringfort replication role` here: it shows up to when each copy is complete.";
 /// How late a comparison may be, beyond twice its period.
 const GRACE_MS: u64 = 60_000;
 const NAMES_MAX: usize = 3;
@@ -104,7 +106,9 @@ pub fn diagnose(site: &SiteInfo) -> Vec<Finding> {
     if site.is_rolled_back {
         let what = "This site was recovered or rolled back, so it may have lost revocations. It sends and accepts no identities or settings.";
         let remedy = [
-            manual("Promote the other site, unless it is lost."),
+            manual(
+                "Unless the other site is lost, see up to when its copies are complete with `ringfort replication role` there, and promote it.",
+            ),
             run("Run `ringfort site delete` here. That makes `/health/writable` pass."),
             manual("Pair them again from there with `ringfort site create --existing remove`.")
                 .giving_up_data(),
@@ -118,6 +122,7 @@ pub fn diagnose(site: &SiteInfo) -> Vec<Finding> {
         (Some(why), _) if site.role == SiteRole::Following => {
             let what = format!("This copy is no longer updated: {why}.");
             let remedy = [
+                inspect(SHOW_COPIES),
                 run("Run `ringfort replication promote --all` here."),
                 manual("Run `ringfort site delete` there."),
                 manual("Then pair them again from here with `ringfort site create --existing remove`.").giving_up_data(),
@@ -145,7 +150,8 @@ pub fn diagnose(site: &SiteInfo) -> Vec<Finding> {
                 format!("The sites have not been compared for {}.", span(age_ms / 1_000)),
                 [
                     run("Run `ringfort site sync` at the leading site."),
-                    run("If that is lost, or none leads, run `ringfort replication promote --all` here.").giving_up_data().fallback(),
+                    inspect(SHOW_COPIES).only_if("that is lost, or none leads"),
+                    run("To take over without the later changes, run `ringfort replication promote --all` here.").giving_up_data(),
                 ],
             )
             .risking(RISK),

@@ -5,5 +5,6 @@ mod bad_disks;
 pub(crate) mod deadline;
 pub(crate) mod jobs;
 pub(crate) mod nodes;
+pub(crate) mod planner;
 pub(crate) mod status;
 mod vanished;

@@ -1,7 +1,7 @@
 //! All the evidence for the health report.
 
 use crate::AdminState;
-use crate::evidence::deadline::TOO_SLOW;
+use crate::evidence::deadline::{STATUS_TIMEOUT, TOO_SLOW};
 use crate::evidence::{jobs, status};
 use ringfort_admin_api::message::ClusterStatus;
 use ringfort_kms::Freshness;
@@ -37,7 +37,12 @@ pub(crate) async fn gather_until(
     let jobs = timeout_at(deadline, jobs::gather(state));
     let pins = timeout_at(deadline, crate::backup::pin::evidence(state));
     let hold = timeout_at(deadline, crate::hold::evidence(state, Freshness::Now));
-    let (mut status, jobs, pins, hold) = tokio::join!(status::gather(state), jobs, pins, hold);
+    let (mut status, jobs, pins, hold) = tokio::join!(
+        status::gather_planning_for(state, STATUS_TIMEOUT),
+        jobs,
+        pins,
+        hold
+    );
     let (Ok(jobs), Ok(pins), Ok(hold)) = (jobs, pins, hold) else {
         return (status, false);
     };

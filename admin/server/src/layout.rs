@@ -7,6 +7,7 @@ use ringfort_admin_api::change::{
     CHECK_PENDING, ChangeRequest, PostLayoutChange, PostLayoutPlan, nodes_out, short_id,
 };
 use ringfort_admin_api::effect::PREVIEW_OUTDATED;
+use ringfort_admin_api::figures::quoted;
 use ringfort_admin_api::layout::{Changed, GetLayout, LayoutPlan, LayoutState, NODE_BYTES_PER_S};
 use ringfort_coordinator::Coordinator;
 use ringfort_doctor::planner::{after_refusal, leaving};
@@ -87,7 +88,9 @@ async fn preview(state: AdminState, request: ChangeRequest) -> Result<LayoutPlan
         let warnings = present.iter().map(|name| {
             format!(
                 "{name} still works: if you give it up, its partitions lack a replica until they are rebuilt, and a node \
-                 comes back in by itself. To avoid that, empty it with `--drain {name}`"
+                 comes back in by itself. A drain avoids that: `ringfort layout plan --drain {}` shows whether the others can \
+                 take its data",
+                quoted(name)
             )
         });
         plan.warnings.splice(0..0, warnings);

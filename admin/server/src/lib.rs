@@ -69,6 +69,7 @@ mod verify;
 
 pub use admin_token::{AdminAccess, hash_token};
 pub use evidence::nodes::find_stranded;
+pub use evidence::planner::Planner;
 pub use health_sampler::HealthSampler;
 pub use layout::by_the_control_set;
 pub use routes::router;

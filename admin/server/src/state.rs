@@ -1,7 +1,7 @@
 //! What a process hands to the admin API.
 
-use crate::AdminAccess;
 use crate::error::ApiError;
+use crate::{AdminAccess, Planner};
 use parking_lot::Mutex;
 use ringfort_access::IdentityService;
 use ringfort_admin_api::message::TokenRole;
@@ -52,6 +52,8 @@ pub struct AdminState {
     pub s3: S3Backend,
     /// The process's own traffic.
     pub traffic: TrafficReporter,
+    /// Plans the steps back to health.
+    pub planner: Planner,
     /// Proxies that may report a client's address and scheme.
     pub trusted_proxies: Arc<[Network]>,
     /// The console's secret at OpenID Connect providers, in each spelling to try; `None` for a public client.

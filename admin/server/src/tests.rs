@@ -71,6 +71,7 @@ impl Process {
                 public_url: None,
             },
             traffic: TrafficReporter::default(),
+            planner: crate::Planner::default(),
             trusted_proxies: Arc::default(),
             oidc_client_secret: None,
             secret_files: Arc::default(),

@@ -21,7 +21,7 @@ fn alternatives_are_numbered_and_losses_are_marked() {
         Vec::from_iter(explain(&failure).lines()),
         [
             "n3 is down.",
-            "   To do: try these in order, and stop at the first that works. Then check with `ringfort doctor`.",
+            "   To do: try these in order. After the first that works, run `ringfort doctor` to see what is left.",
             "       1. Start n3.",
             "       2. If it is lost, add a node.",
             "          Accept. [may lose data]"

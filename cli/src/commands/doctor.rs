@@ -8,6 +8,8 @@ use clap::Args;
 use ringfort_admin_api::claim::{Claim, ClaimState};
 use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_admin_api::health::{Diagnosis, Finding, GetDiagnosis};
+use ringfort_admin_api::step::{Step, in_words};
+use ringfort_doctor::advice::manual;
 use ringfort_doctor::{SECOND_LOOK, conclude, confirmed, with_own_clock};
 use ringfort_wire::environment::Environment;
 use std::process::ExitCode;
@@ -72,7 +74,13 @@ fn brief(report: &Diagnosis) -> Vec<String> {
     let mut notes = Vec::from_iter(report.causes().filter(|it| !it.is_problem));
     // What clients feel must not be cut off.
     notes.sort_by_key(|it| !it.code.ends_with("-lagging"));
-    lines.extend(notes.into_iter().map(one_line));
+    lines.extend(notes.into_iter().map(|it| {
+        format!(
+            "{} To do: {}",
+            headline(it),
+            in_words(&unprinted_steps(report, it))
+        )
+    }));
     let features = &report.features;
     if features.level < features.newest && features.obstacles.is_empty() {
         lines.push(format!("note  Feature level {}.", features.sentence()));
@@ -161,19 +169,47 @@ fn paragraph(report: &Diagnosis, cause: &Finding, is_verbose: bool) -> Vec<Strin
     if let Some(worst) = risky.min_by_key(|it| it.claim) {
         lines.push(format!("   At risk: {}", worst.risk));
     }
-    // One plan covers all faults of nodes and disks.
-    let mut earlier = report.causes().take_while(|it| *it != cause);
-    match earlier.find(|it| it.steps.len() > 1 && it.steps == cause.steps) {
-        Some(first) => lines.push(format!(
-            "   To do: Follow the steps under \"{}\".",
-            first.first_clause()
-        )),
-        // Releases before 0.6.0 send no steps.
-        None if cause.steps.is_empty() => lines.push(format!("   To do: {}", cause.remedy)),
-        None => lines.extend(to_do(&cause.steps)),
+    let own = unprinted_steps(report, cause);
+    let problems = report.causes().filter(|it| it.is_problem);
+    let sharing = problems
+        .filter(|it| *it != cause && plan_start(it, cause).is_some())
+        .count();
+    if sharing > 0 && own == cause.steps {
+        lines.push(format!("   One plan covers this problem and {sharing} more, so a step may be about another node or disk."));
     }
+    lines.extend(to_do(&own));
     lines.push(String::new());
     lines
+}
+
+/// The steps of a finding, with a reference in the place of a plan that an earlier problem shows.
+fn unprinted_steps(report: &Diagnosis, cause: &Finding) -> Vec<Step> {
+    // Releases before 0.6.0 send no steps.
+    if cause.steps.is_empty() {
+        return vec![manual(&cause.remedy)];
+    }
+    let mut steps = cause.steps.clone();
+    let earlier = report.causes().take_while(|it| *it != cause);
+    let mut problems = earlier.filter(|it| it.is_problem);
+    if let Some((first, at)) = problems.find_map(|it| Some((it, plan_start(cause, it)?))) {
+        let follow = manual(format!(
+            "Follow the steps under \"{}\".",
+            first.first_clause()
+        ));
+        steps.truncate(at);
+        steps.push(match at {
+            0 => follow,
+            _ => follow.only_if("that does not help"),
+        });
+    }
+    steps
+}
+
+/// Where the steps of `finding` go on with all those of `other`. It may have put a condition before the first of them.
+fn plan_start(finding: &Finding, other: &Finding) -> Option<usize> {
+    let (first, rest) = other.steps.split_first()?;
+    let (own, before) = finding.steps.strip_suffix(rest)?.split_last()?;
+    (!rest.is_empty() && own.text.ends_with(first.text.get(1..)?)).then_some(before.len())
 }
 
 fn count_of_problems(report: &Diagnosis) -> String {
@@ -255,6 +291,34 @@ mod tests {
                 "note  A note. To do: Act.",
                 "5 more notes: `ringfort doctor --verbose` shows them."
             ]
+        );
+    }
+
+    #[test]
+    fn a_plan_is_printed_once_and_says_that_it_is_shared() {
+        let plan = vec![manual("Start n3."), manual("Wait.")];
+        let longer = vec![
+            manual("Free space."),
+            manual("Start n3.").only_if("that does not help"),
+            manual("Wait."),
+        ];
+        let report = conclude(Diagnosis {
+            findings: vec![
+                finding("a", true, "Down.").with_steps(plan.clone()),
+                finding("b", true, "Closed.").with_steps(plan.clone()),
+                finding("c", true, "Full.").with_steps(longer),
+                finding("d", false, "Gone.").with_steps(plan),
+            ],
+            ..Diagnosis::default()
+        });
+        let text = brief(&report).join("\n");
+        for once in ["n3", "Free space", "One plan", "this problem and 2 more"] {
+            assert_eq!(text.matches(once).count(), 1, "{text}");
+        }
+        assert_eq!(
+            text.matches("the steps under \"Down\"").count(),
+            3,
+            "{text}"
         );
     }
 

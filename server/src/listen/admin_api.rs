@@ -6,8 +6,8 @@ use crate::listen::s3::S3Listeners;
 use crate::secrets::read_spellings;
 use crate::settings::gateway::GatewayFlags;
 use ringfort_admin_server::{
-    AdminAccess, AdminState, JoinTokens, Recover, S3Backend, TrafficReporter, by_the_control_set,
-    parse_endpoint,
+    AdminAccess, AdminState, JoinTokens, Planner, Recover, S3Backend, TrafficReporter,
+    by_the_control_set, parse_endpoint,
 };
 use ringfort_gateway::{Gateway, traffic};
 use ringfort_wire::task::spawn_boxed;
@@ -89,6 +89,7 @@ impl AdminApi {
                 public_url: self.public_url,
             },
             traffic: reporter,
+            planner: Planner::default(),
             trusted_proxies: gateway.config().trusted_proxies.clone().into(),
             oidc_client_secret: self.oidc_client_secret,
             secret_files: self.secret_files,

@@ -131,7 +131,27 @@ impl Trial<'_> {
     fn outage_warning(&self, node: u16) -> &'static str {
         match self.access(Some(node)).is_writable() {
             true => "",
-            false => " Requests fail while it is stopped.",
+            false => " Requests fail while the node is stopped.",
+        }
+    }
+
+    /// Warns in each step that restarts a running node, if the others cannot serve without it.
+    pub(super) fn warn_of_outages(&self, steps: &mut [Step]) {
+        for step in steps {
+            let (StepAction::Restart { node }
+            | StepAction::Reconnect {
+                node,
+                disk: Some(_),
+            }) = &step.action
+            else {
+                continue;
+            };
+            let mut nodes = (0..=u16::MAX).zip(&self.layout.nodes);
+            if let Some((at, _)) =
+                nodes.find(|(_, it)| it.name == *node && !self.loss.takes_node(it.id))
+            {
+                step.text += self.outage_warning(at);
+            }
         }
     }
 

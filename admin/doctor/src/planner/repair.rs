@@ -171,7 +171,7 @@ impl Trial<'_> {
         };
         self.change(
             changes,
-            &format!("to check and bring back in what is out but works. {otherwise}"),
+            &format!("to check and bring back in each disk that is out but works. {otherwise}"),
         )
     }
 

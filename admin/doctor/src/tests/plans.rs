@@ -268,3 +268,20 @@ fn a_rebuild_that_needs_the_vote_of_an_exhausted_disk_asks_for_space() {
         assert_eq!(status.steps[0].text.starts_with("Free space"), asks);
     }
 }
+
+#[test]
+fn the_return_of_a_disk_warns_if_its_node_is_needed() {
+    for is_second_fault in [false, true] {
+        let status = after(|it| {
+            it.nodes[0].disks.extend(node(9).disks);
+            it.nodes[0].disks[0].writes_closed = Some("it has failed".into());
+            if is_second_fault {
+                die(it, 2, "down");
+            }
+        });
+        let mut steps = status.steps.iter();
+        let step = steps.find(|it| it.text.starts_with("Bring disk")).unwrap();
+        assert_eq!(step.text.contains("Requests fail"), is_second_fault);
+        assert!(!status.steps[0].text.contains("Requests fail"));
+    }
+}

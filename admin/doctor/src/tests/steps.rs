@@ -122,3 +122,19 @@ fn only_extract_reads_a_disk_that_a_recovery_gave_up() {
         "inspect run ?extract ?manual ?accept"
     );
 }
+
+#[test]
+fn a_loss_lists_the_attempts_of_the_plan_first() {
+    let mut status = healthy();
+    die(&mut status, 2, "down");
+    status.nodes[1].disks[0].writes_closed = Some("it has failed".into());
+    super::plans::add_layout(&mut status);
+    let dead = DiskId::parse(&status.nodes[1].disks[0].id).unwrap();
+    assert_eq!(
+        kinds(&status, "", &[dead]),
+        "inspect run ?restart ?reconnect ?reconnect ?extract ?manual ?accept"
+    );
+
+    status.steps = vec![crate::planner::still_planning()];
+    assert_eq!(kinds(&status, "", &[dead]), "inspect inspect");
+}

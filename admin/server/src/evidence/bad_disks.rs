@@ -1,5 +1,6 @@
 //! Finds the disks that need an operator's attention.
 
+use ringfort_admin_api::capacity::counted;
 use ringfort_admin_api::figures::moment;
 use ringfort_admin_api::health::BadDisk;
 use ringfort_admin_api::message::NodeState;
@@ -41,7 +42,10 @@ pub(crate) fn bad_disks(nodes: &[NodeState]) -> Vec<BadDisk> {
             let last = disk.scrub.as_ref().and_then(|scrub| scrub.last.as_ref());
             let left = last.map_or(0, |last| last.found.saturating_sub(last.mended));
             if left > 0 {
-                why.push(format!("has {left} damaged places that are not repaired"));
+                why.push(format!(
+                    "has {} awaiting repair",
+                    counted(left, "damaged place")
+                ));
             }
             if !why.is_empty() {
                 bad.push(BadDisk {

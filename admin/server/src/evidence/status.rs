@@ -14,25 +14,27 @@ use ringfort_doctor::margin::count_partitions;
 use ringfort_import::Imports;
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{Layout, Member, Members};
-use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
     DiskStatus, GarbageStatusReply, NodeStatusReply, ReleasesRequest, Role,
 };
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A third of the time that a client waits for its answer.
+const PLAN_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Replies = Vec<(NodeId, Result<NodeStatusReply, CallError>)>;
 
 /// Returns the status, with its steps back to health.
 pub(crate) async fn gather(state: &AdminState) -> ClusterStatus {
-    let mut status = observe(state).await;
+    gather_planning_for(state, PLAN_TIMEOUT).await
+}
 
-    // Planning can take seconds for a large layout, so it runs off the threads that serve requests.
-    let observed = status.clone();
-    match spawn_blocking(move || ringfort_doctor::planner::plan(&observed)).await {
-        Ok(steps) => status.steps = steps,
-        Err(error) => tracing::error!(%error, "cannot plan the steps back to health"),
-    }
+/// The same, with another limit on the wait for the plan.
+pub(crate) async fn gather_planning_for(state: &AdminState, limit: Duration) -> ClusterStatus {
+    let mut status = observe(state).await;
+    status.steps = state.planner.steps(&status, limit).await;
     status
 }
 

@@ -9,7 +9,8 @@ use http::{Request, Response};
 use ringfort_admin_api::client::AdminClient;
 use ringfort_admin_api::endpoint::Endpoint;
 use ringfort_admin_server::{
-    AdminAccess, AdminState, Recover, S3Backend, TrafficReporter, by_the_control_set, hash_token,
+    AdminAccess, AdminState, Planner, Recover, S3Backend, TrafficReporter, by_the_control_set,
+    hash_token,
 };
 use ringfort_gateway::Gateway;
 use ringfort_http_client::{HttpClient, HttpError, Limits, ResponseFuture};
@@ -44,6 +45,7 @@ pub(super) fn router(gateway: &Arc<Gateway>, recover: Option<Arc<dyn Recover>>) 
             public_url: None,
         },
         traffic: TrafficReporter::default(),
+        planner: Planner::default(),
         trusted_proxies: Arc::default(),
         oidc_client_secret: None,
         secret_files: Arc::default(),

@@ -220,7 +220,8 @@ impl PendingRepairs {
 /// `left` counts all damaged places, and includes the other two numbers. `unrecoverable` counts the damaged chunks that no other
 /// disk has. `pinned` counts the places that hold no live data, but must stay because their segment holds an unrecoverable chunk.
 fn describe_unmended(left: u64, unrecoverable: u64, pinned: u64) -> String {
-    let mut text = format!("{left} damaged places could not be repaired yet");
+    let places = if left == 1 { "place" } else { "places" };
+    let mut text = format!("{left} damaged {places} could not be repaired yet");
     if unrecoverable > 0 {
         text += &format!(
             ". No other disk has {unrecoverable} of them, which are chunks: those of unfinished writes disappear by themselves; \
