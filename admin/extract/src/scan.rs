@@ -23,25 +23,28 @@ pub(crate) struct Log {
     digest: [u8; 32],
     pub(crate) reader: LogReader,
     pub(crate) segments: Vec<u64>,
-    /// Set if only the segments of a backup's pin count.
-    pin: Option<Selection>,
+    /// Set if only the part that a restore keeps counts.
+    selection: Option<Selection>,
 }
 
 impl Log {
     pub(crate) fn pinned_layout(&self) -> Option<&Layout> {
-        self.pin.as_ref()?.pinned_layout()
+        self.pin()?.pinned_layout()
     }
 
     fn pinned_at_ms(&self) -> Option<u64> {
-        self.pin.as_ref()?.returns_to_ms()
+        self.pin()?.returns_to_ms()
     }
 
-    /// Whether a segment belongs to the state that is being read, even if its file is missing.
-    fn includes(&self, segment: u64) -> bool {
-        let is_in = |list: &[u64]| list.binary_search(&segment).is_ok();
-        self.pin
+    fn pin(&self) -> Option<&Selection> {
+        self.selection
             .as_ref()
-            .is_none_or(|it| is_in(&it.kept) || is_in(&it.missing))
+            .filter(|it| it.returns_to_ms().is_some())
+    }
+
+    /// Whether a row that the disk's index names was written after the state that is being read.
+    fn is_later(&self, item: &LogItem) -> bool {
+        matches!((item, &self.selection), (LogItem::Record(row), Some(it)) if !it.covers(row.location.position))
     }
 
     pub(crate) fn damage(
@@ -80,9 +83,9 @@ pub(crate) fn open(sources: &[Source], choice: Option<PinChoice>) -> Result<Vec<
             );
             return Err(ExtractError::Invalid(why));
         }
-        let pin =
+        let selection =
             select(&disk, choice).map_err(|why| ExtractError::Invalid(format!("{name}: {why}")))?;
-        let segments = pin
+        let segments = selection
             .as_ref()
             .map_or_else(|| reader.segments(), |it| it.kept.clone());
         logs.push(Log {
@@ -90,7 +93,7 @@ pub(crate) fn open(sources: &[Source], choice: Option<PinChoice>) -> Result<Vec<
             digest: digest(&reader, &segments),
             reader,
             segments,
-            pin,
+            selection,
         });
     }
     if choice.is_some()
@@ -106,7 +109,7 @@ pub(crate) fn open(sources: &[Source], choice: Option<PinChoice>) -> Result<Vec<
     Ok(logs)
 }
 
-/// Returns the pinned segments, or `None` if all segments count.
+/// Returns the part that a restore keeps, or `None` if everything counts.
 fn select(disk: &Arc<dyn Disk>, choice: Option<PinChoice>) -> Result<Option<Selection>, Refusal> {
     let read = |choice| Selection::read(Arc::clone(disk), CopyKind::Auto(choice));
     let selection = match choice {
@@ -115,7 +118,7 @@ fn select(disk: &Arc<dyn Disk>, choice: Option<PinChoice>) -> Result<Option<Sele
         None if matches!(read(PinChoice::None), Err(Refusal::SetAside)) => read(PinChoice::Held)?,
         None => return Ok(None),
     };
-    Ok(selection.returns_to_ms().map(|_| selection))
+    Ok(Some(selection))
 }
 
 /// Changes with the choice of disks, and with whatever a node or a copy adds to them. Not with their order or their paths.
@@ -201,7 +204,7 @@ impl DiskScan<'_> {
     fn check_files(&mut self) -> Result<()> {
         let reader = &self.log.reader;
         // A pin lists its segments, so it needs neither the anchor nor the index.
-        let pin = self.log.pin.as_ref();
+        let pin = self.log.pin();
         let padded = pin.map_or(Ok(Vec::new()), Selection::padded_holes);
         for hole in padded.unwrap_or_else(|error| vec![error.to_string()]) {
             self.gap("restore-holes", None, hole)?;
@@ -236,7 +239,9 @@ impl DiskScan<'_> {
         }
         let mut noted = Ok(());
         let listed = reader.indexed_rows(&mut |item| {
-            noted = self.note(INDEX_FILE, item);
+            if !self.log.is_later(&item) {
+                noted = self.note(INDEX_FILE, item);
+            }
             noted.is_ok()
         });
         noted?;
@@ -251,10 +256,6 @@ impl DiskScan<'_> {
 
     fn note(&mut self, file: &str, item: LogItem) -> Result<()> {
         match item {
-            // The disk's index also names rows that were written after the pin.
-            LogItem::Record(record) if !self.log.includes(record.location.position.segment) => {
-                Ok(())
-            }
             LogItem::Record(record) => self.index.add(self.disk, &record),
             LogItem::Hole(range) => {
                 let reason = match range.end.saturating_sub(range.start) {

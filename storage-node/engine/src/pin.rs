@@ -14,6 +14,7 @@ use crate::disk::Disk;
 use crate::inventory::read_file;
 use crate::recovery::io_failure;
 use crate::restore::RECORDED_HOLES_NAME;
+use crate::restore::lost_rows::LOST_ROWS_NAME;
 use crate::store::Store;
 use crate::types::EngineError;
 use ringfort_ring::hlc::Timestamp;
@@ -133,8 +134,10 @@ impl PinSlot {
         if has_file && status.is_none() {
             PinFile::remove(disk).map_err(io_failure("remove a pin"))?;
         }
-        if has_holes {
-            let removed = remove_if_there(disk, RECORDED_HOLES_NAME);
+        let is_of_restore =
+            |it: &&String| [LOST_ROWS_NAME, RECORDED_HOLES_NAME].contains(&it.as_str());
+        for name in names.iter().filter(is_of_restore) {
+            let removed = remove_if_there(disk, name);
             removed.map_err(io_failure("remove the record of a restore's holes"))?;
         }
         Ok(Self {

@@ -12,8 +12,9 @@
 //! row or chunk. A repeated restore could then no longer tell that the record was replaced.
 //!
 //! Padding makes a segment look intact. So `CopyKind::Auto` first records the holes in a file, which a repeated restore reads, and
-//! the next start removes.
+//! the next start removes. It also keeps the keys of the rows that the index places in those holes (`lost_rows.rs`).
 
+pub(crate) mod lost_rows;
 mod selection;
 mod superseded;
 
@@ -27,6 +28,7 @@ use crate::index::redb_index::INDEX_NAME;
 use crate::inventory::read_file;
 use crate::pin::{remove_if_there, replace_file};
 use crate::recovery::wiped_after;
+use crate::salvage::LogItem;
 use crate::segment::file::{HEADER_LEN, SegmentFile, segment_name};
 use crate::segment::location::{Location, Position};
 use crate::segment::record_format::{
@@ -34,10 +36,12 @@ use crate::segment::record_format::{
 };
 use crate::segment::scan::{Record, ScanItem, Scanner};
 use crate::segment::writer::write_end_marker;
+use lost_rows::LostRows;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{ClusterId, DiskId, PartitionId};
 use ringfort_ring::layout::Layout;
 use ringfort_wire::message::{PinState, Preparation};
+use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::sync::Arc;
@@ -77,6 +81,7 @@ pub struct DiskCopy {
     /// The damaged records that stay in the log. Padding a row would make the key's previous value current. Padding a chunk would
     /// hide its loss from the links that share its bytes.
     kept_damage: Vec<Location>,
+    lost: LostRows,
     last_sequence: u64,
     newest_row: Timestamp,
 }
@@ -132,6 +137,7 @@ impl DiskCopy {
         let mut holes = recorded_holes(&*selection.disk)?;
         holes.extend(selection.missing.iter().map(is_missing));
         let mut copy = Self {
+            lost: selection.log.lost_rows()?,
             selection,
             hides_records: !holes.is_empty(),
             holes,
@@ -263,7 +269,9 @@ impl DiskCopy {
             let is_next_wiped = !record.is_payload_good
                 && wiped_after(&*self.selection.disk, &segment, &record)?.is_some();
             if self.keeps_damaged(&record) {
-                self.kept_damage.push(record.location);
+                if !self.lost.is_stand_in(&record) {
+                    self.kept_damage.push(record.location);
+                }
             } else if !record.is_payload_good {
                 flaw.records.push(at);
                 flaw.may_hide_records |= is_next_wiped;
@@ -334,6 +342,45 @@ impl DiskCopy {
         self.open_ends.push((segment, from));
     }
 
+    /// Notes the rows that the copied index places in holes.
+    fn find_lost_rows(&mut self) {
+        let selection = &self.selection;
+        let open_ends = self
+            .open_ends
+            .iter()
+            .map(|(number, end)| (*number, *end..u64::MAX));
+        let missing = selection
+            .missing
+            .iter()
+            .map(|number| (*number, 0..u64::MAX));
+        let mut holes = BTreeMap::new();
+        for (segment, range) in self.gaps.iter().cloned().chain(open_ends).chain(missing) {
+            let at = |offset| Position { segment, offset };
+            holes.insert(at(range.start), at(range.end));
+        }
+
+        let rows = &mut self.lost.rows;
+        let listed = selection.log.indexed_rows(&mut |item| {
+            if let LogItem::Record(row) = item {
+                let at = row.location.position;
+                if holes
+                    .range(..=at)
+                    .next_back()
+                    .is_some_and(|(_, end)| at < *end)
+                {
+                    rows.insert(at, row);
+                }
+            }
+            true
+        });
+        if let Err(why) = listed {
+            tracing::debug!(%why, "the copied index cannot name the keys in the holes");
+        }
+        rows.retain(|at, _| selection.covers(*at));
+        let sequences = rows.values().map(|it| it.sequence);
+        self.last_sequence = sequences.fold(self.last_sequence, u64::max);
+    }
+
     /// Repairs the backup's files so that an engine can open it, and returns a message for each missing or damaged part.
     ///
     /// `layout` must be at least as new as any layout that the disk has seen. If the repair is interrupted, the disk does not
@@ -341,7 +388,10 @@ impl DiskCopy {
     ///
     /// # Errors
     /// Any system error.
-    pub fn restore(self, layout: &Layout) -> io::Result<Vec<String>> {
+    pub fn restore(mut self, layout: &Layout) -> io::Result<Vec<String>> {
+        if self.preparation() == Preparation::AutoWithHoles {
+            self.find_lost_rows();
+        }
         let disk = &*self.selection.disk;
         if self.selection.kind == CopyKind::Atomic {
             self.record_findings()?;
@@ -385,11 +435,15 @@ impl DiskCopy {
         // the disk must not vote again until it has rejoined.
         // The segment must not get a missing segment's number, or it would pass for that one.
         let there = self.selection.log.segments();
-        let previous = there
+        let mut previous = there
             .last()
             .max(self.selection.missing.last())
             .copied()
             .unwrap_or(0);
+        if !self.lost.rows.is_empty() {
+            self.lost.write_segment(disk, previous)?;
+            previous += 1;
+        }
         let (disk_id, cluster) = self.ids();
         let first_sequence = self.last_sequence + 1;
         let last = SegmentFile::create(
@@ -423,6 +477,7 @@ impl DiskCopy {
         let preparation = self.preparation();
         if preparation == Preparation::AutoWithHoles {
             replace_file(disk, RECORDED_HOLES_NAME, self.holes.join("\n").as_bytes())?;
+            self.lost.save(disk)?;
         }
         let Some(mut pin) = self.selection.pin.clone() else {
             return Ok(());

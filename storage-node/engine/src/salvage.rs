@@ -11,6 +11,7 @@ use crate::index::rows::{RowTable, row_key};
 use crate::index::{self, IndexError, Snapshot};
 use crate::inventory::Inventory;
 use crate::recovery::missing::missing_segments;
+use crate::restore::lost_rows::LostRows;
 use crate::segment::file::{SegmentFile, ids_in_header, segment_name, segment_number};
 use crate::segment::location::{Location, Position};
 use crate::segment::reader::{corrupt, read_meta, read_payload};
@@ -213,11 +214,21 @@ impl LogReader {
     }
 
     /// Calls `visit` for each object row in the index file, until it returns `false`. The index reflects the log up to the last
-    /// checkpoint, so it can tell which rows were in parts of the log that are now unreadable.
+    /// checkpoint, so it can tell which rows were in parts of the log that are now unreadable. After a restore, only those rows
+    /// are left.
     ///
     /// # Errors
     /// Why the index cannot be read.
     pub fn indexed_rows(&self, visit: &mut dyn FnMut(LogItem) -> bool) -> Result<(), String> {
+        let saved = self.lost_rows().map_err(|error| error.to_string())?;
+        if !saved
+            .rows
+            .into_values()
+            .all(|it| visit(LogItem::Record(it)))
+        {
+            return Ok(());
+        }
+
         let index = self.index()?;
         let mut after = Vec::new();
         loop {
@@ -250,6 +261,10 @@ impl LogReader {
                 }
             }
         }
+    }
+
+    pub(crate) fn lost_rows(&self) -> io::Result<LostRows> {
+        LostRows::read(&*self.disk, self.ids.0, self.ids.1)
     }
 
     fn index(&self) -> Result<Box<dyn Snapshot>, String> {

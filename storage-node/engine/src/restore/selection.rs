@@ -7,6 +7,7 @@ use crate::disk::sectors::confirming;
 use crate::pin::PinFile;
 use crate::salvage::{Entry, LogItem, LogReader};
 use crate::segment::file::segment_number;
+use crate::segment::location::Position;
 use ringfort_ring::id::{ClusterId, DiskId};
 use ringfort_ring::layout::Layout;
 use ringfort_wire::message::PinState;
@@ -155,6 +156,15 @@ impl Selection {
     /// Any system error.
     pub fn padded_holes(&self) -> io::Result<Vec<String>> {
         super::recorded_holes(&*self.disk)
+    }
+
+    /// Whether the copy should have a record at this position. An index that was copied later than the log also names others.
+    #[must_use]
+    pub fn covers(&self, at: Position) -> bool {
+        match self.used_pin() {
+            Some(pin) => pin.segments.binary_search(&at.segment).is_ok(),
+            None => self.log.synced().is_none_or(|synced| at < synced),
+        }
     }
 
     pub(super) fn used_pin(&self) -> Option<&PinFile> {

@@ -5,6 +5,6 @@ pub mod location;
 pub(crate) mod reader;
 pub(crate) mod record_format;
 pub mod scan;
-mod window;
+pub(crate) mod window;
 pub mod writer;
 mod zeros;

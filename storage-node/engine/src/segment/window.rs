@@ -27,7 +27,7 @@ pub(super) struct Window {
     unreadable: BTreeSet<u64>,
 }
 
-pub(super) fn to_usize(len: u64) -> usize {
+pub(crate) fn to_usize(len: u64) -> usize {
     usize::try_from(len).unwrap_or(usize::MAX)
 }
 

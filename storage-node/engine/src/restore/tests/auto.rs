@@ -200,3 +200,57 @@ fn writes_after_the_deadline_are_undone_only_on_request() {
     }
     assert_eq!(first_values_after(&disk, TO_THE_PIN), ROWS);
 }
+
+#[test]
+fn a_row_that_only_the_index_names_hides_its_older_value() {
+    let disk = SimulatedDisk::new(1);
+    let engine = testing::create(&disk);
+    write_rows(&engine, 0..ROWS);
+    write(&engine, (0..3).map(|it| row(it, 2, true)));
+    now(engine.pin(1, UNTIL_MS, None));
+    write(&engine, [row(ROWS, 3, true)]);
+    now(engine.checkpoint());
+    let newest = engine.inner.store.row_of(&key(1)).unwrap().unwrap();
+    let at = newest.location.position;
+    let name = segment_name(at.segment);
+
+    for (kind, harm) in [
+        (AUTO, "flip"),
+        (AUTO, "cut"),
+        (AUTO, "remove"),
+        (KEEP_ALL, "flip"),
+    ] {
+        for operations in 0.. {
+            let copy = disk.copy_of_synced();
+            match harm {
+                "flip" => assert!(copy.flip_bit(&name, at.offset + 8, 0)),
+                "cut" => {
+                    let file = copy.open(&name).unwrap();
+                    file.set_len(at.offset).and_then(|()| file.sync()).unwrap();
+                }
+                _ => copy
+                    .remove(&name)
+                    .and_then(|()| copy.sync_directory())
+                    .unwrap(),
+            }
+            copy.crash_after(operations);
+            let first = restore(&copy, kind);
+            copy.crash();
+            let holes = restore(&copy, kind).unwrap();
+
+            let restored = open(&copy).unwrap();
+            let found = restored.row(&key(1)).unwrap().unwrap();
+            assert_eq!(found.ballot, newest.ballot, "{harm}, {operations}");
+            assert!(found.state.is_empty());
+            assert_eq!(
+                restored.row(&key(ROWS)).unwrap().is_some(),
+                kind == KEEP_ALL
+            );
+            assert!(copy.bytes(lost_rows::LOST_ROWS_NAME).is_none());
+            if let Ok(first) = first {
+                assert_eq!(first, holes);
+                break;
+            }
+        }
+    }
+}

@@ -169,7 +169,23 @@ impl Drill<'_> {
             self.put(DOOMED, rot::LOST_ROW, 100).await?;
             self.put(DOOMED, rot::LOST_BODY, 9_000).await?;
         }
-        Ok(await_rest(cluster, true).await?)
+        await_rest(cluster, true).await?;
+
+        // Let the indexes name these rows. A disk that cannot write its index merely gets no damaged headers.
+        let mut engines = Vec::new();
+        for machine in &cluster.machines {
+            engines.extend(
+                machine
+                    .lock()
+                    .running
+                    .iter()
+                    .flat_map(|it| it.node.engines()),
+            );
+        }
+        for engine in engines {
+            drop(engine.checkpoint().await);
+        }
+        Ok(())
     }
 
     /// Lets some or all of the machines run for a while, as virtual machines do that start their services at once.

@@ -4,12 +4,15 @@ use super::Outcome;
 use crate::random::Random;
 use crate::whole::cluster::Cluster;
 use crate::whole::scattered::harm::{Harm, Log, Stakes};
+use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_engine::restore::{CopyKind, PinChoice, Selection};
-use ringfort_engine::salvage::Entry;
+use ringfort_engine::salvage::{Entry, LogItem, LogReader};
+use ringfort_engine::segment::location::Position;
 use ringfort_ring::code::Code;
 use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_ring::layout::Layout;
 use ringfort_ring::level;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The key whose rows and chunks keep only as many copies as they need.
@@ -30,7 +33,10 @@ pub(super) fn strike(
     let mut lost = vec![LOST_ROW, LOST_BODY];
     lost.retain(|_| random.chance(300));
     let is_frail = random.chance(600);
-    note(format!("loses {lost:?}; frail: {is_frail}"));
+    let hits_headers = random.chance(600);
+    note(format!(
+        "loses {lost:?}; frail: {is_frail}; headers: {hits_headers}"
+    ));
 
     let mut stakes = Stakes::default();
     let mut logs = Vec::new();
@@ -46,9 +52,11 @@ pub(super) fn strike(
             note(format!("{name} in {bay:?}"));
         }
 
+        let mut headers = indexed_rows(&platter)?;
+        headers.retain(|_| hits_headers);
         let log = Log::read(bay, platter, layout)?.only_in(&selection.kept);
         let newest = log.newest_ballot(LOST_ROW);
-        log.harm_each(&mut stakes, |entry| {
+        log.harm_each(&mut stakes, &headers, |entry| {
             let (key, partition, is_vital) = match entry {
                 Entry::Row {
                     key,
@@ -81,6 +89,20 @@ pub(super) fn strike(
         }
     }
     Ok(lost)
+}
+
+/// The rows that the copied index would still name without their headers.
+fn indexed_rows(platter: &SimulatedDisk) -> Outcome<BTreeSet<Position>> {
+    let reader = LogReader::open(Arc::new(platter.clone()))?.ok_or("a disk has no log")?;
+    let mut positions = BTreeSet::new();
+    // The index may be torn, or on another device.
+    drop(reader.indexed_rows(&mut |item| {
+        if let LogItem::Record(row) = item {
+            positions.insert(row.location.position);
+        }
+        true
+    }));
+    Ok(positions)
 }
 
 /// Whether a disk is among the first members of a partition, which can all lose a record without losing its contents.

@@ -6,10 +6,12 @@ use crate::whole::damage::{FOLIO_BYTES, SECTOR_BYTES};
 use crate::whole::restore::Outcome;
 use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_engine::salvage::{Entry, LogItem, LogReader};
+use ringfort_engine::segment::location::Position;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::Layout;
 use ringfort_types::id::RowKey;
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -107,11 +109,22 @@ impl Log {
         ballots.max()
     }
 
-    /// Flips a bit in the payload of each chosen record, whatever the other disks hold.
-    pub(crate) fn harm_each(&self, stakes: &mut Stakes, is_chosen: impl Fn(&Entry) -> bool) {
+    /// Flips a bit in the payload of each chosen record, whatever the other disks hold. A record at one of `headers` gets the
+    /// flip in its header instead.
+    pub(crate) fn harm_each(
+        &self,
+        stakes: &mut Stakes,
+        headers: &BTreeSet<Position>,
+        is_chosen: impl Fn(&Entry) -> bool,
+    ) {
         for record in self.records.iter().filter(|it| is_chosen(&it.entry)) {
             let file = LogReader::file_name(record.segment);
-            self.platter.flip_bit(&file, record.payload_from, 0);
+            let at = Position {
+                segment: record.segment,
+                offset: record.bytes.start,
+            };
+            let offset = headers.get(&at).map_or(record.payload_from, |it| it.offset);
+            self.platter.flip_bit(&file, offset, 0);
             stakes
                 .0
                 .extend(record.stake.clone().map(|it| (it, self.bay)));

@@ -12,8 +12,9 @@ const FORMATS: &str = include_str!("../../../../../docs/reference/formats.md");
 pub(super) const HEAD_LEN: u64 = 64;
 pub(super) const SECTOR_LEN: u64 = 4_096;
 /// The files of a disk that are empty, are never read by a node, or belong to a real server.
-const UNSWEPT: [&str; 9] = [
+const UNSWEPT: [&str; 10] = [
     "restore-holes",
+    "restore-lost-rows",
     "member/running",
     "index-doubt",
     "index-renewed",
