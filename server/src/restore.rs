@@ -22,6 +22,7 @@ use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::os::OsDisk;
 use ringfort_engine::restore::{CopyKind, DiskCopy, Selection};
 use ringfort_ring::control::place;
+use ringfort_ring::id::DiskId;
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeEntry};
 use ringfort_storage_node::restore::PreparedDisk;
 use serde::Serialize;
@@ -173,9 +174,11 @@ impl Plan {
         if !is_server {
             own_files::check_secrets(&folders.data, &layout, &node, kit.as_ref())?;
         }
+        let missing = missing_disks(&layout, &selections, |it| is_alone || *it == node);
+        refusals::check_missing(request, &folders.expected, &missing)?;
+        let mut holes = describe_absent_disks(&layout, &selections[0], &missing);
         let copies = verify_all(request, &folders.disks, selections)?;
 
-        let mut holes = missing_disks(&layout, &copies, |it| is_alone || *it == node);
         if matches!(request.kind, CopyKind::Auto(_)) {
             holes.extend(unreadable_keyrings(&folders.data)?);
         }
@@ -269,20 +272,34 @@ fn may_hold_disk(folder: &Path) -> bool {
     }
 }
 
-/// Returns a message for each of this process's disks that has no copy, and for each disk that left the cluster after the pin.
+fn disks_in_use(layout: &Layout) -> BTreeSet<DiskId> {
+    let is_used = |disk: &&DiskEntry| disk.standing != DiskStanding::Out;
+    layout
+        .disks
+        .iter()
+        .filter(is_used)
+        .map(|it| it.id)
+        .collect()
+}
+
+/// Returns this process's disks that have no copy.
 fn missing_disks(
     now: &Layout,
-    copies: &[DiskCopy],
+    copies: &[Selection],
     is_own: impl Fn(&NodeEntry) -> bool,
-) -> Vec<String> {
-    let used = |layout: &Layout| {
-        let is_used = |disk: &&DiskEntry| disk.standing != DiskStanding::Out;
-        BTreeSet::from_iter(layout.disks.iter().filter(is_used).map(|it| it.id))
-    };
-    let left = &used(copies[0].selection().pinned_layout().unwrap_or(now)) - &used(now);
-    let mut missing = &used(now) - &BTreeSet::from_iter(copies.iter().map(|it| it.ids().0));
+) -> BTreeSet<DiskId> {
+    let mut missing = &disks_in_use(now) - &BTreeSet::from_iter(copies.iter().map(|it| it.ids().0));
     missing.retain(|id| now.node_of(*id).is_some_and(&is_own));
+    missing
+}
 
+/// Returns a message for each `missing` disk, and for each disk that left the cluster after the pin of `copy`.
+fn describe_absent_disks(
+    now: &Layout,
+    copy: &Selection,
+    missing: &BTreeSet<DiskId>,
+) -> Vec<String> {
+    let left = &disks_in_use(copy.pinned_layout().unwrap_or(now)) - &disks_in_use(now);
     let missing = missing.iter().map(|id| format!(
         "disk {id} is missing: put it back and repeat this command. If it is lost, start, and run `ringfort unsafe-recover \
          --restored --give-up {id}`"

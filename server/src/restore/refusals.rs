@@ -5,9 +5,11 @@ use super::{RestoreRequest, failed_at};
 use crate::failure::Failure;
 use ringfort_admin_api::figures::{moment, quoted};
 use ringfort_admin_api::step::{Step, StepAction};
-use ringfort_engine::restore::{CopyKind, Refusal};
+use ringfort_engine::restore::{CopyKind, PinChoice, Refusal};
+use ringfort_ring::id::DiskId;
 use ringfort_ring::level::{self, Level};
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 /// Refuses to raise the feature level without consent.
 pub(super) fn check_level(
@@ -31,6 +33,40 @@ pub(super) fn check_level(
         )));
     }
     Ok(())
+}
+
+/// Refuses `--auto` without a disk, unless the operator has named the folders. The disk may just not be mounted, and a service that
+/// starts after the restore would erase the other disks' pins.
+pub(super) fn check_missing(
+    request: &RestoreRequest,
+    expected: &[PathBuf],
+    missing: &BTreeSet<DiskId>,
+) -> Result<(), Failure> {
+    let (CopyKind::Auto(pin), [], Some(disk)) = (request.kind, &request.disks[..], missing.first())
+    else {
+        return Ok(());
+    };
+    let flags = match pin {
+        PinChoice::Held => String::new(),
+        PinChoice::At(at_ms) => format!(" --pin {}", moment(at_ms)),
+        PinChoice::None => " --pin none".to_owned(),
+    };
+    let named = RestoreRequest {
+        disks: expected.to_vec(),
+        ..request.clone()
+    };
+    let without = format!(
+        "Run `{}`, which goes on without it.",
+        command(&named, &flags)
+    );
+    let steps = vec![
+        Step::new(
+            StepAction::Manual,
+            "Mount that disk or put its copy back, and repeat this command.",
+        ),
+        Step::new(StepAction::Restore, without).only_if("its copy is lost"),
+    ];
+    Err(refuse(request, &request.data, &format!("disk {disk} is missing")).with_steps(steps))
 }
 
 pub(super) fn of_selection(request: &RestoreRequest, folder: &Path, refusal: &Refusal) -> Failure {
@@ -134,4 +170,34 @@ fn command(request: &RestoreRequest, flags: &str) -> String {
         command.push_str(" --raise-level");
     }
     command
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn auto_goes_on_without_a_disk_only_if_the_folders_are_named() {
+        let expected = [PathBuf::from("/a"), PathBuf::from("/b")];
+        let missing = BTreeSet::from([DiskId::from_u128(1)]);
+        let auto = CopyKind::Auto(PinChoice::Held);
+        for (kind, named, is_allowed) in [
+            (auto, 0, false),
+            (auto, 2, true),
+            (CopyKind::Pinned, 0, true),
+        ] {
+            let request = RestoreRequest {
+                data: PathBuf::from("/data"),
+                disks: expected[..named].to_vec(),
+                kind,
+                may_raise_level: false,
+                kit: None,
+            };
+            assert_eq!(
+                check_missing(&request, &expected, &missing).is_ok(),
+                is_allowed
+            );
+            assert!(check_missing(&request, &expected, &BTreeSet::new()).is_ok());
+        }
+    }
 }
