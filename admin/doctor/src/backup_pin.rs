@@ -6,11 +6,40 @@ use ringfort_admin_api::figures::moment;
 use ringfort_admin_api::finding::FindingCode;
 use ringfort_admin_api::health::Finding;
 use ringfort_admin_api::message::ClusterStatus;
-use ringfort_wire::message::PinState;
+use ringfort_admin_api::step::{Step, StepAction};
+use ringfort_wire::message::{DiskFault, PinState};
 
 /// This comes before any advice to unpin, which would take the pin from a backup that has booted.
 const RESTORE_FIRST: &str = "If this store has started from a backup or a snapshot, do not unpin it: stop every node, and run \
                              `ringfort cluster restore --auto` on each.";
+
+/// Puts the restore before any recovery of a pinned store, which may be a backup that has booted.
+pub(super) fn advise_restore_first(status: &ClusterStatus, findings: &mut [Finding]) {
+    let is_pinned = status
+        .pins
+        .iter()
+        .any(|it| matches!(it.state, PinState::Held | PinState::Broken));
+    if !is_pinned
+        || status
+            .disks()
+            .any(|(_, it)| it.fault == Some(DiskFault::Restored))
+    {
+        return;
+    }
+    let recovers = |step: &Step| {
+        step.action == StepAction::Recover
+            || (step.action == StepAction::Restore && step.gives_up_data)
+    };
+    for finding in findings
+        .iter_mut()
+        .filter(|it| it.steps.iter().any(recovers))
+    {
+        let mut steps = finding.steps.clone();
+        steps[0] = steps[0].clone().only_if("it is the original store");
+        steps.insert(0, manual(RESTORE_FIRST));
+        *finding = std::mem::take(finding).with_steps(steps);
+    }
+}
 
 pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     let find = |state| status.pins.iter().find(|it| it.state == state);

@@ -122,6 +122,7 @@ pub fn diagnose(status: &ClusterStatus) -> Vec<Finding> {
     for look in LOOKS {
         look(status, &mut findings);
     }
+    backup_pin::advise_restore_first(status, &mut findings);
     findings.sort_by_key(|finding| (!finding.is_problem, finding.claim));
     findings
 }

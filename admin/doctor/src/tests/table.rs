@@ -514,3 +514,24 @@ fn the_code_of_another_release_passes_through() {
     assert_eq!(read.findings[0].code, "node-asleep");
     assert_eq!(serde_json::to_string(&read).unwrap(), json);
 }
+
+#[test]
+fn a_pinned_store_with_holes_is_restored_before_any_recovery() {
+    let layout = ringfort_ring::layout::Layout::new(ringfort_ring::id::ClusterId::from_u128(1), 1);
+    let step = crate::planner::salvage(&layout, false, "");
+    let mut status = healthy();
+    status.stranded = Some(ringfort_admin_api::redundancy::Stranded {
+        count: 1,
+        finding: crate::problem(PartitionsWithoutQuorum, "", String::new(), step),
+        missing: std::collections::BTreeSet::new(),
+    });
+    for (state, first) in [
+        (PinState::Released, "unsafe-recover"),
+        (PinState::Held, "restore --auto"),
+    ] {
+        status.pins = vec![pin(state)];
+        let report = report(&status);
+        let finding = find(&report, PartitionsWithoutQuorum);
+        assert!(finding.steps[0].text.contains(first), "{finding:?}");
+    }
+}
