@@ -117,6 +117,14 @@ def test_prometheus_finds_the_pods():
             assert found == [9011], name
 
 
+def test_restore_jobs_spread_as_the_nodes_do():
+    spread = [{"maxSkew": 1, "labelSelector": {"matchLabels": {"app": "store-node"}}}]
+    made = rendered("store", restore="one", nodes={"onePerMachine": True, "topologySpreadConstraints": spread})
+    node, job = (made[it]["spec"]["template"]["spec"] for it in (("StatefulSet", "store-node"), ("Job", "store-restore-1-0")))
+    for field in ("affinity", "topologySpreadConstraints"):
+        assert str(job[field]) == str(node[field]).replace("store-node", "store-restore")
+
+
 def test_a_secret_of_ones_own_is_used():
     own = rendered("store", secret="mine")
     assert ("Secret", "store-keys") not in own

@@ -35,6 +35,7 @@ FUNCTIONS = {
     "ternary": lambda one, other, condition: one if condition else other,
     "int": int,
     "until": range,
+    "replace": lambda old, new, text: text.replace(old, new),
     "upper": str.upper,
     "b64enc": lambda text: base64.b64encode(text.encode()).decode(),
     "sha256sum": lambda text: hashlib.sha256(text.encode()).hexdigest(),

@@ -42,9 +42,20 @@ spec:
           resources: {{ toJson $.Values.nodes.resources }}
           volumeMounts:
             - {name: shell, mountPath: /shell}
-      # A new volume may stay on the machine of its first pod.
+      # A new volume may stay on the machine of its first pod, so the Jobs spread as the nodes would.
+      {{- if $.Values.nodes.topologySpreadConstraints }}
+      {{- $nodes := toJson (print $.Release.Name "-node") }}
+      {{- $jobs := toJson (print $.Release.Name "-restore") }}
+      topologySpreadConstraints: {{ toJson $.Values.nodes.topologySpreadConstraints | replace $nodes $jobs }}
+      {{- end }}
       affinity:
         podAntiAffinity:
+          {{- if $.Values.nodes.onePerMachine }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app: {{ $.Release.Name }}-restore}
+          {{- end }}
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
               podAffinityTerm:
