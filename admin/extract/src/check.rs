@@ -42,7 +42,8 @@ pub fn check(
     let logs = scan::open(sources, Some(options.pin))?;
     let mut writer = IndexWriter::for_check(&options.scratch)?;
     scan::run(&logs, &mut writer, observe)?;
-    let disks = Disks::new(logs, writer.finish()?)?;
+    let mut disks = Disks::new(logs, writer.finish()?)?;
+    disks.ignore_former_members(&options.layouts);
 
     let summary = Summary {
         is_complete: true,

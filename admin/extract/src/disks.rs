@@ -44,6 +44,23 @@ impl Disks {
         })
     }
 
+    fn newest_layout<'a>(&self, layouts: &'a [Layout]) -> Option<&'a Layout> {
+        let cluster = self.logs.first()?.reader.ids().1;
+        let own = layouts.iter().filter(|it| it.cluster == cluster);
+        own.max_by_key(|it| it.version)
+    }
+
+    /// Hides the stale rows that the merge of a restore would not read.
+    pub(crate) fn ignore_former_members(&mut self, layouts: &[Layout]) {
+        let newest = self.newest_layout(layouts);
+        if let Some(then) = self.logs.iter().find_map(Log::pinned_layout).or(newest) {
+            self.index.ignored = self
+                .partitions
+                .left_out(then, newest.unwrap_or(then))
+                .into();
+        }
+    }
+
     /// The disks on which the scan may have missed records.
     pub(crate) fn holed(&self) -> Result<BTreeSet<DiskId>> {
         let names = self.index.damage()?.map(|it| it.map(|damage| damage.disk));
@@ -63,11 +80,7 @@ impl Disks {
         if missing > 0 {
             lines.push(Line::Partitions { missing, of });
         }
-        let cluster = self.logs.first().map(|it| it.reader.ids().1);
-        let newest = layouts
-            .iter()
-            .filter(|it| Some(it.cluster) == cluster)
-            .max_by_key(|it| it.version);
+        let newest = self.newest_layout(layouts);
         // The layout's files may show moves that happened after the pin.
         let layout = self.logs.iter().find_map(Log::pinned_layout).or(newest);
         let partitions = layout.map_or(0, |it| self.partitions.in_minority(it, holed));

@@ -17,11 +17,12 @@ use ringfort_types::catalog::BUCKET_PREFIX;
 use ringfort_types::extensions::encode;
 use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey};
 use serde::de::DeserializeOwned;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
+use std::sync::Arc;
 
 const TABLE: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("records");
 const CACHE_BYTES: usize = 64 << 20;
@@ -332,6 +333,7 @@ impl IndexWriter {
         Ok(Index {
             table: self.table()?,
             is_for_check: self.is_for_check,
+            ignored: Arc::default(),
             _database: self.database,
         })
     }
@@ -341,6 +343,8 @@ impl IndexWriter {
 pub(crate) struct Index {
     table: ReadOnlyTable<&'static [u8], &'static [u8]>,
     is_for_check: bool,
+    /// The rows that these disks hold in these partitions do not count.
+    pub(crate) ignored: Arc<BTreeSet<(usize, PartitionId)>>,
     _database: Database,
 }
 
@@ -410,12 +414,14 @@ impl Index {
     pub(crate) fn registers(&self, bucket: BucketId, prefix: &str) -> Result<Entries<Register>> {
         let start = Section::Rows.key(&[&bucket.0, prefix.as_bytes()]);
         let mut rows = self.entries::<StoredRow>(start)?.peekable();
+        let ignored = Arc::clone(&self.ignored);
         let mut next = move || {
             let mut merge = RegisterMerge::default();
             while let Some(row) = rows.next() {
                 let (key, partition, ballot, sequence, place) = row?;
                 let place = Place::of(place);
                 match partition {
+                    Some(partition) if ignored.contains(&(place.disk, partition)) => {}
                     Some(partition) => merge.add_value(
                         sequence,
                         RowRecord {

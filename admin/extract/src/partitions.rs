@@ -4,9 +4,11 @@ use crate::register::Register;
 use ringfort_engine::PartitionFacts;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{DiskId, Epoch, PartitionId, Shard};
-use ringfort_ring::layout::Layout;
+use ringfort_ring::layout::{Layout, Member};
 use ringfort_ring::placement::partition_of_shard;
+use ringfort_ring::quorum::Replica;
 use ringfort_ring::recover::begins_empty;
+use ringfort_ring::restore::{PartitionCopy, PastRow, choose_copies};
 use ringfort_types::id::BucketId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -91,6 +93,57 @@ impl Partitions {
         short.count() as u64
     }
 
+    /// The former members whose rows a restore ignores, each with its partition. `then` is the layout that the logs belong to.
+    pub(crate) fn left_out(
+        &self,
+        then: &Layout,
+        newest: &Layout,
+    ) -> BTreeSet<(usize, PartitionId)> {
+        let id_in = |layout: &Layout, it: &Member| Some(layout.disks.get(usize::from(it.disk))?.id);
+        let mut left_out = BTreeSet::new();
+        for (partition, (row, newest_row)) in (0..self.count)
+            .map(PartitionId)
+            .zip(then.rows.iter().zip(&newest.rows))
+        {
+            let mut copies = Vec::from_iter(self.disks(partition).map(|(disk, facts)| {
+                let disk = self.ids[*disk];
+                let joined = facts.joined;
+                let is_voter = row
+                    .deciders()
+                    .iter()
+                    .any(|it| id_in(then, it) == Some(disk) && it.joined == joined);
+                let past = (is_voter && facts.epoch == row.epoch).then(|| PastRow {
+                    epoch: row.epoch,
+                    joined,
+                    holders: row.holders().filter_map(|it| id_in(then, it)).collect(),
+                });
+                PartitionCopy {
+                    disk,
+                    joined,
+                    past,
+                    ..PartitionCopy::default()
+                }
+            }));
+
+            // The restore gives the members an epoch that no copy has joined yet.
+            let joined = Epoch(u64::MAX);
+            let members = newest_row
+                .deciders()
+                .iter()
+                .filter_map(|it| id_in(newest, it));
+            choose_copies(
+                &Vec::from_iter(members.map(|disk| Replica { disk, joined })),
+                &mut copies,
+            );
+            for (disk, _) in self.disks(partition) {
+                if copies.iter().all(|it| it.disk != self.ids[*disk]) {
+                    left_out.insert((*disk, partition));
+                }
+            }
+        }
+        left_out
+    }
+
     /// The fewest full replicas that any partition has on these disks.
     pub(crate) fn copies_min(&self) -> usize {
         self.copies().min().unwrap_or(0)
@@ -165,6 +218,43 @@ mod tests {
         let seen = [(PartitionId(280), true), (PartitionId(3_900), false)];
         assert_eq!(infer_count(&seen), 4_096);
         assert_eq!(infer_count(&seen[1..]), 3_901);
+    }
+
+    #[test]
+    fn a_former_member_is_left_out_once_the_members_have_seen_it_leave() {
+        use ringfort_ring::id::{ClusterId, NodeId};
+        use ringfort_ring::topology::{DiskSpec, NodeSpec, Topology};
+        let ids = [1, 2].map(DiskId::from_u128);
+        let node = NodeSpec {
+            id: NodeId::from_u128(1),
+            name: "n1".to_owned(),
+            address: "a:1".to_owned(),
+            zone: String::new(),
+            disks: vec![DiskSpec {
+                id: ids[0],
+                capacity_bytes: 1,
+            }],
+        };
+        let topology = Topology {
+            cluster: ClusterId::from_u128(1),
+            replicas: 1,
+            control: vec![node.id],
+            nodes: vec![node],
+        };
+        let mut layout = ringfort_ring::assign::first_layout(&topology, 16).unwrap();
+        layout.rows[0].epoch = Epoch(5);
+
+        let partition = PartitionId(0);
+        let mut partitions = Partitions::new(ids.to_vec(), &[]);
+        for disk in 0..2 {
+            partitions.note(disk, partition, Fact::Joined(Epoch(1)));
+        }
+        assert!(partitions.left_out(&layout, &layout).is_empty());
+        partitions.note(0, partition, Fact::Epoch(Epoch(5)));
+        assert_eq!(
+            partitions.left_out(&layout, &layout),
+            BTreeSet::from([(1, partition)])
+        );
     }
 
     #[test]
