@@ -91,7 +91,7 @@ fn may_be_edited(path: &Path, found: &Contents, copy: &[u8]) -> bool {
 }
 
 /// Whether a file has a bad sector, is no longer text, or differs from `copy` in a single bit.
-fn is_rotten(found: &Contents, copy: &[u8]) -> bool {
+pub(crate) fn is_rotten(found: &Contents, copy: &[u8]) -> bool {
     match found {
         Ok(Some(bytes)) => {
             let flipped = bytes.iter().zip(copy).map(|(a, b)| (a ^ b).count_ones());

@@ -126,11 +126,26 @@ impl Kit {
             let mut keys = self.keys.0.iter();
             keys.any(|(_, key)| *key.as_bytes() == entry.material)
         };
-        let stored = stored_token(data)?.map(|it| hash_token(&it));
-        let hash = member::admin_token_hash(data)?.or(stored);
         Ok(!held.iter().flatten().all(is_in_kit)
-            || hash.is_some_and(|it| it != hash_token(&self.secrets.admin_token))
+            || self.has_other_token(data)?
             || (self.secrets.authority.is_none() && data.join("authority.crt").exists()))
+    }
+
+    /// Whether the admin token of `data` has been replaced. A file that differs only as rot would does not count.
+    fn has_other_token(&self, data: &Path) -> Result<bool, Failure> {
+        let own = &self.secrets.admin_token;
+        if let Some(hash) = member::admin_token_hash(data)? {
+            return Ok(hash != hash_token(own));
+        }
+        let path = folder::admin_token_path(data);
+        if folder::copies::is_rotten(&file::read(&path), format!("{own}\n").as_bytes()) {
+            tracing::warn!(
+                "{} is damaged: after a restore, write the kit's admin_token into it",
+                path.display()
+            );
+            return Ok(false);
+        }
+        Ok(stored_token(data)?.is_some_and(|it| it != *own))
     }
 
     /// Writes the CA and the admin token into a data folder that is being rebuilt. Those in the folder or the environment win.
@@ -240,6 +255,18 @@ mod tests {
         assert!(!kit.is_stale(data).unwrap());
         kit.install_keys(data, cluster()).unwrap();
         assert_eq!(reported(), 0);
+    }
+
+    #[test]
+    fn a_rotten_token_does_not_make_the_kit_stale() {
+        let data = tempfile::tempdir().unwrap();
+        let path = folder::admin_token_path(data.path());
+        for bit in 0..48 {
+            let mut bytes = *b"token\n";
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            file::write_durably(&path, &bytes, file::Secrecy::Secret).unwrap();
+            assert!(!kit(0, "token").is_stale(data.path()).unwrap(), "{bit}");
+        }
     }
 
     #[test]

@@ -87,7 +87,9 @@ impl CheckReport {
             (!self.missing_nodes.is_empty(), missing.as_str()),
             (has_holes, "A copy is damaged or incomplete. Scrub the store, and then take a new backup."),
             (self.needs_raise_level, "The restore needs --raise-level. These results assume it."),
-            (self.lacks_keys, "These copies hold NO ENCRYPTION KEYS. Keep a recovery kit, unless all keys are in a key file or Vault."),
+            (self.lacks_keys, "These copies hold NO ENCRYPTION KEYS. After a restore, access keys and encrypted objects work only if you \
+                               also have a recovery kit, an export of the keys, or the store's key file or Vault. Add --kit FILE to \
+                               verify that a kit is intact and belongs to this store."),
             (self.is_kit_stale, "The kit is STALE: save a new one with `ringfort kms export --kit --output FILE`."),
         ];
         lines.extend(notes.iter().filter(|it| it.0).map(|it| it.1.to_owned()));
