@@ -209,6 +209,72 @@ fn a_move_between_the_copies_hides_nothing() {
     }
 }
 
+#[test]
+fn a_disk_that_leaves_during_the_hold_destroys_no_orphaned_fragment() {
+    use ringfort_engine::salvage::{Entry, LogItem, LogReader};
+    on_cluster_with(2, of(4, "2+1"), async |cluster| {
+        fill(&cluster).await;
+        restore_from(&cluster, &snapshots(&cluster, 0..4)).await;
+        sleep(Duration::from_secs(10)).await;
+
+        // Copy a fragment to an id that no object and no other disk knows.
+        let layout = cluster.layout().unwrap();
+        let platter = cluster.machines[0].lock().copy_platters().remove(0);
+        let log = LogReader::open(std::sync::Arc::new(platter))
+            .unwrap()
+            .unwrap();
+        let mut orphan = None;
+        let mut copy = |item: LogItem| {
+            if let LogItem::Record(record) = item
+                && let Ok((entry, data)) = log.read(&record.location)
+                && let Entry::Chunk {
+                    mut id,
+                    partition,
+                    epoch,
+                    digest,
+                    owner,
+                } = entry
+                && layout.code_of(partition).is_some()
+            {
+                id.0[8] ^= 1;
+                orphan = Some((
+                    id,
+                    Mutation::Chunk {
+                        id,
+                        partition,
+                        epoch,
+                        owner,
+                        digest,
+                        data,
+                    },
+                ));
+            }
+            true
+        };
+        for segment in log.segments() {
+            log.scan(segment, &mut copy).unwrap();
+        }
+        let (id, write) = orphan.unwrap();
+        let former = engine(&cluster, 0);
+        former.submit(write).await.unwrap();
+
+        let disk = former.disk_id();
+        let drain = LayoutChange::SetWeight { disk, bytes: 0 };
+        cluster.operator.change(drain).await.unwrap();
+        until(|| former.stats().rows == 0).await;
+        sleep(Duration::from_secs(30)).await;
+        let mut is_kept = false;
+        for machine in 0..4 {
+            is_kept |= engine(&cluster, machine)
+                .chunk_facts(id)
+                .await
+                .unwrap()
+                .is_some();
+        }
+        assert!(is_kept);
+    });
+}
+
 /// It has no chunks, whose handover would keep the rows too.
 #[test]
 fn a_former_member_keeps_its_rows_until_the_merge_has_ended() {

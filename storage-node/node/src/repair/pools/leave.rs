@@ -106,7 +106,11 @@ impl Rebuilder<'_> {
         };
         // This disk may delete its piece if the chunk is unreferenced and the members hold none of the chunk's pieces. If a
         // member does hold a piece, the chunk's write may still be in progress. Only garbage collection can rule that out.
-        if survey.held.is_empty() && owners.is_wanted(id, &facts.owner).await == Some(false) {
+        // During a deletion hold, the members take over even an unreferenced piece.
+        if survey.held.is_empty()
+            && owners.is_wanted(id, &facts.owner).await == Some(false)
+            && self.joiner.coordinator.deletion_hold().await.is_none()
+        {
             return Ok(true);
         }
 
