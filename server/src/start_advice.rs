@@ -128,16 +128,19 @@ pub fn damaged_disk(data: &Path, folder: &Path, has_other_replicas: bool) -> Vec
 pub fn lost_node_folder(data: &Path, disks: &[PathBuf]) -> Vec<Step> {
     let disks = String::from_iter(disks.iter().map(|it| format!(" --disk {}", word(it))));
     let restore = format!(
-        "Run `ringfort cluster restore --atomic --data {}{disks}`, and the like on every node.",
+        "Run `ringfort cluster restore --atomic --data {}{disks}`, and the like on every node, with all of them stopped. Before you \
+         stop any, find a recovery kit, or authority.key, authority.crt and admin-token: the cluster's first node has them in its \
+         --data folder. `ringfort doctor` on a running node lists all steps.",
         word(data)
     );
     let extract =
         format!("`ringfort extract{disks} --to FOLDER` reads the objects without a cluster.");
     vec![
         run(
-            "If this machine was reinstalled and the cluster still runs, start with --join and a token from `ringfort cluster token --role node --replace NAME`.",
+            "If this machine was reinstalled and the cluster still serves requests, start with --join and a token from `ringfort cluster token --role node --replace NAME`.",
         ),
-        Step::new(StepAction::Restore, restore).only_if("most system disks are lost"),
+        Step::new(StepAction::Restore, restore)
+            .only_if("the cluster lacks a quorum without this node"),
         Step::new(StepAction::Extract, extract).only_if("that fails"),
     ]
 }

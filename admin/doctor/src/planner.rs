@@ -35,12 +35,16 @@ pub fn plan(status: &ClusterStatus) -> Vec<Step> {
     let faults = Faults::of(status, layout);
     let mut trial = Trial::new(status, layout, &faults);
     let missed = faults.missed(status, trial.needs_recovery());
-    let mut attempts = attempts::revivals(&missed);
+    let can_join = missed.nodes.is_empty() || trial.can_join();
+    let mut attempts = attempts::revivals(&missed, can_join);
     if let Some(mut steps) = attempts::while_undecided(status, &attempts, trial.lacks_sources()) {
         trial.warn_of_outages(&mut steps);
         return steps;
     }
     trial.warn_of_outages(&mut attempts);
+    if !can_join {
+        attempts.extend(attempts::rebuild_folders(status));
+    }
 
     let mut steps = Vec::new();
     if trial.has_control() {

@@ -89,7 +89,7 @@ fn print(report: &RestoreReport, kind: CopyKind, has_kit: bool) {
         outln!("Rebuilt the data folder from the kit: start with your usual flags.");
     } else if report.is_rebuilt {
         outln!(
-            "Rebuilt the data folder: start with your usual flags. Last, run `ringfort kms import FILE`: access keys need the built-in master key."
+            "Rebuilt the data folder: start with your usual flags. Only if `ringfort doctor` reports a missing master key at the end, run `ringfort kms import FILE`, where FILE is from an earlier `kms export`."
         );
     }
     match report.is_alone {

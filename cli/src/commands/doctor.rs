@@ -72,8 +72,8 @@ fn brief(report: &Diagnosis) -> Vec<String> {
         false => vec![report.headline.clone(), checked(report)],
     };
     let mut notes = Vec::from_iter(report.causes().filter(|it| !it.is_problem));
-    // What clients feel must not be cut off.
-    notes.sort_by_key(|it| !it.code.ends_with("-lagging"));
+    // A hold that waits for the operator, and what clients feel, must not be cut off.
+    notes.sort_by_key(|it| (it.code != "deletions-held", !it.code.ends_with("-lagging")));
     lines.extend(notes.into_iter().map(|it| {
         format!(
             "{} To do: {}",
@@ -292,6 +292,17 @@ mod tests {
                 "5 more notes: `ringfort doctor --verbose` shows them."
             ]
         );
+    }
+
+    #[test]
+    fn held_deletions_are_never_cut_off() {
+        let mut findings = vec![finding("a-lagging", false, "A note."); 7];
+        findings.push(finding("deletions-held", false, "Held."));
+        let report = conclude(Diagnosis {
+            findings,
+            ..Diagnosis::default()
+        });
+        assert_eq!(brief(&report)[2], "note  Held. To do: Act.");
     }
 
     #[test]

@@ -156,13 +156,21 @@ fn print_restore(plan: &RecoveryPlan, report: &RestoreReport) {
     }
     say(format!("Cluster {id} begins era {} from:", plan.era));
     for (disk, at_ms) in &report.copies {
-        say(format!("  {disk}  last written {}", moment(*at_ms)));
+        say(match *at_ms {
+            0 => format!("  {disk}  no write is known"),
+            at_ms => format!("  {disk}  last written {}", moment(at_ms)),
+        });
     }
-    say("Later writes are LOST, and later deletions and revocations are undone. The original nodes must stay stopped.".into());
+    say("Original disks keep all that they hold. If these are copies, later writes are LOST, later deletions and revocations are undone, and the original nodes must stay stopped.".into());
     (report.warnings.iter()).for_each(|it| say(format!("Warning: {it}.")));
     (plan.given_up.iter()).for_each(|it| say(format!("Given up for good: {it}")));
     disk_lines(plan).into_iter().for_each(say);
-    (plan.codes_retired.iter()).for_each(|it| say(format!("The code of {it} is turned off.")));
+    for class in &plan.codes_retired {
+        say(format!(
+            "New objects of {class} get replicas: its erasure code does not fit without the nodes and disks that are out now. \
+             Stored objects keep the code. `ringfort doctor` later says how to set it again."
+        ));
+    }
     (plan.obstacles.iter()).for_each(|it| say(format!("Problem: {it}")));
 }
 

@@ -250,8 +250,8 @@ impl Admission {
         }
         let mut claimed = decided((self.claim)(claim)).await;
         if let (Err(error), Some(_)) = (&mut claimed, old) {
-            error.message += ". Start all other nodes. If this lasts, the check needs this node's disks: stop all nodes, empty this \
-                              --data folder but for its disks, and run `ringfort cluster restore --atomic` on each, here with --disk";
+            error.message += ". Start all other nodes. If this lasts a minute, the check needs this node's disks, and no join can work. \
+                              `ringfort doctor` on a running node then lists the steps around `ringfort cluster restore --atomic`";
         }
         if !claimed? {
             return Ok(refused(

@@ -71,14 +71,28 @@ pub(super) fn check_secrets(
     let has_token = kit.is_some()
         || admin_token::chosen_for_new_folder(data)?.is_some()
         || folder::admin_token_path(data).exists();
-    if has_token && authority.is_some_and(|it| it.cluster() == layout.cluster) {
+    let has_authority = authority.is_some_and(|it| it.cluster() == layout.cluster);
+    let mut missing = Vec::new();
+    if !has_authority {
+        let control = layout.control_ids().0;
+        let holders = layout.nodes.iter().filter(|it| control.contains(&it.id));
+        missing.push(format!(
+            "authority.key and authority.crt (the control set has them in its --data folders: {})",
+            Vec::from_iter(holders.map(|it| it.name.as_str())).join(", ")
+        ));
+    }
+    if !has_token {
+        missing.push("admin-token (the cluster's first node has it in its --data folder; RINGFORT_ADMIN_TOKEN works too)".to_owned());
+    }
+    if missing.is_empty() {
         return Ok(());
     }
     Err(Failure::usage(format!(
-        "{} lacks the files of node {}: add --kit with this cluster's recovery kit, or copy its authority.key, authority.crt and \
-         admin-token into the data folder, with mode 0600. Without them, `ringfort extract` still reads the objects",
+        "{} lacks the files of node {}. Copy into it, with mode 0600: {}. Or add --kit with this cluster's recovery kit. Without \
+         either, `ringfort extract` still reads the objects",
         data.display(),
-        node.name
+        node.name,
+        missing.join(", and ")
     )))
 }
 

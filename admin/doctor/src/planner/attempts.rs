@@ -15,18 +15,24 @@ const LISTED_MAX: usize = 8;
 const IDENTITY_LOST: &str = "the identity of this disk is lost";
 
 /// One attempt for each node and disk. Each is a fallback of the one before, so that a failure skips none of the others.
-pub(super) fn revivals(missed: &Missed<'_>) -> Vec<Step> {
+pub(super) fn revivals(missed: &Missed<'_>, can_join: bool) -> Vec<Step> {
     let mut steps = Vec::new();
     for node in missed.nodes.iter().take(LISTED_MAX) {
         let name = &node.name;
         steps.push(restart(name, format!("Start {name} again, with its usual command. If it does not start, its log says why.")));
-        steps.push(reconnect(name, None, format!(
-            "If {name} runs, repair the network to {}. If it has a new address, restart this process with `--peer HOST:PORT`. \
-             If it has lost only its --data folder, let it join with its disks and a token from `cluster token --role node \
-             --replace {}`.",
-            node.address,
-            quoted(name)
-        )));
+        let repair = format!(
+            "If {name} runs, repair the network to {}. If it has a new address, restart this process with `--peer HOST:PORT`.",
+            node.address
+        );
+        let text = match can_join {
+            true => format!(
+                "{repair} If it has lost only its --data folder, let it join with its disks and a token from `cluster token \
+                 --role node --replace {}`.",
+                quoted(name)
+            ),
+            false => repair,
+        };
+        steps.push(reconnect(name, None, text));
     }
     steps.extend(
         missed
@@ -44,6 +50,30 @@ pub(super) fn revivals(missed: &Missed<'_>) -> Vec<Step> {
         step.is_fallback = true;
     }
     steps
+}
+
+/// The attempt for nodes that have their disks but not their own files, while no join is possible. The steps are manual, because
+/// only the operator knows whether they apply, and with which folders.
+pub(super) fn rebuild_folders(status: &ClusterStatus) -> [Step; 5] {
+    [
+        manual(format!(
+            "If a silent node has lost only its --data folder, keep its disks. It cannot join while the cluster lacks a quorum, \
+             but these steps keep all its data. First find authority.key and authority.crt (in the --data of one of {}) and \
+             admin-token (in that of the cluster's first node), or a recovery kit.",
+            status.control.members.join(", ")
+        ))
+        .fallback(),
+        manual("Stop every node. If that node has tried to join, empty its --data folder but for its disks."),
+        manual("Copy the three files into its --data folder, with mode 0600. With a kit, add `--kit FILE` to its next command instead."),
+        manual(
+            "On every node, run `ringfort cluster restore --atomic --data FOLDER --disk DISK`, with its own --data, and a --disk for \
+             each of its disks that works. Then start them all as usual, without --join. Skip any node that has no working disk.",
+        ),
+        manual(
+            "Run `ringfort unsafe-recover --restored` with the --data of a running node. Add `--give-up NAME` for each skipped node \
+             and each other dead disk, if it is lost for good. The command shows what would be lost with those, and asks first.",
+        ),
+    ]
 }
 
 fn revive_disk(disk: &DeadDisk<'_>) -> Step {

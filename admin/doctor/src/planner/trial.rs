@@ -8,12 +8,16 @@ use ringfort_admin_api::message::ClusterStatus;
 use ringfort_admin_api::step::{Step, StepAction};
 use ringfort_ring::capacity::{self, Access, MemberState};
 use ringfort_ring::change::apply;
-use ringfort_ring::id::{DiskId, PartitionId};
+use ringfort_ring::id::{DiskId, PartitionId, Shard};
 use ringfort_ring::layout::{Layout, Member, Members, NodeStanding};
+use ringfort_ring::placement::partition_of_shard;
 use ringfort_ring::plan::{Preview, preview_in};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::recover::{Deciders, Loss};
 use ringfort_ring::space::Space;
+
+/// The id of the bucket that holds the catalog: `BucketId::SYSTEM`.
+const SYSTEM_BUCKET: [u8; 16] = [0; 16];
 
 /// The cluster as it would be after `steps`, if nothing that is away comes back.
 #[derive(Clone)]
@@ -114,6 +118,16 @@ impl<'a> Trial<'a> {
 
     pub(super) fn has_control(&self) -> bool {
         self.loss.leaves_control(&self.layout, &self.deciders)
+    }
+
+    /// Whether a node can join. That changes the layout, and records the token's use in the catalog.
+    pub(super) fn can_join(&self) -> bool {
+        let layout = &self.layout;
+        let catalog = partition_of_shard(SYSTEM_BUCKET, Shard(0), layout.standard_partitions());
+        let mut partitions = capacity::partitions(layout, |partition, member| {
+            MemberState::up_if(self.serves(layout, partition, member))
+        });
+        self.has_control() && partitions.any(|(id, access)| id == catalog && access.is_writable())
     }
 
     /// Whether some partition has too few members left for any move to copy it. No hardware helps then.

@@ -137,6 +137,26 @@ fn a_recovery_comes_after_an_attempt_at_each_node() {
 }
 
 #[test]
+fn a_restore_takes_the_place_of_a_join_that_lacks_the_catalog() {
+    for can_join in [true, false] {
+        let status = after(|it| {
+            die(it, 2, "down");
+            if !can_join {
+                it.nodes[1].disks[0].writes_closed = Some("it has failed".into());
+            }
+        });
+        let mut lossless = status.steps.split(|it| it.gives_up_data);
+        let text = in_words(lossless.next().unwrap());
+        assert_eq!(
+            text.contains("let it join with its disks"),
+            can_join,
+            "{text}"
+        );
+        assert_eq!(text.contains("restore --atomic"), !can_join, "{text}");
+    }
+}
+
+#[test]
 fn a_replacement_names_the_folder_even_if_that_cannot_be_opened() {
     let status = after(|it| {
         let mut folder = node(9).disks.remove(0);
