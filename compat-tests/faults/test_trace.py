@@ -150,7 +150,8 @@ def test_one_command_names_the_cause(fault: str, tmp_path: Path) -> None:
                 text = json.dumps(cluster.run("doctor", "--json", *at, codes=(0, 1)))
                 return text if "node n2 is slow" in text else ""
 
-            text = wait_until(report, "a finding", 90, 5)
+            # After a brief shortage of CPU time, `processors-busy` hides a slow link for a minute.
+            text = wait_until(report, "a finding", 180, 5)
             assert ("of node n2 is slow" in text, "network to node n2" in text) == (fault == "disk", fault == "link")
             assert any("ringfort_peer_calls_total" in it and 'peer="n2"' in it for it in cluster.metrics(cluster.gateways[0]))
             return

@@ -65,7 +65,8 @@ fn loss(status: &ClusterStatus, group: &DamageGroup) -> Finding {
         &group.subject,
     );
     let reason = &group.reason;
-    let unreadable = "Reads of them fail. Other objects are not affected.";
+    let unreadable =
+        "Reads of them fail. More may be damaged: `ringfort verify --objects` checks all objects.";
     let (code, what, risk) = match group.cause {
         DamageCause::BodyLost if subject == CATALOG => (
             FindingCode::VersionsLost,

@@ -181,6 +181,7 @@ fn nodes_that_are_not_there_are_named_with_what_follows() {
             "connection refused",
             "goes out at 2023-11-14T22:14:20Z",
             "Add another node",
+            "--disk EMPTY_DISK",
         ],
     );
     check(
@@ -466,6 +467,25 @@ fn scrubs_that_are_late_or_left_something_are_found() {
         &["rot-unmended 3333aaaa-rest"],
         &["only checks"],
     );
+}
+
+#[test]
+fn damage_on_a_full_disk_matters_only_until_it_is_drained() {
+    for (partitions, is_reported) in [(1, true), (0, false)] {
+        let mut drained = node(4);
+        let disk = &mut drained.disks[0];
+        (disk.weight_bytes, disk.partitions, disk.free_bytes) = (0, partitions, 0);
+        disk.health.as_mut().unwrap().is_full = true;
+        disk.scrub.as_mut().unwrap().last.as_mut().unwrap().found += 1;
+        let mut status = healthy();
+        status.nodes.push(drained);
+
+        let mut findings = Vec::new();
+        crate::disks::look(&status, &mut findings);
+        for code in ["disk-full", "rot-unmended"] {
+            assert_eq!(findings.iter().any(|it| it.code == code), is_reported);
+        }
+    }
 }
 
 #[test]

@@ -229,7 +229,7 @@ fn warnings(plan: &RecoveryPlan) -> Vec<String> {
     if plan.too_few_fragments > 0 {
         lines.push(format!(
             "{} erasure-coded partitions have too few fragments left: their data is LOST, except where a whole copy remains. \
-             `ringfort verify` names the objects.",
+             `ringfort verify --objects` names the objects.",
             plan.too_few_fragments
         ));
     }

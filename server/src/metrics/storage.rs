@@ -74,7 +74,7 @@ const JOINS: &[Metric<JoinTotals>] = &[
     (Counter, "ringfort_rebuild_trimmed_total", |it| it.pools.trimmed,
         "Whole copies and misplaced fragments, deleted once all fragments were in place."),
     (Counter, "ringfort_rebuild_unrecoverable_total", |it| it.pools.unrecoverable,
-        "Attempts that found too few fragments of an object's chunk. `ringfort verify` names the objects."),
+        "Attempts that found too few fragments of an object's chunk. `ringfort verify --objects` names the objects."),
 ];
 
 #[rustfmt::skip]

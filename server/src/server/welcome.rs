@@ -71,6 +71,9 @@ pub(super) fn replicas(layout: &Layout, store: Option<&Store>) -> String {
     };
     match store.map_or(0, |store| store.unused(layout)) {
         0 => said,
+        unused if layout.disks.iter().any(|it| layout.is_disk_out(it)) => format!(
+            "{said}\n  unused disks  {unused}: `ringfort layout show` lists them. A disk is out, so run `ringfort doctor` first"
+        ),
         unused => format!(
             "{said}\n  unused disks  {unused}: `ringfort layout show` lists them, and `ringfort layout apply --use DISK` uses one"
         ),
@@ -280,6 +283,17 @@ mod tests {
         assert_eq!(said(&folders[..1]), "1 of each object, on one disk");
         let one_more = said(&folders);
         assert!(one_more.contains("unused disks  1:"), "{one_more}");
+    }
+
+    #[test]
+    fn a_disk_that_is_out_is_not_offered_for_use() {
+        let mut layout = spare::tests::layout(ClusterId::from_u128(7));
+        layout.disks[0].standing = ringfort_ring::layout::DiskStanding::Out;
+        let args = ServerArgs::default();
+        let folders = [PathBuf::from("/absent/a")];
+        let store = Store::open(&folders[0], &folders, &args, None, NodeId::from_u128(1)).unwrap();
+        let said = replicas(&layout, Some(&store));
+        assert!(said.contains("doctor") && !said.contains("--use"), "{said}");
     }
 
     #[test]

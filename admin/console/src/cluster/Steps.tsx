@@ -19,7 +19,7 @@ export function Steps({ steps }: { steps: Step[] }) {
       ) : (
         <>
           {" "}
-          Try these in order, and stop at the first that works.
+          Try these in order. After the first that works, look here again to see what is left.
           <ol className="alternatives">
             {alternatives.map((alternative) => (
               <li key={alternative[0]?.text}>{alternative.map(show)}</li>

@@ -254,8 +254,9 @@ impl Trial<'_> {
             };
             let text = format!(
                 "Add another node in the place of {}, because the others cannot take over. Get a token with `ringfort cluster token \
-                 --role node` on a node of the control set ({}). Then run `ringfort node --data EMPTY_FOLDER --name {} --listen {} \
-                 --join TOKEN`, with the old node's other flags, such as --s3-listen and --admin-listen. Another address works too.{disks}",
+                 --role node` on a node of the control set ({}). Then run `ringfort node --data EMPTY_FOLDER --disk EMPTY_DISK \
+                 --name {} --listen {} --join TOKEN`, with the old node's other flags, such as --s3-listen and --admin-listen. \
+                 Another address works too.{disks}",
                 old.name,
                 self.status.control.answering.join(", "),
                 quoted(&old.name),

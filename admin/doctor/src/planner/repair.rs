@@ -218,7 +218,7 @@ impl Trial<'_> {
                 "Run `ringfort layout resume`, so that all data can move.",
             ));
         }
-        self.push(wait(None, "Wait for the data to be copied: `ringfort layout apply --wait` returns when that is done. Keep every old disk until then."));
+        self.push(wait(None, "Wait for the data to be copied: `ringfort layout apply --wait` returns when that is done. Keep every old disk until `ringfort status` says `replicated YES`."));
     }
 
     /// Removes the lost nodes that hold nothing any more. The cluster itself removes those that were replaced.
