@@ -353,6 +353,7 @@ mod tests {
         )[0];
         assert!(lost.what.contains("s3://photos/-a b"), "{lost:?}");
         assert!(lost.remedy.contains("ringfort extract"), "{lost:?}");
+        assert!(lost.remedy.contains("a version `null`"), "{lost:?}");
         assert!(
             lost.remedy.contains("--key='-a b' --version-id=null"),
             "{lost:?}"

@@ -10,6 +10,7 @@ use ringfort_admin_api::damage::{
     DamageCause, DamagePage, DamageQuery, DamagedVersion, PostDamageCheck, PostDamageList,
 };
 use ringfort_admin_api::endpoint::Endpoint;
+use ringfort_doctor::advice::with_null_warning;
 use std::process::ExitCode;
 
 /// What to do.
@@ -158,7 +159,7 @@ fn print_version(it: &DamagedVersion) {
     for line in [
         format!("{name}: {cause}"),
         format!("  found by {finder} at {since}: {}", it.reason),
-        format!("  {}", it.remedy),
+        with_null_warning(format!("  {}", it.remedy)),
     ] {
         outln!("{}", printable(&line));
     }
