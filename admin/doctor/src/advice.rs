@@ -3,16 +3,6 @@
 use ringfort_admin_api::message::ClusterStatus;
 use ringfort_admin_api::step::{Step, StepAction};
 
-/// Adds a warning to a remedy that uploads data again and then deletes the damaged versions. Both can have the same id.
-#[must_use]
-pub fn with_null_warning(mut remedy: String) -> String {
-    if remedy.contains("delete the damaged versions") {
-        remedy +=
-            " Do not delete a version `null` unless versioning is enabled: the upload replaces it.";
-    }
-    remedy
-}
-
 /// What a finding takes as its remedy: steps, or a sentence that becomes one manual step.
 pub trait IntoSteps {
     /// The steps, in order.

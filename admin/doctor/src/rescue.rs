@@ -1,6 +1,6 @@
 //! The steps for damaged versions. Everything that may bring them back comes before the step that accepts their loss.
 
-use crate::advice::{accept, inspect, manual, planned, reconnect, restart, run, with_null_warning};
+use crate::advice::{accept, inspect, manual, planned, reconnect, restart, run};
 use crate::planner::{still_planning, warn_of_outages};
 use ringfort_admin_api::damage::{CATALOG, DamageCause, DamageGroup, METADATA};
 use ringfort_admin_api::figures::quoted;
@@ -15,8 +15,7 @@ pub(crate) const EXTRACT: &str = "Stop every node, and run `ringfort extract --d
 pub(super) fn steps(status: &ClusterStatus, group: &DamageGroup) -> Vec<Step> {
     let mut steps = vec![inspect("`ringfort damage list` names them.")];
     let check = run("`ringfort damage check` reads them again, and confirms a repair.");
-    let remedy = group.cause.remedy(&group.subject, &[], &group.remotes);
-    let replace = manual(with_null_warning(remedy));
+    let replace = manual(group.cause.remedy(&group.subject, &[], &group.remotes));
     if group.cause == DamageCause::BodyLost {
         if is_too_early(status) {
             steps.extend(planned(status));

@@ -10,7 +10,6 @@ use ringfort_admin_api::damage::{
     DamageCause, DamagePage, DamageQuery, DamagedVersion, PostDamageCheck, PostDamageList,
 };
 use ringfort_admin_api::endpoint::Endpoint;
-use ringfort_doctor::advice::with_null_warning;
 use std::process::ExitCode;
 
 /// What to do.
@@ -159,7 +158,7 @@ fn print_version(it: &DamagedVersion) {
     for line in [
         format!("{name}: {cause}"),
         format!("  found by {finder} at {since}: {}", it.reason),
-        with_null_warning(format!("  {}", it.remedy)),
+        format!("  {}", it.remedy),
     ] {
         outln!("{}", printable(&line));
     }

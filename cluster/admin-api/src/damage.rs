@@ -178,9 +178,9 @@ impl DamageCause {
     #[must_use]
     pub fn remedy(self, subject: &str, disks: &[String], remotes: &[String]) -> String {
         let copy = match remotes {
-            [] => "upload the data again and delete the damaged versions".to_owned(),
+            [] => "upload the data again and delete the damaged versions (but a version `null` only if versioning is enabled: otherwise the upload replaces it)".to_owned(),
             _ => format!(
-                "copy the replicas back from {} and delete the damaged versions",
+                "copy the replicas back from {} and delete the damaged versions (but a version `null` only if versioning is enabled: otherwise the upload replaces it)",
                 remotes.join(" or ")
             ),
         };
@@ -202,7 +202,7 @@ impl DamageCause {
                 )
             }
             Self::WrongParity => {
-                "Download the data, upload it again, and delete the damaged versions.".to_owned()
+                "Download the data, upload it again, and delete the damaged versions (but a version `null` only if versioning is enabled: otherwise the upload replaces it).".to_owned()
             }
             Self::Suspected => {
                 "Bring back what the check waits for, and run `ringfort damage check`.".to_owned()

@@ -31,7 +31,7 @@ impl RecoveryForecast {
     pub fn salvage_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         if self.salvaged().next().is_some() {
-            warnings.push("data that only damaged records held is LOST: `ringfort verify` names the objects that lack a part");
+            warnings.push("data that only damaged records held is LOST: `ringfort verify --objects` names the objects that lack a part");
         }
         if self
             .salvaged()
