@@ -16,8 +16,8 @@ use crate::replica::{Adoption, Learning};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, Generation, NodeId, PartitionId};
-use ringfort_ring::layout::Layout;
-use ringfort_ring::quorum::Replica;
+use ringfort_ring::layout::{Layout, Member, Row};
+use ringfort_ring::quorum::{Replica, majority};
 use ringfort_types::id::BucketId;
 use ringfort_wire::message::{SyncFactsReply, SyncFactsRequest};
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,8 +42,9 @@ impl Joiner {
     ///
     /// Any rows from an earlier membership are deleted from the disk. The deletion waits until a majority of the old members has
     /// answered. Without a majority, those rows may be the last copy, and a forced recovery may need them.
-    pub(super) async fn adopt(&self, batch: &mut Batch<'_>) {
+    pub(super) async fn adopt(&self, layout: &Layout, batch: &mut Batch<'_>) {
         let all: Vec<_> = batch.under_way().map(|one| one.partition).collect();
+        Box::pin(self.settle_before_refill(layout, batch)).await;
         let heard = self.ask_old_members(batch, true).await;
         let is_heard = |partition: &PartitionId| !batch.failed.contains_key(partition);
         let partitions: Vec<_> = all.into_iter().filter(is_heard).collect();
@@ -62,6 +63,23 @@ impl Joiner {
                 batch.fail(one.partition, error.to_string());
             }
         }
+    }
+
+    /// Repairs the rows on which the other members disagree, before a damaged disk deletes its own. Otherwise a write that it has
+    /// acknowledged could be left on one disk. That disk may even be dead, and still answer from memory.
+    async fn settle_before_refill(&self, layout: &Layout, batch: &mut Batch<'_>) {
+        let disk = batch.disk;
+        let is_due = |one: &&Learning| {
+            one.old.iter().any(|old| old.disk == disk.id())
+                && !disk.engine().digest(one.partition).rows.is_empty()
+                && layout
+                    .row(one.partition)
+                    .is_some_and(can_write_before_refill)
+        };
+        let due: Vec<Learning> = batch.under_way().filter(is_due).cloned().collect();
+        let mut refills = Batch::new(layout, disk, due, batch.limiter);
+        self.copy_rows(&mut refills).await;
+        batch.failed.append(&mut refills.failed);
     }
 
     /// Asks the old members which outdated writes to refuse, for the partitions that this disk keeps during the move. The disk
@@ -182,4 +200,11 @@ impl Joiner {
         }
         Some(reply)
     }
+}
+
+/// Whether a move's new members have a majority without the disks that are being refilled.
+fn can_write_before_refill(row: &Row) -> bool {
+    let (old, new) = row.members.sets();
+    let can_vote = |one: &&Member| old.contains(one) || old.iter().all(|it| it.disk != one.disk);
+    new.iter().filter(can_vote).count() >= majority(new.len())
 }

@@ -58,7 +58,7 @@ impl Joiner {
         let mut is_done = true;
         for some in new.chunks(SyncFactsRequest::MAX) {
             let mut batch = Batch::new(layout, disk, some.to_vec(), &self.repair);
-            self.adopt(&mut batch).await;
+            self.adopt(layout, &mut batch).await;
             if let Some((partition, why)) = batch.failed.first_key_value() {
                 is_done = false;
                 tracing::info!(

@@ -60,6 +60,8 @@ impl Wanted for RowToCopy {
 
 impl Joiner {
     /// Copies the rows of the batch's partitions to this disk. Marks a partition as failed if its rows cannot all be copied now.
+    ///
+    /// Where the disk has not joined yet, this only settles the open rows.
     pub(super) async fn copy_rows(&self, batch: &mut Batch<'_>) {
         let mut cursors: BTreeMap<DiskId, Cursor> = batch
             .sources
@@ -350,6 +352,7 @@ fn consider(
     ) {
         RowVerdict::TooFew => batch.fail(partition, "no majority of its holders returned its rows"),
         RowVerdict::Open => open.push((key, partition)),
+        RowVerdict::Chosen(_) if batch.disk.must_adopt(learning) => {}
         RowVerdict::Chosen(ballot) => match batch.disk.holds_row(&key, ballot) {
             Ok(true) => {}
             Ok(false) => {

@@ -90,6 +90,26 @@ async fn a_disk_that_copies_votes_where_it_newly_sits() {
     assert!(cluster.is_synced(3, &second));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refill_leaves_no_write_on_a_single_disk() {
+    let cluster = Cluster::new().await;
+    cluster.transport.remove(node_id(0));
+    fill(&cluster, 1..7).await;
+    cluster.wake(0);
+    let refill = moving_from(&[(0, 1), (1, 1), (2, 1)], &[(0, 1), (1, 1), (2, 2)]);
+    let layout = cluster.take_in(2, refill).await;
+
+    let has_joined = cluster
+        .joiner()
+        .activate_memberships(cluster.disk(2), &layout, &BTreeSet::new())
+        .await;
+    assert!(has_joined.unwrap());
+    for key in (1..7).map(name) {
+        let held = cluster.disk(0).engine().row(&row(&key)).unwrap();
+        assert!(held.is_some(), "{key}");
+    }
+}
+
 fn joint_at(epoch: u64) -> Members {
     moving_from(&[(0, 1), (1, 1), (2, 1)], &[(0, 1), (1, 1), (3, epoch)])
 }
