@@ -8,6 +8,7 @@
 //!
 //! Each step is durable before the next begins, and may be repeated after a crash.
 
+use super::members::was_member;
 use super::{DiskReplica, node_error};
 use futures_util::future::try_join_all;
 use ringfort_engine::compare::{LeafMasks, ScanBatch};
@@ -512,7 +513,7 @@ impl DiskReplica {
             // The partition counts as left only once this disk has applied the layout that removes it as a member.
             let facts = self.inner.engine.partition(partition);
             let has_left = self.inner.members.replica_in(partition).is_none();
-            if has_left && facts.epoch == row.epoch && facts.joined > Epoch(0) {
+            if has_left && facts.epoch == row.epoch && was_member(&self.inner.engine, partition) {
                 left.push((partition, facts));
             }
         }

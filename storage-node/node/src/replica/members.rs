@@ -97,6 +97,11 @@ impl LockedMemberships<'_> {
     }
 }
 
+/// Whether the disk has ever been a member of the partition. Its rows prove that too, because damage may hide the record of a join.
+pub(super) fn was_member(engine: &Engine, partition: PartitionId) -> bool {
+    engine.partition(partition).joined > Epoch(0) || !engine.digest(partition).rows.is_empty()
+}
+
 impl Members {
     /// Applies a layout to this disk's memberships.
     ///
@@ -123,7 +128,7 @@ impl Members {
                 }
                 continue;
             }
-            if facts.epoch > row.epoch || (replica.is_none() && facts.joined == Epoch(0)) {
+            if facts.epoch > row.epoch || (replica.is_none() && !was_member(engine, partition)) {
                 continue;
             }
 

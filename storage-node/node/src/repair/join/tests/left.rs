@@ -101,3 +101,25 @@ async fn who_leaves_hands_over_what_any_member_lacks() {
     assert_eq!(left.await.unwrap().1, 3);
     assert_eq!(chunks_of(&cluster, 3).await.len(), 3);
 }
+
+/// Nothing else would delete these rows, or repair them if they are damaged.
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_are_deleted_even_if_damage_has_hidden_the_join() {
+    let cluster = Cluster::new().await;
+    let stale = Mutation::Row {
+        partition: cluster.partition_of("stale"),
+        epoch: Epoch(1),
+        key: row("stale"),
+        ballot: Ballot::last_at(Timestamp::from_ms(1)),
+        state: ringfort_coordinator::RegisterState::encode(&KeyState::default()),
+        body: Payload::new(),
+    };
+    cluster.disk(3).submit_for_test(stale).await;
+    let others = stable_on(&[(0, 1), (1, 1), (2, 1)]);
+    let layout = cluster.take_in(2, others).await;
+
+    let joiner = cluster.joiner();
+    let mut leaver = Leaver::new(Duration::ZERO);
+    let left = leaver.leave(cluster.disk(3), &layout, &joiner);
+    assert_eq!(left.await.unwrap(), (1, 0));
+}
