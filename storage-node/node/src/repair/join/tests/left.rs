@@ -111,7 +111,7 @@ async fn rows_are_deleted_even_if_damage_has_hidden_the_join() {
         epoch: Epoch(1),
         key: row("stale"),
         ballot: Ballot::last_at(Timestamp::from_ms(1)),
-        state: ringfort_coordinator::RegisterState::encode(&KeyState::default()),
+        state: KeyState::default().encode(),
         body: Payload::new(),
     };
     cluster.disk(3).submit_for_test(stale).await;
