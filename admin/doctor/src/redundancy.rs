@@ -76,16 +76,9 @@ fn lost_chunks(status: &ClusterStatus) -> Option<Finding> {
 
 /// Moves have stalled if no node has seen any progress.
 fn stalled_moves(status: &ClusterStatus) -> Option<Finding> {
-    let mut idle_min_s = None;
-    for repair in status.nodes.iter().filter_map(|node| node.repair.as_ref()) {
-        let idle_s = repair
-            .moves_idle_s
-            .filter(|it| *it >= repair.stalled_after_s())?;
-        idle_min_s = Some(idle_s.min(idle_min_s.unwrap_or(u64::MAX)));
-    }
     let what = format!(
         "Partitions have to move, but none has advanced for {}.",
-        span(idle_min_s?)
+        span(moves_stalled_s(status)?)
     );
     let remedy = match needs_operator(status) {
         true => planned(status),
@@ -95,6 +88,18 @@ fn stalled_moves(status: &ClusterStatus) -> Option<Finding> {
     };
     let finding = problem(FindingCode::MovesStalled, "", what, remedy);
     Some(finding.risking("Lost replicas are not rebuilt, and drained disks do not become empty."))
+}
+
+/// For how many seconds no node has advanced a move, if that is long enough to be a stall.
+pub(super) fn moves_stalled_s(status: &ClusterStatus) -> Option<u64> {
+    let mut idle_min_s = None;
+    for repair in status.nodes.iter().filter_map(|node| node.repair.as_ref()) {
+        let idle_s = repair
+            .moves_idle_s
+            .filter(|it| *it >= repair.stalled_after_s())?;
+        idle_min_s = Some(idle_s.min(idle_min_s.unwrap_or(u64::MAX)));
+    }
+    idle_min_s
 }
 
 fn owed_chunks(node: &NodeState, disk: &DiskState) -> Option<Finding> {

@@ -4,6 +4,7 @@ use super::faults::{is_given_up, is_rebuild_confirmed, is_replaced};
 use super::trial::{Trial, applied, disk_name};
 use crate::COMES_BACK_IN;
 use crate::advice::{manual, wait};
+use crate::redundancy::moves_stalled_s;
 use ringfort_admin_api::change::WantedChange;
 use ringfort_admin_api::figures::quoted;
 use ringfort_admin_api::step::{Step, StepAction};
@@ -192,8 +193,10 @@ impl Trial<'_> {
     }
 
     /// A disk with less than half its reserve refuses even the writes of a repair. No hardware helps if a move needs its vote.
+    /// A disk that is too full to record a new layout stalls the moves of its fragments, even if they have other sources.
     fn free_sources(&mut self) {
         let mut without = self.clone();
+        let mut may_stall = false;
         for (id, disk) in &self.faults.working {
             if disk
                 .health
@@ -201,9 +204,10 @@ impl Trial<'_> {
                 .is_some_and(|it| disk.free_bytes < it.reserve_bytes / 2)
             {
                 without.loss.serving.remove(id);
+                may_stall |= disk.partitions > 0;
             }
         }
-        if without.lacks_sources() {
+        if without.lacks_sources() || (may_stall && moves_stalled_s(self.status).is_some()) {
             self.push(manual(
                 "Free space on each full file system (see `df`): the data cannot be copied until then. If you cannot, stop that \
                  node, copy the disk to a larger file system, mount that in its place, and start the node.",

@@ -4,6 +4,7 @@ use super::terminal;
 use crate::whole::cluster::Cluster;
 use crate::whole::network::short;
 use crate::whole::node::{Machine, disk_name};
+use crate::whole::settings::DISK_BYTES;
 use parking_lot::Mutex;
 use ringfort_admin_api::step::{Step, StepAction};
 use ringfort_engine::Engine;
@@ -59,6 +60,9 @@ pub(super) fn carry_out(
             };
             (0..*count).try_for_each(|_| add_node(cluster, &new))
         }
+        StepAction::Manual if step.text.contains("copy the disk to a larger file system") => {
+            free_space(cluster).or_else(|_| enlarge_full_disks(cluster))
+        }
         StepAction::Manual if asks_for_space(&step.text) => free_space(cluster),
         _ => return None,
     })
@@ -112,6 +116,24 @@ fn free_space(cluster: &Cluster) -> Result<(), String> {
     has_freed
         .then_some(())
         .ok_or_else(|| "nothing can be deleted".to_owned())
+}
+
+/// Moves each full disk to a larger file system, while its node is stopped.
+fn enlarge_full_disks(cluster: &Cluster) -> Result<(), String> {
+    let reserve_bytes = cluster.world.engine.reserve_bytes;
+    for bay in cluster.bays() {
+        if cluster
+            .engine_in(bay)
+            .is_some_and(|it| it.stats().free_bytes < reserve_bytes)
+        {
+            let disk = cluster.disk_in(bay);
+            let mut machine = cluster.machines[bay.machine].lock();
+            machine.crash(false);
+            disk.leave_free(DISK_BYTES);
+            machine.start()?;
+        }
+    }
+    Ok(())
 }
 
 /// Starts or restarts a node or a gateway.
