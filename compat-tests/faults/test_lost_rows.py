@@ -51,7 +51,10 @@ class Store:
             versions = self.cluster.admin("damage", "list", codes=(0, 1))["versions"]
             return sorted((it["key"], it["cause"]) for it in versions)
 
-        wait_until(lambda: logged() == [(key, "body_lost") for key in keys], f"the losses {keys}", 90)
+        try:
+            wait_until(lambda: logged() == [(key, "body_lost") for key in keys], f"the losses {keys}", 90)
+        except AssertionError as error:
+            raise AssertionError(f"{error}; the damage log has {logged()}") from error
 
     def accept_as_printed(self):
         (finding,) = [it for it in self.cluster.admin("doctor", codes=(1,))["findings"] if it["code"] == "versions-lost"]

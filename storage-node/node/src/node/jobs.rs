@@ -497,9 +497,14 @@ impl Node {
                 whole.add(&report);
             }
 
-            // The other replicas may still be starting, so repeat an early pass that has failed.
+            // The other replicas may still be starting, so repeat an early pass that has failed. Also repeat one that has
+            // skipped a damaged disk, for example because the cluster had not confirmed that disk yet.
+            let has_skipped = self
+                .disks_open()
+                .iter()
+                .any(|disk| disk.has_found_damaged_rows() && !memories.contains_key(&disk.id()));
             early_wait = early_wait
-                .filter(|it| whole.failed > 0 && *it < collector.pace.every)
+                .filter(|it| (whole.failed > 0 || has_skipped) && *it < collector.pace.every)
                 .map(|it| it * 2);
 
             if whole.did_anything() {
