@@ -455,19 +455,35 @@ impl Node {
     }
 
     async fn collect_garbage(&self, collector: &Arc<Collector>) {
+        const SOON: Duration = Duration::from_secs(5);
+
         let mut memories: BTreeMap<DiskId, GarbageMemory> = BTreeMap::new();
         let mut rounds = Rounds::new();
-        // A pass repairs or reports lost rows, so begin soon if a disk has just found some.
-        let is_urgent = self
-            .disks_open()
-            .iter()
-            .any(|disk| disk.has_found_damaged_rows());
-        let mut early_wait = is_urgent.then_some(Duration::from_secs(5));
+        let mut early_wait: Option<Duration> = None;
+        let mut damaged_disks = 0;
         loop {
             // Jitter: two nodes collecting at once do no harm, but duplicate the work.
             let every_ms = u64::try_from(collector.pace.every.as_millis()).unwrap_or(u64::MAX);
             let spread_ms = self.inner.environment.random_below(every_ms.max(4) / 4);
-            let wait = collector.pace.every + Duration::from_millis(spread_ms);
+            let mut wait = collector.pace.every + Duration::from_millis(spread_ms);
+            // A pass repairs or reports lost rows, so begin soon if a disk has found some. Slow disks open after this job starts.
+            loop {
+                let is_opening = !self.disks_opening().is_empty();
+                let damaged = self
+                    .inner
+                    .disks
+                    .iter()
+                    .filter(|disk| disk.has_found_damaged_rows())
+                    .count();
+                if damaged > std::mem::replace(&mut damaged_disks, damaged) {
+                    early_wait = Some(SOON);
+                }
+                if early_wait.is_some() || !is_opening || wait <= SOON {
+                    break;
+                }
+                tokio::time::sleep(SOON).await;
+                wait = wait.saturating_sub(SOON);
+            }
             tokio::time::sleep(early_wait.map_or(wait, |it| it.min(wait))).await;
             let Some(layout) = self.layout() else {
                 continue;
