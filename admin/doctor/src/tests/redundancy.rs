@@ -180,6 +180,7 @@ fn a_wait_asks_for_the_node_that_a_quorum_needs() {
             status.partitions.moving = 256;
             status.partitions.without_quorum = 256;
         });
+        assert!(why.contains("256"), "{why}");
         assert!(why.contains("Start n3 again"), "{why}");
         assert!(!why.contains("--out"), "{why}");
     }

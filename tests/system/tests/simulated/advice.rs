@@ -82,25 +82,3 @@ fn a_flipped_bit_on_the_only_disk_costs_only_its_record() {
         });
     }
 }
-
-/// A rebuild used up the full disk's reserve. Its drain then stalled, and the advice was to wait.
-#[test]
-fn a_disk_that_is_too_full_for_its_drain_gets_more_space() {
-    on_cluster_with(1, store(4, 1, "2+1"), async |cluster| {
-        let strikes =
-            [(Breakage::LooseDisk, 3), (Breakage::FullDisk, 0)].map(|(breakage, disk)| Strike {
-                breakage,
-                disk,
-                pause_s: 0,
-            });
-        let mut report = Report::default();
-        let steps = check(&cluster, &strikes, &mut report).await;
-        assert_eq!(report.violations, [], "{steps:#?}");
-        assert!(
-            steps
-                .iter()
-                .any(|it| it.text.contains("larger file system")),
-            "{steps:#?}"
-        );
-    });
-}

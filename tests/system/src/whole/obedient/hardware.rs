@@ -60,7 +60,7 @@ pub(super) fn carry_out(
             };
             (0..*count).try_for_each(|_| add_node(cluster, &new))
         }
-        StepAction::Manual if step.text.contains("copy the disk to a larger file system") => {
+        StepAction::Manual if offers_larger_disk(step) => {
             free_space(cluster).or_else(|_| enlarge_full_disks(cluster))
         }
         StepAction::Manual if asks_for_space(&step.text) => free_space(cluster),
@@ -101,6 +101,10 @@ fn node_of(action: &mut StepAction) -> Option<&mut String> {
         StepAction::AddHardware { node, .. } => node.as_mut(),
         _ => None,
     }
+}
+
+pub(super) fn offers_larger_disk(step: &Step) -> bool {
+    step.text.contains("copy the disk to a larger file system")
 }
 
 fn asks_for_space(text: &str) -> bool {

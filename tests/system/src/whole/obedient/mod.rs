@@ -307,6 +307,6 @@ fn name_of(steps: &[Step]) -> String {
     let steps = steps.iter().take_while(|it| !is_wait(it));
     format!(
         "{:?}",
-        Vec::from_iter(steps.map(|it| (&it.action, &it.command)))
+        Vec::from_iter(steps.map(|it| (&it.action, &it.command, hardware::offers_larger_disk(it))))
     )
 }
