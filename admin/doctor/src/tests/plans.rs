@@ -290,6 +290,21 @@ fn a_rebuild_that_needs_the_vote_of_an_exhausted_disk_asks_for_space() {
 }
 
 #[test]
+fn a_drain_that_an_exhausted_disk_stalls_asks_for_space() {
+    for (idle_s, asks) in [(300, true), (2, false)] {
+        let status = after(|it| {
+            it.nodes.push(node(4));
+            it.nodes[1].disks[0].free_bytes = GIB / 4;
+            it.nodes[1].disks[0].weight_bytes = 0;
+            for node in &mut it.nodes {
+                node.repair.get_or_insert_default().moves_idle_s = Some(idle_s);
+            }
+        });
+        assert_eq!(status.steps[0].text.starts_with("Free space"), asks);
+    }
+}
+
+#[test]
 fn the_return_of_a_disk_warns_if_its_node_is_needed() {
     for is_second_fault in [false, true] {
         let status = after(|it| {
