@@ -6,6 +6,7 @@ use ringfort_kms::KeyName;
 use ringfort_objects::swap::RewriteOutcome::{OldBodyRetained, Rewritten};
 use ringfort_rewrite::RewriteAction::{Encrypt, Rewrap};
 use ringfort_rewrite::{Rewrites, rewrite_version};
+use ringfort_tests::whole::hold;
 use ringfort_types::manifest::KeyState;
 
 impl Store {
@@ -96,6 +97,9 @@ fn a_survivor_that_missed_the_swap_still_has_the_old_body() {
         store.recover_from_the_third_node().await;
         pass_seconds(100).await;
         store.check(&id, CHUNKED, false).await;
+        assert_eq!((store.copies(&old), store.copies(&new)), (1, 1));
+        hold::release(&store.cluster).await.unwrap();
+        pass_seconds(100).await;
         assert_eq!((store.copies(&old), store.copies(&new)), (1, 0));
         let outcome = rewrite_version(store.object(), &id, None, Encrypt)
             .await
