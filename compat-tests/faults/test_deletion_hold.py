@@ -35,7 +35,10 @@ def test_the_hold_outlasts_a_restart_and_ends_with_the_printed_command(tmp_path:
             return b"\nringfort_deletions_held 1" in answer.read()
 
     wait_until(has_metric, "the metric", 60)
-    (finding,) = (it for it in store.ringfort("doctor", codes=(0, 1))["findings"] if it["code"] == "deletions-held")
-    assert not finding["is_problem"] and "1 object in data" in finding["what"]
+    findings = {it["code"]: it for it in store.ringfort("doctor", codes=(0, 1))["findings"]}
+    finding = findings["deletions-held"]
+    # The test machine's own file system may be nearly full.
+    assert finding["is_problem"] == ("disk-nearly-full" in findings)
+    assert "1 object in data" in finding["what"]
     assert not store.ringfort(*finding["steps"][-1]["command"].split()[1:])["is_held"]
     wait_until(lambda: s3.list_objects_v2(Bucket="data")["KeyCount"] == 0, "the expiry", 30)

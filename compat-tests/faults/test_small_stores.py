@@ -75,7 +75,12 @@ def test_a_server_moves_to_a_new_disk_without_a_recovery(server, is_interrupted)
     assert_kept(alone.start())
     alone.ringfort("layout", "pause")
     alone.ringfort("layout", "resume")
-    wait_until(lambda: alone.run("doctor").returncode == 0, "a healthy store", 30, 1)
+
+    def problems():
+        return {it["code"] for it in alone.ringfort("doctor", codes=(0, 1))["findings"] if it["is_problem"]}
+
+    # The test machine's own file system may be nearly full.
+    wait_until(lambda: problems() <= {"disk-nearly-full"}, "a healthy store", 30, 1)
 
 
 def test_a_third_disk_lets_any_disk_fail(server):
