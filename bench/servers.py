@@ -1,11 +1,14 @@
 """The servers that `compare` measures. Each gets its storage processes on this machine and a temporary folder."""
 
+import contextlib
+import http.client
 import json
 import os
 import shutil
 import subprocess
 import sys
 import tempfile
+import urllib.parse
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "compat-tests"))
@@ -23,6 +26,27 @@ def device_stat() -> Path | None:
     return stat if stat.exists() else None
 
 
+def make_certificate(folder: Path, host: str) -> Path:
+    """Writes a certificate for loopback and `host` under MinIO's file names. This process and its children then trust it."""
+    certificate = folder / "public.crt"
+    key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", str(folder / "private.key")]
+    names = ["-subj", "/CN=compare", "-addext", f"subjectAltName=IP:127.0.0.1,IP:{host}"]
+    subprocess.run(["openssl", "req", "-x509", *key, *names, "-out", str(certificate)], check=True, capture_output=True)
+    os.environ["SSL_CERT_FILE"] = os.environ["AWS_CA_BUNDLE"] = str(certificate)
+    return folder
+
+
+def status_of(url: str) -> int | None:
+    """Like `http_status`, which may have loaded its certificates before `make_certificate` ran."""
+    parts = urllib.parse.urlsplit(url)
+    if parts.scheme == "http":
+        return http_status(url)
+    with contextlib.suppress(OSError), contextlib.closing(http.client.HTTPSConnection(parts.netloc, timeout=2)) as connection:
+        connection.request("GET", parts.path)
+        return connection.getresponse().status
+    return None
+
+
 class Server:
     """`endpoint`, `keys`, all its `processes`, and those of them that store data: `nodes`."""
 
@@ -30,6 +54,8 @@ class Server:
     processes = nodes = ()
     # The erasure code: its data and parity fragments, with a storage process for each.
     code: tuple[int, int] | None = None
+    # The folder of `make_certificate`, if S3 is served over TLS.
+    tls: Path | None = None
 
     def __init__(self, name, target):
         self.name, self.target = name, target
@@ -41,6 +67,10 @@ class Server:
     @property
     def node_count(self) -> int:
         return sum(self.code) if self.code else 3
+
+    @property
+    def scheme(self) -> str:
+        return "https" if self.tls else "http"
 
     def memory_mib(self):
         return sum(process.memory()["VmRSS"] for process in self.running) / (1 << 20)
@@ -73,10 +103,26 @@ class Ringfort(Server):
 
     is_peer = False
     cluster = settings = advertise = None
+    gateway_count = 1
 
-    def start(self):
+    def start(self) -> None:
+        self.start_cluster()
+        if self.tls:
+            self.serve_s3(self.cluster.gateways[0], self.endpoint.removeprefix("http://"))
+
+    def serve_s3(self, process: ManagedProcess, address: str, **variables: str) -> None:
+        """Restarts `process` with `variables`, and with TLS if that is wanted. Its S3 port at `address` becomes the endpoint."""
+        if self.tls:
+            variables |= {"RINGFORT_TLS_CERT": str(self.tls / "public.crt"), "RINGFORT_TLS_KEY": str(self.tls / "private.key")}
+        process.kill()
+        process.env = {**process.env, **variables}
+        process.start()
+        self.endpoint = f"{self.scheme}://{address}"
+        wait_until(lambda: status_of(f"{self.endpoint}/health/ready") == 200, f"S3 on {process.name}", READY_SECONDS)
+
+    def start_cluster(self) -> None:
         os.environ["RINGFORT_BIN"] = self.target
-        self.cluster = Cluster(nodes=self.node_count, gateways=1, settings=self.settings, advertise=self.advertise).start()
+        self.cluster = Cluster(nodes=self.node_count, gateways=self.gateway_count, settings=self.settings, advertise=self.advertise).start()
         if self.code:
             self.cluster.admin("layout", "apply", "--yes", "--class", "STANDARD:code={}+{}".format(*self.code))
             wait_until(self.cluster.is_whole, "the code's partitions", READY_SECONDS)
@@ -117,14 +163,10 @@ class ServingNode(Ringfort):
     """Three Ringfort nodes, the first of which serves S3."""
 
     def start(self) -> None:
-        super().start()
+        self.start_cluster()
         self.cluster.gateways.pop().kill()
-        node, address = self.nodes[0], f"127.0.0.1:{free_ports(1)[0]}"
-        node.kill()
-        node.env = {**node.env, "RINGFORT_S3_LISTEN": address}
-        self.cluster.restart(node)
-        self.endpoint, self.processes = f"http://{address}", self.nodes
-        wait_until(lambda: http_status(f"{self.endpoint}/health/ready") == 200, "S3 on the node", READY_SECONDS)
+        self.processes, address = self.nodes, f"127.0.0.1:{free_ports(1)[0]}"
+        self.serve_s3(self.nodes[0], address, RINGFORT_S3_LISTEN=address)
 
 
 class CodedNode(ServingNode):
@@ -153,7 +195,7 @@ class Peer(Server):
         def answers():
             for process in self.processes:
                 assert process.is_alive, f"{self.name} has ended: {process.log_tail()}"
-            return http_status(url) == status
+            return status_of(url) == status
 
         wait_until(answers, f"{self.name} at {url}", READY_SECONDS)
 
@@ -170,7 +212,7 @@ class Minio(Peer):
 
     def start_processes(self):
         addresses = [f"{self.host}:{port}" for port in free_ports(self.node_count)]
-        drives = [f"http://{address}{self.folder}/n{i}" for i, address in enumerate(addresses)]
+        drives = [f"{self.scheme}://{address}{self.folder}/n{i}" for i, address in enumerate(addresses)]
         variables = {
             "MINIO_ROOT_USER": self.keys.access_key,
             "MINIO_ROOT_PASSWORD": self.keys.secret_key,
@@ -180,10 +222,11 @@ class Minio(Peer):
         }
         if self.code:
             variables["MINIO_STORAGE_CLASS_STANDARD"] = f"EC:{self.code[1]}"
-        self.nodes = [self.spawn(f"n{i}", "server", "--address", at, *drives, **variables) for i, at in enumerate(addresses)]
-        self.endpoint = f"http://{addresses[0]}"
+        certificates = ["--certs-dir", str(self.tls)] if self.tls else []
+        self.nodes = [self.spawn(f"n{i}", "server", *certificates, "--address", at, *drives, **variables) for i, at in enumerate(addresses)]
+        self.endpoint = f"{self.scheme}://{addresses[0]}"
         for address in addresses:
-            self.wait_for(f"http://{address}/minio/health/cluster")
+            self.wait_for(f"{self.scheme}://{address}/minio/health/cluster")
 
 
 class Garage(Peer):

@@ -2,29 +2,24 @@
 
 use bytes::Bytes;
 use http::response::Parts;
-use ringfort_bench::connection::{self, Tcp};
+use ringfort_bench::connection;
 use ringfort_bench::sign::Signer;
 
 use crate::body::Checker;
+use crate::endpoint::Endpoint;
 
 pub(crate) use ringfort_bench::connection::Call;
 
-pub(crate) struct Connection(connection::Connection<Tcp>);
+pub(crate) struct Connection(connection::Connection<Endpoint>);
 
 impl Connection {
-    /// `endpoint` is `http://host:port`; anything else is refused, TLS too.
     pub(crate) fn new(
         endpoint: &str,
         signer: Signer,
         is_payload_signed: bool,
     ) -> Result<Self, String> {
-        let host = endpoint
-            .strip_prefix("http://")
-            .map(|host| host.trim_end_matches('/'))
-            .filter(|host| !host.contains('/'))
-            .ok_or_else(|| format!("--endpoint {endpoint}: use the form http://HOST:PORT"))?
-            .to_owned();
-        let connection = connection::Connection::new(Tcp(host), signer, is_payload_signed);
+        let endpoint = Endpoint::parse(endpoint)?;
+        let connection = connection::Connection::new(endpoint, signer, is_payload_signed);
         Ok(Self(connection))
     }
 

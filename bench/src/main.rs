@@ -1,7 +1,7 @@
-//! `ringfort-bench`: a load generator for any S3 endpoint, over plain HTTP/1.1.
+//! `ringfort-bench`: a load generator for any S3 endpoint, over HTTP/1.1.
 //!
 //! Promises: every request is a real, signed S3 request on a kept-alive connection; every GET is compared byte for
-//! byte with what was put; errors are counted, never hidden. Leaves out TLS, retries and anything that would smooth
+//! byte with what was put; errors are counted, never hidden. Leaves out retries and anything that would smooth
 //! the figures.
 
 #![allow(
@@ -11,6 +11,7 @@
 
 mod body;
 mod client;
+mod endpoint;
 mod parts;
 mod report;
 mod run;
