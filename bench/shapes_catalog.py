@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from botocore.exceptions import ClientError
 from harness.clients import iam_client, s3_client
+from harness.cluster import Keys
 from shape import Bench, Figure, Shape, cpu_ms
 
 POLICY = json.dumps({"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "s3:GetObject", "Resource": "*"}]})
@@ -67,7 +68,10 @@ def buckets(bench: Bench) -> Iterator[Figure]:
     """A tenant lists its one bucket. MinIO has no tenants, so its root lists all buckets."""
     with bench.server() as server, ThreadPoolExecutor(16) as pool:
         root = s3_client(server.endpoint, server.keys)
-        tenant = root if bench.is_minio else s3_client(server.endpoint, server.cluster.alt_keys())
+        tenant = root
+        if not bench.is_minio:
+            key = server.cluster.admin("account", "create", "tenant")
+            tenant = s3_client(server.endpoint, Keys(key["access_key"], key["secret_key"]))
         tenant.create_bucket(Bucket="own")
         for done, size in itertools.pairwise((0, *bench.sizes(400 if bench.is_minio else 4_000))):
             list(pool.map(lambda i: root.create_bucket(Bucket=f"other-{i}"), range(done, size)))

@@ -6,6 +6,7 @@ use ringfort_types::data_key::{BodyKey, DataKey, StoredKey};
 use ringfort_types::manifest::{BodyList, BodyPlace, ChunkOwner, ChunkRef, ObjectHead};
 use ringfort_wire::seal::seal_inline;
 use ringfort_wire::task::{boxed, spawn_boxed};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// An object's data, after it has been stored but before any metadata refers to it. Each of its chunks is already durable.
@@ -95,13 +96,7 @@ impl Coordinator {
         place: &BodyPlace,
         size: u64,
     ) -> Result<Vec<ChunkRef>, ReadError> {
-        let chunks = self.body_list(place).await?.chunks;
-        let total = place.plain_size(&chunks).unwrap_or(0);
-        if total != size {
-            let why = format!("its chunks hold {total} of {size} bytes");
-            return Err(ReadError::Corrupt(why));
-        }
-        Ok(chunks)
+        Ok(Arc::unwrap_or_clone(self.read_index(place, size).await?.list).chunks)
     }
 
     /// Returns every chunk that a body needs, including any chunks that hold its chunk list.

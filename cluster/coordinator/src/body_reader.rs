@@ -65,18 +65,23 @@ impl Coordinator {
         let size = head.size;
         let start = async move {
             let owner = owner.map_err(|error| ReadError::NotEnoughReplicas(error.to_string()))?;
-            let listed = coordinator.data_chunks(&place, size).await;
+            // Read-backs read the whole body, and must notice a lost list.
+            let listed = if range == (0..size) {
+                coordinator.read_index(&place, size).await
+            } else {
+                coordinator.cached_index(&place, size).await
+            };
             if matches!(listed, Err(ReadError::Corrupt(_))) {
                 let lost = Suspicion::of_body(owner.bucket, &owner.key, owner.owner, FoundBy::Read);
                 coordinator.suspect_damage(lost);
             }
-            let chunks = listed?;
+            let index = listed?;
 
             let download = Download {
                 coordinator,
                 owner: Arc::new(owner),
                 key: key?,
-                pieces: pieces(&place, &chunks, &range).into(),
+                pieces: index.pieces(range).collect(),
                 fetches: VecDeque::new(),
                 read_ahead: 0,
             };
@@ -212,58 +217,5 @@ fn read_inline(
         Err(ReadError::Corrupt(
             "the inline body is shorter than its head says".to_owned(),
         ))
-    }
-}
-
-/// Splits a range of a body into the chunks that it touches, each with the range that is needed of that chunk's plaintext.
-fn pieces(
-    place: &BodyPlace,
-    chunks: &[ChunkRef],
-    range: &Range<u64>,
-) -> Vec<(ChunkRef, Range<u32>)> {
-    let mut pieces = Vec::new();
-    let mut at: u64 = 0;
-    for chunk in chunks {
-        let len = place.plain_len(chunk).unwrap_or(chunk.len);
-        let end = at + u64::from(len);
-        let from = range.start.max(at);
-        let to = range.end.min(end);
-        if from < to {
-            // Both offsets lie within the chunk, whose length is a u32.
-            let within = |offset: u64| u32::try_from(offset - at).unwrap_or(len);
-            pieces.push((*chunk, within(from)..within(to)));
-        }
-        at = end;
-    }
-    pieces
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use ringfort_types::id::ChunkId;
-
-    fn chunk(len: u32) -> ChunkRef {
-        ChunkRef {
-            id: ChunkId([u8::try_from(len % 251).unwrap_or(0); 16]),
-            len,
-            digest: [0; 32],
-        }
-    }
-
-    #[test]
-    fn a_range_is_cut_into_parts_of_chunks() {
-        let chunks = [chunk(10), chunk(10), chunk(5)];
-        let cut = |range| {
-            pieces(&BodyPlace::INLINE, &chunks, &range)
-                .into_iter()
-                .map(|(chunk, part)| (chunk.len, part))
-                .collect::<Vec<_>>()
-        };
-        assert_eq!(cut(0..25), [(10, 0..10), (10, 0..10), (5, 0..5)]);
-        assert_eq!(cut(9..11), [(10, 9..10), (10, 0..1)]);
-        assert_eq!(cut(20..21), [(5, 0..1)]);
-        assert_eq!(cut(3..3), []);
-        assert_eq!(cut(24..99), [(5, 4..5)]);
     }
 }

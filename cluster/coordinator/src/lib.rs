@@ -8,6 +8,7 @@ mod body_reader;
 mod body_writer;
 mod catalog_digest;
 mod chunk_builder;
+mod chunk_index;
 mod chunks;
 mod clocks;
 mod coded;
@@ -65,6 +66,7 @@ pub use body::{Body, PlacedBody};
 pub use body_reader::BodyStream;
 pub use body_writer::BodyWriter;
 pub use catalog_digest::CatalogDigest;
+pub use chunk_index::ChunkIndex;
 pub use clocks::ClockBounds;
 pub use copy::{CopyDestination, CopyError, MoveReason};
 pub use deletion_hold::DeletionHold;
@@ -209,6 +211,7 @@ struct Inner {
     gateway: OnceLock<(NodeId, String)>,
     reporters: process::Reporters,
     version_cache: owners::VersionCache,
+    index_cache: chunk_index::IndexCache,
     repairs: Arc<Semaphore>,
     rechecks: RecheckQueue,
     /// Limits the bytes of chunks that are stored on a majority but still in flight to a slower replica.
@@ -246,6 +249,7 @@ impl Coordinator {
             transport: Arc::clone(&transport),
             layout: layout.clone(),
         };
+        let index_cache = chunk_index::IndexCache::new(options.body_memory_bytes / 4);
         let memory = memory::MemoryBudget::new(options.body_memory_bytes);
         let clients = Clients::default();
         let floor = options.background_floor_bytes_per_s;
@@ -272,6 +276,7 @@ impl Coordinator {
                 gateway: OnceLock::new(),
                 reporters: process::Reporters::default(),
                 version_cache: owners::VersionCache::default(),
+                index_cache,
                 repairs: Arc::new(Semaphore::new(options.repairs_max)),
                 rechecks: RecheckQueue::default(),
                 downloads: Arc::default(),

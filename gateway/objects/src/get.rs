@@ -11,8 +11,9 @@ use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::VersionId;
 use ringfort_s3::not_found::no_such_key;
 use ringfort_types::id::RowKey;
-use ringfort_types::manifest::{KeyState, ObjectHead, PartSummary};
+use ringfort_types::manifest::{BodyList, KeyState, ObjectHead, PartSummary, StoredChecksum};
 use ringfort_wire::task::boxed;
+use std::sync::Arc;
 
 /// A version that is an object, not a delete marker. [`ObjectHandle::read`] reads its body.
 pub struct ObjectVersion {
@@ -26,6 +27,16 @@ pub struct ObjectVersion {
     pub inline: Bytes,
     /// The body's data key, once [`ObjectHandle::unlock`] has unwrapped it.
     pub(crate) cipher: BodyCipher,
+}
+
+impl ObjectVersion {
+    /// Decrypts the stored checksums of one of this version's parts.
+    pub fn open_checksums(
+        &self,
+        checksums: &mut Vec<StoredChecksum>,
+    ) -> Result<(), OperationError> {
+        self.cipher.open_checksums(checksums)
+    }
 }
 
 impl ObjectHandle<'_> {
@@ -95,6 +106,25 @@ impl ObjectHandle<'_> {
             version.cipher.open_checksums(&mut part.checksums)?;
         }
         Ok(parts)
+    }
+
+    /// A version's list of chunks and parts, from the cache if possible. Unlike [`Self::parts_of`], this leaves it to the caller
+    /// to [decrypt](ObjectVersion::open_checksums) the checksums that it needs.
+    #[boxed]
+    pub async fn cached_list(&self, head: &ObjectHead) -> Result<Arc<BodyList>, OperationError> {
+        let list = async {
+            Ok::<_, OperationError>(match self.remote_body(head).await? {
+                Some(remote) => remote.list,
+                None => {
+                    self.coordinator()
+                        .cached_index(&head.body, head.size)
+                        .await?
+                        .list
+                }
+            })
+        };
+        list.await
+            .inspect_err(|error| self.note_failure(head, error))
     }
 
     /// Makes one attempt to find the version that a snapshot shows. Returns `None` if the key changed between two reads, in which

@@ -86,3 +86,54 @@ async fn a_body_of_which_one_replica_alone_has_a_chunk_is_not_stored() {
     let stored = writer.finish().await;
     assert!(matches!(stored, Err(WriteError::NotEnoughReplicas(_))));
 }
+
+#[tokio::test]
+async fn ranges_use_a_cached_list_but_whole_reads_notice_that_it_is_lost() {
+    use futures_util::TryStreamExt as _;
+    let rig = Rig::new();
+    let read = |head: &ObjectHead, range| {
+        let body = rig
+            .coordinator
+            .read_body(BUCKET, &row("k"), head, Bytes::new(), range);
+        body.try_collect::<Vec<_>>()
+    };
+    // Both bodies have the same owner and size, as after a rewrite.
+    for (number, bytes) in [(8, b"body"), (9, b"else")] {
+        let data = chunk(number, bytes);
+        for node in &mut *rig.cluster.nodes.lock() {
+            node.chunks.insert(data.id, Bytes::from_static(bytes));
+        }
+        let list = BodyList {
+            chunks: vec![data; 400],
+            parts: Vec::new(),
+        };
+        let placed = rig
+            .coordinator
+            .body_place(&owner(), list, None)
+            .await
+            .unwrap();
+        let head = rig.head_of(placed.place().clone(), 1_600);
+        assert_eq!(read(&head, 4..8).await.unwrap().concat(), bytes);
+
+        let list = head.body.named_chunks().next().unwrap().id;
+        until(|| {
+            rig.cluster
+                .nodes
+                .lock()
+                .iter()
+                .all(|it| it.chunks.contains_key(&list))
+        })
+        .await;
+        for node in &mut *rig.cluster.nodes.lock() {
+            node.chunks.remove(&list);
+        }
+        assert_eq!(read(&head, 800..804).await.unwrap().concat(), bytes);
+        assert!(read(&head, 0..1_600).await.is_err());
+        assert!(
+            rig.coordinator
+                .data_chunks(&head.body, 1_600)
+                .await
+                .is_err()
+        );
+    }
+}

@@ -88,7 +88,9 @@ pub(super) async fn get_object(
 
     let selected = match part {
         Some(number) if head.part_count > 0 => {
-            select_part(head, &object.parts_of(&found).await?, number)?
+            let mut selected = select_part(head, &object.cached_list(head).await?.parts, number)?;
+            found.open_checksums(&mut selected.checksums)?;
+            selected
         }
         Some(number) => select_only_part(head, number)?,
         None => select_range(head, range_of(request.headers(), head))?,

@@ -11,9 +11,9 @@ mod version;
 
 use crate::SourceObject;
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::{CopyError, MoveReason};
+use ringfort_coordinator::{ChunkIndex, CopyError, MoveReason};
 use ringfort_types::data_key::BodyKey;
-use ringfort_types::manifest::{BodyList, ObjectHead};
+use ringfort_types::manifest::ObjectHead;
 use ringfort_wire::message::LinkObstacle;
 
 /// The reason to report when a copy cannot share its source's chunks, because the chunks are gone.
@@ -24,7 +24,7 @@ const UNREADABLE: MoveReason = MoveReason::Declined(LinkObstacle::Missing);
 
 /// Whether a copy can share its source's bytes on disk. `Ok` holds the source's chunks and parts. `Err` says why the bytes must
 /// be copied instead.
-pub(crate) type LinkSource = Result<BodyList, MoveReason>;
+pub(crate) type LinkSource = Result<ChunkIndex, MoveReason>;
 
 impl SourceObject {
     /// The source's data key, if its body is encrypted.

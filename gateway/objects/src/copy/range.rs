@@ -16,11 +16,11 @@ use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use futures_util::future::try_join4;
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::{Body, CopyDestination, MoveReason, ReadError, metrics};
+use ringfort_coordinator::{Body, ChunkIndex, CopyDestination, MoveReason, ReadError, metrics};
 use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::payload::{BodyDigests, PayloadReader};
 use ringfort_types::labels;
-use ringfort_types::manifest::{BodyList, BodyOwner, ChunkRef, Extensions};
+use ringfort_types::manifest::{BodyOwner, ChunkRef, Extensions};
 use ringfort_wire::task::boxed;
 use std::ops::Range;
 
@@ -34,13 +34,6 @@ struct SourceRange<'a> {
     bytes: Range<u64>,
     /// The checksum algorithm for the new object or part.
     algorithm: ChecksumAlgorithm,
-}
-
-/// The chunks that lie wholly within a range, and the bytes that they hold.
-#[derive(Debug, PartialEq, Eq)]
-struct WholeChunks {
-    positions: Range<usize>,
-    bytes: Range<u64>,
 }
 
 impl ObjectHandle<'_> {
@@ -64,17 +57,17 @@ impl ObjectHandle<'_> {
             return Ok(Err(reason));
         }
 
-        let list = match coordinator.body_list(&head.body).await {
-            Ok(list) if head.body.plain_size(&list.chunks) == Some(head.size) => list,
-            Ok(_) | Err(ReadError::Corrupt(_)) => return Ok(Err(UNREADABLE)),
+        let index = match coordinator.cached_index(&head.body, head.size).await {
+            Ok(index) => index,
+            Err(ReadError::Corrupt(_)) => return Ok(Err(UNREADABLE)),
             Err(error) => return Err(error.into()),
         };
 
         let class = labels::storage_class(labels);
         let mut reason = MoveReason::Small;
-        for chunk in &list.chunks {
+        for chunk in &index.list.chunks {
             match coordinator.check_link(chunk, class) {
-                Ok(()) => return Ok(Ok(list)),
+                Ok(()) => return Ok(Ok(index)),
                 Err(obstacle) => reason = obstacle,
             }
         }
@@ -103,7 +96,7 @@ impl ObjectHandle<'_> {
         };
         let transfer = async {
             let linked = match &links {
-                Ok(list) => self.link_range(&body_options, &range, list).await?,
+                Ok(index) => self.link_range(&body_options, &range, index).await?,
                 Err(reason) => Err(*reason),
             };
             match linked {
@@ -134,13 +127,13 @@ impl ObjectHandle<'_> {
         &self,
         body_options: &BodyOptions<'_>,
         range: &SourceRange<'_>,
-        list: &BodyList,
+        index: &ChunkIndex,
     ) -> Result<Result<WrittenBody, MoveReason>, OperationError> {
-        let Some(whole) = WholeChunks::within(&list.chunks, &range.bytes) else {
+        let Some((positions, whole)) = index.whole_chunks(&range.bytes) else {
             return Ok(Err(MoveReason::Cut));
         };
         let source = range.object;
-        let chunks = &list.chunks[whole.positions];
+        let chunks = &index.list.chunks[positions];
         if is_fragmented(chunks) {
             return Ok(Err(MoveReason::Small));
         }
@@ -155,7 +148,7 @@ impl ObjectHandle<'_> {
             copied.map_err(copy_failure)
         };
         let digests = async {
-            match known_digests(source, &list.parts, &range.bytes, range.algorithm) {
+            match known_digests(source, &index.list.parts, &range.bytes, range.algorithm) {
                 Some(digests) => Ok(digests),
                 None => {
                     let decoder = range.decoder(body_options.owner);
@@ -165,9 +158,9 @@ impl ObjectHandle<'_> {
         };
 
         let copied = try_join4(
-            self.seal_cut(source, range.bytes.start..whole.bytes.start, &to),
+            self.seal_cut(source, range.bytes.start..whole.start, &to),
             linking,
-            self.seal_cut(source, whole.bytes.end..range.bytes.end, &to),
+            self.seal_cut(source, whole.end..range.bytes.end, &to),
             digests,
         );
         match copied.await {
@@ -249,60 +242,5 @@ impl SourceRange<'_> {
             decoder.compute_crc64();
         }
         Box::new(decoder)
-    }
-}
-
-impl WholeChunks {
-    /// Finds the chunks that lie wholly within `range`, or `None` if there are none. The chunks must be encrypted.
-    fn within(chunks: &[ChunkRef], range: &Range<u64>) -> Option<Self> {
-        let mut found: Option<Self> = None;
-        let mut end = 0;
-        for (position, chunk) in chunks.iter().enumerate() {
-            let start = end;
-            end += u64::from(chunk.seal()?.plain_len);
-            if end > range.end {
-                break;
-            }
-            if start >= range.start {
-                let whole = found.get_or_insert(Self {
-                    positions: position..position,
-                    bytes: start..start,
-                });
-                whole.positions.end = position + 1;
-                whole.bytes.end = end;
-            }
-        }
-        found
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use ringfort_types::id::ChunkId;
-    use ringfort_types::sealed::{ChunkSeal, sealed_len};
-
-    #[test]
-    fn only_chunks_that_lie_within_a_range_are_whole() {
-        let chunks = [10, 10, 5].map(|plain_len| {
-            let seal = ChunkSeal {
-                salt: [0; 16],
-                mac: [0; 12],
-                plain_len,
-                mac_fragments: 0,
-            };
-            ChunkRef {
-                id: ChunkId::default(),
-                len: sealed_len(plain_len),
-                digest: seal.to_digest(),
-            }
-        });
-        let whole = |range| WholeChunks::within(&chunks, &range).map(|it| (it.positions, it.bytes));
-        assert_eq!(whole(0..25), Some((0..3, 0..25)));
-        assert_eq!(whole(10..20), Some((1..2, 10..20)));
-        assert_eq!(whole(1..24), Some((1..2, 10..20)));
-        assert_eq!(whole(11..25), Some((2..3, 20..25)));
-        assert_eq!(whole(1..19), None);
-        assert_eq!(whole(10..10), None);
     }
 }
