@@ -5,7 +5,7 @@
 
 mod aligned;
 
-pub use aligned::{AlignedBuffer, HUGE_PAGE_BYTES};
+pub use aligned::{AlignedBuffer, HUGE_PAGE_BYTES, IN_PLACE_BYTES_MIN};
 
 use bytes::Bytes;
 use parking_lot::Mutex;

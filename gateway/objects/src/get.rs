@@ -31,10 +31,7 @@ pub struct ObjectVersion {
 
 impl ObjectVersion {
     /// Decrypts the stored checksums of one of this version's parts.
-    pub fn open_checksums(
-        &self,
-        checksums: &mut Vec<StoredChecksum>,
-    ) -> Result<(), OperationError> {
+    pub fn open_checksums(&self, checksums: &mut Vec<StoredChecksum>) -> Result<(), ReadError> {
         self.cipher.open_checksums(checksums)
     }
 }

@@ -11,6 +11,9 @@ use std::ops::{Deref, DerefMut};
 
 /// The size of a huge page, and the alignment of an [`AlignedBuffer`].
 pub const HUGE_PAGE_BYTES: usize = 2 << 20;
+/// From this size on, a node receives a chunk or fragment in an [`AlignedBuffer`], and can write it from there without a copy. A
+/// full chunk's fragments have this size with the code 4+2. For smaller ones, aligning the record would waste too much room.
+pub const IN_PLACE_BYTES_MIN: usize = 1 << 20;
 /// Enough for each of 32 busy disks to keep a buffer for a chunk. A new one may have to wait until the kernel has compacted memory.
 pub(super) const SPARE_BYTES_MAX: usize = 200 << 20;
 
@@ -25,12 +28,12 @@ pub struct AlignedBuffer {
 }
 
 impl AlignedBuffer {
-    /// A buffer of `len` bytes with arbitrary contents. It takes at least one huge page.
+    /// A buffer of `len` bytes with arbitrary contents.
     ///
     /// # Errors
     /// A lack of memory.
     pub fn to_overwrite(len: usize) -> io::Result<Self> {
-        let size = size_for(len.max(HUGE_PAGE_BYTES));
+        let size = size_for(len.max(IN_PLACE_BYTES_MIN));
         // Leaves room to align. What is never touched takes no memory.
         let mapped = size + HUGE_PAGE_BYTES;
         let spare = SPARES.lock().take(mapped);

@@ -17,8 +17,8 @@ use std::path::Path;
 pub(crate) const PAGE_BYTES: usize = 4096;
 /// The maximum number of bytes that are copied into huge pages for one system call.
 const COPIED_BYTES_MAX: usize = 4 << 20;
-/// A direct write waits for the device, which is not worthwhile below this size.
-const WRITE_MIN_BYTES: usize = 512 << 10;
+/// A direct write waits for the device, which is not worthwhile below this size. A fragment of the code 10+4 is just above it.
+const WRITE_MIN_BYTES: usize = 384 << 10;
 
 /// A second handle on a file, opened with `O_DIRECT`. An fsync of the file's ordinary handle also makes these writes durable.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ impl DirectFile {
 
         cached(offset, &cut(parts, 0..pages.start))?;
         let mut buffer = AlignedBuffer::to_overwrite(COPIED_BYTES_MAX)?;
-        let mut in_place = huge_pages(offset, parts).into_iter().peekable();
+        let mut in_place = aligned_parts(offset, parts).into_iter().peekable();
         let mut next = pages.start;
         while next < pages.end {
             let at = offset + next as u64;
@@ -96,15 +96,15 @@ fn whole_pages(offset: u64, len: usize) -> Range<usize> {
 ///
 /// Such a part must start at a huge page boundary in memory, and at a page boundary in the file.
 ///
-/// Returns each such part with its offset within the write. The parts are trimmed to a whole number of huge pages.
-fn huge_pages<'a>(offset: u64, parts: &'a [IoSlice<'_>]) -> Vec<(usize, &'a [u8])> {
+/// Returns each such part with its offset within the write. The parts are trimmed to a whole number of pages.
+fn aligned_parts<'a>(offset: u64, parts: &'a [IoSlice<'_>]) -> Vec<(usize, &'a [u8])> {
     let mut end = 0;
     let runs = parts.iter().filter_map(|part| {
         let start = end;
         end += part.len();
         let is_aligned = part.as_ptr().addr().is_multiple_of(HUGE_PAGE_BYTES)
             && (offset + start as u64).is_multiple_of(PAGE_BYTES as u64);
-        let run = &part[..part.len() - part.len() % HUGE_PAGE_BYTES];
+        let run = &part[..part.len() - part.len() % PAGE_BYTES];
         (is_aligned && !run.is_empty()).then_some((start, run))
     });
     runs.collect()
@@ -184,11 +184,11 @@ mod tests {
     }
 
     #[test]
-    fn huge_pages_are_written_in_place_between_what_is_copied() {
+    fn aligned_parts_are_written_in_place_between_what_is_copied() {
         let folder = tempfile::tempdir().unwrap();
         let disk = OsDisk::open(folder.path()).unwrap();
         let (mut chunk, other) = (
-            AlignedBuffer::to_overwrite(HUGE_PAGE_BYTES + 512).unwrap(),
+            AlignedBuffer::to_overwrite(3 * HUGE_PAGE_BYTES / 4 + 512).unwrap(),
             numbered(PAGE_BYTES),
         );
         blake3::Hasher::new().finalize_xof().fill(&mut chunk);
@@ -196,7 +196,7 @@ mod tests {
         // The last three chunks do not start on a page boundary, so they are copied, which takes more than one write.
         let parts = [gap, chunk, gap, chunk, &other[..7], chunk, chunk, chunk];
         let slices = parts.map(IoSlice::new);
-        let starts = huge_pages(512, &slices).into_iter().map(|it| it.0);
+        let starts = aligned_parts(512, &slices).into_iter().map(|it| it.0);
         assert!(starts.eq([gap.len(), 2 * gap.len() + chunk.len()]));
 
         let bytes = parts.concat();

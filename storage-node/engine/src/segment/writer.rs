@@ -31,7 +31,7 @@ use crate::types::{CachePolicy, EngineError};
 use bytes::Bytes;
 use link::LinkAdmission;
 use ringfort_ring::invariant;
-use ringfort_wire::buffers::HUGE_PAGE_BYTES;
+use ringfort_wire::buffers::IN_PLACE_BYTES_MIN;
 use ringfort_wire::glance::{mentions_rewrites, mentions_uploads, overrides_rows};
 use ringfort_wire::message::AcceptRequest;
 use std::collections::HashSet;
@@ -627,7 +627,7 @@ fn starts_on_page(item: &QueuedRecord) -> bool {
         (&item.origin, &item.entry),
         (RecordSource::Submitted, Entry::Chunk { .. })
     ) && item.caching == CachePolicy::Bypass
-        && item.second.len() >= HUGE_PAGE_BYTES
+        && item.second.len() >= IN_PLACE_BYTES_MIN
 }
 
 fn finish_all(commit: Vec<PendingRecord>, result: &Result<(), EngineError>) {

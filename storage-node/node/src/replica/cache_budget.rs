@@ -23,10 +23,11 @@ const LARGE_BYTES: u32 = 2 << 20;
 pub(super) struct CacheBudget(AtomicU64);
 
 impl CacheBudget {
-    /// Returns the cache policy for writing a chunk: `wanted`, or `Bypass` if the chunk is large and the budget is used up.
-    pub(super) fn admit(&self, wanted: CachePolicy, bytes: u32) -> CachePolicy {
+    /// Returns the cache policy for writing `bytes` of a chunk, which are all of it or one fragment. That is `wanted`, or
+    /// `Bypass` if the whole chunk is large and the budget is used up.
+    pub(super) fn admit(&self, wanted: CachePolicy, bytes: u32, chunk_bytes: u32) -> CachePolicy {
         if wanted == CachePolicy::Keep
-            && bytes >= LARGE_BYTES
+            && chunk_bytes >= LARGE_BYTES
             && self.0.fetch_add(bytes.into(), Ordering::Relaxed) >= UNREAD_BYTES_MAX
         {
             return CachePolicy::Bypass;
@@ -47,10 +48,11 @@ mod tests {
     #[test]
     fn large_chunks_bypass_the_cache_from_the_limit_until_the_next_read() {
         let (budget, half) = (CacheBudget::default(), 64 << 20);
-        let admit = |wanted| budget.admit(wanted, half);
+        let admit = |wanted| budget.admit(wanted, half, half);
         assert_eq!([Bypass, Keep, Keep].map(admit), [Bypass, Keep, Keep]);
         assert_eq!([Keep, Keep].map(admit), [Bypass, Bypass]);
-        assert_eq!(budget.admit(Keep, LARGE_BYTES - 1), Keep);
+        assert_eq!(budget.admit(Keep, LARGE_BYTES / 4, LARGE_BYTES - 1), Keep);
+        assert_eq!(budget.admit(Keep, LARGE_BYTES / 4, LARGE_BYTES), Bypass);
         budget.note_read();
         assert_eq!([Keep, Bypass].map(admit), [Keep, Bypass]);
     }

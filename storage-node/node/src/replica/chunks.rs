@@ -51,7 +51,9 @@ impl DiskReplica {
         }
         let bytes = u32::try_from(data.len()).unwrap_or(u32::MAX);
         let permit = self.inner.engine.reserve(bytes).await.map_err(node_error)?;
-        if is_full_size(&request.chunk) {
+        let chunk_bytes = whole_len(&request.chunk);
+        // A chunk of the maximum length suggests that more chunks of the same object will follow.
+        if chunk_bytes >= ChunkRef::PLAIN_MAX_BYTES {
             self.inner.engine.expect_chunks();
         }
 
@@ -73,7 +75,7 @@ impl DiskReplica {
                 digest: request.chunk.digest,
                 data,
             };
-            let caching = self.inner.cache_budget.admit(caching, bytes);
+            let caching = self.inner.cache_budget.admit(caching, bytes, chunk_bytes);
             self.inner.engine.submit_with(chunk, caching)
         };
 
@@ -206,12 +208,11 @@ impl DiskReplica {
     }
 }
 
-/// Whether a chunk has the maximum length, which suggests that more chunks of the same object will follow. For a fragment, this
-/// tests the chunk that it was cut from.
-fn is_full_size(piece: &ChunkRef) -> bool {
+/// The length of a chunk or, for a fragment, of the chunk that it was cut from.
+fn whole_len(piece: &ChunkRef) -> u32 {
     let fragment = FragmentSeal::parse(&piece.digest, piece.len);
     let geometry = fragment.map(|it| it.stripe.geometry);
-    geometry.map_or(piece.len, |it| it.full_len() * u32::from(it.k())) >= ChunkRef::PLAIN_MAX_BYTES
+    geometry.map_or(piece.len, |it| it.full_len() * u32::from(it.k()))
 }
 
 async fn has_digest(digest: [u8; 32], data: Payload) -> bool {
