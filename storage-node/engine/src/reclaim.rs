@@ -377,7 +377,7 @@ impl Compactor {
                 && !emptied.contains_key(&it.file.number)
                 && !self.aside.lock().is_postponed(it.file.number)
         };
-        let new_bytes = options.segment_bytes_max(free).min(free / 8);
+        let new_bytes = options.segment_bytes_max(free);
 
         let totals = state.segments.totals();
         let claimed = totals.claimed_bytes();

@@ -2,6 +2,7 @@
 
 use crate::disk::Disk;
 use crate::scrub::CorruptLocation;
+use crate::segment::file::HEADER_LEN;
 use crate::segment::location::BodyLocation;
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
@@ -340,13 +341,24 @@ impl EngineOptions {
         self.reserve_bytes / 8
     }
 
+    /// Returns the free bytes at which compaction abandons a segment that no longer fits. The disk needs them to record a new
+    /// layout, without which it cannot hand over its partitions and delete them.
+    pub(crate) fn left_by_copies(&self) -> u64 {
+        self.left_by_compaction() / 2
+    }
+
     /// Returns the maximum size of a new segment on a disk with `free` bytes left. Segments are kept small enough that a full
     /// disk can compact one within its reserved space. Disks with much free space get larger segments, to stay within the limit
     /// on open files.
+    ///
+    /// A segment is preallocated, so it takes only an eighth of the free space, and leaves the rest to files such as the index.
+    /// Of the very last bytes it takes up to half, because the headers of ever smaller segments would use them up.
     pub(crate) fn segment_bytes_max(&self, free: u64) -> u64 {
+        let share = (8 * HEADER_LEN).clamp(free / 8, free / 2);
+        let most = self.segment_bytes.min(share);
         match self.reserve_bytes / 4 {
-            0 => self.segment_bytes,
-            quarter => self.segment_bytes.min(quarter.max(free / 2048)),
+            0 => most,
+            quarter => most.min(quarter.max(free / 2048)),
         }
     }
 

@@ -193,7 +193,8 @@ impl Trial<'_> {
     }
 
     /// A disk with less than half its reserve refuses even the writes of a repair. No hardware helps if a move needs its vote.
-    /// A disk that is too full to record a new layout stalls the moves of its fragments, even if they have other sources.
+    /// Another program can leave a disk too full to record a new layout. That stalls the moves of its fragments, even if they have
+    /// other sources.
     fn free_sources(&mut self) {
         let mut without = self.clone();
         let mut may_stall = false;

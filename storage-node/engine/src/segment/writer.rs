@@ -183,7 +183,7 @@ impl Writer {
         let needed = self.item_len(&first);
         let has_room =
             self.segment.is_some() && self.offset + needed + END_MARKER_ROOM <= self.room_end;
-        if !has_room && let Err(error) = self.roll(needed) {
+        if !has_room && let Err(error) = self.roll_for(&first, needed) {
             first.finish(Err(error));
             return true;
         }
@@ -194,6 +194,17 @@ impl Writer {
         self.commit(commit);
         drop(compacting);
         true
+    }
+
+    /// Starts a segment for `item`, unless compaction would take the disk's last bytes with it. Compaction checks the space before
+    /// it begins, but the index and other programs can grow afterwards.
+    fn roll_for(&mut self, item: &QueuedRecord, needed: u64) -> Result<(), EngineError> {
+        let floor = self.store.options.left_by_copies();
+        let is_copy = matches!(item.origin, RecordSource::Copied { .. });
+        if is_copy && self.store.ask_free_bytes().saturating_sub(needed) < floor {
+            return Err(EngineError::Full);
+        }
+        self.roll(needed)
     }
 
     /// Returns the size limit of one commit. It doubles while uploads stream to a spinning disk, where each sync costs seeks.

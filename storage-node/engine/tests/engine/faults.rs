@@ -450,6 +450,60 @@ fn a_full_disk_that_loses_a_quarter_gets_it_all_back() {
     assert!(engine.free_bytes_now() > 2 * engine.reserve_bytes());
 }
 
+/// Raises the floors of `count` partitions in one batch. A new layout writes as many records of the same kind.
+fn write_facts(engine: &Engine, count: u32) {
+    let commits = Vec::from_iter((0..count).map(|number| {
+        engine.submit(Mutation::Floor {
+            partition: PartitionId(number),
+            ballot: ballot(3),
+        })
+    }));
+    while engine.step() {}
+    for mut commit in commits {
+        assert_eq!(commit.now(), Some(Ok(())));
+    }
+}
+
+/// Segments shrank with the free space, until each spent a header of 4 KiB on a single record.
+#[test]
+fn the_last_bytes_go_to_records_rather_than_headers() {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, options());
+    // This chunk fills a segment of its own.
+    write(&engine, chunk(chunk_id(1), 5, 30_000)).unwrap();
+    disk.set_capacity(Some(disk.used_bytes() + (48 << 10)));
+    write_facts(&engine, 128);
+}
+
+/// Space ran short after compaction had chosen a segment, and it copied until none was left. The disk could then record no layout,
+/// so not even a drain emptied it.
+#[test]
+fn a_compaction_that_no_longer_fits_leaves_room_for_a_layout() {
+    let disk = SimulatedDisk::new(1);
+    let options = EngineOptions {
+        segment_bytes: 512 << 10,
+        reserve_bytes: 2 << 20,
+        ..options()
+    };
+    let engine = create(&disk, options);
+    for number in 0..240 {
+        write(&engine, chunk(chunk_id(number), 5, 1_800)).unwrap();
+    }
+    for id in (0..140).map(chunk_id) {
+        write(&engine, Mutation::DeleteChunk { id }).unwrap();
+    }
+    // Each large chunk fills a segment of its own, so the copies need a new one.
+    write(&engine, chunk(chunk_id(240), 5, 600_000)).unwrap();
+    disk.set_capacity(Some(disk.used_bytes() + (4 << 20)));
+    assert!((0..9).any(|_| now(engine.compact_once(1)).unwrap().bytes_copied > 0));
+    write(&engine, chunk(chunk_id(241), 5, 600_000)).unwrap();
+
+    disk.set_capacity(Some(disk.used_bytes() + (150 << 10)));
+    let compacted = now(engine.compact_once(1 << 20));
+    assert_eq!(compacted.err(), Some(EngineError::Full));
+    write_facts(&engine, 128);
+}
+
 #[test]
 fn a_checkpoint_without_room_is_made_up_for_later() {
     let disk = SimulatedDisk::new(1);

@@ -19,7 +19,6 @@ impl Writer {
         let store = &self.store;
         let free = store.ask_free_bytes();
         let least = HEADER_LEN + needed + END_MARKER_ROOM;
-        // On a nearly full disk, preallocating a whole segment would leave no space for other files, such as the index.
         let most = store.options.segment_bytes_max(free);
         let (previous, stored) = {
             let state = store.state.read();
@@ -34,9 +33,7 @@ impl Writer {
             let previous = segments.last_key_value().map_or(0, |(number, _)| *number);
             (previous, segments.values().map(|it| it.end).sum())
         };
-        let wanted = most
-            .min(free / 8)
-            .min(EngineOptions::segment_bytes_beside(stored));
+        let wanted = most.min(EngineOptions::segment_bytes_beside(stored));
         // The newest segment may be missing. Do not reuse its number, because its file may return.
         let previous = previous.max(store.synced.lock().segment);
         let number = previous + 1;
