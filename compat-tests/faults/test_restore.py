@@ -470,6 +470,9 @@ def test_a_cluster_comes_back_without_its_system_disks(tmp_path: Path) -> None:
             shutil.rmtree(tmp_path / node.name)
             words = advice(ringfort(*node.restart_argv[1:], code=2), "cluster restore")
             assert "authority.key" in ringfort(*words, code=2)
+            mistyped = [it + "-typo" if it == str(tmp_path / node.name) else it for it in words]
+            assert "-typo" in ringfort(*mistyped, code=2)
+            assert not (tmp_path / f"{node.name}-typo").exists()
             shutil.copytree(tmp_path / "kept", tmp_path / node.name, dirs_exist_ok=True)
             assert "one node at a time" in ringfort(*words, "--disk", tmp_path / f"n{int(node.name[1]) % 3 + 1}-disk0", code=2)
             assert "is missing" in ringfort(*words[:-2], code=INCOMPLETE)

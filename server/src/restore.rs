@@ -82,12 +82,18 @@ impl RestoreReport {
 /// Restores a data folder and its disks. This function blocks, and is safe to repeat.
 pub fn restore(request: &RestoreRequest) -> Result<RestoreReport, Failure> {
     let folders = Folders::find(request)?;
-    let data = &folders.data;
+    // No process runs in a folder without a store's files. It may be a mistyped path, so a refusal must leave it as it is.
+    let is_in_store = ringfort_os::owner::marker_in(&folders.data).is_some();
+    let lock = is_in_store.then(|| folder::open(&folders.data));
+    let lock = lock.transpose()?;
+    let plan = Plan::check(request, folders, &|it| Ok(Arc::new(OsDisk::open(it)?)))?;
+
+    let data = &plan.folders.data;
     file::create_folder(data).map_err(|error| folder::with_remedy(data, error))?;
-    ringfort_os::owner::adopt_folder(data, &folders.disks[0])
+    ringfort_os::owner::adopt_folder(data, &plan.folders.disks[0])
         .map_err(|error| failed_at(data, &error))?;
-    let _lock = folder::open(data)?;
-    Plan::check(request, folders, &|it| Ok(Arc::new(OsDisk::open(it)?)))?.carry_out()
+    let _lock = lock.map_or_else(|| folder::open(data), Ok)?;
+    plan.carry_out()
 }
 
 /// Returns what [`restore`] would report, or how it would refuse. Writes nothing, and blocks.

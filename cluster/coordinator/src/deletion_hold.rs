@@ -25,7 +25,7 @@ pub enum DeletionHold {
 }
 
 impl Coordinator {
-    /// Returns what forbids deletions, if anything. This asks every node, so call it once for a batch of deletions.
+    /// Returns what forbids deletions, if anything. This may ask every node, so call it once for a batch of deletions.
     #[boxed]
     pub async fn deletion_hold(&self) -> Option<DeletionHold> {
         let Some(layout) = self.layout() else {
@@ -33,6 +33,9 @@ impl Coordinator {
         };
         if layout.level < level::DELETION_HOLD {
             return None;
+        }
+        if self.awaits_release() {
+            return Some(DeletionHold::Unreleased);
         }
 
         // Silent nodes hold nothing. If the cluster is a backup, all of its disks have the pin, so one answer is enough.
@@ -45,7 +48,7 @@ impl Coordinator {
         let disks = replies.flat_map(|reply| reply.disks);
         let pins: Vec<_> = disks.filter_map(|(_, pin)| pin.ok()).collect();
 
-        // Read the layout last, because an era may have begun during those calls.
+        // Read the layout again, because an era may have begun during those calls.
         if self.awaits_release() {
             Some(DeletionHold::Unreleased)
         } else if pins.iter().any(Option::is_some) {

@@ -173,18 +173,16 @@ impl Health {
     /// - Its disk was serving at the last round of pings.
     /// - Its node has not just failed a call.
     pub(super) fn is_serving(&self, view: &ClusterView, replica: Replica) -> bool {
-        !self.is_gone(view, replica)
-            && self.was_serving(replica.disk) != Some(false)
+        let was_serving = self.was_serving(replica.disk);
+        !is_gone(view, replica, was_serving)
+            && was_serving != Some(false)
             && view.node(replica).is_some_and(|it| !self.is_suspect(it))
     }
 
     /// Whether a replica is gone for good, so that no read should wait for its data. Either its membership has ended, or its disk
     /// is out and was not serving at the last round of pings. The node's standing is ignored, because a node that is out may return.
     pub(super) fn is_gone(&self, view: &ClusterView, replica: Replica) -> bool {
-        view.layout.disk(replica.disk).is_none_or(|(_, disk)| {
-            let is_out = disk.standing == DiskStanding::Out;
-            replica.joined <= disk.given_up || is_out && self.was_serving(disk.id) != Some(true)
-        })
+        is_gone(view, replica, self.was_serving(replica.disk))
     }
 
     /// Whether a disk was serving at the last round of pings. Returns `None` before the first round.
@@ -198,6 +196,13 @@ impl Health {
         let failed = self.failed.lock();
         failed.get(&node).is_some_and(|at| at.elapsed() < SUSPECT)
     }
+}
+
+fn is_gone(view: &ClusterView, replica: Replica, was_serving: Option<bool>) -> bool {
+    view.layout.disk(replica.disk).is_none_or(|(_, disk)| {
+        let is_out = disk.standing == DiskStanding::Out;
+        replica.joined <= disk.given_up || is_out && was_serving != Some(true)
+    })
 }
 
 impl Coordinator {

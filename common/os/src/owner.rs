@@ -124,7 +124,9 @@ fn foreign_marker(path: &Path) -> Option<Metadata> {
     marker.filter(|marker| marker.uid() != 0)
 }
 
-fn marker_in(folder: &Path) -> Option<Metadata> {
+/// Returns the metadata of a file that marks `folder` as part of a store, if it has one.
+#[must_use]
+pub fn marker_in(folder: &Path) -> Option<Metadata> {
     MARKERS
         .iter()
         .filter_map(|name| folder.join(name).symlink_metadata().ok())
