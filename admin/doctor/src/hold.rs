@@ -71,7 +71,7 @@ pub fn release_steps(preview: &ReleasePage) -> Vec<Step> {
         Step::new(StepAction::Release, text)
     };
     match preview.total() {
-        0 => vec![release(
+        0 if preview.uncounted.is_empty() => vec![release(
             "Once all that you need is back, with its locks and rules",
         )],
         _ => vec![manual(SAVE), release("To delete the rest").giving_up_data()],

@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 pub(crate) struct ApiError {
     pub(crate) status: StatusCode,
     code: &'static str,
-    message: String,
+    pub(crate) message: String,
     steps: Vec<Step>,
 }
 

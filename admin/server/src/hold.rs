@@ -5,7 +5,7 @@ use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::evidence::deadline::{STATUS_TIMEOUT, in_time};
 use crate::lifecycle::PAGE_BUDGET;
-use futures_util::{FutureExt as _, TryStreamExt as _};
+use futures_util::{FutureExt as _, TryFutureExt as _, TryStreamExt as _};
 use ringfort_admin_api::hold::{DueDeletions, HoldEvidence, PostJobsRelease, ReleasePage};
 use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_coordinator::DeletionHold;
@@ -68,7 +68,7 @@ pub(crate) async fn release(
         ..ReleasePage::default()
     };
     if layout.deletions_held_since_ms.is_some() {
-        page = preview(&state, &mut cursor, PAGE_BUDGET).await?;
+        page = preview(&state, &mut cursor, body.uncounted, PAGE_BUDGET).await?;
         if page.next.is_some() || body.up_to.is_none_or(|limit| cursor.counted > limit) {
             return Ok(page);
         }
@@ -94,7 +94,10 @@ pub(crate) async fn evidence(state: &AdminState, freshness: Freshness) -> Option
     };
     let mut cursor = ReleaseCursor::start(layout.era);
     let preview = match freshness {
-        Freshness::Now => in_time(preview(state, &mut cursor, STATUS_TIMEOUT / 2).boxed()).await,
+        Freshness::Now => {
+            let page = preview(state, &mut cursor, Vec::new(), STATUS_TIMEOUT / 2);
+            in_time(page.map_err(|error| error.message).boxed()).await
+        }
         Freshness::Recent => Err("scraping metrics lists no buckets".to_owned()),
     };
     Some(HoldEvidence::Unreleased { since_ms, preview })
@@ -105,12 +108,14 @@ pub(crate) async fn evidence(state: &AdminState, freshness: Freshness) -> Option
 async fn preview(
     state: &AdminState,
     cursor: &mut ReleaseCursor,
+    uncounted: Vec<String>,
     budget: Duration,
-) -> Result<ReleasePage, CatalogError> {
+) -> Result<ReleasePage, ApiError> {
     let deadline = Instant::now() + budget;
     let mut page = ReleasePage {
         era: cursor.era,
         is_held: true,
+        uncounted,
         ..ReleasePage::default()
     };
     let mut names = state.catalog.bucket_names("", cursor.after.as_deref());
@@ -118,8 +123,12 @@ async fn preview(
     while let Some(name) = &next {
         let within = cursor.within.take().filter(|it| it.0 == name.as_str());
         let from = within.map(|(_, scan)| ScanCursor::decode(&scan));
-        if let Some(bucket) = state.catalog.bucket_fresh(name).await?
-            && let Some(scan) = count(state, &bucket, from, &mut page).await?
+        let failed = |error| unreadable(name.as_str(), error);
+        if !page.uncounted.iter().any(|it| it == name.as_str())
+            && let Some(bucket) = state.catalog.bucket_fresh(name).await.map_err(failed)?
+            && let Some(scan) = count(state, &bucket, from, &mut page)
+                .await
+                .map_err(failed)?
         {
             cursor.within = Some((name.to_string(), scan.encode()));
         } else {
@@ -133,6 +142,16 @@ async fn preview(
     cursor.counted = cursor.counted.saturating_add(page.total());
     page.next = next.map(|_| hex::encode(ringfort_types::extensions::encode(&*cursor)));
     Ok(page)
+}
+
+fn unreadable(bucket: &str, error: CatalogError) -> ApiError {
+    let mut error = ApiError::from(error);
+    error.message = format!(
+        "cannot count what is due in the bucket {bucket}: {}. Repair that first. If you cannot, add `--uncounted {bucket}` to \
+         `jobs release`: the bucket's rules may then delete what you have not seen",
+        error.message
+    );
+    error
 }
 
 /// Adds one listing of a bucket to `page`, and returns where its scan goes on.

@@ -1,7 +1,7 @@
 //! The deletion hold that follows a restore or a recovery: what is due, and the release.
 
 use crate::endpoints;
-use crate::figures::bytes;
+use crate::figures::{bytes, quoted};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use utoipa::ToSchema;
@@ -22,6 +22,8 @@ pub struct ReleaseRequest {
     pub up_to: Option<u64>,
     /// The previous page's `next`; `None`: start at the beginning.
     pub place: Option<String>,
+    /// The buckets to leave out of the count, because they cannot be read. The release applies to them too.
+    pub uncounted: Vec<String>,
 }
 
 /// A page of the preview. The pages add up.
@@ -35,6 +37,9 @@ pub struct ReleasePage {
     pub is_held_by_pin: bool,
     /// What is due. The counts include versions that a lock or a paired site will protect.
     pub due: Vec<DueDeletions>,
+    /// The buckets that the request has left out of the count.
+    #[serde(default)]
+    pub uncounted: Vec<String>,
     /// Where the next page starts; `None`: this was the last.
     pub next: Option<String>,
 }
@@ -65,7 +70,10 @@ impl ReleasePage {
     #[must_use]
     pub fn command(&self) -> String {
         let total = self.total();
-        format!("ringfort jobs release --era {} --up-to {total}", self.era)
+        let era = self.era;
+        let names = self.uncounted.iter();
+        let flags = String::from_iter(names.map(|it| format!(" --uncounted {}", quoted(it))));
+        format!("ringfort jobs release --era {era} --up-to {total}{flags}")
     }
 }
 

@@ -19,6 +19,9 @@ pub(super) struct ReleaseArgs {
     /// Refuse if another restore or recovery has ended this era
     #[arg(long)]
     era: Option<u32>,
+    /// Do not count in this bucket, if it cannot be read; its deletions are released too (repeatable)
+    #[arg(long, value_name = "BUCKET")]
+    uncounted: Vec<String>,
     #[command(flatten)]
     admin: AdminArgs,
 }
@@ -31,6 +34,7 @@ pub(super) async fn run(args: ReleaseArgs) -> Result<(), Failure> {
             era: args.era,
             up_to: (!args.dry_run).then_some(args.up_to),
             place: all.next.take(),
+            uncounted: args.uncounted.clone(),
         };
         let page = args.admin.call(PostJobsRelease { body }).await?;
         all = ReleasePage {
@@ -61,7 +65,7 @@ fn print(all: &ReleasePage) {
         outln!("Due: {}", printable(&due.to_string()));
     }
     if all.is_held {
-        if all.due.is_empty() {
+        if all.due.is_empty() && all.uncounted.is_empty() {
             outln!("Deletions are held. No version or snapshot is due.");
         }
         for step in release_steps(all) {

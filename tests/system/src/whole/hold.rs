@@ -38,7 +38,12 @@ pub async fn ask(cluster: &Cluster, up_to: Option<u64>) -> Outcome<ReleasePage> 
     let mut all = ReleasePage::default();
     loop {
         let place = all.next.take();
-        let body = ReleaseRequest { era, up_to, place };
+        let body = ReleaseRequest {
+            era,
+            up_to,
+            place,
+            uncounted: Vec::new(),
+        };
         let mut page = cluster.admin(0).call(PostJobsRelease { body }).await?;
         page.due.splice(0..0, all.due);
         all = page;

@@ -48,7 +48,7 @@ fn rules_wait_for_a_release_of_this_era_that_covers_all_that_is_due() {
         let body = ReleaseRequest {
             era: Some(earlier.era),
             up_to: Some(9),
-            place: None,
+            ..ReleaseRequest::default()
         };
         assert!(
             cluster
