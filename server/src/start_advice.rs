@@ -140,7 +140,7 @@ pub fn lost_node_folder(data: &Path, disks: &[PathBuf]) -> Vec<Step> {
             "If this machine was reinstalled and the cluster still serves requests, start with --join and a token from `ringfort cluster token --role node --replace NAME`.",
         ),
         Step::new(StepAction::Restore, restore)
-            .only_if("the cluster lacks a quorum without this node"),
+            .only_if("the join fails because the control set or the catalog (the partition that records join tokens) has no quorum without this node"),
         Step::new(StepAction::Extract, extract).only_if("that fails"),
     ]
 }

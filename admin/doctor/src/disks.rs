@@ -3,7 +3,7 @@
 use super::{note, problem};
 use crate::advice::{before_plan, change, manual, planned, planned_or, reconnect, run, wait};
 use crate::planner::{
-    applied, disk_name, is_nearly_full, is_rebuild_confirmed, is_slow, needs_operator,
+    applied, disk_name, folder_of, is_nearly_full, is_rebuild_confirmed, is_slow, needs_operator,
 };
 use ringfort_admin_api::capacity::counted;
 use ringfort_admin_api::change::WantedChange;
@@ -214,20 +214,19 @@ fn underweight(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Op
 
 fn room(node: &NodeState, disk: &DiskState, remedy: Vec<Step>) -> Option<Finding> {
     let health = disk.health.as_ref()?;
-    let (name, free, reserve) = (
-        name(node, disk),
-        bytes(disk.free_bytes),
-        bytes(health.reserve_bytes),
-    );
+    let name = name(node, disk);
+    let free = bytes(disk.free_bytes);
+    let reserve = bytes(health.reserve_bytes);
+    let place = folder_of(disk).map_or(String::new(), |it| format!(" in {it}"));
     Some(if health.is_full {
         let what = format!(
-            "{name} is full: {free} are free, but {reserve} are reserved for repairs and deletes."
+            "{name} is full: {free} are free{place}, but {reserve} are reserved for repairs and deletes."
         );
         problem(FindingCode::DiskFull, &disk.id, what, remedy)
             .risking("New objects lack its replica or fragment. Writes continue while enough other disks have space.")
     } else {
         let what = format!(
-            "{name} is nearly full: {free} are free. Below {reserve}, it takes no new bodies."
+            "{name} is nearly full: {free} are free{place}. Below {reserve}, it takes no new bodies."
         );
         problem(FindingCode::DiskNearlyFull, &disk.id, what, remedy)
     })

@@ -11,7 +11,7 @@ mod trial;
 
 pub(crate) use attempts::{merge_restored, wait_for_merge};
 pub(crate) use faults::{
-    has_damaged_index, is_given_up, is_nearly_full, is_rebuild_confirmed, is_slow,
+    folder_of, has_damaged_index, is_given_up, is_nearly_full, is_rebuild_confirmed, is_slow,
 };
 pub(crate) use repair::salvage;
 pub(crate) use trial::{applied, disk_name};
@@ -43,7 +43,7 @@ pub fn plan(status: &ClusterStatus) -> Vec<Step> {
     }
     trial.warn_of_outages(&mut attempts);
     if !can_join {
-        attempts.extend(attempts::rebuild_folders(status));
+        attempts.extend(attempts::rebuild_folders(status, trial.has_control()));
     }
 
     let mut steps = Vec::new();

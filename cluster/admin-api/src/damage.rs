@@ -189,7 +189,7 @@ impl DamageCause {
             Self::BodyLost if subject == METADATA => format!("No disk has the metadata: {copy}. In a bucket with versioning, accept the loss first. That forgets the version's lock, and may undo the latest removals and lock changes of the key's older versions."),
             Self::BodyLost if disks.is_empty() => format!("No disk has the data: {copy}."),
             Self::BodyLost => format!(
-                "If you still have the old disk {}, mount it unchanged in a further folder, and restart its node with that folder added to --disk (a server: to --data). After a recovery has given it up, only `ringfort extract` reads it. Without it, {copy}.",
+                "If disk {} can still be read, mount it unchanged, and restart its node. If another disk has its folder, add a further one to --disk (a server: to --data). After a recovery has given it up, only `ringfort extract` reads it. Without it, {copy}.",
                 disks.join(" or ")
             ),
             Self::TieredBodyLost => format!(

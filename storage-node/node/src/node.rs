@@ -262,6 +262,9 @@ impl Node {
         let open = slots.clone().filter_map(|slot| {
             let mut status = slot.disk()?.status();
             status.writes_closed = status.writes_closed.map(|why| slot.with_folder(&why));
+            if status.free_bytes / 2 < slot.disk()?.engine().reserve_bytes() {
+                status.recovery.push(slot.with_folder("space is short"));
+            }
             Some(status)
         });
         let failed = slots.filter_map(|slot| {

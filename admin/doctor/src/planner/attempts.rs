@@ -24,15 +24,13 @@ pub(super) fn revivals(missed: &Missed<'_>, can_join: bool) -> Vec<Step> {
             "If {name} runs, repair the network to {}. If it has a new address, restart this process with `--peer HOST:PORT`.",
             node.address
         );
-        let text = match can_join {
-            true => format!(
-                "{repair} If it has lost only its --data folder, let it join with its disks and a token from `cluster token \
-                 --role node --replace {}`.",
-                quoted(name)
-            ),
-            false => repair,
-        };
-        steps.push(reconnect(name, None, text));
+        steps.push(reconnect(name, None, repair));
+        let rejoin = format!(
+            "If {name} has lost only its --data folder, let it join with its disks: run `ringfort cluster token --role node \
+             --replace {}`, and start {name} with its usual command and `--join TOKEN`.",
+            quoted(name)
+        );
+        steps.extend(can_join.then(|| manual(rejoin)));
     }
     steps.extend(
         missed
@@ -54,10 +52,14 @@ pub(super) fn revivals(missed: &Missed<'_>, can_join: bool) -> Vec<Step> {
 
 /// The attempt for nodes that have their disks but not their own files, while no join is possible. The steps are manual, because
 /// only the operator knows whether they apply, and with which folders.
-pub(super) fn rebuild_folders(status: &ClusterStatus) -> [Step; 5] {
+pub(super) fn rebuild_folders(status: &ClusterStatus, has_control: bool) -> [Step; 5] {
+    let lacking = match has_control {
+        true => "the catalog, which records join tokens,",
+        false => "the control set",
+    };
     [
         manual(format!(
-            "If a silent node has lost only its --data folder, keep its disks. It cannot join while the cluster lacks a quorum, \
+            "If a silent node has lost only its --data folder, keep its disks. It cannot join while {lacking} lacks a quorum, \
              but these steps keep all its data. First find authority.key and authority.crt (in the --data of one of {}) and \
              admin-token (in that of the cluster's first node), or a recovery kit.",
             status.control.members.join(", ")

@@ -138,10 +138,10 @@ impl<'a> Faults<'a> {
     }
 }
 
-/// A node ends the reason for a closed disk with its folder. Older releases do not.
-fn folder_of(disk: &DiskState) -> Option<&str> {
-    let (_, folder) = disk.writes_closed.as_ref()?.rsplit_once(" (folder: ")?;
-    folder.strip_suffix(')')
+/// A node ends the reason for a closed disk with its folder, and also its note about a lack of space. Older releases do not.
+pub(crate) fn folder_of(disk: &DiskState) -> Option<&str> {
+    let mut lines = disk.writes_closed.iter().chain(&disk.recovery);
+    lines.find_map(|it| it.rsplit_once(" (folder: ")?.1.strip_suffix(')'))
 }
 
 /// Whether a recovery has given the node up.

@@ -152,6 +152,8 @@ fn a_restore_takes_the_place_of_a_join_that_lacks_the_catalog() {
             can_join,
             "{text}"
         );
+        assert_eq!(text.contains("--join TOKEN"), can_join, "{text}");
+        assert_eq!(text.contains("while the catalog"), !can_join, "{text}");
         assert_eq!(text.contains("restore --atomic"), !can_join, "{text}");
     }
 }

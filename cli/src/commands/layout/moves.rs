@@ -21,7 +21,7 @@ pub(super) async fn until_moved(
     is_json: bool,
 ) -> Result<u64, Failure> {
     let request = || async { Ok((left(client).await?, client.call(GetStatus {}).await?)) };
-    wait::until(is_json, None, request, |(plan, status)| {
+    let version = wait::until(is_json, None, request, |(plan, status)| {
         match goal.judge(&plan, &status) {
             MoveVerdict::Done => Verdict::Done(status.layout_version),
             MoveVerdict::Moving { summary, left } => {
@@ -38,5 +38,9 @@ pub(super) async fn until_moved(
             },
         }
     })
-    .await
+    .await?;
+    if !is_json {
+        errln!("the moves are done: `ringfort doctor` says whether anything is left to do");
+    }
+    Ok(version)
 }

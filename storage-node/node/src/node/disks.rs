@@ -53,7 +53,7 @@ impl Slot {
         self.disk.get()
     }
 
-    /// Ends the reason for a closed disk with its folder. `doctor` reads the folder from there, so keep this form.
+    /// Ends a line about the disk with its folder. `doctor` reads the folder from there, so keep this form.
     pub(super) fn with_folder(&self, why: &str) -> String {
         format!("{why} (folder: {})", self.folder.display())
     }
@@ -476,6 +476,8 @@ impl Opener {
                 let is_moved = Engine::is_index_moved(disk.as_ref()).map_err(fail)?;
                 options.index_folder = self.index_folder(slot, id, is_moved)?;
             }
+            // The engine warns of missing and damaged files, but does not know their folder.
+            let _span = tracing::error_span!("open", folder = %name).entered();
             Engine::open_watched(disk, &slot.watchdog, &options, None).map_err(fail)?
         } else if !may_create {
             return Err(in_folder(folder, "it holds no disk"));
