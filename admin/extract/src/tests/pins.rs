@@ -120,8 +120,10 @@ fn a_lost_record_of_a_bucket_loses_its_objects_but_a_deleted_one_does_not() {
 /// A restore marks every partition as lost, but keeps the data. It also pads holes, so that a scan no longer sees them.
 #[test]
 fn a_restored_disk_still_covers_its_partitions_and_reports_its_holes() {
-    for has_hole in [false, true] {
-        let disk = TestDisk::with([delete("hole-key", 2), put("k", 2, "x")]).pinned(1_000);
+    // Only without a pin does the extraction read the segment in which the restore ends the disk's votes.
+    for (has_pin, has_hole) in [(true, false), (true, true), (false, false), (false, true)] {
+        let disk = TestDisk::with([delete("hole-key", 2), put("k", 2, "x")]);
+        let disk = if has_pin { disk.pinned(1_000) } else { disk };
         let disk = if has_hole { disk.rot("hole-key") } else { disk };
         let kind = CopyKind::Auto(PinChoice::Held);
         let copy = DiskCopy::check(Arc::new(disk.files.clone()), kind).unwrap();

@@ -239,6 +239,7 @@ fn a_disk_that_leaves_during_the_hold_destroys_no_orphaned_fragment() {
                 id.0[8] ^= 1;
                 orphan = Some((
                     id,
+                    partition,
                     Mutation::Chunk {
                         id,
                         partition,
@@ -254,17 +255,29 @@ fn a_disk_that_leaves_during_the_hold_destroys_no_orphaned_fragment() {
         for segment in log.segments() {
             log.scan(segment, &mut copy).unwrap();
         }
-        let (id, write) = orphan.unwrap();
+        let (id, partition, write) = orphan.unwrap();
         let former = engine(&cluster, 0);
-        former.submit(write).await.unwrap();
-
         let disk = former.disk_id();
         let drain = LayoutChange::SetWeight { disk, bytes: 0 };
         cluster.operator.change(drain).await.unwrap();
+
+        // The move would copy the orphan, so store it between the move's end and the handover.
+        let is_holder = || {
+            let layout = cluster.layout().unwrap();
+            let mut holders = layout.row(partition).unwrap().holders();
+            holders.any(|it| layout.disks[usize::from(it.disk)].id == disk)
+        };
+        let moved = tokio::time::timeout(Duration::from_secs(200), async {
+            while is_holder() {
+                sleep(Duration::from_millis(10)).await;
+            }
+        });
+        moved.await.unwrap();
+        former.submit(write).await.unwrap();
         until(|| former.stats().rows == 0).await;
         sleep(Duration::from_secs(30)).await;
         let mut is_kept = false;
-        for machine in 0..4 {
+        for machine in 1..4 {
             is_kept |= engine(&cluster, machine)
                 .chunk_facts(id)
                 .await

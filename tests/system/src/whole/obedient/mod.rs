@@ -52,6 +52,8 @@ pub struct Obedient<'a> {
     tried: BTreeMap<String, Instant>,
     /// The stated end of each wait that is still printed.
     waits: BTreeMap<String, Instant>,
+    /// The last alternative, if it ran a command and then stated a wait, and the end of that wait.
+    wait_after_command: Option<(String, Instant)>,
     refused: Vec<String>,
 }
 
@@ -75,6 +77,7 @@ impl<'a> Obedient<'a> {
             cluster,
             tried: BTreeMap::new(),
             waits: BTreeMap::new(),
+            wait_after_command: None,
             refused: Vec::new(),
         }
     }
@@ -158,14 +161,25 @@ impl<'a> Obedient<'a> {
             }
             self.waits.insert(name, end);
         }
+
+        // The wait after a command is over once `doctor` no longer asks for that command.
+        if let Some((name, end)) = self.wait_after_command.take() {
+            Promise::WaitsEnd.checked();
+            let asks_again = |it: &&Finding| alternatives(&it.steps).any(|it| name_of(it) == name);
+            if let Some(problem) = problems.iter().find(asks_again) {
+                if asked_at > end {
+                    return Err(format!("{OVERDUE} (after {name}): {}", problem.remedy));
+                }
+                self.wait_after_command = Some((name, end));
+            }
+        }
         Ok(())
     }
 
     /// Returns whether it has done anything.
     #[boxed(?Send)]
     async fn follow(&mut self, steps: &[Step]) -> Result<bool, String> {
-        let alternatives = || steps.chunk_by(|_, next| !next.is_fallback);
-        for alternative in alternatives() {
+        for alternative in alternatives(steps) {
             if is_wait(&alternative[0]) {
                 self.note(&alternative[0].text);
                 tally::note_step("Wait");
@@ -180,6 +194,8 @@ impl<'a> Obedient<'a> {
             match self.carry_out(alternative).await? {
                 Attempt::Done => {
                     let patience = alternative.iter().find_map(stated_time).unwrap_or(PATIENCE);
+                    self.wait_after_command = stated_time_after_command(alternative)
+                        .map(|within| (name.clone(), Instant::now() + within));
                     self.tried.insert(name, Instant::now() + patience);
                     return Ok(true);
                 }
@@ -198,7 +214,7 @@ impl<'a> Obedient<'a> {
             }
         }
         // Nothing has helped, so the next look begins again.
-        for alternative in alternatives() {
+        for alternative in alternatives(steps) {
             self.tried.remove(&name_of(alternative));
         }
         Ok(false)
@@ -289,6 +305,17 @@ fn is_among(finding: &Finding, codes: &[FindingCode]) -> bool {
         [] => finding.caused_by.is_none() && finding.claim.is_none_or(|it| CLAIMS.contains(&it)),
         _ => codes.iter().any(|it| finding.code == *it),
     }
+}
+
+fn alternatives(steps: &[Step]) -> impl Iterator<Item = &[Step]> {
+    steps.chunk_by(|_, next| !next.is_fallback)
+}
+
+/// A restart may not help, but an accepted change or recovery must show its effect in time.
+fn stated_time_after_command(steps: &[Step]) -> Option<Duration> {
+    let at = steps.iter().position(is_wait)?;
+    let is_command = |it: &Step| matches!(it.action, StepAction::Change | StepAction::Recover);
+    stated_time(&steps[at]).filter(|_| steps[..at].iter().any(is_command))
 }
 
 fn is_wait(step: &Step) -> bool {
