@@ -3,6 +3,7 @@
 use crate::client::REMOTE_TIMEOUT;
 use crate::endpoints;
 use crate::figures::moment;
+use crate::step::Step;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -53,6 +54,17 @@ pub struct RoleChange {
     /// Only for a handover: switch even if clients could tell the paired sites apart.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
+    /// Like `force`, but only for these accounts. All their writes must still arrive.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub force_accounts: Vec<String>,
+}
+
+impl RoleChange {
+    /// Whether the operator accepts that an account's clients can tell the sites apart.
+    #[must_use]
+    pub fn waives(&self, account: &str) -> bool {
+        self.force || self.force_accounts.iter().any(|it| it == account)
+    }
 }
 
 /// What a bucket accepts.
@@ -164,24 +176,28 @@ pub struct BucketRoleList {
 }
 
 /// How far a planned switch has got.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum HandoverOutcome {
     /// The other site accepts writes.
     Done,
     /// The copy is catching up.
+    #[default]
     Waiting,
     /// Something holds it up.
     Blocked,
 }
 
 /// The result of one try at a planned switch.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Handover {
     /// How far it has got.
     pub outcome: HandoverOutcome,
-    /// What it waits for, unless it is done.
+    /// What it waits for, with the steps in words. One that is done has this only if it has left buckets behind.
     pub why: Option<String>,
+    /// What to do before the next try.
+    #[serde(default)]
+    pub steps: Vec<Step>,
     /// For how long this try has stopped writes.
     pub paused_ms: Option<u64>,
     /// In a switch of all buckets, those that are not replicated there, and still accept writes here.

@@ -176,28 +176,6 @@ pub struct SiteInfo {
     pub differences_omitted: u64,
 }
 
-impl SiteInfo {
-    /// What one of the sites lacks, of one bucket or of all, with the remedy. `follower` names the site that followed in the last comparison.
-    #[must_use]
-    pub fn obstacle(&self, bucket: Option<&str>, follower: &str) -> Option<String> {
-        let is_meant = |item: &str| bucket.is_none_or(|it| item.rsplit('/').next() == Some(it));
-        let mut differences = self.differences.iter();
-        let SiteDifference { kind, name, detail } =
-            differences.find(|it| it.kind.stops_switch() && is_meant(&it.name))?;
-        let why = match kind {
-            SiteDifferenceKind::Conflict => {
-                "the name is taken; `ringfort site show` says what to do"
-            }
-            _ => detail.trim_end_matches('.'),
-        };
-        let site = name
-            .strip_prefix("leader/")
-            .map_or(follower, |_| "the leader");
-        let remedy = "Mend that there, then run `ringfort site sync` at the leader";
-        Some(format!("{name} differs at {site}: {why}. {remedy}"))
-    }
-}
-
 /// Why the follower differs. Its layout is on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
@@ -215,12 +193,6 @@ pub enum SiteDifferenceKind {
 }
 
 impl SiteDifferenceKind {
-    /// Whether clients would miss something that nobody has changed on purpose.
-    #[must_use]
-    pub const fn stops_switch(self) -> bool {
-        matches!(self, Self::Conflict | Self::Refused)
-    }
-
     /// Whether clients would miss something at the follower.
     #[must_use]
     pub const fn is_problem(self) -> bool {
@@ -236,6 +208,6 @@ pub struct SiteDifference {
     /// Such as `key/ID`, `identity/ACCOUNT/user/NAME`, `account/NAME`, `bucket/NAME` or `settings/BUCKET`.
     /// `replaced/ITEM`, of the kind `own`, notes that both sites had changed the item.
     pub name: String,
-    /// The reason for a refusal; otherwise empty.
+    /// The reason for a refusal. For a change: `deleted`, `disabled` or `edited`, unless the follower runs 0.5.0. Otherwise empty.
     pub detail: String,
 }

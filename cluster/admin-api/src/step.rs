@@ -20,6 +20,33 @@ pub struct Step {
     pub is_fallback: bool,
     /// Whether it may lose data, or roll it back.
     pub gives_up_data: bool,
+    /// The site of a pair at which it runs. If absent, it runs where the advice was given.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub site: Option<StepSite>,
+}
+
+/// A site of a pair, by the role that it had when the advice was given.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum StepSite {
+    /// The site that takes the writes.
+    Leader,
+    /// The site that keeps the copy.
+    Follower,
+}
+
+impl StepSite {
+    /// A step that runs a command at this site. `text` quotes the command.
+    #[must_use]
+    pub fn run(self, text: impl Into<String>) -> Step {
+        Step::new(StepAction::Run, text).at(self)
+    }
+
+    /// A step at this site that no single command does.
+    #[must_use]
+    pub fn manual(self, text: impl Into<String>) -> Step {
+        Step::new(StepAction::Manual, text).at(self)
+    }
 }
 
 /// The kind of a step, and its subject. A node is given by its name, and a disk by its whole id.
@@ -91,6 +118,7 @@ impl Step {
         Self {
             command: command.filter(|_| action != StepAction::Manual),
             is_fallback: false,
+            site: None,
             gives_up_data: matches!(action, StepAction::Recover | StepAction::Accept),
             action,
             text,
@@ -106,12 +134,26 @@ impl Step {
 
     /// Makes it a fallback, and puts the condition before its text: "If it is lost for good, run …".
     #[must_use]
-    pub fn only_if(mut self, condition: &str) -> Self {
+    pub fn only_if(self, condition: &str) -> Self {
+        self.introduced(&format!("If {condition}")).fallback()
+    }
+
+    /// Says at which site of a pair it runs, also in its text: "At the follower, run …".
+    #[must_use]
+    pub fn at(mut self, site: StepSite) -> Self {
+        self.site = Some(site);
+        self.introduced(match site {
+            StepSite::Leader => "At the leader",
+            StepSite::Follower => "At the follower",
+        })
+    }
+
+    fn introduced(mut self, words: &str) -> Self {
         if let Some(first) = self.text.get_mut(..1) {
             first.make_ascii_lowercase();
         }
-        self.text = format!("If {condition}, {}", self.text);
-        self.fallback()
+        self.text = format!("{words}, {}", self.text);
+        self
     }
 
     /// Marks a step that may lose data, although its kind usually does not.

@@ -107,8 +107,9 @@ impl From<Vec<(u16, Vec<u8>)>> for Extensions {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ringfort_ring::level::Level;
 
-    const COUNT: Extension<u32> = Extension::new(ExtensionTag::optional(9));
+    const COUNT: Extension<u32> = Extension::new(ExtensionTag::new(Level(0), 9));
 
     #[test]
     fn setting_one_extension_preserves_the_others() {

@@ -20,137 +20,180 @@ pub struct ExtensionTag {
     number: u8,
 }
 
+/// What a pair of sites does with an extension of a version or of a bucket (docs/internals/design/mirror.md). The records of
+/// identities are copied whole.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Mirroring {
+    /// Both sites must store the same bytes.
+    Copied,
+    /// It must mean the same at both sites. `MirrorView`, a listing or the bucket's set-up says what it means.
+    Compared,
+    /// Each site has its own value.
+    Local,
+}
+
 macro_rules! extension_tags {
-    ($($(#[$doc:meta])* $name:ident = $level:literal / $number:literal;)+) => {
+    ($($(#[$doc:meta])* $name:ident = $level:literal / $number:literal, $mirroring:ident;)+) => {
         impl ExtensionTag {
             $($(#[$doc])* pub const $name: Self = Self::new(Level($level), $number);)+
 
             /// The forms that this release reads and writes.
             pub const ALL: &[Self] = &[$(Self::$name),+];
+
+            /// What a pair of sites does with a stored tag, or `None` if this release does not know it.
+            #[must_use]
+            pub const fn mirroring(tag: u16) -> Option<Mirroring> {
+                match tag.to_be_bytes() {
+                    $([$level, $number] => Some(Mirroring::$mirroring),)+
+                    [0, number] => optional_mirroring(number),
+                    _ => None,
+                }
+            }
         }
     };
 }
 
-// Name = feature level / number.
+/// Declares the optional tags. `tests/stored/pins` shows what each of them holds.
+const fn optional_mirroring(number: u8) -> Option<Mirroring> {
+    match number {
+        // The principals of a policy, and parts of identities.
+        50..=53 | 80 => Some(Mirroring::Copied),
+        // Who has set a quota, the settings that are switched off, and a bucket's origin.
+        54 | 100 | 101 | 140 => Some(Mirroring::Compared),
+        // What a site notes about its own storage, uploads, keys, imports, restores and links.
+        1 | 40 | 41 | 60 | 61 | 70 | 81 | 82 | 102 | 120 | 130 | 141..=143 | 146 | 220 => {
+            Some(Mirroring::Local)
+        }
+        _ => None,
+    }
+}
+
+// Name = feature level / number, what a pair of sites does with it.
 extension_tags! {
     /// The storage class of an object or an upload, by S3's name.
-    STORAGE_CLASS = 1 / 1;
+    STORAGE_CLASS = 1 / 1, Local;
     /// The tags of an object, an upload or a bucket.
-    TAGS = 1 / 2;
+    TAGS = 1 / 2, Compared;
     /// What a key's state records about its versions.
-    VERSIONS = 1 / 3;
+    VERSIONS = 1 / 3, Compared;
     /// The bodies of a key that are being rewritten, or that a rewrite has replaced.
-    REWRITES = 3 / 100;
+    REWRITES = 3 / 100, Local;
     /// Whether a bucket's objects have versions.
-    BUCKET_VERSIONING = 1 / 4;
+    BUCKET_VERSIONING = 1 / 4, Compared;
     /// The retention date and mode of an object or an upload.
-    RETENTION = 1 / 5;
+    RETENTION = 1 / 5, Compared;
     /// Whether an object or an upload is under a legal hold.
-    LEGAL_HOLD = 1 / 6;
+    LEGAL_HOLD = 1 / 6, Compared;
     /// The object lock of a bucket.
-    BUCKET_LOCK = 1 / 7;
+    BUCKET_LOCK = 1 / 7, Compared;
     /// The lifecycle rules of a bucket.
-    LIFECYCLE = 1 / 8;
+    LIFECYCLE = 1 / 8, Compared;
     /// The transitions of a bucket's lifecycle rules.
-    LIFECYCLE_TRANSITIONS = 3 / 170;
+    LIFECYCLE_TRANSITIONS = 3 / 170, Compared;
     /// The events of a key that may not be published yet.
-    OUTBOX = 3 / 180;
+    OUTBOX = 3 / 180, Local;
     /// The change feed of a bucket.
-    BUCKET_FEED = 3 / 181;
+    BUCKET_FEED = 3 / 181, Compared;
     /// The time before which no replica accepts a key's state.
-    NOT_BEFORE = 1 / 9;
+    NOT_BEFORE = 1 / 9, Local;
     /// The access control list of an object, an upload or a bucket.
-    ACCESS_LIST = 1 / 20;
+    ACCESS_LIST = 1 / 20, Copied;
     /// Who owns the objects of a bucket.
-    OBJECT_OWNERSHIP = 1 / 21;
+    OBJECT_OWNERSHIP = 1 / 21, Copied;
     /// The policy of a bucket, as it was set.
-    BUCKET_POLICY = 1 / 22;
+    BUCKET_POLICY = 1 / 22, Copied;
     /// The public access block of a bucket.
-    PUBLIC_ACCESS_BLOCK = 1 / 23;
+    PUBLIC_ACCESS_BLOCK = 1 / 23, Copied;
     /// The CORS rules of a bucket.
-    CORS = 1 / 40;
+    CORS = 1 / 40, Compared;
     /// The website configuration of a bucket.
-    WEBSITE = 1 / 41;
+    WEBSITE = 1 / 41, Compared;
     /// The quota of a bucket.
-    QUOTA = 1 / 70;
+    QUOTA = 1 / 70, Compared;
     /// The rate limit of a bucket or an access key.
-    RATE_LIMIT = 1 / 71;
+    RATE_LIMIT = 1 / 71, Compared;
     /// The rate limit of an account.
-    ACCOUNT_RATE_LIMIT = 4 / 71;
+    ACCOUNT_RATE_LIMIT = 4 / 71, Copied;
     /// The terms of an access key: its owner, its expiry and its restrictions.
-    KEY_TERMS = 1 / 90;
+    KEY_TERMS = 1 / 90, Copied;
     /// Who may assume a role, and for how long.
-    ROLE_TERMS = 1 / 91;
+    ROLE_TERMS = 1 / 91, Copied;
     /// Changes to a key's older versions that their rows may not show yet.
-    OVERRIDES = 3 / 1;
+    OVERRIDES = 3 / 1, Local;
     /// The id that a version had in another store.
-    ORIGINAL_ID = 3 / 130;
+    ORIGINAL_ID = 3 / 130, Compared;
     /// The version that an alias leads to.
-    ALIASED_VERSION = 3 / 131;
+    ALIASED_VERSION = 3 / 131, Local;
     /// The aliases of a key's removed versions.
-    REMOVED_ALIASES = 3 / 132;
+    REMOVED_ALIASES = 3 / 132, Local;
     /// Whether a bucket is being imported, or was.
-    BUCKET_IMPORT = 3 / 133;
+    BUCKET_IMPORT = 3 / 133, Local;
     /// The replication rules of a bucket.
-    REPLICATION = 3 / 200;
+    REPLICATION = 3 / 200, Local;
     /// Present once a bucket may hold replicas.
-    BUCKET_REPLICAS = 3 / 201;
+    BUCKET_REPLICAS = 3 / 201, Local;
     /// Which of two sites accepts writes to a bucket.
-    BUCKET_ROLE = 4 / 210;
+    BUCKET_ROLE = 4 / 210, Local;
     /// How often a bucket's snapshots are taken, and how many stay.
-    SNAPSHOT_SCHEDULE = 4 / 235;
+    SNAPSHOT_SCHEDULE = 4 / 235, Local;
     /// Whether an object is a replica, and which destinations have it.
-    REPLICATION_STATE = 3 / 202;
+    REPLICATION_STATE = 3 / 202, Local;
     /// The sites that a replica came through.
-    VERSION_ORIGIN = 4 / 200;
+    VERSION_ORIGIN = 4 / 200, Local;
     /// The replicas that were inserted into a key's history, or withdrawn from it.
-    MERGES = 4 / 201;
+    MERGES = 4 / 201, Local;
     /// What orders the changes of an object's tags between sites.
-    TAG_STAMP = 4 / 202;
+    TAG_STAMP = 4 / 202, Local;
     /// The same for its legal hold.
-    HOLD_STAMP = 4 / 203;
+    HOLD_STAMP = 4 / 203, Local;
     /// The same for its ACL.
-    ACL_STAMP = 5 / 200;
+    ACL_STAMP = 5 / 200, Local;
     /// Present until the paired site has an object's last change of its ACL.
-    ACL_UNSENT = 5 / 201;
+    ACL_UNSENT = 5 / 201, Local;
     /// What tells a bucket from itself before its site was last paired.
-    BUCKET_INCARNATION = 5 / 202;
+    BUCKET_INCARNATION = 5 / 202, Local;
     /// The tags that an object's copies may still have.
-    EARLIER_TAGS = 4 / 204;
+    EARLIER_TAGS = 4 / 204, Local;
     /// What was last written under a key in stores that are no Ringforts.
-    COPY_CURSORS = 4 / 205;
+    COPY_CURSORS = 4 / 205, Local;
     /// The snapshots of a bucket.
-    BUCKET_SNAPSHOTS = 4 / 230;
+    BUCKET_SNAPSHOTS = 4 / 230, Local;
     /// The generations under which a version was written and replaced.
-    VERSION_STAMP = 4 / 231;
+    VERSION_STAMP = 4 / 231, Local;
     /// The versions that have left a key, and that only snapshots show.
-    HIDDEN_VERSIONS = 5 / 230;
+    HIDDEN_VERSIONS = 5 / 230, Local;
+    /// Present if a key's hidden versions count towards no quota.
+    HIDDEN_UNCHARGED = 6 / 230, Local;
     /// What a bucket records about its snapshots besides their list.
-    SNAPSHOT_NOTES = 5 / 231;
+    SNAPSHOT_NOTES = 5 / 231, Local;
     /// How a client named the KMS key of an object or an upload.
-    KMS_LABEL = 3 / 70;
+    KMS_LABEL = 3 / 70, Compared;
     /// The default encryption of a bucket.
-    BUCKET_ENCRYPTION = 3 / 71;
+    BUCKET_ENCRYPTION = 3 / 71, Compared;
     /// The key that seals the parts of an upload.
-    UPLOAD_KEY = 3 / 80;
+    UPLOAD_KEY = 3 / 80, Local;
     /// Where the key of an upload or of its part comes from.
-    KEY_ORIGIN = 4 / 80;
+    KEY_ORIGIN = 4 / 80, Local;
     /// The secret of a catalog record, sealed under the master key.
-    SEALED_SECRET = 3 / 90;
+    SEALED_SECRET = 3 / 90, Compared;
     /// The name of a destination, and the accounts that it is offered to.
-    DESTINATION = 3 / 190;
+    DESTINATION = 3 / 190, Local;
     /// The event notifications of a bucket.
-    NOTIFICATIONS = 3 / 191;
+    NOTIFICATIONS = 3 / 191, Compared;
     /// The body of an object in a tier.
-    TIERED_BODY = 3 / 220;
+    TIERED_BODY = 3 / 220, Local;
     /// The state of an object's RestoreObject request.
-    TIER_RESTORE = 3 / 221;
+    TIER_RESTORE = 3 / 221, Local;
 }
 
 impl ExtensionTag {
     /// A tag that older releases preserve without reading it. It needs to be unique only within one kind of value.
+    ///
+    /// # Panics
+    /// Unless `optional_mirroring` declares the number. So a constant with an undeclared tag does not compile.
     #[must_use]
     pub const fn optional(number: u8) -> Self {
+        assert!(optional_mirroring(number).is_some(), "undeclared tag");
         Self::new(Level(0), number)
     }
 

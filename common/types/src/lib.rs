@@ -23,6 +23,6 @@ pub mod part_digests;
 mod pin_tests;
 pub mod rewrites;
 pub mod sealed;
-mod stamp;
+pub mod stamp;
 pub mod tier;
 pub mod versions;

@@ -9,9 +9,11 @@ use ringfort_ring::register::stamp::{Hidden, Stamp};
 
 const STAMP: Extension<Stamp> = Extension::new(ExtensionTag::VERSION_STAMP);
 pub(crate) const HIDDEN: Extension<Hidden> = Extension::new(ExtensionTag::HIDDEN_VERSIONS);
+/// Marks a key whose hidden versions count towards no quota. It ends with the last of them.
+pub const UNCHARGED: Extension<()> = Extension::new(ExtensionTag::HIDDEN_UNCHARGED);
 
 #[cfg(test)]
-ringfort_pins::pin!("register-stamp", extensions: [STAMP, HIDDEN]);
+ringfort_pins::pin!("register-stamp", extensions: [STAMP, HIDDEN, UNCHARGED]);
 
 impl KeyState {
     /// The stamp of this state's version. Only in a version's row does `until` mean anything.
@@ -48,6 +50,9 @@ impl KeyState {
     pub fn set_hidden(&mut self, hidden: &Hidden) {
         let stored = Some(hidden).filter(|it| !it.is_empty());
         self.extensions.set(HIDDEN, stored);
+        if hidden.is_empty() {
+            self.extensions.set(UNCHARGED, None);
+        }
     }
 
     /// Whether this value of a key has lost the newest or a hidden version of `before`, although `snapshot` shows it.

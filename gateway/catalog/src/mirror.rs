@@ -18,7 +18,7 @@ use ringfort_s3::names::BucketName;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::catalog::BUCKET_PREFIX;
 use ringfort_types::extensions::{Extension, Extensions, encode};
-use ringfort_types::form::{ExtensionTag, level_of};
+use ringfort_types::form::{ExtensionTag, Mirroring, level_of};
 use ringfort_types::id::BucketId;
 use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
@@ -29,12 +29,6 @@ const IDENTITY_PREFIXES: [&str; 3] = ["account/", "identity/", access_keys::PREF
 const LINEAGE: Extension<(BucketId, bool)> = Extension::new(ExtensionTag::optional(140));
 /// The paired site's settings that this one has refused, as `ringfort-site` writes them.
 pub(crate) const REFUSED: ExtensionTag = ExtensionTag::optional(142);
-const ACCESS_TAGS: [ExtensionTag; 4] = [
-    ExtensionTag::ACCESS_LIST,
-    ExtensionTag::OBJECT_OWNERSHIP,
-    ExtensionTag::BUCKET_POLICY,
-    ExtensionTag::PUBLIC_ACCESS_BLOCK,
-];
 
 #[cfg(test)]
 ringfort_pins::pin!("catalog-mirror", types: [BucketAccess], extensions: [LINEAGE]);
@@ -115,15 +109,29 @@ impl IdentityRecord {
 
 impl BucketRecord {
     fn access(&self) -> Result<BucketAccess, RecordError> {
-        let lineage = read_extension(&self.extensions, LINEAGE, "its origin")?;
-        let (origin, is_closed) = lineage.unwrap_or((self.id, false));
+        // A new field does not compile until it is copied or left out here.
+        let Self {
+            id,
+            owner,
+            created_ms,
+            extensions,
+            // It names the item.
+            name: _,
+            // Each site places and fences the bucket by itself.
+            region: _,
+            shard_count: _,
+            generation: _,
+            phase: _,
+        } = self;
+        let lineage = read_extension(extensions, LINEAGE, "its origin")?;
+        let (origin, is_closed) = lineage.unwrap_or((*id, false));
         let mut settings = Extensions::new();
-        copy_access(&self.extensions, &mut settings)?;
+        copy_access(extensions, &mut settings)?;
         Ok(BucketAccess {
             origin,
             is_closed,
-            owner: self.owner.clone(),
-            created_ms: self.created_ms,
+            owner: owner.clone(),
+            created_ms: *created_ms,
             settings,
         })
     }
@@ -138,7 +146,9 @@ impl BucketRecord {
 }
 
 fn copy_access(from: &Extensions, to: &mut Extensions) -> Result<(), RecordError> {
-    for tag in ACCESS_TAGS {
+    // The order of the tags is part of the digest that both sites compute.
+    let all = ExtensionTag::ALL.iter().copied();
+    for tag in all.filter(|it| ExtensionTag::mirroring(it.tag()) == Some(Mirroring::Copied)) {
         to.set_bytes(tag, from.bytes(tag).map(<[u8]>::to_vec));
     }
     let bindings = read_extension(from, BINDINGS, "its principals")?;

@@ -29,7 +29,7 @@ impl Sites {
         let greeted = self.greet(pair, &peer).await;
         let listed = &pair.pairing.report.differences;
         // A promoted site cannot wait for the lost one.
-        if greeted.is_err() && listed.iter().any(|it| it.kind.stops_switch()) {
+        if greeted.is_err() && listed.iter().any(|it| it.kind.is_problem()) {
             let own = self.scan(pair).await?.inventory;
             self.retry_settings(&own, &own).await?;
         }

@@ -15,6 +15,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::versions::Versions;
 use ringfort_types::id::{RowKey, UploadId};
 use ringfort_types::manifest::{KeyState, PartState};
+use ringfort_types::stamp::UNCHARGED;
 use std::collections::BTreeSet;
 use std::ops::{AddAssign, Bound, Neg};
 
@@ -71,7 +72,7 @@ struct KeyUsage {
     /// The ids of versions that are excluded from usage although their rows may exist. Such a version has been removed, or is
     /// still being inserted.
     removed: Vec<Ballot>,
-    /// The ids of versions that are visible only in bucket snapshots. They always count towards usage.
+    /// The ids of versions that are visible only in bucket snapshots, and that count towards usage all the same.
     hidden: BTreeSet<Ballot>,
     uploads: BTreeSet<UploadId>,
 }
@@ -83,11 +84,12 @@ impl KeyUsage {
         };
         let mut removed = state.removed_versions();
         removed.extend(state.merges().reserved);
+        let is_charged = state.extensions.bytes(UNCHARGED.tag()).is_none();
         Self {
             size: state.head.as_ref().map(|head| head.size),
             versions: state.has_noted_versions().then(|| state.versions()),
             removed,
-            hidden: state.hidden().ids().collect(),
+            hidden: state.hidden().ids().filter(|_| is_charged).collect(),
             uploads: state.uploads.iter().map(|upload| upload.id).collect(),
         }
     }

@@ -10,6 +10,7 @@ use ringfort_ring::register::stamp::Stamp;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::locks::lock;
 use ringfort_types::manifest::KeyState;
+use ringfort_types::stamp::UNCHARGED;
 use ringfort_types::versions::Predecessor;
 
 /// What a removal does with a version that a snapshot holds.
@@ -126,6 +127,11 @@ impl VersionEdit<'_> {
         let mut hidden = self.state.hidden();
         hidden.add(id, stamp, now);
         self.state.set_hidden(&hidden);
+    }
+
+    /// Exempts the key's hidden versions from quotas. Call it only after this edit has hidden one. It needs feature level 6.
+    pub fn stop_charging_hidden(&mut self) {
+        self.state.extensions.set(UNCHARGED, Some(&()));
     }
 
     /// Permanently removes a hidden version, unless a snapshot still needs it. Returns the version's size if it was removed.
