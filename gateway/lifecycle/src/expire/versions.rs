@@ -21,6 +21,7 @@ use ringfort_types::labels::Tags;
 use ringfort_types::locks::lock;
 use ringfort_types::manifest::KeyState;
 use std::collections::VecDeque;
+use tokio::time::{Instant, sleep};
 
 /// Versions asked for at once.
 const VERSIONS_PER_PAGE: usize = 1_000;
@@ -110,6 +111,7 @@ impl Expiry<'_> {
         let mut position = self.start(&state, newest);
         let mut last = newest.id;
         loop {
+            let began = Instant::now();
             let page = self.page_below(key, last).await?;
             if !self.expire_page(key, &page, &mut position, removed).await? {
                 return Ok(false);
@@ -117,6 +119,10 @@ impl Expiry<'_> {
             last = page.last().map_or(last, |listed| listed.version.id);
             if page.len() < VERSIONS_PER_PAGE {
                 break;
+            }
+            // The job rests only between pages of keys, and one key may have millions of versions.
+            if self.objects.coordinator().clients().should_yield() {
+                sleep(began.elapsed()).await;
             }
         }
         if last == newest.id && state.is_marked() {

@@ -35,8 +35,18 @@ pub struct VerificationPace {
     pub period: Duration,
     /// How often the unresolved entries of the damage log are rechecked.
     pub recheck_every: Duration,
-    /// How many versions, chunks or records a pass checks in a second, at most.
+    /// How many versions, chunks or records a pass checks in a second at first.
     pub versions_per_s: u32,
+}
+
+impl VerificationPace {
+    /// Returns the checks per second for a pass of this age. They double with each eighth of the period, so that a large store
+    /// finishes in time.
+    fn rate_after(&self, age: Duration) -> u32 {
+        let eighths = (8 * age.as_millis()).checked_div(self.period.as_millis());
+        let factor = 1_u32 << eighths.unwrap_or(0).min(7);
+        self.versions_per_s.max(1).saturating_mul(factor)
+    }
 }
 
 impl Default for VerificationPace {

@@ -286,7 +286,8 @@ impl BucketPass for PassSteps<'_> {
         pass.advanced_ms = self.log.now_ms();
         if step == Step::More {
             let work = u32::try_from(work.max(1)).unwrap_or(u32::MAX);
-            sleep(Duration::from_secs(1) * work / self.log.pace.versions_per_s.max(1)).await;
+            let age = Duration::from_millis(pass.advanced_ms.saturating_sub(pass.began_ms));
+            sleep(Duration::from_secs(1) * work / self.log.pace.rate_after(age)).await;
         }
         Ok(step)
     }
@@ -369,6 +370,17 @@ impl PassSteps<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pass_starts_gently_and_fits_a_billion_versions_into_its_period() {
+        let mut pace = crate::damage::VerificationPace::default();
+        let in_hour = |hour| u64::from(pace.rate_after(Duration::from_hours(hour))) * 3_600;
+        assert_eq!(in_hour(20), 360_000);
+        assert!((0..7 * 24).map(in_hour).sum::<u64>() > 1_000_000_000);
+        assert_eq!(pace.rate_after(Duration::MAX), 12_800);
+        pace.period = Duration::ZERO;
+        assert_eq!(pace.rate_after(Duration::MAX), 100);
+    }
 
     #[test]
     fn a_pass_is_due_after_its_period_a_recovery_or_a_clock_that_was_ahead() {
