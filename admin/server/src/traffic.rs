@@ -49,7 +49,7 @@ struct TrafficSample {
 
 impl TrafficReporter {
     /// Runs forever. `take` returns what was counted since its last call. An idle process sends nothing.
-    pub async fn run(self, coordinator: Arc<Coordinator>, take: fn() -> TrafficCounts) {
+    pub async fn run(self, coordinator: Arc<Coordinator>, mut take: impl FnMut() -> TrafficCounts) {
         let (environment, clients) = (coordinator.environment(), coordinator.clients());
         loop {
             let now_ms = environment.now_ms();

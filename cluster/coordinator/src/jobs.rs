@@ -46,6 +46,12 @@ impl Coordinator {
         self.inner.options.background_floor_bytes_per_s
     }
 
+    /// Whether rebuilds and moves stay at their floors while clients are active.
+    #[must_use]
+    pub fn is_pace_fixed(&self) -> bool {
+        self.inner.options.is_pace_fixed
+    }
+
     /// Returns the rate limiter for this process's jobs that store bodies again: rewrites, transitions, and moves to and from
     /// tiers.
     #[must_use]

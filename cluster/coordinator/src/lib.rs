@@ -154,6 +154,8 @@ pub struct CoordinatorOptions {
     pub scan_page: usize,
     /// The rate, in bytes per second, to which each kind of background work slows down while clients are active.
     pub background_floor_bytes_per_s: u64,
+    /// Whether rebuilds and moves stay at their floors while clients are active, instead of taking the capacity that those leave.
+    pub is_pace_fixed: bool,
     /// The zone that reads prefer. If `None`, they prefer the zone of the node in this process, if there is one.
     pub zone: Option<String>,
 }
@@ -172,6 +174,7 @@ impl Default for CoordinatorOptions {
             busy_from: 4,
             scan_page: 1_000,
             background_floor_bytes_per_s: 32 << 20,
+            is_pace_fixed: false,
             zone: None,
         }
     }

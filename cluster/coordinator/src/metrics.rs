@@ -82,7 +82,7 @@ pub fn describe() {
 
     describe_gauge!(
         BACKGROUND_YIELDING,
-        "1 while clients are active, so that background work slows down to `--background-floor-mib`."
+        "1 while clients are active, so that background work slows down to `--background-floor-mib`. Rebuilds and moves may go faster."
     );
     background_yielding(false);
     describe_gauge!(

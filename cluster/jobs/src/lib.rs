@@ -4,9 +4,11 @@
 //! - [`report`] records a job's progress and errors.
 //! - [`schedule`] runs a [`SharedJob`]: work that every gateway looks for, and one at a time does under a lease.
 //! - [`LeaseHolder`] takes and renews that lease. [`run_steps`] uses it for work that resumes at a cursor.
-//! - [`RateLimiter`] throttles jobs that copy bytes, and makes them yield to [`Clients`].
+//! - [`RateLimiter`] throttles jobs that copy bytes, and makes them yield to [`Clients`]: at a fixed rate, or an [`AdaptivePace`].
 
+mod adaptive;
 mod backoff;
+mod headroom;
 mod health;
 mod holder;
 mod item;
@@ -22,6 +24,7 @@ mod scheduler;
 mod steps;
 mod wake;
 
+pub use adaptive::AdaptivePace;
 pub use backoff::Backoff;
 pub use holder::{LeaseHolder, Renew};
 pub use item::Heartbeat;

@@ -1,27 +1,41 @@
 //! Decides how fast background work may go. Pure: times are elapsed since any fixed moment.
 //!
 //! Work has a *limit*, which always holds, and a *floor*, to which it slows down while clients are active. No load pushes it below
-//! the floor, so it always ends.
+//! the floor, so it always ends. Rebuilds and moves yield only to *busy* clients, and as far as [`crate::headroom`] decides.
 
 use ringfort_ring::rate::{Meter, Rate};
 use ringfort_wire::message::{TRAFFIC_INTERVAL_MS, TrafficCounts, TrafficHistory};
 use std::time::Duration;
 
-/// Less than both of these in one interval of traffic is a monitor's probes, which must not slow a rebuild down.
+/// Less than both of these in one interval of traffic is a monitor's probes, which must not slow any work down.
 const ACTIVE_REQUESTS: u64 = 10;
 const ACTIVE_BYTES: u64 = 2 << 20;
+/// Up to so many requests in one interval are a trickle. Each MiB of their bodies counts as one more.
+const TRICKLE_REQUESTS: u64 = 50;
+/// With more requests than this in flight, clients may send few only because the store is slow.
+const TRICKLE_IN_FLIGHT: f64 = 2.0;
 /// Clients count as active for this long after a report. That bridges one report that is lost.
 const ACTIVE_FOR: Duration = Duration::from_millis(TRAFFIC_INTERVAL_MS * 5 / 2);
 
 /// How far ahead of the limit a burst after a pause may be.
 const LIMIT_BURST: Duration = Duration::from_millis(250);
 /// Clients would feel a burst, so this only makes up for timers that fire late.
-const FLOOR_BURST: Duration = Duration::from_millis(4);
+pub(crate) const FLOOR_BURST: Duration = Duration::from_millis(4);
+
+/// Whether an interval's traffic is more than a trickle.
+pub(crate) fn is_busy(counts: &TrafficCounts) -> bool {
+    let mib = counts.bytes_received.saturating_add(counts.bytes_sent) >> 20;
+    // The median ignores the odd request that stays open for minutes.
+    let time_ms = counts.percentile_ms(50).unwrap_or(0.0) * counts.requests() as f64;
+    let is_backed_up = time_ms > TRICKLE_IN_FLIGHT * TRAFFIC_INTERVAL_MS as f64;
+    counts.requests() + mib > TRICKLE_REQUESTS || is_backed_up
+}
 
 /// Whether clients are active anywhere in the cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Activity {
     until: Duration,
+    busy_until: Duration,
     was_asked: bool,
 }
 
@@ -32,6 +46,9 @@ impl Activity {
         let is_active = counts.requests() >= ACTIVE_REQUESTS || bytes >= ACTIVE_BYTES;
         if is_active {
             self.until = now + ACTIVE_FOR;
+        }
+        if is_active && is_busy(counts) {
+            self.busy_until = self.until;
         }
         is_active
     }
@@ -51,6 +68,10 @@ impl Activity {
 
     pub(crate) fn is_active(&self, now: Duration) -> bool {
         now < self.until
+    }
+
+    pub(crate) fn is_busy(&self, now: Duration) -> bool {
+        now < self.busy_until
     }
 
     /// Whether any work has asked since the last call.

@@ -1,5 +1,6 @@
 //! Makes background work wait as [`crate::pace`] decides.
 
+use crate::AdaptivePace;
 use crate::pace::{Activity, Pace};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use parking_lot::Mutex;
@@ -32,7 +33,7 @@ impl Default for Clients {
 }
 
 impl Clients {
-    /// Notes one gateway's traffic in the interval that has just ended. Returns whether work yields to it.
+    /// Notes the traffic of one or more gateways in the interval that has just ended. Returns whether work yields to it.
     #[allow(clippy::must_use_candidate, reason = "it is called for its effect")]
     pub fn note(&self, counts: &TrafficCounts) -> bool {
         self.activity.lock().note(self.began.elapsed(), counts)
@@ -56,6 +57,12 @@ impl Clients {
         self.activity.lock().is_active(self.began.elapsed())
     }
 
+    /// Whether clients send more than a trickle of requests.
+    #[must_use]
+    pub fn are_busy(&self) -> bool {
+        self.activity.lock().is_busy(self.began.elapsed())
+    }
+
     /// Whether any work has asked [`Self::should_yield`] since the last call.
     #[must_use]
     pub fn take_asked(&self) -> bool {
@@ -64,11 +71,12 @@ impl Clients {
 }
 
 /// Paces all tasks that work for the same purpose. Clones share it. The default never waits.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct RateLimiter {
     began: Instant,
     pace: Arc<Mutex<Pace>>,
     clients: Option<Clients>,
+    adaptive: Option<Arc<AdaptivePace>>,
 }
 
 impl Default for RateLimiter {
@@ -77,6 +85,7 @@ impl Default for RateLimiter {
             began: Instant::now(),
             pace: Arc::default(),
             clients: None,
+            adaptive: None,
         }
     }
 }
@@ -100,16 +109,30 @@ impl RateLimiter {
         }
     }
 
+    /// Makes it yield to clients at this pace, instead of a fixed floor.
+    #[must_use]
+    pub fn adapting(mut self, pace: AdaptivePace) -> Self {
+        self.adaptive = Some(Arc::new(pace));
+        self
+    }
+
     /// Waits for the turn of a piece that copies these bytes.
     pub async fn take(&self, bytes: usize) {
         let (now, bytes) = (self.began.elapsed(), bytes as u64);
         let limited = self.pace.lock().charge_limit(now, bytes);
-        sleep(limited.max(self.charge_floor(bytes))).await;
+        let within_limit = sleep(limited);
+        self.give_way(bytes).await;
+        within_limit.await;
     }
 
     /// Waits for the turn of a piece that disturbs clients as much as copying these bytes would. The limit does not apply.
     pub async fn give_way(&self, bytes: u64) {
-        let wait = self.charge_floor(bytes);
+        let bytes = bytes.saturating_add(PIECE_OVERHEAD_BYTES);
+        if let Some(adaptive) = &self.adaptive {
+            return adaptive.give_way(bytes).await;
+        }
+        let (now, is_active) = (self.began.elapsed(), self.should_yield());
+        let wait = self.pace.lock().charge_floor(now, bytes, is_active);
         if !wait.is_zero() {
             sleep(wait).await;
         }
@@ -150,12 +173,7 @@ impl RateLimiter {
 
     fn should_yield(&self) -> bool {
         self.clients.as_ref().is_some_and(Clients::should_yield)
-    }
-
-    fn charge_floor(&self, bytes: u64) -> Duration {
-        let (now, is_active) = (self.began.elapsed(), self.should_yield());
-        let bytes = bytes.saturating_add(PIECE_OVERHEAD_BYTES);
-        self.pace.lock().charge_floor(now, bytes, is_active)
+            || self.adaptive.as_ref().is_some_and(|it| it.should_yield())
     }
 }
 

@@ -132,7 +132,7 @@ macro_rules! with_gateway_settings {
             #[arg(long, env = "RINGFORT_BODY_MEMORY_MIB")]
             body_memory_mib: Option<u32>,
             /// The speed to which background work slows down while clients are active, in MiB per second; at least 8. Rebuilds get
-            /// twice as much [default: 32]
+            /// twice as much [default: 32, but rebuilds and moves also take the capacity that clients leave]
             #[arg(long, env = "RINGFORT_BACKGROUND_FLOOR_MIB")]
             background_floor_mib: Option<u32>,
             /// How often every version's chunks and key are verified; 0: never. Use the same in every process [default: 7d]

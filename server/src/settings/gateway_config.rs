@@ -62,6 +62,7 @@ impl GatewayFlags {
         }
         // An upload goes on while a spinning disk syncs its last chunks.
         options.chunks_in_flight *= (options.body_memory_bytes >> 28).clamp(1, 2);
+        options.is_pace_fixed = self.background_floor_mib.is_some();
         match self.background_floor_mib {
             None => {}
             // With less, one of many disks could wait so long for its turn that its repair counts as stalled.

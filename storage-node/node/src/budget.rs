@@ -2,13 +2,14 @@
 
 use ringfort_coordinator::{Coordinator, CoordinatorOptions};
 use ringfort_engine::budget::{Account, Share};
+use ringfort_jobs::Clients;
 use ringfort_wire::message::Request;
 use ringfort_wire::transport::Lane;
 
 /// Returns a function that gives the current budget for this kind of background work, as a percentage of a disk's time.
 ///
 /// While clients are idle, the budget is 100. While they are active, it is proportional to the configured minimum rate of
-/// background work.
+/// background work. Repairs ignore a trickle of requests, unless the operator has fixed their pace.
 pub(crate) fn percent_of(
     share: Share,
     coordinator: &Coordinator,
@@ -21,7 +22,11 @@ pub(crate) fn percent_of(
         / CoordinatorOptions::default().background_floor_bytes_per_s;
     let percent = u32::try_from(scaled).unwrap_or(100);
     let clients = coordinator.clients().clone();
-    Box::new(move || if clients.are_active() { percent } else { 100 })
+    let should_yield = match share {
+        Share::Repair if !coordinator.is_pace_fixed() => Clients::are_busy,
+        Share::Repair | Share::Routine => Clients::are_active,
+    };
+    Box::new(move || if should_yield(&clients) { percent } else { 100 })
 }
 
 pub(crate) fn routine<F: Future>(by: &Coordinator, job: F) -> impl Future<Output = F::Output> {

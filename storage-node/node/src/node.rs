@@ -136,7 +136,7 @@ struct Inner {
     coordinator: OnceLock<Arc<Coordinator>>,
     scrubs: Arc<Mutex<ScrubBoard>>,
     scrub_ordered: Notify,
-    traffic: Mutex<TrafficHistory>,
+    traffic: Arc<Mutex<TrafficHistory>>,
     traces: Mutex<TraceBoard>,
     garbage: Mutex<GarbageTotals>,
     gateway_reports: GatewayReports,
@@ -208,7 +208,7 @@ impl Node {
                 coordinator: OnceLock::new(),
                 scrubs,
                 scrub_ordered: Notify::new(),
-                traffic: Mutex::default(),
+                traffic: Arc::default(),
                 traces: Mutex::default(),
                 garbage: Mutex::default(),
                 gateway_reports: GatewayReports::default(),
@@ -363,9 +363,9 @@ impl Node {
     /// Records a gateway's report of client traffic. This process slows its background work while clients are active.
     pub(crate) fn note_traffic(&self, report: &ReportTrafficRequest) {
         let now_ms = self.inner.environment.now_ms();
-        self.inner.traffic.lock().record(report, now_ms);
+        let sum = self.inner.traffic.lock().record(report, now_ms).clone();
         if let Some(coordinator) = self.inner.coordinator.get() {
-            coordinator.clients().note(&report.counts);
+            coordinator.clients().note(&sum);
         }
     }
 

@@ -59,6 +59,13 @@ impl TrafficCounts {
         Some(f64::from(LATENCY_BOUNDS_US[bucket]) / 1_000.0)
     }
 
+    /// The sum of all latencies, each rounded up to its bucket's bound.
+    #[must_use]
+    pub fn total_time(&self) -> Duration {
+        let time = |(count, bound): (&u32, u32)| Duration::from_micros(bound.into()) * *count;
+        self.latencies.iter().zip(LATENCY_BOUNDS_US).map(time).sum()
+    }
+
     fn add(&mut self, other: &Self) {
         self.client_errors = self.client_errors.saturating_add(other.client_errors);
         self.server_errors = self.server_errors.saturating_add(other.server_errors);
@@ -92,13 +99,17 @@ pub struct ReadTrafficRequest {}
 pub struct TrafficHistory(pub BTreeMap<u64, TrafficCounts>);
 
 impl TrafficHistory {
-    /// Adds a report and forgets old intervals. A report from a wrong clock still counts as recent.
-    pub fn record(&mut self, report: &ReportTrafficRequest, now_ms: u64) {
+    /// Adds a report, forgets old intervals, and returns the sum of the report's interval.
+    ///
+    /// A report from a wrong clock still counts as recent.
+    pub fn record(&mut self, report: &ReportTrafficRequest, now_ms: u64) -> &TrafficCounts {
         let now = now_ms / TRAFFIC_INTERVAL_MS;
         let interval = report.interval.clamp(now.saturating_sub(2), now);
-        self.0.entry(interval).or_default().add(&report.counts);
         let recent = now.saturating_sub(TRAFFIC_INTERVALS + 2)..=now;
         self.0.retain(|interval, _| recent.contains(interval));
+        let sum = self.0.entry(interval).or_default();
+        sum.add(&report.counts);
+        sum
     }
 }
 

@@ -23,7 +23,7 @@ use ringfort_control::entries::FoundDisks;
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_control::plane::ControlPlane;
 use ringfort_coordinator::Coordinator;
-use ringfort_jobs::{JobRunner, RateLimiter, report};
+use ringfort_jobs::{AdaptivePace, JobRunner, RateLimiter, report};
 use ringfort_ring::id::DiskId;
 use ringfort_ring::layout::Layout;
 use ringfort_wire::blocking::spawn_blocking;
@@ -69,13 +69,19 @@ impl Node {
         let disks = &self.inner.disks;
         let ssds = disks.iter().filter(|it| !it.engine().does_seek());
         // The default rate limits grow with the number of disks, and an SSD counts as two. While clients are active, copying
-        // slows to a minimum rate (`floor`). That rate stays the same for any number of disks, because they all share one network
+        // may slow to a minimum rate (`floor`). That rate stays the same for any number of disks, because they all share one network
         // link with the clients.
         let speed = (disks.slots().len() + ssds.count()) as u64;
         let limiter = |given: Option<u64>, per_disk: u64, weight| {
             let floor = coordinator.floor_under(given.unwrap_or(per_disk), per_disk);
-            RateLimiter::new(given.unwrap_or(per_disk * speed))
-                .yielding_to(coordinator.clients(), floor.saturating_mul(weight))
+            let floor = floor.saturating_mul(weight);
+            let limiter = RateLimiter::new(given.unwrap_or(per_disk * speed));
+            let clients = coordinator.clients();
+            if coordinator.is_pace_fixed() {
+                return limiter.yielding_to(clients, floor);
+            }
+            let (environment, history) = (&self.inner.environment, &self.inner.traffic);
+            limiter.adapting(AdaptivePace::new(environment, clients, history, floor))
         };
         let joiner = Arc::new(Joiner {
             transport: Arc::new(TaskPerCall(Arc::clone(&transport))),

@@ -19,7 +19,6 @@ use ringfort_gateway::config::GatewayConfig;
 use ringfort_gateway::probe::{self, PortCheck};
 use ringfort_ring::id::NodeId;
 use ringfort_s3::names::BucketName;
-use ringfort_wire::message::TrafficCounts;
 use ringfort_wire::transport::Transport;
 use std::io;
 use std::sync::Arc;
@@ -28,15 +27,6 @@ use tokio::sync::watch;
 
 /// Bytes on their way between a client and a gateway, each direction.
 const PIPE_BYTES: usize = 64 << 10;
-
-/// An interval of traffic to which background work yields.
-#[must_use]
-pub fn busy_traffic() -> TrafficCounts {
-    TrafficCounts {
-        latencies: [100; 32],
-        ..TrafficCounts::default()
-    }
-}
 
 /// A machine with a gateway on it.
 pub struct GatewayMachine {
@@ -123,8 +113,9 @@ impl GatewayMachine {
             },
             stops.clone(),
         ));
-        if self.world.limits.is_yielding {
-            process.spawn(TrafficReporter::default().run(Arc::clone(&coordinator), busy_traffic));
+        if let Some(traffic) = self.world.limits.traffic {
+            let reports = traffic.reports(self.world.seed);
+            process.spawn(TrafficReporter::default().run(Arc::clone(&coordinator), reports));
         }
         let gateway = Gateway::new(coordinator, self.config.clone());
         for consumer in &self.consumers {

@@ -1,6 +1,7 @@
 //! The sizes of pages, batches and queues. With tiny ones, a few objects reach the code that otherwise takes thousands.
 
 use super::settings;
+use super::traffic::Traffic;
 use crate::random::Random;
 use ringfort_coordinator::CoordinatorOptions;
 use ringfort_storage_node::repair::{GarbagePace, SweepPace};
@@ -16,8 +17,8 @@ pub struct Limits {
     pub sweep: SweepPace,
     /// A node ends its page of a listing after this many rows. `None`: when the request says so.
     pub rows_per_page: Option<u32>,
-    /// Whether the gateways always report busy clients, so that background work runs at its floor and in small pieces.
-    pub is_yielding: bool,
+    /// The clients that gateways report, so that background work slows down, pauses and runs in small pieces.
+    pub traffic: Option<Traffic>,
     /// `--spin-down-after`.
     pub rests_after: Option<std::time::Duration>,
 }
@@ -31,7 +32,7 @@ impl Limits {
             garbage: settings::garbage(),
             sweep: settings::sweep(),
             rows_per_page: None,
-            is_yielding: false,
+            traffic: None,
             rests_after: None,
         }
     }
@@ -44,6 +45,13 @@ impl Limits {
         *page = (*page * scale).min(CoordinatorOptions::default().scan_page);
         self.garbage.chunks_at_once *= scale;
         self.garbage.tombstones_at_once *= scale;
+    }
+
+    pub(super) fn draw_traffic(&mut self, random: &mut Random) {
+        if random.chance(300) {
+            self.traffic = Some(random.pick(&[Traffic::BUSY, Traffic::Changing]));
+            self.coordinator.is_pace_fixed = random.chance(200);
+        }
     }
 
     pub(super) fn tiny(random: &mut Random) -> Self {

@@ -91,6 +91,7 @@ pub mod stores;
 pub mod tally;
 pub mod theme;
 pub mod trace;
+pub mod traffic;
 mod upgrade;
 mod versions;
 mod views;

@@ -252,7 +252,9 @@ impl Settings {
         let mut settings = Self::draw(seed, bias.theme_of(seed)).biased(bias);
         settings.features = feature::allowed(&bias.features_of(seed), &settings);
         draw_levels(&mut settings, seed, bias);
-        settings.limits.is_yielding = Random::new(mix(seed ^ YIELDS)).chance(300);
+        settings
+            .limits
+            .draw_traffic(&mut Random::new(mix(seed ^ YIELDS)));
         if !bias.is_narrowed() {
             settings.focus = Focus::of(seed);
             ageing::draw(&mut settings, seed);

@@ -14,9 +14,11 @@ use ringfort_tests::whole::calm::on_cluster_with;
 use ringfort_tests::whole::cluster::Cluster;
 use ringfort_tests::whole::rest::await_scrubbed;
 use ringfort_tests::whole::settings::Settings;
+use ringfort_tests::whole::traffic::Traffic;
 use ringfort_types::id::Payload;
 use ringfort_wire::message::{FetchChunkRequest, Request};
 use ringfort_wire::transport::{Lane, Peer, Service as _};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -31,9 +33,18 @@ fn first_machine(cluster: &Cluster) -> (Arc<Node>, SimulatedDisk) {
 
 #[test]
 fn beside_clients_a_scrub_gets_a_tenth_of_a_disk_and_a_rebuild_half() {
+    check_shares(Traffic::BUSY, 40..65);
+}
+
+#[test]
+fn beside_a_trickle_a_rebuild_gets_the_whole_disk() {
+    check_shares(Traffic::Steady(10), 80..130);
+}
+
+fn check_shares(traffic: Traffic, repair_percent: Range<u128>) {
     let mut settings = Settings::calm();
-    (settings.limits.is_yielding, settings.has_tiny_segments) = (true, true);
-    on_cluster_with(1, settings, async |cluster| {
+    (settings.limits.traffic, settings.has_tiny_segments) = (Some(traffic), true);
+    on_cluster_with(1, settings, async move |cluster| {
         let mut store = Store::new(&cluster).await;
         store.put("/plain/a", 5 * CHUNKED).await;
         let (node, platter) = first_machine(&cluster);
@@ -56,7 +67,7 @@ fn beside_clients_a_scrub_gets_a_tenth_of_a_disk_and_a_rebuild_half() {
 
         let (disk, joined) = (node.disks()[0].0, ANY_EPOCH);
         let chunks = store.chunks("plain", "a").await;
-        for (lane, wanted) in [(Lane::Repair, 40..65), (Lane::Chunks, 80..130)] {
+        for (lane, wanted) in [(Lane::Repair, repair_percent), (Lane::Chunks, 80..130)] {
             platter.set_seek_time(SEEK);
             let began = mark();
             for chunk in chunks.iter().rev() {

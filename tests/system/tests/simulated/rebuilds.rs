@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
+mod pace;
 mod reports;
 mod returns;
 mod seeks;

@@ -4,7 +4,7 @@ use super::*;
 use ringfort_admin_server::TrafficReporter;
 use ringfort_rewrite::RewriteAction::Reencrypt;
 use ringfort_rewrite::rewrite_version;
-use ringfort_tests::whole::gateway::busy_traffic;
+use ringfort_tests::whole::traffic::Traffic;
 use ringfort_wire::message::TrafficCounts;
 use tokio::time::Instant;
 
@@ -31,7 +31,7 @@ fn a_gateway_without_clients_yields_to_those_of_another_until_they_leave() {
             Arc::clone(gateway.running.as_ref().unwrap().1.coordinator())
         };
         tokio::spawn(TrafficReporter::default().run(own, TrafficCounts::default));
-        let clients = tokio::spawn(TrafficReporter::default().run(other, busy_traffic));
+        let clients = tokio::spawn(TrafficReporter::default().run(other, Traffic::BUSY.reports(0)));
         pass_seconds(5).await;
         // It finds out only once it has work.
         assert_eq!(store.seconds_in_line(&id).await, 0);
