@@ -230,7 +230,7 @@ const DIFFERENCES: [(SiteDifferenceKind, FindingCode, &str, &str); 4] = [
     (
         SiteDifferenceKind::Closed,
         FindingCode::SiteBucketsClosed,
-        "The follower keeps these buckets closed, because they no longer follow but still hold objects or snapshots",
-        "At the follower, delete each one's bucket policy with an admin key. Then save or delete its objects and snapshots, and delete it.",
+        "These buckets are kept closed, because they no longer follow but still hold objects or snapshots",
+        "They are at the follower, unless the name says otherwise. To free the space, delete each one's bucket policy there, with an admin key of the account that `ringfort bucket list` shows. Then save or delete its objects and snapshots, and delete it.",
     ),
 ];

@@ -50,7 +50,7 @@ pub(crate) async fn start(
         let why = "the bucket has no such snapshot: `ringfort snapshot list` shows them";
         ApiError::not_found("NoSuchSnapshot", why)
     })?;
-    let sharing = Sharing::new(state.default_object_ownership, &source.owner);
+    let sharing = Sharing::new(state.default_object_ownership, source.clone_owner());
     let started = catalog.start_clone((&source, snapshot), &request.prefix, &name, &sharing);
     let record = started.await?.ok_or_else(|| {
         let why = "a bucket of that name exists, and is not this clone: choose another name";

@@ -365,7 +365,7 @@ fn row(difference: &SiteDifference) -> Vec<String> {
         SiteDifferenceKind::Conflict => "the follower has something else under this name",
         SiteDifferenceKind::Changed => "changed at the follower",
         SiteDifferenceKind::Refused => &difference.detail,
-        SiteDifferenceKind::Closed => "closed at the follower",
+        SiteDifferenceKind::Closed => "no longer follows, and is kept closed",
         _ if difference.name.starts_with(REPLACED) => "replaced at the follower",
         SiteDifferenceKind::Own => "only at the follower",
     };

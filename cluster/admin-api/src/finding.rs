@@ -267,7 +267,7 @@ findings! {
     /// The follower could not apply an identity or a setting.
     SiteRefused = "site-refused", RemoteCopy, [], "Define there what `ringfort site show` says is missing.";
     /// Some buckets no longer follow, but still hold objects.
-    SiteBucketsClosed = "site-buckets-closed", RemoteCopy, [], "At the follower, delete their policies, save their objects, and delete them.";
+    SiteBucketsClosed = "site-buckets-closed", RemoteCopy, [], "Clone what you need from their snapshots. Then empty and delete them, as the reference on paired sites describes.";
     /// After a switch, only the follower has some buckets.
     SiteBucketsUnsent = "site-buckets-unsent", RemoteCopy, [], "Switch back, delete them there, or exclude them from the pairing.";
 

@@ -186,7 +186,7 @@ pub enum SiteDifferenceKind {
     Changed,
     /// The leader cannot read it, or the follower has refused it.
     Refused,
-    /// A bucket that no longer follows, and that the follower keeps closed because it holds objects.
+    /// The copy of a bucket that no longer follows. The site keeps it closed because it holds objects or snapshots.
     Closed,
     /// Only the follower has it.
     Own,

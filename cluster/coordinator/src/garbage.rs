@@ -64,24 +64,27 @@ impl Coordinator {
     /// feed.
     ///
     /// Suppose that the caller saw a bucket id in a row or chunk before this call. If the result lacks that id, the bucket is
-    /// gone for good. Three facts guarantee this:
+    /// gone for good. Four facts guarantee this:
     ///
     /// - A bucket's record is written before any row or chunk uses its id.
     /// - The reads here are linearizable.
     /// - Ids are never reused.
+    /// - A bucket moves at most once, and gets its new record before it loses the old one. A second listing finds that record.
     ///
     /// # Errors
     /// If listing or reading fails, or a record cannot be decoded. The caller must then not assume that any bucket is gone.
     #[boxed]
     pub async fn bucket_ids(&self) -> Result<HashSet<BucketId>, ReadError> {
-        let mut ids = self
-            .ids_under(catalog::BUCKET_PREFIX, &HashSet::new())
-            .await?;
-        let known = ids
+        let mut ids = self.ids_under(catalog::BUCKET_PREFIX, &|_| true).await?;
+        let is_kept = |name: &str| name.contains(catalog::KEPT_INFIX);
+        ids.extend(self.ids_under(catalog::BUCKET_PREFIX, &is_kept).await?);
+
+        let known: HashSet<String> = ids
             .iter()
             .map(|id| format!("{}{}", catalog::FEED_PREFIX, id.feed_log()))
             .collect();
-        let of_feeds = self.ids_under(catalog::FEED_PREFIX, &known).await?;
+        let is_unknown = |name: &str| !known.contains(name);
+        let of_feeds = self.ids_under(catalog::FEED_PREFIX, &is_unknown).await?;
         ids.extend(of_feeds);
         Ok(ids)
     }
@@ -89,7 +92,7 @@ impl Coordinator {
     async fn ids_under(
         &self,
         prefix: &str,
-        skipped: &HashSet<String>,
+        is_wanted: &(dyn Fn(&str) -> bool + Sync),
     ) -> Result<HashSet<BucketId>, ReadError> {
         let mut ids = HashSet::new();
         let mut after = After::Start;
@@ -103,7 +106,7 @@ impl Coordinator {
             };
             let page = self.list(BucketRef::SYSTEM, &query).await?;
             for entry in &page.entries {
-                if !skipped.contains(entry.name()) {
+                if is_wanted(entry.name()) {
                     ids.extend(self.bucket_id(entry).await?);
                 }
             }

@@ -7,6 +7,9 @@ use ringfort_ring::id::{Era, Generation};
 /// The prefix of the keys of bucket registers in the system bucket.
 pub const BUCKET_PREFIX: &str = "bucket/";
 
+/// Is part of the name of every copy that a paired site has moved aside. No other bucket ever changes its name.
+pub const KEPT_INFIX: &str = "-kept-";
+
 /// The prefix of the registers of access keys.
 pub const KEY_PREFIX: &str = "key/";
 

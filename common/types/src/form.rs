@@ -134,6 +134,8 @@ extension_tags! {
     BUCKET_REPLICAS = 3 / 201, Local;
     /// Which of two sites accepts writes to a bucket.
     BUCKET_ROLE = 4 / 210, Local;
+    /// The names and the former owner of a copy that no longer follows the paired site.
+    BUCKET_KEPT = 6 / 210, Local;
     /// How often a bucket's snapshots are taken, and how many stay.
     SNAPSHOT_SCHEDULE = 4 / 235, Local;
     /// Whether an object is a replica, and which destinations have it.

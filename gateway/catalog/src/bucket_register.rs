@@ -88,7 +88,7 @@ fn overtaking(record: &BucketRecord, era: Era) -> BucketRecord {
     let past = record.generation.0.saturating_add(step);
     let phase = match record.phase {
         BucketPhase::Live | BucketPhase::Raising => BucketPhase::Raising,
-        BucketPhase::Deleting => BucketPhase::Deleting,
+        BucketPhase::Deleting | BucketPhase::Moving => record.phase,
     };
     BucketRecord {
         phase,
@@ -214,7 +214,8 @@ impl Catalog {
         record: &BucketRecord,
     ) -> Result<StepOutcome, CatalogError> {
         let next = match record.phase {
-            BucketPhase::Live => return Ok(StepOutcome::Taken),
+            BucketPhase::Moving if self.write_moved(found, record).await? => None,
+            BucketPhase::Live | BucketPhase::Moving => return Ok(StepOutcome::Taken),
             BucketPhase::Raising => {
                 self.coordinator
                     .raise(reference(record), record.generation)

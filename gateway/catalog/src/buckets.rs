@@ -120,7 +120,9 @@ impl Catalog {
         for _ in 0..ATTEMPTS_MAX {
             let found = self.settled_bucket(name).await?;
             if let Some(record) = &found.record {
-                return Ok(match record.owner == owner {
+                // A client must not take the closed copy of a deleted bucket for the new, empty one that it has asked for.
+                let is_closed_copy = record.access().is_ok_and(|it| it.is_closed);
+                return Ok(match record.owner == owner && !is_closed_copy {
                     true => CreateOutcome::AlreadyYours(Arc::new(to_bucket(name, record)?)),
                     false => CreateOutcome::Exists,
                 });
@@ -153,6 +155,10 @@ impl Catalog {
     pub async fn delete_bucket(&self, bucket: &Bucket) -> Result<(), CatalogError> {
         let name = &bucket.name;
         self.live.remove(name);
+        if let Some(kept) = &bucket.kept {
+            // This finishes the move, which would otherwise write the record again.
+            self.bucket_named(&kept.former_name).await?;
+        }
         for _ in 0..ATTEMPTS_MAX {
             let found = self.settled_bucket(name).await?;
             let record = match &found.record {
@@ -257,6 +263,7 @@ impl Catalog {
         let found: Register<BucketRecord> = self.registers.read(&register).await?;
         match &found.record {
             Some(it) if it.phase == BucketPhase::Deleting => self.bucket_fresh(name).await,
+            Some(it) if it.phase == BucketPhase::Moving => self.bucket_fresh(name).await,
             Some(it) => Ok(Some(Arc::new(to_bucket(name, it)?))),
             None => Ok(None),
         }
@@ -369,6 +376,7 @@ pub(super) fn to_bucket(name: &BucketName, record: &BucketRecord) -> Result<Buck
             .is_some(),
         role: record.role().map_err(corrupt)?,
         handed_over_ms: record.handed_over_ms().map_err(corrupt)?,
+        kept: record.kept().map_err(corrupt)?,
         sharing: record.sharing().map_err(corrupt)?,
         import: record.import().map_err(corrupt)?,
         feed: record.feed().map_err(corrupt)?,

@@ -124,6 +124,14 @@ impl CloneProgress {
 }
 
 impl Bucket {
+    /// The account that gets its clones. A kept copy's objects go back to their former owner.
+    #[must_use]
+    pub fn clone_owner(&self) -> &str {
+        self.kept
+            .as_ref()
+            .map_or(&self.owner, |it| &it.former_owner)
+    }
+
     /// Whether it is closed because a clone is filling it.
     #[must_use]
     pub fn is_being_cloned(&self) -> bool {
@@ -139,7 +147,7 @@ impl BucketRecord {
 }
 
 impl Catalog {
-    /// Creates a closed bucket in the source's account, and the job that fills it. If that bucket exists as the same clone, it resumes
+    /// Creates a closed bucket in the account of [`Bucket::clone_owner`], and the job that fills it. If that bucket exists as the same clone, it resumes
     /// the job instead. `None`: the name is taken.
     ///
     /// # Errors
@@ -179,7 +187,10 @@ impl Catalog {
             record.extensions.set(CLONE, Some(&wanted));
             record
         };
-        let bucket = match self.insert_bucket(name, &source.owner, configure).await? {
+        let bucket = match self
+            .insert_bucket(name, source.clone_owner(), configure)
+            .await?
+        {
             CreateOutcome::New(bucket) | CreateOutcome::AlreadyYours(bucket) => bucket,
             CreateOutcome::Exists => return Ok(None),
         };

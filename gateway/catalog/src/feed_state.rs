@@ -151,8 +151,7 @@ impl Catalog {
         };
         let name = BucketName::parse(&first.bucket.name)
             .map_err(|why| CatalogError::Invalid(why.message.into_owned()))?;
-        let live = self.bucket_fresh(&name).await?;
-        if let Some(bucket) = live.filter(|it| it.reference.id == first.bucket.id) {
+        if let Some(bucket) = self.bucket_with_id(name.as_str(), first.bucket.id).await? {
             return Ok(Some(FeedOwner {
                 bucket,
                 removed_ms: None,

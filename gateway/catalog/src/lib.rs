@@ -28,6 +28,7 @@ mod feed_state;
 mod identities;
 mod import_jobs;
 mod join_tokens;
+mod kept_copies;
 mod key_cache;
 mod key_lookup;
 mod key_rules;
@@ -91,7 +92,8 @@ pub use key_rules::{check_id as check_key_id, check_secret as check_key_secret};
 pub use key_rules::{check_owner as check_account, check_shown};
 pub use mirror::{BucketAccess, IdentityRecord, MirrorWrite};
 pub use model::bucket::{
-    Bucket, BucketImport, BucketPairing, BucketPolicy, BucketRole, RoleState, Sharing, Term,
+    Bucket, BucketImport, BucketPairing, BucketPolicy, BucketRole, KeptCopy, RoleState, Sharing,
+    Term,
 };
 pub use model::feed::{FeedState, LogPosition, Subscription};
 pub use model::key::{

@@ -26,7 +26,7 @@ use std::sync::Arc;
 
 const IDENTITY_PREFIXES: [&str; 3] = ["account/", "identity/", access_keys::PREFIX];
 /// The id of the bucket that this one follows, and whether it is closed.
-const LINEAGE: Extension<(BucketId, bool)> = Extension::new(ExtensionTag::optional(140));
+pub(crate) const LINEAGE: Extension<(BucketId, bool)> = Extension::new(ExtensionTag::optional(140));
 /// The paired site's settings that this one has refused, as `ringfort-site` writes them.
 pub(crate) const REFUSED: ExtensionTag = ExtensionTag::optional(142);
 
@@ -108,7 +108,7 @@ impl IdentityRecord {
 }
 
 impl BucketRecord {
-    fn access(&self) -> Result<BucketAccess, RecordError> {
+    pub(super) fn access(&self) -> Result<BucketAccess, RecordError> {
         // A new field does not compile until it is copied or left out here.
         let Self {
             id,
@@ -143,6 +143,30 @@ impl BucketRecord {
         self.created_ms = access.created_ms;
         Ok(self)
     }
+
+    /// Closes a copy that goes by `name`.
+    pub(super) fn close(&mut self, name: &str, origin: BucketId) {
+        let extensions = &mut self.extensions;
+        extensions.set(LINEAGE, Some(&(origin, true)));
+        extensions.set(BINDINGS, None);
+        extensions.set_bytes(ExtensionTag::BUCKET_POLICY, Some(closing_policy(name)));
+        for tag in [
+            ExtensionTag::ACCESS_LIST,
+            ExtensionTag::LIFECYCLE,
+            ExtensionTag::LIFECYCLE_TRANSITIONS,
+        ] {
+            extensions.set_bytes(tag, None);
+        }
+    }
+}
+
+/// The policy of a closed copy. Its text never changes, because any other text means that somebody has reopened the copy.
+pub(super) fn closing_policy(name: &str) -> Vec<u8> {
+    let arn = format!("arn:aws:s3:::{name}");
+    let policy = format!(
+        r#"{{"Version":"2012-10-17","Statement":[{{"Sid":"NoLongerFollows","Effect":"Deny","Principal":"*","Action":"s3:*","Resource":["{arn}","{arn}/*"]}}]}}"#
+    );
+    policy.into_bytes()
 }
 
 fn copy_access(from: &Extensions, to: &mut Extensions) -> Result<(), RecordError> {
@@ -156,7 +180,7 @@ fn copy_access(from: &Extensions, to: &mut Extensions) -> Result<(), RecordError
     Ok(())
 }
 
-fn corrupt(register: &str, source: RecordError) -> CatalogError {
+pub(super) fn corrupt(register: &str, source: RecordError) -> CatalogError {
     CatalogError::Record {
         register: register.to_owned(),
         source,
@@ -336,21 +360,7 @@ impl Catalog {
         let (write, stored) = self.prepare_bucket_write(name, id).await?;
         let mut record = raising(&stored.ok_or(CatalogError::Busy)?);
         let access = record.access().map_err(|it| corrupt(name.as_str(), it))?;
-        let arn = format!("arn:aws:s3:::{}", name.as_str());
-        let policy = format!(
-            r#"{{"Version":"2012-10-17","Statement":[{{"Sid":"NoLongerFollows","Effect":"Deny","Principal":"*","Action":"s3:*","Resource":["{arn}","{arn}/*"]}}]}}"#
-        );
-        let extensions = &mut record.extensions;
-        extensions.set(LINEAGE, Some(&(access.origin, true)));
-        extensions.set(BINDINGS, None);
-        extensions.set_bytes(ExtensionTag::BUCKET_POLICY, Some(policy.into_bytes()));
-        for tag in [
-            ExtensionTag::ACCESS_LIST,
-            ExtensionTag::LIFECYCLE,
-            ExtensionTag::LIFECYCLE_TRANSITIONS,
-        ] {
-            extensions.set_bytes(tag, None);
-        }
+        record.close(name.as_str(), access.origin);
         let body = Some(record::encode(&record).into());
         Ok(MirrorWrite { write, body })
     }

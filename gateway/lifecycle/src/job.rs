@@ -459,6 +459,7 @@ mod tests {
                 import: None,
                 feed: Default::default(),
                 handed_over_ms: None,
+                kept: None,
                 snapshot_schedule: None,
                 snapshots: Default::default(),
                 as_of: None,

@@ -181,8 +181,7 @@ impl Filler<'_> {
     }
 
     async fn bucket(&self, name: &str, id: BucketId) -> Result<Option<Arc<Bucket>>, CatalogError> {
-        let found = self.objects.catalog().bucket_named(name).await?;
-        Ok(found.filter(|it| it.reference.id == id))
+        self.objects.catalog().bucket_with_id(name, id).await
     }
 
     /// Moves the cursor up to the first key that has to wait, whose error it returns. Otherwise it returns how many keys it has handled.

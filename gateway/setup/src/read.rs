@@ -78,7 +78,9 @@ impl Store {
             account.quota = (!quota.is_none()).then(|| quota.into());
             account.rate_limit = (!limit.is_none()).then(|| RateLimit::of(limit, None));
         }
-        let buckets = catalog.list_buckets().await?;
+        let mut buckets = catalog.list_buckets().await?;
+        // No file declares a kept copy, so none may prune it.
+        buckets.retain(|it| it.kept.is_none());
         let tags = buckets.iter().map(|it| catalog.bucket_tags(it).boxed());
         let tags = in_parallel(tags.collect()).await;
         for (bucket, tags) in buckets.iter().zip(tags) {

@@ -44,7 +44,7 @@ pub(crate) enum State {
     /// A bucket with neither a role nor a link to the other site, or a copy whose versioning was suspended. Or settings of which some
     /// are only saved.
     Loose,
-    /// A bucket that no longer follows.
+    /// A bucket that no longer follows. From feature level 6, it moves to the operators, and is `Local` then.
     Closed,
     /// It belongs to this site's operators, or to an import. It is neither sent nor replaced.
     Local,

@@ -8,6 +8,7 @@ mod error;
 mod gate;
 mod inventory;
 mod job;
+mod kept;
 mod locks;
 mod pairing;
 mod plan;

@@ -97,7 +97,7 @@ impl Sites {
             .into_iter()
             .flatten();
         let latest = ledgers.max_by_key(|it| it.term).map(|it| it.agreed.clone());
-        let own = self.scan(pair).await?.inventory;
+        let own = self.scan_settled(pair).await?.inventory;
         let mut work = Work::plan(pair, offer, &own, &latest.unwrap_or_default());
         let changes = work.take_ready();
 

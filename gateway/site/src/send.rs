@@ -1,6 +1,7 @@
 //! One comparison, as the leader makes it: a greeting, and then offers until the follower wants nothing more.
 
 use crate::inventory::{BUCKET, Inventory, Item, LinkState, Scan, State, bucket_of};
+use crate::kept::kept_copies;
 use crate::protocol::{Offer, Outcome, Peer, Purpose};
 use crate::record::{Pair, Pairing, Report, Sent, Standing};
 use crate::refused::TIER;
@@ -38,7 +39,7 @@ impl Sites {
         let mut listing_digest = None;
         for _ in 0..OFFERS_MAX {
             // The ticket is known before anything is read.
-            let mut scan = self.scan(pair).await?;
+            let mut scan = self.scan_settled(pair).await?;
             let listing_digest = *listing_digest.get_or_insert(scan.listing_digest);
             wanted.append(&mut scan.changed);
             let mut offer = Offer {
@@ -55,6 +56,7 @@ impl Sites {
                 refusal.name.insert_str(0, LEADER);
                 offer.refused.push(refusal);
             }
+            offer.refused.extend(kept_copies(&scan.inventory, LEADER));
             if pair.pairing.ledger_term > follower.ledger_term {
                 offer.ledger = self.ledger(fingerprint).await?;
             }

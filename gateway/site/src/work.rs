@@ -1,6 +1,7 @@
 //! A follower's plan for one offer, and how far it has got. Pure.
 
 use crate::inventory::{BUCKET, Inventory, Item, SETTINGS, bucket_of, digest};
+use crate::kept::kept_copies;
 use crate::plan::{Facts, Verdict, judge, replaces_change, stage};
 use crate::protocol::{Offer, Outcome};
 use crate::record::{Pair, Report};
@@ -30,9 +31,9 @@ pub(crate) enum Written {
     /// The same for a bucket that was not the leader's copy before.
     Created(u64),
     Removed,
-    /// A bucket that holds objects stays.
+    /// Below feature level 6, a bucket that holds objects stays under its name.
     Closed,
-    /// Another bucket has gone, so that the next offer can create this one.
+    /// The name is free. The next offer can create a bucket under it, and reports the copy that was kept.
     MadeRoom,
     Conflict,
     /// Some settings were refused. It has this digest, unless it is gone.
@@ -88,7 +89,7 @@ impl<'a> Work<'a> {
             outcome: Outcome::default(),
         };
         let refused: BTreeSet<&str> = offer.refused.iter().map(|it| it.name.as_str()).collect();
-        for difference in &offer.refused {
+        for difference in offer.refused.iter().chain(&kept_copies(own, "")) {
             work.differs(difference.clone());
         }
         // In this order, a bucket comes before its settings.

@@ -14,6 +14,7 @@ use ringfort_catalog::{
 use ringfort_coordinator::{AfterVersion, VersionQuery};
 use ringfort_replication::site_destination;
 use ringfort_s3::names::BucketName;
+use ringfort_types::form::ExtensionTag;
 use ringfort_wire::message::After;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ pub(crate) enum Step<'a> {
     Identity(MirrorWrite, Written),
     /// With the role that the bucket gets, unless it has one.
     Bucket(MirrorWrite, Written, Option<RoleState>),
-    /// Closes a bucket, and deletes it if it is empty. With whether the leader has another of that name.
+    /// Closes a bucket, and deletes it if it is empty, or else moves it aside. With whether the leader has another of that name.
     Retire(MirrorWrite, Arc<Bucket>, bool),
     Settings(&'a str, u64),
 }
@@ -156,6 +157,12 @@ impl Sites {
                 match (deleted, is_replaced) {
                     (Ok(()), true) => Written::MadeRoom,
                     (Ok(()), false) => Written::Removed,
+                    (Err(CatalogError::BucketNotEmpty), _)
+                        if self.catalog.supports(ExtensionTag::BUCKET_KEPT) =>
+                    {
+                        let moved = self.catalog.settle_closed_copy(&bucket, OPERATORS_ACCOUNT);
+                        moved.await.map(|()| Written::MadeRoom)?
+                    }
                     (Err(CatalogError::BucketNotEmpty), true) => Written::Conflict,
                     (Err(CatalogError::BucketNotEmpty), false) => Written::Closed,
                     (Err(error), _) => return Err(error.into()),

@@ -8,7 +8,7 @@ use ringfort_catalog::{Bucket, CatalogError, LedgerRegister};
 use ringfort_objects::{ObjectHandle, ObjectVersion, System};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::Era;
-use ringfort_s3::names::{BucketName, VersionId};
+use ringfort_s3::names::VersionId;
 use ringfort_types::id::{BucketId, ObjectKey, RowKey, UploadId};
 use ringfort_types::lost::UNKNOWN_OWNER;
 use ringfort_types::manifest::{BodyOwner, KeyState, ObjectHead};
@@ -128,9 +128,8 @@ impl Tiers {
         &self,
         address: &KeyAddress,
     ) -> Result<Option<Arc<Bucket>>, CatalogError> {
-        let name = BucketName::parse(&address.bucket).map_err(|_| CatalogError::NoSuchBucket)?;
-        let found = self.catalog.bucket_fresh(&name).await?;
-        Ok(found.filter(|it| it.reference.id == address.bucket_id))
+        let (name, id) = (&address.bucket, address.bucket_id);
+        self.catalog.bucket_with_id(name, id).await
     }
 
     /// Decides by linearizable reads alone. No clock takes part.

@@ -17,7 +17,7 @@ const DIFFERENCES = {
   conflict: "The follower has something else under this name",
   changed: "Changed at the follower",
   refused: "One site lacks it",
-  closed: "Closed at the follower",
+  closed: "Kept closed",
   own: "Only at the follower",
 };
 

@@ -59,6 +59,8 @@ pub struct Bucket {
     pub role: Option<BucketRole>,
     /// When it got that role, if it has handed over in a planned switch.
     pub handed_over_ms: Option<u64>,
+    /// Set if it was the copy of a bucket at the paired site, and has moved aside.
+    pub kept: Option<KeptCopy>,
     /// Set if an import has created it.
     pub import: Option<BucketImport>,
     /// Its change feed.
@@ -187,4 +189,17 @@ pub struct BucketPairing {
     pub incarnation: Option<u64>,
     /// Whether its object lock is the leader's, and not this site's own.
     pub has_leader_lock: bool,
+}
+
+/// A copy that no longer follows the paired site, and that the operators keep under another name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeptCopy {
+    /// The name that it moves to.
+    pub name: String,
+    /// The name under which it followed.
+    pub former_name: String,
+    /// The account that owned it.
+    pub former_owner: String,
+    /// When it moved, in milliseconds since 1970.
+    pub since_ms: u64,
 }

@@ -77,6 +77,7 @@ pub fn bucket(name: &str, owner: &str) -> Bucket {
         feed: Default::default(),
         snapshots: Default::default(),
         handed_over_ms: None,
+        kept: None,
         snapshot_schedule: None,
         as_of: None,
         sharing: crate::Sharing::new(ObjectOwnership::default(), owner),

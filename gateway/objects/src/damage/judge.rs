@@ -218,8 +218,7 @@ impl DamageLog {
         let Some(name) = name else {
             return Ok(None);
         };
-        let bucket = self.objects.catalog.bucket_fresh(&name).await?;
-        Ok(bucket.filter(|bucket| bucket.reference.id == id))
+        self.objects.catalog.bucket_with_id(name.as_str(), id).await
     }
 
     /// Looks up a bucket's name by its id. Returns `None` if the bucket does not exist.

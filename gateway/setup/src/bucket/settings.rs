@@ -78,6 +78,7 @@ impl Settings {
             has_replicas: _,
             role: _,
             handed_over_ms: _,
+            kept: _,
             import: _,
             snapshots: _,
             as_of: _,
