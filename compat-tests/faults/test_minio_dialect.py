@@ -2,6 +2,7 @@
 
 import gzip
 import io
+import json
 import os
 import tarfile
 from contextlib import ExitStack
@@ -105,6 +106,8 @@ def test_a_bad_batch_stores_nothing(store, app):
     for body, more, code in [
         (b"\x01no archive" * 100, {}, "InvalidRequest"),
         (archive("a", "b")[:1538], {}, "InvalidRequest"),
+        (archive("a", "b")[:1024], {}, "InvalidRequest"),
+        (archive("a", "b", body=bytes(1024))[:1536], {}, "InvalidRequest"),
         (gzip.compress(archive("a"))[:-4], {}, "InvalidRequest"),
         (archive("a") + archive("b"), {}, "InvalidRequest"),
         (archive("a", "b/../c"), {}, "InvalidRequest"),
@@ -117,6 +120,11 @@ def test_a_bad_batch_stores_nothing(store, app):
     ]:
         assert f"<Code>{code}" in send(store, "PUT", f"{app}/x", BATCH | more, body).data.decode()
     assert keys_in(store, app) == []
+
+
+def test_a_batch_of_the_go_sdk_needs_no_end(store, app):
+    assert send(store, "PUT", f"{app}/snowball-upload-1f.tar", BATCH, archive("a")[:1024]).status == 200
+    assert store.s3().get_object(Bucket=app, Key="a")["Body"].read() == b"text"
 
 
 def test_a_batch_stops_at_the_quota(store, app):
@@ -258,3 +266,13 @@ def test_all_gateways_of_a_cluster_follow_its_rule(request):
     one.create_bucket(Bucket="app")
     one.put_object(Bucket="app", Key="/a", Body=b"text")
     assert [other.get_object(Bucket="app", Key=key)["Body"].read() for key in ("a", "//a")] == [b"text"] * 2
+
+
+def test_a_policy_is_explained_for_the_key_as_it_is_stored(store, dropping, app):
+    dropping.s3().create_bucket(Bucket=app)
+    denial = {"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": f"arn:aws:s3:::{app}/secret"}
+    for site, is_allowed in ((store, True), (dropping, False)):
+        site.s3().put_bucket_policy(Bucket=app, Policy=json.dumps({"Statement": denial}))
+        done = site.run("policy", "explain", f"{app}//secret", "--action", "s3:PutObject", "--access-key", site.keys().access_key, "--json")
+        assert json.loads(done.stdout)["is_allowed"] == is_allowed
+        assert (send(site, "PUT", f"{app}//secret").status == 200) == is_allowed

@@ -33,6 +33,7 @@ pub(crate) async fn explain(
     PostExplain { name, body }: PostExplain,
 ) -> Result<Explanation, ApiError> {
     let bucket = state.catalog.require_bucket(&name).await?;
+    let body = with_stored_key(&state, body).await?;
     let requester = match (&body.access_key, &body.user) {
         (None, None) => None,
         (Some(id), None) => {
@@ -72,6 +73,7 @@ pub(crate) async fn explain_self(
         ));
     }
     let bucket = state.catalog.require_bucket(&name).await?;
+    let body = with_stored_key(&state, body).await?;
     let key = caller
         .key
         .clone()
@@ -89,6 +91,17 @@ pub(crate) async fn explain_self(
         ));
     }
     evaluate(&facts, &bucket, &body, shows_policy, &[])
+}
+
+/// Policies judge a key as it is stored, which may be without its leading slashes.
+async fn with_stored_key(
+    state: &AdminState,
+    request: ExplainRequest,
+) -> Result<ExplainRequest, ApiError> {
+    let typed = request.key.as_deref().unwrap_or_default();
+    let stored = state.catalog.without_dropped_slash(typed).await?;
+    let key = stored.map(str::to_owned).or(request.key);
+    Ok(ExplainRequest { key, ..request })
 }
 
 /// Whether the requester has an S3 permission for the bucket itself.

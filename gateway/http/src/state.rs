@@ -1,5 +1,6 @@
 //! The state that all requests of a gateway share.
 
+use crate::archive_slots::{ARCHIVES_MAX, ArchiveSlots};
 use crate::config::GatewayConfig;
 use crate::exchange::TaskRegistry;
 use crate::occupancy::Occupancy;
@@ -20,8 +21,6 @@ use ringfort_site::Sites;
 use ringfort_tiers::Tiers;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
-
-const ARCHIVES_MAX: usize = 4;
 
 /// A gateway: speaks S3 to clients, and coordinates quorums of storage nodes.
 pub struct Gateway {
@@ -46,7 +45,7 @@ pub struct Gateway {
     /// requests.
     pub(crate) listeners: Arc<Semaphore>,
     /// Limits the batch uploads, each of which holds its archive in memory.
-    pub(crate) archives: Semaphore,
+    pub(crate) archives: ArchiveSlots,
     unverified_bodies: Semaphore,
     tasks: Arc<TaskRegistry>,
     /// A random id of this process. Responses carry it in `x-amz-id-2`, beside the request id.
@@ -110,7 +109,7 @@ impl Gateway {
             occupancy: Occupancy::new(config.requests_max),
             requests: Arc::new(Semaphore::new(config.requests_max)),
             listeners: Arc::new(Semaphore::new(config.requests_max.div_ceil(8))),
-            archives: Semaphore::new(ARCHIVES_MAX),
+            archives: ArchiveSlots::new(ARCHIVES_MAX),
             unverified_bodies: Semaphore::new(config.requests_max.div_ceil(2)),
             tasks: Arc::default(),
             host_id: hex::encode(id),
@@ -147,7 +146,7 @@ impl Gateway {
             occupancy: Arc::clone(&self.occupancy),
             requests: Arc::clone(&self.requests),
             listeners: Arc::clone(&self.listeners),
-            archives: Semaphore::new(0),
+            archives: ArchiveSlots::new(0),
             unverified_bodies: Semaphore::new(0),
             tasks: Arc::clone(&self.tasks),
             host_id: self.host_id.clone(),

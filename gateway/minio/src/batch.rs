@@ -22,6 +22,10 @@ const ENTRIES_MAX: usize = 10_000;
 const PATH_BYTES_MAX: usize = 4096;
 const ENTRY_HEADERS_MAX: usize = 100;
 
+const BLOCK_BYTES: usize = 512;
+/// Begins the key of an archive from minio-go, which leaves out the blocks of zeros that end an archive.
+const GO_ARCHIVE: &str = "snowball-upload-";
+
 const OPTIONS: &str = "x-amz-meta-minio-snowball-";
 const KEY_PREFIX: &str = "x-amz-meta-minio-snowball-prefix";
 const IGNORE_FOLDERS: &str = "x-amz-meta-minio-snowball-ignore-dirs";
@@ -63,20 +67,27 @@ impl BatchEntry {
     }
 }
 
-/// The objects of an archive that came with these headers. Of several entries with one name, the last counts.
+/// The objects of an archive that came with this key and these headers. Of several entries with one name, the last counts.
 ///
 /// # Errors
 /// `InvalidRequest` for a damaged archive, `EntityTooLarge`, or `NotImplemented` for what cannot be stored.
-pub fn read_archive(sent: Bytes, headers: &HeaderMap) -> Result<Vec<BatchEntry>, S3Error> {
+pub fn read_archive(
+    sent: Bytes,
+    key: &str,
+    headers: &HeaderMap,
+) -> Result<Vec<BatchEntry>, S3Error> {
     let prefix = headers
         .get(KEY_PREFIX)
         .map_or(&[][..], HeaderValue::as_bytes);
     let ignores_folders = is_on(headers, IGNORE_FOLDERS)?;
     let archive = decompress(sent)?;
     let mut objects = BTreeMap::new();
+    let mut end = 0;
     let mut reader = tar::Archive::new(&archive[..]);
     for entry in reader.entries().map_err(unreadable)? {
         let mut entry = entry.map_err(unreadable)?;
+        let start = usize::try_from(entry.raw_file_position()).map_err(unreadable)?;
+        end = start.saturating_add(usize::try_from(entry.size()).map_err(unreadable)?);
         let mut name = clean_path(&[prefix, b"/", &entry.path_bytes()].concat())?;
         let is_folder = match entry.header().entry_type() {
             EntryType::Regular => entry.path_bytes().ends_with(b"/"),
@@ -94,9 +105,7 @@ pub fn read_archive(sent: Bytes, headers: &HeaderMap) -> Result<Vec<BatchEntry>,
             (false, true) => return Err(unreadable("a file has no name")),
             (false, false) => {}
         }
-        let start = usize::try_from(entry.raw_file_position()).map_err(unreadable)?;
-        let size = usize::try_from(entry.size()).map_err(unreadable)?;
-        let body = archive.get(start..start.saturating_add(size));
+        let body = archive.get(start..end);
         let object = BatchEntry {
             key: object_key(name.clone())?,
             body: archive.slice_ref(body.ok_or_else(|| unreadable("it ends inside a file"))?),
@@ -110,6 +119,9 @@ pub fn read_archive(sent: Bytes, headers: &HeaderMap) -> Result<Vec<BatchEntry>,
     // The reader stops at the first block of zeros.
     if reader.into_inner().iter().any(|byte| *byte != 0) {
         return Err(unreadable("there is data after its end"));
+    }
+    if archive.len().saturating_sub(end) < BLOCK_BYTES && !key.starts_with(GO_ARCHIVE) {
+        return Err(unreadable("its end is missing, so it may lack files"));
     }
     Ok(objects.into_values().collect())
 }

@@ -49,13 +49,14 @@ pub(super) async fn batch_upload(
         return Err(too_large().into());
     }
 
-    let turn = tokio::time::timeout(TURN_WITHIN, request.gateway.archives.acquire());
+    let account = request.key.as_ref().map_or(&bucket.owner, |key| &key.owner);
+    let turn = tokio::time::timeout(TURN_WITHIN, request.gateway.archives.acquire(account));
     let Ok(Ok(_turn)) = turn.await else {
         return Err(S3Error::slow_down("too many batch uploads are in progress").into());
     };
     let (archive, digests) = Box::pin(body.document(*reader, ARCHIVE_BYTES_MAX)).await?;
-    let headers = request.headers().clone();
-    let entries = spawn_blocking(move || read_archive(archive, &headers)).await;
+    let (key, headers) = (request.object_key()?.clone(), request.headers().clone());
+    let entries = spawn_blocking(move || read_archive(archive, key.as_str(), &headers)).await;
     let entries = entries.map_err(|_| ErrorCode::InternalError)??;
 
     // Reload the bucket, so that no entry is refused because of a stale policy.
