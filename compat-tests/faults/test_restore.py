@@ -27,6 +27,7 @@ pytestmark = pytest.mark.skipif("RINGFORT_BIN" not in os.environ, reason="needs 
 
 INCOMPLETE = 4
 NOBODY = 65534
+SECRETS = ("authority.key", "authority.crt", "admin-token")
 OLD = {f"old/{n}": made_bytes(n, 300_000 if n % 4 == 0 else 900) for n in range(32)}
 SHAPES = {"one-disk": (("a",), ()), "three-disks": (("a", "b", "c"), ()), "three-nodes": (("a",), ("--nodes", "3"))}
 
@@ -461,7 +462,7 @@ def test_a_cluster_comes_back_without_its_system_disks(tmp_path: Path) -> None:
     with filled_cluster(tmp_path, 3, disks=2) as (cluster, s3):
         s3.put_object(Bucket="data", Key="sealed", Body=b"secret", ServerSideEncryption="AES256")
         cluster.admin("kms", "export", "--output", tmp_path / "keys")
-        for name in ("authority.key", "authority.crt", "admin-token"):
+        for name in SECRETS:
             copy(tmp_path / "n1" / name, tmp_path / "kept" / name)
         for process in cluster.processes:
             process.kill()
@@ -565,9 +566,96 @@ def test_a_reinstall_of_the_catalogs_only_holder_says_what_helps(tmp_path: Path)
         for process in cluster.processes:
             process.kill()
         shutil.rmtree(data)
-        for name in ("authority.key", "authority.crt", "admin-token"):
+        for name in SECRETS:
             copy(tmp_path / "n1" / name, data / name)
         for it in cluster.nodes:
             ringfort(*words, "--data", tmp_path / it.name, *cluster._disks(it.name))
         recover_as_doctor_says(cluster)
         check(s3)
+
+
+def problems(cluster: Cluster) -> list[dict]:
+    findings = cluster.admin("doctor", codes=(0, 1))["findings"]
+    # The test machine's own file system may be nearly full.
+    return [it for it in findings if it["is_problem"] and it["code"] != "disk-nearly-full"]
+
+
+def printed(cluster: Cluster, words: str) -> list[dict]:
+    """Waits for a step with these words. Returns it and those that follow it."""
+
+    def find() -> list[dict]:
+        for problem in problems(cluster):
+            for at, step in enumerate(problem["steps"]):
+                if words in step["text"]:
+                    assert not any(it["gives_up_data"] for it in problem["steps"][:at])
+                    return problem["steps"][at:]
+        return []
+
+    return wait_until(find, f"a step with {words!r}", 60, 1)
+
+
+def rebuild_folder(cluster: Cluster, lacking: str, lost: str) -> None:
+    """Follows the five steps for n2. `lost` names the node or disk that will not return."""
+    top = cluster.folder
+    find, stop, put, prepare, recover = (it["text"] for it in printed(cluster, f"cannot join while {lacking}")[:5])
+    assert all(name in find for name in SECRETS)
+
+    assert stop.startswith("Stop every node")
+    for node in cluster.nodes:
+        node.kill()
+
+    assert put.startswith("Copy the three files")
+    (top / "n2").mkdir(exist_ok=True)
+    for name in SECRETS:
+        shutil.copy(top / "n1" / name, top / "n2")
+
+    *words, data_flag, _, disk_flag, _ = advice(prepare, "cluster restore")
+    left = [it for it in cluster.nodes if it.name != lost]
+    for node in left:
+        disks = [f"{disk_flag}={it}" for it in sorted(top.glob(f"{node.name}-disk*"))]
+        ringfort(*words, data_flag, top / node.name, *disks, code=0 if len(disks) == 2 else INCOMPLETE)
+    for node, admin in zip(left, cluster.node_admin, strict=False):
+        node.start()
+        wait_until(lambda admin=admin: http_status(f"http://{admin}/admin/v1/status") == 401, "the admin API", 60)
+
+    assert "--give-up NAME" in recover
+    words = [*advice(recover, "unsafe-recover"), "--give-up", lost]
+    wait_until(lambda: not cluster.admin(*words, "--dry-run")["obstacles"], "all disks", 60, 1)
+    ringfort(*words, "--data", top / "n1", "--confirm", cluster.cluster_id)
+
+
+def is_healthy_after_commands(cluster: Cluster) -> bool:
+    """Runs the changes of the layout that `doctor` asks for. `repair` saves the wait for the next comparison."""
+    cluster.admin("repair", codes=(0, 1))
+    left = problems(cluster)
+    print(left)
+    for command in {it["steps"][0].get("command") or "" for it in left}:
+        if command.startswith("ringfort layout apply"):
+            cluster.admin(*shlex.split(command)[1:], "--yes")
+    return not left
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("lacking", ["the catalog", "the control set"])
+def test_printed_steps_rebuild_a_data_folder_when_no_join_can_work(tmp_path: Path, lacking: str) -> None:
+    """n3 also loses the catalog's disk, or everything. So some objects need the fragments on the disks of n2."""
+    with filled_cluster(tmp_path, 3, disks=2, RINGFORT_CODE="2+1", RINGFORT_DOWN_AFTER="3s") as (cluster, s3):
+        s3.put_object(Bucket="data", Key="sealed", Body=b"secret", ServerSideEncryption="AES256")
+        cluster.admin("kms", "export", "--output", tmp_path / "keys")
+        cluster.admin("repair")
+        ids = [it["id"] for node in cluster.status()["nodes"] if node["name"] == "n3" for it in node["disks"]]
+        for node in cluster.nodes[1:]:
+            node.kill()
+        shutil.rmtree(tmp_path / "n2")
+        lost = "n3"
+        if lacking == "the catalog":
+            disk = next(it.parent for it in tmp_path.glob("n3-disk*/segment-*") if b"bucket/data" in it.read_bytes())
+            shutil.rmtree(disk)
+            lost = ids[int(disk.name[-1])]
+            cluster.nodes[2].start()
+        assert lacking in ringfort(*cluster.nodes[1].restart_argv[1:], code=2)
+
+        rebuild_folder(cluster, lacking, lost)
+        wait_until(cluster.is_whole, "all replicas", 60)
+        wait_until(lambda: is_healthy_after_commands(cluster), "a healthy store", 60, 1)
+        check(s3, OLD | {"sealed": b"secret"})

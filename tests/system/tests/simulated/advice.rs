@@ -71,6 +71,17 @@ fn a_dead_node_that_the_code_needs_is_replaced() {
     });
 }
 
+#[test]
+fn a_full_disk_is_named_with_its_folder() {
+    on_cluster_with(1, store(1, 1, ""), async |cluster| {
+        cluster.leave_free(200 << 10);
+        tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+        let findings = Obedient::new(&cluster).doctor().await.unwrap().findings;
+        let full = findings.iter().find(|it| it.code == "disk-full").unwrap();
+        assert!(full.what.contains("/disk, but"), "{}", full.what);
+    });
+}
+
 /// The advice was a recovery that had "nothing to do".
 #[test]
 fn a_flipped_bit_on_the_only_disk_costs_only_its_record() {

@@ -5,8 +5,12 @@ use ringfort_admin_api::backup_pin::{DeleteBackupPin, PinRequest, PostBackupPin}
 use ringfort_admin_api::health::GetDiagnosis;
 use ringfort_admin_api::hold::{PostJobsRelease, ReleaseRequest};
 use ringfort_admin_api::snapshot::{PutSnapshotSchedule, SnapshotSchedule};
+use ringfort_ring::id::{PartitionId, Shard};
+use ringfort_ring::placement::partition_of_shard;
 use ringfort_tests::whole::hold;
 use ringfort_tests::whole::network::Weather;
+use ringfort_tests::whole::obedient::Obedient;
+use ringfort_types::id::BucketId;
 
 impl Store {
     /// Stores an older version in the tier, with a rule that [`Self::pass_a_day`] makes due.
@@ -194,5 +198,60 @@ fn the_pages_of_a_long_preview_add_up() {
             let all = hold::ask(&store.cluster, Some(up_to)).await.unwrap();
             assert_eq!((all.total(), all.is_held), (12, is_held));
         }
+    });
+}
+
+/// Stops two nodes that share a partition, but that the catalog and the control set can do without.
+fn break_a_quorum(cluster: &Cluster) {
+    let layout = cluster.layout().unwrap();
+    let count = layout.standard_partitions();
+    let nodes_of = |partition| {
+        let holders = layout.row(partition).unwrap().holders();
+        let nodes = holders.map(|it| layout.disks[usize::from(it.disk)].node);
+        Vec::from_iter(nodes.map(|it| layout.nodes[usize::from(it)].id))
+    };
+    let catalog = nodes_of(partition_of_shard(BucketId::SYSTEM.0, Shard(0), count));
+    let (control, _) = layout.control_ids();
+    let mut pairs = (0..count).map(|it| nodes_of(PartitionId(it)).split_off(1));
+    let pair = pairs.find(|pair| {
+        pair.iter().any(|it| !catalog.contains(it))
+            && (control.len() > 3 || pair.iter().any(|it| !control.contains(it)))
+    });
+    let pair = pair.unwrap();
+    for at in 0..cluster.machines.len() {
+        let mut machine = cluster.machines[at].lock();
+        if pair.contains(&machine.id) {
+            machine.crash(true);
+        }
+    }
+}
+
+#[test]
+fn an_unreadable_bucket_blocks_the_release_until_the_operator_names_it() {
+    let settings = Settings {
+        nodes: 5,
+        ..Settings::calm()
+    };
+    on_store_with(1, settings, LONG_DAY_S, async |store| {
+        store.put_expiring("due").await;
+        hold::begin(&store.cluster).await.unwrap();
+        pass_seconds(10).await;
+        break_a_quorum(&store.cluster);
+
+        let mut operator = Obedient::new(&store.cluster);
+        let refusal = operator
+            .run("ringfort jobs release --uncounted other")
+            .await
+            .unwrap_err();
+        assert!(refusal.contains("`--uncounted bucket`"), "{refusal}");
+
+        let preview = operator
+            .run("ringfort jobs release --dry-run --uncounted bucket")
+            .await
+            .unwrap();
+        assert!(preview.starts_with("Save what you need"), "{preview}");
+        let command = preview.split('`').nth(1).unwrap();
+        let said = operator.run(command).await.unwrap();
+        assert!(said.contains("Deletions are released"), "{said}");
     });
 }
