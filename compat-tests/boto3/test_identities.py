@@ -2,6 +2,7 @@
 
 import json
 import re
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness.clients import error_of, iam_client, s3_client
@@ -240,6 +241,27 @@ def test_the_command_line(cluster, s3, bucket, tmp_path):
     assert error_of(client.get_object, Bucket=bucket, Key="a") == DENIED
     for what, named in (("policy", name), ("group", group), ("user", user)):
         cluster.admin(what, "delete", named)
+
+
+def test_parallel_provisioning_needs_no_retries(cluster, iam):
+    clients = [iam_client(at, cluster.keys, retries={"total_max_attempts": 1}, max_pool_connections=32) for at in cluster.endpoints]
+    group = fresh_name()
+    names = [f"{group}-{'uU'[number % 2]}{number:02}" for number in range(32)]
+    iam.create_group(GroupName=group)
+
+    def provision(number):
+        client, name = clients[number % len(clients)], names[number]
+        client.create_user(UserName=name)
+        key = client.create_access_key(UserName=name)["AccessKey"]["AccessKeyId"]
+        client.add_user_to_group(UserName=name, GroupName=group)
+        assert [it["AccessKeyId"] for it in client.list_access_keys(UserName=name)["AccessKeyMetadata"]] == [key]
+
+    with ThreadPoolExecutor(32) as pool:
+        list(pool.map(provision, range(32)))
+        pages = iam.get_paginator("get_group").paginate(GroupName=group, PaginationConfig={"PageSize": 5})
+        assert [user["UserName"] for page in pages for user in page["Users"]] == names
+        list(pool.map(lambda name: cluster.admin("user", "delete", name), names))
+    iam.delete_group(GroupName=group)
 
 
 def test_lists_come_in_pages(iam):

@@ -133,6 +133,8 @@ pub const WIDE_POLICY_NAMES: Level = Level(5);
 /// After a restore or a recovery, the layout holds the deletions of background jobs until an operator releases them
 /// (`Change::ReleaseDeletions`).
 pub const DELETION_HOLD: Level = Level(6);
+/// Every gateway raises `epoch/key-names` after it creates a key without a user, so gateways may cache the names of such keys.
+pub const KEY_NAMES_EPOCH: Level = Level(6);
 /// A disk that is out can come back in (`Change::DiskIn`, `CheckDiskRequest`).
 pub const DISK_RETURNS: Level = Level(6);
 /// A recovery can merge the copies of damaged disks. An older node would misread the join epochs that ask for this, and vote

@@ -230,7 +230,10 @@ async fn authorize_change(
         }
         // The change reports the unknown key, and first finishes a revocation that was interrupted.
         None if caller.has(Right::ManageAccounts) => Ok(None),
-        None => Err(CatalogError::NoSuchKey.into()),
+        None => {
+            catalog.settle_keys().await?;
+            Err(CatalogError::NoSuchKey.into())
+        }
     }
 }
 
@@ -241,22 +244,18 @@ pub(crate) fn is_unrestricted(key: &AccessKey) -> bool {
 
 /// The account of a key. Refuses the last key with full rights, so that a mistake cannot lock everybody out.
 async fn account_unless_last(catalog: &Catalog, id: &str) -> Result<String, ApiError> {
-    let keys = catalog.list_keys().await?;
-    let Some(key) = keys.iter().find(|key| key.id == id) else {
+    let Some(key) = catalog.stored_key(id).await? else {
         // The change that follows reports the unknown key.
         return Ok(String::new());
     };
-    if is_unrestricted(key)
-        && !keys
-            .iter()
-            .any(|other| other.id != id && is_unrestricted(other))
-    {
+    let is_other = |other: &AccessKey| other.id != id && is_unrestricted(other);
+    if is_unrestricted(&key) && !catalog.list_keys().await?.iter().any(is_other) {
         return Err(ApiError::conflict(
             "LastAdminKey",
             "this is the last key with the role admin and without a list of buckets: create another one first, with `ringfort key create --role admin`",
         ));
     }
-    Ok(key.owner.clone())
+    Ok(key.owner)
 }
 
 fn check_terms(terms: &KeyTerms, now_ms: u64) -> Result<(), ApiError> {

@@ -96,14 +96,13 @@ impl Catalog {
             if let Some(known) = &found.record {
                 let known = self.unseal(&register, known.clone()).await?;
                 return match is_same_key(&known, &record) {
-                    true => to_key(known),
+                    true => Ok(self.announce_key(to_key(known)?).await),
                     false => Err(CatalogError::KeyExists),
                 };
             }
             let sealed = self.seal(&register, record.clone()).await?;
             if found.swap(Some(&sealed)).await? {
-                self.forget_keys().await?;
-                return to_key(record);
+                return Ok(self.announce_key(to_key(record)?).await);
             }
         }
         Err(CatalogError::Busy)

@@ -11,7 +11,6 @@ use ringfort_s3::names::BucketName;
 use ringfort_wire::task::boxed;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 impl Catalog {
     /// The cached bucket, however stale.
@@ -90,14 +89,6 @@ impl Catalog {
         let Ok(flight) = self
             .bucket_reads
             .get_or_insert_with(name, || Ok::<_, Infallible>(Arc::default()));
-        let earliest = flight.reads_begun.load(Ordering::SeqCst);
-        let mut last = flight.last.lock().await;
-        if let Some((number, found)) = &*last
-            && *number >= earliest
-        {
-            return found.clone();
-        }
-        let number = flight.reads_begun.fetch_add(1, Ordering::SeqCst);
         let read = async {
             let _turn = if is_known {
                 None
@@ -106,9 +97,7 @@ impl Catalog {
             };
             self.bucket_fresh(name).await
         };
-        let found = read.await;
-        *last = Some((number, found.clone()));
-        found
+        flight.run(|_| false, read).await
     }
 
     /// Drops the bucket from the cache, after a node has reported that it changed.

@@ -37,7 +37,7 @@ impl Catalog {
         bucket: &Bucket,
         change: impl Fn(Tags) -> Result<Tags, E>,
     ) -> Result<(), E> {
-        for _ in 0..ATTEMPTS_MAX {
+        for attempt in 0..ATTEMPTS_MAX {
             let found = self.settled_bucket(&bucket.name).await?;
             let mut next = same(bucket, &found)?.clone();
             next.check_fence(bucket)?;
@@ -50,6 +50,7 @@ impl Catalog {
             if found.swap(Some(&next)).await? {
                 return Ok(());
             }
+            self.registers.back_off(attempt).await;
         }
         Err(CatalogError::Busy.into())
     }

@@ -240,8 +240,16 @@ impl Catalog {
     /// Like [`Catalog::list_buckets`], but see [`Catalog::recorded_buckets`].
     #[boxed]
     pub async fn list_recorded_buckets(&self) -> Result<Vec<Arc<Bucket>>, CatalogError> {
-        let names = self.bucket_names("", None);
-        self.recorded_buckets(names).try_collect().await
+        let mut buckets = Vec::new();
+        let all: Vec<BucketRecord> = self.registers.all_records(bucket_register::PREFIX).await?;
+        for record in all {
+            buckets.extend(match (BucketName::parse(&record.name), record.phase) {
+                (Ok(name), BucketPhase::Live) => Some(Arc::new(to_bucket(&name, &record)?)),
+                (Ok(name), _) => self.recorded_bucket(&name).await?,
+                (Err(_), _) => None,
+            });
+        }
+        Ok(buckets)
     }
 
     /// Like [`Catalog::buckets_named`], but finishes no change of settings, which would need all of that bucket's partitions. So the

@@ -30,7 +30,7 @@ pub(super) struct ClockReading {
 }
 
 impl ClockReading {
-    fn elapsed_since(self, earlier: Self) -> Duration {
+    pub(super) fn elapsed_since(self, earlier: Self) -> Duration {
         let steady = self.steady.saturating_duration_since(earlier.steady);
         let wall = Duration::from_millis(self.wall_ms.saturating_sub(earlier.wall_ms));
         steady.max(wall)

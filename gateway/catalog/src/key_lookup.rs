@@ -6,7 +6,7 @@ use super::error::CatalogError;
 use super::key_cache::{ClockReading, HOLDS_FOR};
 use super::model::key::AccessKey;
 use super::record::{EpochRecord, KeyRecord};
-use super::registers::{Register, Update};
+use super::registers::{ATTEMPTS_MAX, Register, Update};
 use super::site_key::SITE_KEY_ID;
 use ringfort_jobs::report;
 use ringfort_ring::ballot::Ballot;
@@ -18,6 +18,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 const EPOCH: &str = "epoch/access-keys";
+/// Changes after a key without a user is created.
+pub(super) const KEY_NAMES_EPOCH: &str = "epoch/key-names";
 const PROBE: &str = "epoch/probe";
 
 /// How often a gateway checks the keys' epoch.
@@ -137,8 +139,24 @@ impl Catalog {
     /// If the keys' epoch could not be raised.
     #[boxed]
     pub async fn forget_keys(&self) -> Result<(), CatalogError> {
-        self.keys.start_over();
-        self.raise_epoch(EPOCH).await
+        let raise = self.raise_epoch(KEY_NAMES_EPOCH);
+        self.raise_keys_epoch().await?;
+        self.key_names_raise.run(|_| false, raise).await
+    }
+
+    /// Tells the gateways of a key that has just been stored. This cannot fail: the key already works everywhere, because no
+    /// gateway caches that a key is missing. A client that got an error would create a second key, and nobody would hold this one.
+    pub(super) async fn announce_key(&self, key: AccessKey) -> AccessKey {
+        let raised = match key.terms.user {
+            Some(_) => self.raise_keys_epoch().await,
+            None => self.forget_keys().await,
+        };
+        if let Err(error) = raised {
+            tracing::warn!(%error, "created an access key, but cannot raise the keys' epoch");
+            // By then, every index that lacks the key's name has expired.
+            tokio::time::sleep(REVOKE_MARGIN + HOLDS_FOR).await;
+        }
+        key
     }
 
     /// Reads a register that nothing depends on, or writes it.
@@ -147,19 +165,37 @@ impl Catalog {
     /// If that fails.
     #[boxed]
     pub async fn probe(&self, writes: bool) -> Result<(), CatalogError> {
+        let write = |found: Option<EpochRecord>| Ok(Update::Set(found.unwrap_or_default(), ()));
         match writes {
-            true => self.raise_epoch(PROBE).await,
+            true => self.registers.update(PROBE, write).await,
             false => self.registers.read::<EpochRecord>(PROBE).await.map(drop),
         }
     }
 
+    async fn raise_keys_epoch(&self) -> Result<(), CatalogError> {
+        self.keys.start_over();
+        let raise = self.raise_epoch(EPOCH);
+        self.keys_raise.run(|_| false, raise).await
+    }
+
+    /// Returns once an epoch has a version that it did not have when the call began. It does not matter who wrote that version,
+    /// so callers never compete.
+    #[boxed]
     async fn raise_epoch(&self, name: &str) -> Result<(), CatalogError> {
-        let raise = |found: Option<EpochRecord>| {
-            let mut record = found.unwrap_or_default();
-            record.epoch = record.epoch.wrapping_add(1);
-            Ok(Update::Set(record, ()))
-        };
-        self.registers.update(name, raise).await
+        let before = self.registers.read::<EpochRecord>(name).await?;
+        let mut next = before.record.clone().unwrap_or_default();
+        next.epoch = next.epoch.wrapping_add(1);
+        for _ in 0..ATTEMPTS_MAX {
+            let swapped = before.swap(Some(&next)).await;
+            // A write can lose although nobody has won, so only a read proves that a rival has succeeded.
+            if swapped == Ok(true)
+                || self.registers.read::<EpochRecord>(name).await?.version != before.version
+            {
+                return Ok(());
+            }
+            swapped?;
+        }
+        Err(CatalogError::Busy)
     }
 
     pub(super) fn moment(&self) -> ClockReading {
@@ -172,7 +208,8 @@ impl Catalog {
     /// Makes every gateway reload its keys and all that decides their rights. Returns once no gateway uses the old ones.
     #[boxed]
     pub async fn settle_keys(&self) -> Result<(), CatalogError> {
-        self.forget_keys().await?;
+        let raised = self.raise_keys_epoch().await;
+        raised.map_err(CatalogError::after_write)?;
         tokio::time::sleep(HOLDS_FOR + REVOKE_MARGIN).await;
         Ok(())
     }

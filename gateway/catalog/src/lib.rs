@@ -36,6 +36,7 @@ mod kms_registry;
 mod leading_slash;
 mod mirror;
 mod model;
+mod name_index;
 mod object_lock;
 mod paired_bucket;
 #[cfg(test)]
@@ -52,6 +53,7 @@ mod settings;
 mod shared_limit;
 mod sharing;
 mod sign_outs;
+mod single_flight;
 mod site_key;
 pub mod skip;
 mod snapshot_finality;
@@ -111,6 +113,7 @@ pub use record::{Record, Stored, StoredValue};
 pub use registers::{Register, Registers, Update};
 pub use role::Role;
 pub use saved::{BackupEntry, BucketBackup};
+pub use single_flight::SingleFlight;
 pub use site_key::{SITE_KEY_ID, site_key_secret};
 pub use snapshot_schedule::{ScheduleJob, ScheduleProgress};
 pub use tier_ledger::LedgerRegister;
@@ -118,9 +121,10 @@ pub use tier_ledger::LedgerRegister;
 pub use key_cache::CacheGeneration;
 use key_cache::KeyCache;
 use quick_cache::sync::Cache;
-use ringfort_coordinator::Coordinator;
+use ringfort_coordinator::{CatalogDigest, Coordinator};
 use ringfort_kms::{Kms, KmsConfig};
 use ringfort_policy::Policy;
+use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::Generation;
 use ringfort_s3::names::BucketName;
 use ringfort_types::id::BucketId;
@@ -154,11 +158,17 @@ pub struct Catalog {
     without_snapshots: Arc<state::WithoutSnapshots>,
     /// The bucket that each generated alias belongs to.
     aliased_names: Arc<Cache<BucketName, BucketName>>,
-    bucket_reads: Arc<Cache<BucketName, Arc<state::SingleFlight>>>,
+    bucket_reads: Arc<Cache<BucketName, Arc<SingleFlight<state::Lookup>>>>,
     /// How far each bucket that is being removed has been scanned, by the generation of the removal.
     looked_up_to: Arc<Cache<(BucketId, Generation), After>>,
     unfinal: Arc<state::FinalityQueue>,
     keys: Arc<KeyCache>,
+    keys_raise: Arc<state::SharedRaise>,
+    key_names_raise: Arc<state::SharedRaise>,
+    key_index: Arc<state::SharedIndex<Ballot>>,
+    bucket_index: Arc<state::SharedIndex<CatalogDigest>>,
+    /// By the prefix of the counted registers.
+    counts: Arc<Cache<String, Arc<state::SharedCount>>>,
     last_digest: Arc<state::LastDigest>,
     accounts: Arc<Cache<String, ()>>,
     documents: Arc<Cache<String, Arc<Policy>>>,
@@ -186,6 +196,8 @@ impl Catalog {
         let registers = Registers::new(Arc::clone(&coordinator));
         let registry = Arc::new(kms_registry::KmsRegistry(registers.clone()));
         Self {
+            // A count is valid for only a second, so few are needed at once.
+            counts: Arc::new(Cache::new(registers.cached_max() / 64)),
             registers,
             kms: Kms::new(Arc::clone(&coordinator), registry, kms),
             audit_log: audit::AuditLog::new(coordinator.environment().clone()),
@@ -198,6 +210,10 @@ impl Catalog {
             looked_up_to: Arc::new(Cache::new(REMOVALS_REMEMBERED)),
             unfinal: Arc::default(),
             keys: Arc::default(),
+            keys_raise: Arc::default(),
+            key_names_raise: Arc::default(),
+            key_index: Arc::default(),
+            bucket_index: Arc::default(),
             last_digest: Arc::default(),
             accounts: Arc::new(Cache::new(ACCOUNTS_CACHED)),
             documents: Arc::new(Cache::new(DOCUMENTS_CACHED)),

@@ -46,16 +46,10 @@ impl Catalog {
     #[boxed]
     async fn shared_digest(&self) -> Option<CatalogDigest> {
         let called = Instant::now();
-        let mut last = self.last_digest.lock().await;
-        if let Some((asked, digest)) = &*last
-            && *asked > called
-        {
-            return digest.clone();
-        }
-        sleep(GATHER_FOR).await;
-        let asked = Instant::now();
-        let digest = self.coordinator.catalog_digest().await;
-        *last = Some((asked, digest.clone()));
-        digest
+        let ask = async {
+            sleep(GATHER_FOR).await;
+            (Instant::now(), self.coordinator.catalog_digest().await)
+        };
+        self.last_digest.run(|last| last.0 > called, ask).await.1
     }
 }

@@ -5,6 +5,7 @@
 
 mod list;
 mod lost;
+mod records;
 mod typed;
 
 pub(crate) use lost::unless_lost;
@@ -20,6 +21,7 @@ use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::manifest::{BodyOwner, BodyPlace, KeyState, ObjectHead};
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// How many registers one task reads at once.
 pub(super) const READS_AT_ONCE: usize = 16;
@@ -46,12 +48,14 @@ pub struct Registers {
     needs_room: bool,
     /// See [`crate::Catalog::with_whole_lists`].
     needs_whole_lists: bool,
+    cache: Arc<records::RecordCache>,
 }
 
 impl Registers {
     /// Those of the system bucket.
     pub(super) fn new(coordinator: Arc<Coordinator>) -> Self {
         Self {
+            cache: Arc::new(records::cache(coordinator.request_memory_bytes() / 4)),
             coordinator,
             bucket: BucketRef::SYSTEM,
             needs_room: false,
@@ -122,6 +126,14 @@ impl Registers {
             }
         }
         Err(CatalogError::Busy)
+    }
+
+    /// Pauses after a lost compare-and-set. Rivals that retried at once would collide again, and one would win per attempt. The
+    /// pause is random, and its limit doubles with each attempt, from 8 ms to about a second.
+    pub(super) async fn back_off(&self, attempt: usize) {
+        let limit_ms = 8 << attempt.min(7);
+        let pause_ms = self.coordinator.environment().random_below(limit_ms);
+        tokio::time::sleep(Duration::from_millis(pause_ms)).await;
     }
 
     /// Reads a register for [`Registers::commit`], and returns its bytes.

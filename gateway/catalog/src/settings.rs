@@ -201,7 +201,7 @@ impl Catalog {
         bucket: &Bucket,
         change: &(dyn Fn(&BucketRecord) -> Result<Option<BucketRecord>, CatalogError> + Sync),
     ) -> Result<(), CatalogError> {
-        for _ in 0..ATTEMPTS_MAX {
+        for attempt in 0..ATTEMPTS_MAX {
             let found = self.settled_bucket(&bucket.name).await?;
             let record = match &found.record {
                 Some(record) if record.id == bucket.reference.id => record,
@@ -224,6 +224,7 @@ impl Catalog {
                 let settled = self.settled_bucket(&bucket.name).await;
                 return settled.map(drop).map_err(CatalogError::after_write);
             }
+            self.registers.back_off(attempt).await;
         }
         Err(CatalogError::Busy)
     }

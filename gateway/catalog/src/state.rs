@@ -1,5 +1,7 @@
 //! What a catalog keeps in memory between calls, besides its access keys.
 
+use crate::key_cache::ClockReading;
+use crate::single_flight::SingleFlight;
 use crate::{Bucket, CacheGeneration, CatalogError, LeadingSlash};
 use parking_lot::Mutex;
 use ringfort_coordinator::CatalogDigest;
@@ -8,22 +10,38 @@ use ringfort_ring::id::Era;
 use ringfort_s3::names::BucketName;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 pub(super) type Lookup = Result<Option<Arc<Bucket>>, CatalogError>;
 
-/// Lets the requests for one bucket share reads of its register.
-#[derive(Default)]
-pub(super) struct SingleFlight {
-    pub(super) reads_begun: AtomicU64,
-    /// The last read's number and result. Locked during a read.
-    pub(super) last: tokio::sync::Mutex<Option<(u64, Lookup)>>,
+/// Raises one epoch for all callers in this process.
+pub(super) type SharedRaise = SingleFlight<Result<(), CatalogError>>;
+
+/// How many identities of one kind an account had.
+#[derive(Clone)]
+pub(super) struct IdentityCount {
+    pub(super) began: Instant,
+    pub(super) count: usize,
+    /// How many more this gateway has been asked to create since.
+    pub(super) added: usize,
 }
 
+pub(super) type SharedCount = SingleFlight<Result<IdentityCount, CatalogError>>;
+
+/// Names by account, as one scan has found them.
+pub(super) struct NameIndex<V> {
+    pub(super) began: ClockReading,
+    /// What was read before the scan, to tell later whether the names have changed.
+    pub(super) version: Option<V>,
+    /// Pairs of an account and a name. `None` if there are too many to keep.
+    pub(super) names: Option<BTreeSet<(String, String)>>,
+}
+
+pub(super) type SharedIndex<V> = SingleFlight<Result<Arc<NameIndex<V>>, CatalogError>>;
+
 /// The last digest, and when it was asked for.
-pub(super) type LastDigest = tokio::sync::Mutex<Option<(Instant, Option<CatalogDigest>)>>;
+pub(super) type LastDigest = SingleFlight<(Instant, Option<CatalogDigest>)>;
 
 /// A state of a bucket's register. The era counts, because the first read after a recovery may add a hold.
 pub(super) type RegisterState = (String, Ballot, Era);

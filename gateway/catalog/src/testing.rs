@@ -17,13 +17,13 @@ use ringfort_ring::id::{ClusterId, DiskId, Epoch, Generation, NodeId, PartitionI
 use ringfort_ring::layout::{DiskEntry, Layout, Member, Members, NodeEntry, Row};
 use ringfort_ring::level::Level;
 use ringfort_ring::register::acceptor::{self, Accepting, Guard, Slot};
-use ringfort_types::id::{Payload, RowKey};
+use ringfort_types::id::{BucketId, Payload, RowKey};
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{CallError, NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     AcceptReply, After, DiskUsage, FetchKeysReply, KeyringEntry, ListEntry, ListReply, ListRequest,
-    ObjectSummary, PingReply, PrepareReply, RaiseReply, ReadReply, Request, Response,
+    ListWhat, ObjectSummary, PingReply, PrepareReply, RaiseReply, ReadReply, Request, Response,
     StoreKeysReply, Usage, UsageReply, UsageRequest,
 };
 use ringfort_wire::transport::{BoxFuture, Lane, Transport};
@@ -286,11 +286,22 @@ fn list(rows: &BTreeMap<RowKey, Stored>, request: &ListRequest) -> ListReply {
         let is_asked_for =
             row.bucket == request.bucket && key.starts_with(&request.prefix) && is_behind(key);
         let state = KeyState::decode(&stored.state).ok()?;
-        is_asked_for.then(|| ListEntry::Row {
-            key: row.key.clone(),
-            accepted: stored.slot.durable,
-            object: state.head.as_deref().map(ObjectSummary::from),
-            uploads: Vec::new(),
+        let (key, accepted) = (row.key.clone(), stored.slot.durable);
+        let object = state.head.as_deref().map(ObjectSummary::from);
+        is_asked_for.then(|| match request.what {
+            ListWhat::Versions if row.bucket == BucketId::SYSTEM => ListEntry::Version {
+                key,
+                accepted,
+                versions: Box::new((&state).into()),
+                object,
+                owner: state.head.as_ref().map(|head| head.owner),
+            },
+            _ => ListEntry::Row {
+                key,
+                accepted,
+                object,
+                uploads: Vec::new(),
+            },
         })
     });
     ListReply::Page {

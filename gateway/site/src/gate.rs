@@ -9,24 +9,21 @@ use crate::record::{Pairing, UNPAIRED};
 use crate::{SiteError, Sites};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use ringfort_catalog::{Bucket, CatalogError};
+use ringfort_catalog::{Bucket, CatalogError, SingleFlight};
 use ringfort_kms::Fingerprint;
 use ringfort_replication::Gate;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::time::sleep;
 
 type Checked = Result<Arc<Pairing>, SiteError>;
 
 #[derive(Default)]
 pub(crate) struct GateState {
-    /// How many checks have begun.
-    begun: AtomicU64,
     /// Whether links have sent since this process last began a comparison. Only that reveals a follower's rollback.
     pub(crate) has_sent: AtomicBool,
-    /// The last that has ended, by its number. It is locked during a check.
-    last: tokio::sync::Mutex<Option<(u64, Checked)>>,
+    check: SingleFlight<Checked>,
     /// The last revision that this process has announced, with its pairing. It is locked during an announcement.
     announced: tokio::sync::Mutex<Option<(Fingerprint, u64)>>,
 }
@@ -120,16 +117,12 @@ impl Sites {
     /// The result of a check that began after the call. If a caller is cancelled during its check, the next one begins another.
     async fn fresh_check(&self) -> Checked {
         let gate = &self.shared.gate;
-        let asked = gate.begun.load(Ordering::SeqCst);
-        let mut last = gate.last.lock().await;
-        if let Some((_, checked)) = last.as_ref().filter(|(number, _)| *number > asked) {
-            return checked.clone();
-        }
-        let number = gate.begun.fetch_add(1, Ordering::SeqCst) + 1;
-        let checked = self.await_revocations().await.map(Arc::new);
-        gate.has_sent.store(true, Ordering::SeqCst);
-        *last = Some((number, checked.clone()));
-        checked
+        let check = async {
+            let checked = self.await_revocations().await.map(Arc::new);
+            gate.has_sent.store(true, Ordering::SeqCst);
+            checked
+        };
+        gate.check.run(|_| false, check).await
     }
 
     #[boxed]

@@ -203,3 +203,21 @@ async fn a_user_learns_its_own_places_and_actions() {
         assert!(!actions.contains("s3:DeleteObject"));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_tenants_repeated_revocation_fails_until_every_gateway_can_know() {
+    let node = OneNode::default();
+    let process = Process::new(&node);
+    let new = || NewKey {
+        owner: Some("tenant".to_owned()),
+        ..NewKey::drawn(Role::Admin)
+    };
+    let administrator = process.catalog.create_key(new()).await.unwrap();
+    let leaked = process.catalog.create_key(new()).await.unwrap();
+    let (route, body) = (format!("DELETE keys/{}", leaked.id), json!({}));
+    for (is_stuck, status) in [(true, 503), (true, 503), (false, 404)] {
+        node.hold(is_stuck.then_some("epoch/access-keys"));
+        let reply = process.send_as(&administrator, &route, &body).await;
+        assert_eq!(reply.status, status, "{}", reply.body);
+    }
+}

@@ -197,9 +197,23 @@ pub(super) async fn named(
         Ok(identity) => require(call, &identity.arn(kind), &identity.tags)?,
         Err(_) => require(call, &arn(key, &format!("{}/{name}", kind.name())), &[])?,
     }
-    let identity = found?;
+    let identity = settled_if_gone(call, found.map_err(QueryError::from)).await?;
     let pinned = catalog.pinned_to(&identity, kind);
     Ok((identity, pinned))
+}
+
+/// Passes on the result of looking up a call's subject. If the call would delete or rename a missing subject, first waits until no
+/// gateway knows it any more: an earlier attempt may have made the change, and failed before that.
+pub(super) async fn settled_if_gone<T>(
+    call: &QueryRequest,
+    found: Result<T, QueryError>,
+) -> Result<T, QueryError> {
+    let action = call.form.get("Action").unwrap_or("");
+    let is_gone = found.as_ref().is_err_and(|it| it.code == "NoSuchEntity");
+    if is_gone && (action.starts_with("Delete") || action.starts_with("Update")) {
+        call.service.catalog().settle_keys().await?;
+    }
+    found
 }
 
 /// The user that the form names, or else the requester.

@@ -2,10 +2,10 @@
 
 use super::IamResult;
 use super::access::{arn, require, signer, subject};
-use super::paging::page;
+use super::paging::{identity_page, page};
 use super::write;
 use crate::query_api::{QueryRequest, Reply};
-use ringfort_catalog::{IdentityKind, NewIdentity};
+use ringfort_catalog::{Identity, IdentityKind, NewIdentity};
 
 const KIND: IdentityKind = IdentityKind::Group;
 
@@ -29,11 +29,12 @@ pub(super) async fn create(call: &QueryRequest) -> IamResult {
 
 /// The group and its users.
 pub(super) async fn get(call: &QueryRequest) -> IamResult {
-    let (group, catalog) = subject(call, KIND).await?;
-    let users = catalog.members(&group).await?;
+    let (group, _) = subject(call, KIND).await?;
+    let is_member = |user: &Identity| user.groups.iter().any(|link| link.id == group.id);
+    let users = identity_page(call, IdentityKind::User, is_member).await?;
     let mut reply = Reply::default();
     reply.within("Group", |reply| write::identity(reply, KIND, &group));
-    page(&call.form, users, |user| &user.name)?.write(&mut reply, "Users", |reply, user| {
+    users.write(&mut reply, "Users", |reply, user| {
         write::identity(reply, IdentityKind::User, &user);
     });
     Ok(reply)
@@ -42,10 +43,7 @@ pub(super) async fn get(call: &QueryRequest) -> IamResult {
 pub(super) async fn list(call: &QueryRequest) -> IamResult {
     let key = signer(call)?;
     require(call, &arn(key, "group/"), &[])?;
-    let prefix = call.form.get("PathPrefix").unwrap_or("/");
-    let mut groups = call.service.catalog().identities(&key.owner, KIND).await?;
-    groups.retain(|group| group.path.starts_with(prefix));
-    let page = page(&call.form, groups, |group| &group.name)?;
+    let page = identity_page(call, KIND, |_| true).await?;
     Ok(page.into_reply("Groups", |reply, group| {
         write::identity(reply, KIND, &group);
     }))

@@ -1,6 +1,7 @@
 //! Pagination with `MaxItems` and `Marker`.
 
-use crate::query_api::{QueryError, QueryParameters, Reply};
+use crate::query_api::{QueryError, QueryParameters, QueryRequest, Reply};
+use ringfort_catalog::{Identity, IdentityKind};
 
 const ITEMS_MAX: u64 = 1000;
 const ITEMS: u64 = 100;
@@ -9,7 +10,7 @@ const ITEMS: u64 = 100;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Page<T> {
     pub(super) items: Vec<T>,
-    marker: Option<String>,
+    pub(super) marker: Option<String>,
 }
 
 /// The page that a form asks for, with the items sorted by name.
@@ -21,25 +22,45 @@ pub(super) fn page<T>(
     mut items: Vec<T>,
     name: impl Fn(&T) -> &str,
 ) -> Result<Page<T>, QueryError> {
+    let (length, after) = bounds(form)?;
+    items.sort_by(|a, b| name(a).cmp(name(b)));
+    items.retain(|item| name(item) > after.as_str());
+    Ok(first_page(items, length, name))
+}
+
+/// The page that a call asks for, of the account's users, groups or roles that match. They are sorted by name, ignoring case.
+pub(super) async fn identity_page(
+    call: &QueryRequest,
+    kind: IdentityKind,
+    matches: impl Fn(&Identity) -> bool + Sync,
+) -> Result<Page<Identity>, QueryError> {
+    let (length, after) = bounds(&call.form)?;
+    let prefix = call.form.get("PathPrefix").unwrap_or("/");
+    let is_shown = |it: &Identity| it.path.starts_with(prefix) && matches(it);
+    let (catalog, account) = (call.service.catalog(), &super::access::signer(call)?.owner);
+    let found = catalog.identities_after(account, kind, &after, length + 1, &is_shown);
+    Ok(first_page(found.await?, length, |it| &it.name))
+}
+
+/// The length of the page that a form asks for, and the name after which it begins.
+fn bounds(form: &QueryParameters) -> Result<(usize, String), QueryError> {
     let items_max = form.number("MaxItems")?.unwrap_or(ITEMS);
     if !(1..=ITEMS_MAX).contains(&items_max) {
         let why = format!("MaxItems must be a number from 1 to {ITEMS_MAX}");
         return Err(QueryError::invalid(why));
     }
-    items.sort_by(|a, b| name(a).cmp(name(b)));
-    if let Some(marker) = form.get("Marker") {
-        let after = hex::decode(marker)
-            .ok()
-            .and_then(|it| String::from_utf8(it).ok());
-        let after = after.ok_or_else(|| QueryError::invalid("Invalid Marker"))?;
-        items.retain(|item| name(item) > after.as_str());
-    }
-    let length = usize::try_from(items_max).unwrap_or(usize::MAX);
+    let after = hex::decode(form.get("Marker").unwrap_or("")).ok();
+    let after = after.and_then(|it| String::from_utf8(it).ok());
+    let after = after.ok_or_else(|| QueryError::invalid("Invalid Marker"))?;
+    Ok((usize::try_from(items_max).unwrap_or(usize::MAX), after))
+}
+
+fn first_page<T>(mut items: Vec<T>, length: usize, name: impl Fn(&T) -> &str) -> Page<T> {
     let is_truncated = items.len() > length;
     items.truncate(length);
     let last = items.last().filter(|_| is_truncated);
     let marker = last.map(|item| hex::encode(name(item)));
-    Ok(Page { items, marker })
+    Page { items, marker }
 }
 
 /// The reply for a list of things that Ringfort does not have.

@@ -1,7 +1,7 @@
 //! Inline policies, managed policies and their attachments.
 
 use super::IamResult;
-use super::access::{arn, name_of, require, require_new, signer, subject, whose};
+use super::access::{arn, name_of, require, require_new, settled_if_gone, signer, subject, whose};
 use super::paging::page;
 use super::{tags, write};
 use crate::query_api::{QueryError, QueryRequest, Reply};
@@ -31,7 +31,7 @@ pub(super) async fn policy(call: &QueryRequest) -> Result<ManagedPolicy, QueryEr
     let found = named(call).await;
     let tags = found.as_ref().map_or(&[][..], |policy| &policy.tags);
     require(call, call.form.require("PolicyArn")?, tags)?;
-    found
+    settled_if_gone(call, found).await
 }
 
 /// The managed policy that the form changes, with a catalog that is [pinned](Catalog::pinned_to_policy) to it. AWS's policies

@@ -8,14 +8,7 @@ use ringfort_catalog::IdentityKind;
 /// Policies match on names and paths, so the requester needs the permission for both the old ARN and the new one. `new_name`: the
 /// parameter that holds the new name.
 pub(super) async fn update(call: &QueryRequest, kind: IdentityKind, new_name: &str) -> IamResult {
-    let (before, catalog) = match subject(call, kind).await {
-        // An earlier attempt may have renamed it and stopped before every gateway knew.
-        Err(error) if error.code == "NoSuchEntity" => {
-            call.service.catalog().settle_keys().await?;
-            return Err(error);
-        }
-        found => found?,
-    };
+    let (before, catalog) = subject(call, kind).await?;
     let name = call.form.get(new_name).unwrap_or(&before.name);
     let path = call.form.get("NewPath");
     let after = format!("{}{}{name}", kind.name(), path.unwrap_or(&before.path));

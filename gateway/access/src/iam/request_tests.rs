@@ -393,3 +393,23 @@ async fn no_change_reaches_the_successor_of_what_it_was_authorized_for() {
         assert_eq!(answer, "NoSuchEntity", "{action}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_deletion_fails_until_every_gateway_can_know() {
+    let node = OneNode::default();
+    let service = IdentityService::new(node.catalog(), &[], &[]);
+    let admin = key_of(&service, "admin", ALL, KeyTerms::default()).await;
+    for form in [
+        "Action=DeleteRole&RoleName=gone",
+        "Action=DeleteUser&UserName=gone",
+        "Action=DeleteGroup&GroupName=gone",
+        "Action=UpdateUser&UserName=gone&NewUserName=new",
+        "Action=DeletePolicy&PolicyArn=arn:aws:iam::root:policy/gone",
+    ] {
+        node.hold(Some("epoch/access-keys"));
+        let failed = code(&service, &admin, form).await;
+        assert!(!["", "NoSuchEntity"].contains(&failed), "{form}");
+        node.hold(None);
+        assert_eq!(code(&service, &admin, form).await, "NoSuchEntity");
+    }
+}

@@ -2,7 +2,7 @@
 
 use super::IamResult;
 use super::access::{arn, new_principal, require, signer, subject};
-use super::paging::{empty_page, page};
+use super::paging::{Page, empty_page, identity_page};
 use super::write;
 use crate::query_api::{QueryError, QueryParameters, QueryRequest, Reply};
 use ringfort_catalog::{Identity, IdentityKind, RoleTerms};
@@ -49,15 +49,11 @@ fn write_role(reply: &mut Reply, role: &Identity, terms: &RoleTerms) {
 pub(super) async fn list(call: &QueryRequest) -> IamResult {
     let key = signer(call)?;
     require(call, &arn(key, "role/"), &[])?;
-    let prefix = call.form.get("PathPrefix").unwrap_or("/");
-    let mut roles = Vec::new();
-    for role in call.service.catalog().identities(&key.owner, KIND).await? {
-        if role.path.starts_with(prefix) {
-            let terms = role.role_terms()?;
-            roles.push((role, terms));
-        }
-    }
-    let page = page(&call.form, roles, |(role, _)| &role.name)?;
+    let Page { items, marker } = identity_page(call, KIND, |_| true).await?;
+    let with_terms = |role: Identity| role.role_terms().map(|terms| (role, terms));
+    let items = items.into_iter().map(with_terms);
+    let items = items.collect::<Result<Vec<_>, _>>()?;
+    let page = Page { items, marker };
     Ok(page.into_reply("Roles", |reply, (role, terms)| {
         write_role(reply, &role, &terms)
     }))

@@ -2,7 +2,7 @@
 
 use super::IamResult;
 use super::access::{arn, new_principal, require, signer, subject, user_or_self};
-use super::paging::{empty_page, page};
+use super::paging::{empty_page, identity_page};
 use super::{own_keys, write};
 use crate::query_api::{QueryError, QueryRequest, Reply};
 use ringfort_catalog::{IdentityKind, QUOTAS};
@@ -47,10 +47,7 @@ pub(super) async fn get(call: &QueryRequest) -> IamResult {
 pub(super) async fn list(call: &QueryRequest) -> IamResult {
     let key = signer(call)?;
     require(call, &arn(key, "user/"), &[])?;
-    let prefix = call.form.get("PathPrefix").unwrap_or("/");
-    let mut users = call.service.catalog().identities(&key.owner, KIND).await?;
-    users.retain(|user| user.path.starts_with(prefix));
-    let page = page(&call.form, users, |user| &user.name)?;
+    let page = identity_page(call, KIND, |_| true).await?;
     Ok(page.into_reply("Users", |reply, user| {
         write::identity(reply, KIND, &user);
     }))

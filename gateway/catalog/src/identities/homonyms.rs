@@ -47,15 +47,11 @@ impl Catalog {
         kind: IdentityKind,
         name: &str,
     ) -> Result<(), IdentityError> {
-        if kind != IdentityKind::User {
+        if kind != IdentityKind::User || !self.may_name_key(account, name).await? {
             return Ok(());
         }
         let keys = self.list_keys().await?;
-        let is_other = |key: &&AccessKey| {
-            key.owner == account
-                && key.terms.user.is_none()
-                && without_path(key.user_name()) == name
-        };
+        let is_other = |key: &&AccessKey| key.owner == account && key.homonym() == Some(name);
         match keys.iter().find(is_other) {
             None => Ok(()),
             Some(key) => Err(IdentityError::AlreadyExists(format!(
@@ -63,6 +59,13 @@ impl Catalog {
                 key.id
             ))),
         }
+    }
+}
+
+impl AccessKey {
+    /// The name of the user that policies would mistake this key for. `None` if the key belongs to a user.
+    pub(crate) fn homonym(&self) -> Option<&str> {
+        Some(without_path(self.user_name())).filter(|_| self.terms.user.is_none())
     }
 }
 

@@ -19,6 +19,9 @@ mod initiator;
 mod level;
 mod load;
 mod managed;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod parallel_tests;
 mod pin;
 mod policies;
 mod principal;

@@ -3,14 +3,22 @@
 use super::error::IdentityError;
 use super::record::{Identified, Identity, IdentityKind, ManagedPolicy};
 use super::rules::{POLICIES_MAX, count_max};
+use crate::key_cache::HOLDS_FOR;
 use crate::record::{self, Record};
 use crate::registers::{Register, Update};
+use crate::state::IdentityCount;
 use crate::{Catalog, CatalogError, IdentityRef};
 use ringfort_types::form::ExtensionTag;
+use ringfort_wire::message::After;
 use ringfort_wire::task::boxed;
+use std::convert::Infallible;
+use tokio::time::Instant;
 
 const PREFIX: &str = "identity/";
 pub(super) const POLICY: &str = "policy";
+
+/// A gateway counts again once it has used this part of an account's remaining room. Other gateways may be using the rest.
+const ROOM_SHARES: usize = 8;
 
 fn folder(account: &str, kind: &str) -> String {
     // An account may have any name, so escape slashes, which would end it.
@@ -139,6 +147,22 @@ impl Catalog {
             .await
     }
 
+    /// Those of [`Catalog::identities`] that match, and whose names follow `after`. Returns fewer than `wanted` only if no more
+    /// follow.
+    pub async fn identities_after(
+        &self,
+        account: &str,
+        kind: IdentityKind,
+        after: &str,
+        wanted: usize,
+        matches: &(dyn Fn(&Identity) -> bool + Sync),
+    ) -> Result<Vec<Identity>, CatalogError> {
+        let folder = folder(account, kind.name());
+        let after = After::Key(register(account, kind.name(), after));
+        let found = self.registers.records(&folder, after, wanted, matches);
+        found.await
+    }
+
     /// A managed policy of the account.
     ///
     /// # Errors
@@ -189,7 +213,7 @@ impl Catalog {
         self.insert(&register, policy, || taken(POLICY, name)).await
     }
 
-    /// Fails if the account already has the maximum number of this kind.
+    /// Fails if the account already has the maximum number of this kind. Reuses a count for a second, except near the limit.
     async fn check_room(
         &self,
         account: &str,
@@ -197,8 +221,21 @@ impl Catalog {
         count_max: usize,
     ) -> Result<(), IdentityError> {
         let folder = folder(account, kind);
-        let (names, _) = self.registers.names(&folder, None, count_max).await?;
-        if names.len() < count_max {
+        let new = || Ok::<_, Infallible>(Default::default());
+        let Ok(shared) = self.counts.get_or_insert_with(&folder, new);
+        let take_room = |last: &mut IdentityCount| {
+            last.added += 1;
+            last.began.elapsed() < HOLDS_FOR && last.count + last.added * ROOM_SHARES < count_max
+        };
+        let count = async {
+            Ok(IdentityCount {
+                began: Instant::now(),
+                count: self.registers.all_names(&folder).await?.len(),
+                added: 1,
+            })
+        };
+        let counted = shared.run(|last| last.as_mut().is_ok_and(take_room), count);
+        if counted.await?.count < count_max {
             return Ok(());
         }
         let what = match kind {

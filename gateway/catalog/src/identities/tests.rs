@@ -6,15 +6,15 @@ use crate::{AccessKey, Catalog, CatalogError, IdentityRef, KeyTerms, NewKey, Rol
 use tokio::sync::watch;
 
 const ACCOUNT: &str = "root";
-const EPOCH: &str = "epoch/access-keys";
-const ALL: &str = r#"{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "*", "Resource": "*"}]}"#;
+pub(super) const EPOCH: &str = "epoch/access-keys";
+pub(super) const ALL: &str = r#"{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "*", "Resource": "*"}]}"#;
 const NOTHING: &str = r#"{"Version": "2012-10-17", "Statement": [{"Effect": "Deny", "Action": "*", "Resource": "*"}]}"#;
 
 pub(super) fn user(name: &str) -> (&str, IdentityKind, &str) {
     (ACCOUNT, IdentityKind::User, name)
 }
 
-fn group(name: &str) -> (&str, IdentityKind, &str) {
+pub(super) fn group(name: &str) -> (&str, IdentityKind, &str) {
     (ACCOUNT, IdentityKind::Group, name)
 }
 
@@ -33,7 +33,7 @@ pub(super) async fn make(
     catalog.create_identity(account, kind, new).await.unwrap()
 }
 
-async fn make_key(catalog: &Catalog, user: &str) -> AccessKey {
+pub(super) async fn make_key(catalog: &Catalog, user: &str) -> AccessKey {
     let new = NewKey::drawn(Role::ByPolicy);
     let made = catalog.create_user_key(ACCOUNT, user, new, KeyTerms::default());
     made.await.unwrap()
@@ -45,18 +45,18 @@ async fn names(catalog: &Catalog, kind: IdentityKind) -> Vec<String> {
 }
 
 /// How many policies count for whoever uses the key; `None`: it is refused.
-async fn policies_of(catalog: &Catalog, key: &AccessKey) -> Option<usize> {
+pub(super) async fn policies_of(catalog: &Catalog, key: &AccessKey) -> Option<usize> {
     let key = catalog.access_key(&key.id).await.unwrap()?;
     Some(key.principal.as_ref().unwrap().policies.len())
 }
 
 /// Until every gateway has looked at the keys' epoch, by the clock that the test has stopped.
-async fn look() {
+pub(super) async fn look() {
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
 }
 
 /// A gateway that keeps keys in mind, as each does that serves requests. An idle one lets them expire.
-async fn watching(node: &OneNode) -> (Catalog, watch::Sender<bool>) {
+pub(super) async fn watching(node: &OneNode) -> (Catalog, watch::Sender<bool>) {
     let (catalog, (stop, stopped)) = (node.catalog(), watch::channel(false));
     let (watched, busy) = (catalog.clone(), catalog.clone());
     tokio::spawn(async move {
@@ -408,8 +408,9 @@ async fn a_lost_group_is_not_taken_for_a_deleted_one() {
         name: "before".to_owned(),
         id: make(&catalog, group("after")).await.id,
     };
+    assert_eq!(names(&catalog, IdentityKind::Group).await, ["after"]);
     node.lose("identity/root/group/after");
-    assert_eq!(names(&catalog, IdentityKind::Group).await, [""; 0]);
+    assert_eq!(names(&node.catalog(), IdentityKind::Group).await, [""; 0]);
     let found = catalog.identity_by(ACCOUNT, IdentityKind::Group, &link);
     assert!(found.await.is_err());
 }

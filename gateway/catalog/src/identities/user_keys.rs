@@ -11,7 +11,8 @@ impl Catalog {
     /// Creates an access key for a user.
     ///
     /// # Errors
-    /// `NoSuchEntity`, `LimitExceeded`; or if a register could not be changed, which may leave a key that nobody knows.
+    /// `NoSuchEntity`, `LimitExceeded`; or if a register could not be changed. A write whose outcome is unknown may leave a key
+    /// that nobody knows.
     #[boxed]
     pub async fn create_user_key(
         &self,

@@ -93,17 +93,27 @@ impl Registers {
         &self,
         prefix: &str,
     ) -> Result<Vec<(String, Ballot)>, CatalogError> {
+        self.versions(prefix, After::Start, usize::MAX).await
+    }
+
+    /// Some of [`Registers::all_versions`]. Returns fewer than `wanted` only if no more follow.
+    pub(super) async fn versions(
+        &self,
+        prefix: &str,
+        after: After,
+        wanted: usize,
+    ) -> Result<Vec<(String, Ballot)>, CatalogError> {
         let mut query = VersionQuery {
             prefix: prefix.to_owned(),
-            after: AfterVersion::Key(After::Start),
+            after: AfterVersion::Key(after),
             delimiter: None,
-            limit: NAMES_A_PAGE,
+            limit: wanted.min(NAMES_A_PAGE),
         };
         let mut all = Vec::new();
         loop {
             let mut page = self.coordinator.list_versions(self.bucket, &query).await?;
             all.extend(page.take_versions().map(|it| (it.key, it.version.id)));
-            match page.next {
+            match page.next.filter(|_| all.len() < wanted) {
                 Some((name, _)) => {
                     query.after = AfterVersion::Key(After::Prefix(format!("{name}\0")))
                 }

@@ -1,11 +1,9 @@
 //! Registers with a type. This layer is compiled once for each record, so it only encodes and decodes.
 
-use super::{ATTEMPTS_MAX, READS_AT_ONCE, Registers};
+use super::{ATTEMPTS_MAX, Registers};
 use crate::error::CatalogError;
 use crate::record::{self, Record, Stored, StoredValue};
 use bytes::Bytes;
-use futures_util::FutureExt as _;
-use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_jobs::Interrupted;
 use ringfort_ring::ballot::Ballot;
 use ringfort_types::extensions::Extension;
@@ -51,28 +49,12 @@ impl Registers {
         let Some((head, body)) = self.read_head(name, true).await? else {
             return Ok(self.vacant(name));
         };
-        let record = record::decode(&body).map_err(|source| CatalogError::Record {
-            register: name.to_owned(),
-            source,
-        })?;
         Ok(Register {
             version: Some(head.version),
             written_ms: head.modified_ms,
-            record: Some(record),
+            record: Some(decode(name, &body)?),
             ..self.vacant(name)
         })
-    }
-
-    /// The records of all registers with this prefix, in the byte order of their names. By default, omits lost records.
-    pub async fn all_records<T: Record>(&self, prefix: &str) -> Result<Vec<T>, CatalogError> {
-        let found: Vec<Option<T>> = stream::iter(self.all_names(prefix).await?)
-            .map(|name| {
-                async move { self.list_entry(self.read(&name).await.map(|it| it.record)) }.boxed()
-            })
-            .buffered(READS_AT_ONCE)
-            .try_collect()
-            .await?;
-        Ok(found.into_iter().flatten().collect())
     }
 
     /// Changes a register atomically. `decide` gets its record, and is called again whenever another writer was faster.
@@ -96,7 +78,7 @@ impl Registers {
         E: From<CatalogError>,
         F: Future<Output = Result<Update<T, R>, E>>,
     {
-        for _ in 0..ATTEMPTS_MAX {
+        for attempt in 0..ATTEMPTS_MAX {
             let mut found = self.read::<T>(name).await?;
             let (next, result) = match decide(found.record.take()).await? {
                 Update::Keep(result) => return Ok(result),
@@ -106,9 +88,17 @@ impl Registers {
             if found.swap(next.as_ref()).await? {
                 return Ok(result);
             }
+            self.back_off(attempt).await;
         }
         Err(CatalogError::Busy.into())
     }
+}
+
+pub(super) fn decode<T: Record>(name: &str, body: &[u8]) -> Result<T, CatalogError> {
+    record::decode(body).map_err(|source| CatalogError::Record {
+        register: name.to_owned(),
+        source,
+    })
 }
 
 impl<T: Record> Register<T> {

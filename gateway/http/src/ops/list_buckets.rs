@@ -6,7 +6,7 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_access::authorization::identity::{self, IdentityDecision};
 use ringfort_access::authorization::minio_users::{BucketFilter, is_from_minio};
 use ringfort_catalog::failure::OperationError;
-use ringfort_catalog::{AccessKey, Bucket, BucketNames};
+use ringfort_catalog::{AccessKey, Bucket, BucketNames, CatalogError};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::BucketName;
 use ringfort_s3::paging::{BUCKETS_PAGE_MAX, max_buckets};
@@ -58,7 +58,7 @@ pub(super) async fn list_buckets(request: &RequestContext) -> Result<Response, O
         .and_then(|max| usize::try_from(max).ok())
         .unwrap_or(usize::MAX);
 
-    let names = names_for(request, signer, prefix, after.as_deref());
+    let names = names_for(request, signer, prefix, after.as_deref()).await?;
     // Each bucket takes a read, so stop at the first one that does not fit on the page.
     let mut buckets = request.gateway.catalog().recorded_buckets(names);
     let mut shown = Vec::new();
@@ -117,14 +117,18 @@ async fn read_token(request: &RequestContext, text: &str) -> Result<String, Oper
 
 /// Streams the bucket names that have `prefix` and sort after `after`. If the access key is limited to certain buckets, only
 /// their names are considered.
-fn names_for<'a>(
+async fn names_for<'a>(
     request: &'a RequestContext,
     signer: &AccessKey,
     prefix: &str,
     after: Option<&str>,
-) -> BucketNames<'a> {
+) -> Result<BucketNames<'a>, CatalogError> {
+    let catalog = request.gateway.catalog();
     let Some(named) = &signer.buckets else {
-        return request.gateway.catalog().bucket_names(prefix, after);
+        return match prefix {
+            "" => catalog.bucket_names_for(&signer.owner, after).await,
+            _ => Ok(catalog.bucket_names(prefix, after)),
+        };
     };
     let mut names: Vec<BucketName> = named
         .iter()
@@ -133,7 +137,7 @@ fn names_for<'a>(
         .collect();
     names.sort_by(|a, b| a.as_str().cmp(b.as_str()));
     names.dedup();
-    stream::iter(names).map(Ok).boxed()
+    Ok(stream::iter(names).map(Ok).boxed())
 }
 
 fn listed(bucket: &Bucket, is_paged: bool) -> ListedBucket {

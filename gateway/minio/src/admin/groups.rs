@@ -95,7 +95,7 @@ async fn find_or_create(call: &Call, name: &str) -> AdminResult<Identity> {
 }
 
 async fn remove(call: &Call, name: &str) -> AdminResult {
-    let group = call.subject(KIND, name, &["iam:DeleteGroup"]).await?;
+    let group = rights::to_remove(call, KIND, name, &["iam:DeleteGroup"]).await?;
     if !call.catalog.members(&group).await?.is_empty() {
         let why = "The group is not empty: remove its members first";
         return Err(AdminError::new(400, "XMinioAdminGroupNotEmpty", why));

@@ -8,8 +8,7 @@ use serde_json::json;
 
 #[boxed]
 pub(super) async fn show(call: &mut Call) -> AdminResult {
-    let mut buckets = call.catalog.list_buckets().await?;
-    buckets.retain(|bucket| bucket.owner == call.account());
+    let buckets = call.catalog.buckets_of(call.account()).await?;
     let references = Vec::from_iter(buckets.iter().map(|bucket| bucket.reference));
     let usage = call.catalog.coordinator().usage(&references).await;
     let (mut objects, mut bytes) = (0_u64, 0_u64);

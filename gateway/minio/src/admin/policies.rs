@@ -232,6 +232,9 @@ pub(super) async fn remove(call: &mut Call) -> AdminResult {
     if let Some(policy) = policy {
         let catalog = call.catalog.pinned_to_policy(&policy);
         catalog.delete_policy(call.account(), &name).await?;
+    } else {
+        // An earlier attempt may have stopped before every gateway knew.
+        call.catalog.settle_keys().await?;
     }
     Ok(Reply::empty(200))
 }

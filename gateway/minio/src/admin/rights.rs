@@ -1,9 +1,9 @@
 //! The inline policies that stand for what MinIO does without a policy: disabling, and withholding the rights of an upload's
 //! initiator.
 
-use super::AdminResult;
 use super::call::Call;
 use super::policies::{linked, shown};
+use super::{AdminError, AdminResult};
 use crate::identities::{BOUNDARY_POLICY, DISABLED_GROUP_SID, INLINE_POLICY};
 use crate::policy::{Listings, Translation, document, initiator_denials};
 use ringfort_catalog::identity_rules::INITIATOR_SID;
@@ -37,6 +37,20 @@ pub(super) async fn set_enabled(
     };
     call.catalog.edit_rights(identity, kind, &edit).await?;
     Ok(())
+}
+
+/// The user or group that a call removes. If it is gone, an earlier attempt may have stopped before every gateway knew.
+pub(super) async fn to_remove(
+    call: &Call,
+    kind: IdentityKind,
+    name: &str,
+    actions: &[&str],
+) -> AdminResult<Identity> {
+    let found = call.subject(kind, name, actions).await;
+    if found.as_ref().err() == Some(&AdminError::no_such(kind)) {
+        call.catalog.settle_keys().await?;
+    }
+    found
 }
 
 /// Derives these users' [`initiator_denials`] again, and returns once every gateway enforces their rights.

@@ -309,3 +309,28 @@ async fn an_account_cannot_lift_an_operators_quota() {
         (200, 403, 403)
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_removal_fails_until_every_gateway_can_know() {
+    let node = OneNode::default();
+    let store = Store {
+        admin: MinioAdmin::new(node.catalog()),
+        root: key("root", Role::Admin, None),
+        catalog: node.catalog(),
+    };
+    node.hold(Some("epoch/access-keys"));
+    for (call, body) in [
+        ("remove-user?accessKey=gone", ""),
+        ("remove-canned-policy?name=gone", ""),
+        ("delete-service-account?accessKey=gone", ""),
+        (
+            "update-group-members",
+            r#"{"group": "gone", "isRemove": true}"#,
+        ),
+    ] {
+        assert!(
+            store.call(&store.root, call, body.into()).await >= 500,
+            "{call}"
+        );
+    }
+}

@@ -13,8 +13,7 @@ use std::sync::Arc;
 /// The buckets of the caller's account.
 #[boxed]
 pub(super) async fn of_account(call: &mut Call) -> AdminResult {
-    let mut buckets = call.catalog.list_buckets().await?;
-    buckets.retain(|bucket| bucket.owner == call.account());
+    let buckets = call.catalog.buckets_of(call.account()).await?;
     let (mut all_objects, mut all_bytes, mut by_name) = (0_u64, 0_u64, Map::new());
     for (bucket, (objects, bytes)) in buckets.iter().zip(count(call, &buckets).await?) {
         all_objects = all_objects.saturating_add(objects);
@@ -39,7 +38,7 @@ pub(super) async fn of_account(call: &mut Call) -> AdminResult {
 #[boxed]
 pub(super) async fn of_caller(call: &mut Call) -> AdminResult {
     let filter = BucketFilter::new(call.key(), call.context.clone());
-    let mut buckets = call.catalog.list_buckets().await?;
+    let mut buckets = call.catalog.buckets_of(call.account()).await?;
     buckets.retain(|bucket| filter.reads(bucket) || filter.writes(bucket));
     let mut described = Vec::new();
     for (bucket, (objects, bytes)) in buckets.iter().zip(count(call, &buckets).await?) {

@@ -183,14 +183,7 @@ pub(super) async fn remove(call: &mut Call) -> AdminResult {
     let name = call.parameter("accessKey");
     call.changes(&format!("user/{name}"), "");
     let actions = ["iam:DeleteUser", "iam:DeleteAccessKey"];
-    let user = match call.subject(KIND, &name, &actions).await {
-        Err(error) if error == AdminError::no_such(KIND) => {
-            // An earlier attempt may have stopped before every gateway knew.
-            call.catalog.settle_keys().await?;
-            return Err(error);
-        }
-        found => found?,
-    };
+    let user = rights::to_remove(call, KIND, &name, &actions).await?;
     refuse_self(call, &user)?;
     let catalog = call.catalog.pinned_to(&user, KIND);
     catalog.purge_identity(&user.account, KIND, &name).await?;

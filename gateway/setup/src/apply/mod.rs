@@ -302,11 +302,12 @@ impl Run<'_> {
         late.map(|it| failure(it, "", why)).collect()
     }
 
-    /// Makes gateways reload keys and rights even if nothing has changed: an earlier run may have died before this step.
+    /// Makes gateways reload keys and rights even if nothing has changed: an earlier run may have died before this step. Only
+    /// a starting process with nothing to revoke skips the wait, because it answers no client.
     #[boxed]
     async fn settle(&self) -> Result<(), CatalogError> {
         let is_cached = |it: &Change| it.item.kind.is_access() && it.action != SetupAction::Create;
-        match self.plan.changes.iter().any(is_cached) {
+        match self.author.address.is_some() || self.plan.changes.iter().any(is_cached) {
             true => self.store.catalog.settle_keys().await,
             false => self.store.catalog.forget_keys().await,
         }

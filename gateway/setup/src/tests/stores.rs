@@ -181,3 +181,18 @@ async fn an_export_omits_no_lost_record() {
         assert!(store(&node).read().await.is_err(), "{register}");
     }
 }
+
+/// An earlier run may have revoked a right, and failed before the gateways knew.
+#[tokio::test(start_paused = true)]
+async fn a_clients_run_outlasts_the_cached_rights_even_without_changes() {
+    let store = store(&OneNode::default());
+    let setup = store.read().await.unwrap().setup;
+    let plan = store.plan(&setup, PlanOptions::default()).await.unwrap();
+    let author = crate::Author {
+        name: "test",
+        address: Some([127, 0, 0, 1].into()),
+    };
+    let began = tokio::time::Instant::now();
+    assert_eq!(store.apply(&plan, &author).await, []);
+    assert!(began.elapsed().as_secs() >= 1);
+}

@@ -24,7 +24,7 @@
 //! - `versions`: clients that race for versions; `wrong_clocks`: writes after clocks were far off;
 //! - [`feed`]: clients and a consumer of a change feed;
 //! - [`stores`]: the other stores, for tiers, replication and imports;
-//! - [`joins`]: who joins meanwhile;
+//! - [`joins`]: who joins meanwhile; `rights`: administrators who grant and revoke rights in parallel;
 //! - [`fault`], [`faults`]: what goes wrong meanwhile; `damage`: what takes away synced bytes, and whose;
 //! - `ageing`: the disk faults that seeds take turns in; `scattered`: a little damage on several disks at once;
 //! - [`relocation`]: new addresses, and lost system disks; [`restore`]: backups of all machines;
@@ -82,6 +82,7 @@ pub mod relocation;
 pub mod rest;
 pub mod restore;
 mod rewrites;
+mod rights;
 pub mod run;
 mod scattered;
 pub mod settings;

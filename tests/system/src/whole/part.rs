@@ -131,6 +131,9 @@ impl Parts {
         if settings.has_versions || settings.contested_keys > 0 {
             parts.push(Box::<super::versions::VersionRaces>::default());
         }
+        if super::rights::is_drawn(run) {
+            parts.push(Box::<super::rights::Administrators>::default());
+        }
         if settings.has_ballast {
             parts.push(Box::new(super::ballast::Ballast));
         }

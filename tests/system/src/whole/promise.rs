@@ -37,6 +37,7 @@ promises! {
     ValidAnswers: "clients get only the answers that S3 allows",
     LevelRises: "the feature level can be raised while clients work",
     JoinsOnce: "a join token admits once",
+    RightsHold: "a grant or a revocation holds at every gateway when its call returns",
     SurvivesClocks: "writes and expiry go on after a wrong clock",
     SpaceReturns: "deleted data frees its space",
 

@@ -2,6 +2,7 @@
 
 mod advice;
 mod buckets;
+mod catalog;
 mod clones;
 mod copies;
 mod damage;
