@@ -152,6 +152,8 @@ pub struct CoordinatorOptions {
     pub busy_from: usize,
     /// The page size, from 1 to 1,000, with which garbage collection and `verify` list versions or buckets.
     pub scan_page: usize,
+    /// How many consecutive deleted rows a listing must meet before it tells their replicas to omit them.
+    pub dead_rows_min: usize,
     /// The rate, in bytes per second, to which each kind of background work slows down while clients are active.
     pub background_floor_bytes_per_s: u64,
     /// Whether rebuilds and moves stay at their floors while clients are active, instead of taking the capacity that those leave.
@@ -173,6 +175,7 @@ impl Default for CoordinatorOptions {
             repairs_max: 32,
             busy_from: 4,
             scan_page: 1_000,
+            dead_rows_min: 32,
             background_floor_bytes_per_s: 32 << 20,
             is_pace_fixed: false,
             zone: None,
@@ -229,6 +232,8 @@ struct Inner {
     md5_pool: Arc<md5_pool::Md5Pool>,
     /// Limits how many pages of listings are in flight.
     listing: Arc<Window>,
+    /// Makes long scans of deleted rows take turns. A hash of the bucket and the prefix selects the lock.
+    scan_turns: [tokio::sync::Mutex<()>; 256],
     /// Limits how many entries of batch requests, such as `DeleteObjects`, are in flight.
     batching: Arc<Window>,
     inline_hedge: Hedge,
@@ -293,6 +298,7 @@ impl Coordinator {
                 md5_pool: md5_pool::Md5Pool::new(memory.read_ahead_bytes()),
                 memory,
                 listing: Window::new(16, links.probe(Lane::Metadata)),
+                scan_turns: std::array::from_fn(|_| tokio::sync::Mutex::default()),
                 batching: Window::new(200, links.probe(Lane::Metadata)),
                 links,
                 inline_hedge: Hedge::default(),

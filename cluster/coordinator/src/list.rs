@@ -10,11 +10,12 @@
 //! A common prefix is shown if it has a *witness*: a live key under the prefix. The witness is checked like any row. If it turns
 //! out to be deleted, we search for another.
 //!
-//! When listing multipart uploads, replicas omit rows that record no upload, open or ended. If one replica omits a row that
-//! another sends, the two count as disagreeing.
+//! Replicas omit the [deleted rows](dead_rows) that they know to be chosen. When listing multipart uploads, they also omit rows that
+//! record no upload, open or ended. If one replica omits a row that another sends, the two count as disagreeing.
 
 mod ask;
 mod compared;
+mod dead_rows;
 mod merge;
 mod page_size;
 mod plan;
@@ -27,7 +28,7 @@ pub(super) use ask::{claims_by_disk, places_of};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt};
 use merge::{Candidate, LiveRow, NodePage, resume};
-use page_size::PageSize;
+use page_size::{PageSize, Scan};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::Shard;
 use ringfort_ring::placement;
@@ -94,7 +95,7 @@ impl Coordinator {
         let wanted = query.limit.saturating_add(1);
         let mut size = PageSize::new(wanted);
         loop {
-            let (merged, pages, view) = self.merged_page(bucket, query, &after, size).await?;
+            let (merged, pages, view) = self.merged_page(bucket, query, &after, &mut size).await?;
             let up_to = merged.up_to.clone();
             entries.reserve(merged.names.len().min(wanted - entries.len()));
 
@@ -165,7 +166,7 @@ impl Coordinator {
         let view = view.clone();
         Box::pin(async move {
             match candidate {
-                Candidate::Agreed(_) | Candidate::Live => Ok(known(query, name, candidate)),
+                Candidate::Agreed(..) | Candidate::Live => Ok(known(query, name, candidate)),
                 Candidate::Row(rows) => {
                     self.judge_row(scope.bucket, query, &pages, &view, name, rows)
                         .await
@@ -302,8 +303,8 @@ fn known(query: &ListQuery, name: String, candidate: Candidate) -> Option<Listed
         Candidate::Live => Some(Listed::Prefix(name)),
         // A name that contains a NUL belongs to a row that holds an older version of an object. Skip such rows: the object's key
         // is listed from its main row.
-        Candidate::Agreed(found) if !name.contains('\0') => listed(query, name, found),
-        Candidate::Agreed(_) | Candidate::Row(_) | Candidate::Prefix(_) => None,
+        Candidate::Agreed(_, found) if !name.contains('\0') => listed(query, name, found),
+        Candidate::Agreed(..) | Candidate::Row(_) | Candidate::Prefix(_) => None,
     }
 }
 

@@ -369,6 +369,7 @@ fn is_small(lane: Lane, request: &Request, payload: &Payload) -> bool {
         && match request {
             Request::Read(read) => !read.wants_body || read.key.bucket == BucketId::SYSTEM,
             Request::List(_) | Request::CompareList(_) | Request::ReadParts(_) => false,
+            Request::SurveyTombstones(_) | Request::NoteDeadRows(_) => false,
             _ => payload.len() <= EXPRESS_MAX_BYTES,
         }
 }

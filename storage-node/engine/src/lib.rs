@@ -12,6 +12,7 @@ mod availability;
 pub mod budget;
 mod checkpoint;
 pub mod compare;
+mod dead_runs;
 pub mod disk;
 mod hole_list;
 mod index;

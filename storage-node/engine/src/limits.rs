@@ -30,6 +30,8 @@ pub(super) struct Limits {
     offloaded_max: usize,
     upkeep: Arc<Semaphore>,
     pub(super) horizon: Arc<Semaphore>,
+    /// Admits one search for dead runs at a time.
+    pub(super) dead_runs: Arc<Semaphore>,
 }
 
 impl Limits {
@@ -43,6 +45,7 @@ impl Limits {
             offloaded_max: 2 * at_once,
             upkeep: limit(UPKEEP_AT_ONCE),
             horizon: limit(1),
+            dead_runs: limit(1),
         }
     }
 }

@@ -31,6 +31,7 @@ use super::segments::Segments;
 use super::sync_times::SyncLog;
 use super::types::{EngineError, EngineOptions};
 use super::write_gate::WriteGate;
+use crate::dead_runs::DeadRuns;
 use crate::disk::Disk;
 use crate::disk::handle_cache::FileHandleCache;
 use crate::disk::watchdog::Watchdog;
@@ -99,6 +100,8 @@ pub struct State {
     /// Checksums of each partition's rows and chunks, which replicas compare to find their differences.
     pub digests: Digests,
     pub(crate) sums: Sums,
+    /// The ranges that listings may skip. They share the rows' lock, so that a row leaves its run before anybody can read it.
+    pub(crate) dead_runs: DeadRuns,
     /// Identifies the last checkpoint that was begun: its number, and the random id that was chosen when the disk was opened.
     pub(crate) stamp: Stamp,
     /// The last checkpoint that is known to be durable.

@@ -38,7 +38,7 @@ pub(crate) fn routine<F: Future>(by: &Coordinator, job: F) -> impl Future<Output
 pub(crate) fn share_of(request: &Request) -> Option<Share> {
     use Request::*;
     match (request, Lane::current()) {
-        (List(_) | CompareList(_) | SurveyTombstones(_), Lane::Repair)
+        (List(_) | CompareList(_) | SurveyTombstones(_) | NoteDeadRows(_), Lane::Repair)
         | (Locate(_), Lane::Metadata) => Some(Share::Routine),
         (ScanRows(_) | ScanChunks(_) | Locate(_), Lane::Repair)
         | (FetchRows(_) | FindPieces(_) | FetchChunk(_), Lane::Repair) => Some(Share::Repair),

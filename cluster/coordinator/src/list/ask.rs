@@ -8,21 +8,26 @@ use super::super::retry_budget::RetryBudget;
 use super::super::view::{ClusterView, Place};
 use super::super::{BucketRef, Coordinator, ListQuery, ReadError};
 use super::merge::{MergedPage, NodePage, exclusive_bound, merge};
-use super::{EXAMINE_LIMIT, PageSize};
+use super::{EXAMINE_LIMIT, PageSize, Scan};
 use crate::congestion::round_deadline;
 use bytes::Bytes;
 use ringfort_ring::id::{DiskId, NodeId, Shard};
 use ringfort_ring::level;
+use ringfort_ring::placement::shard_of;
 use ringfort_ring::quorum::QuorumRule;
 use ringfort_ring::register::acceptor::{Reason, Refusal};
 use ringfort_wire::error::CallError;
-use ringfort_wire::message::{After, ListReply, ListRequest, ListWhat, SPARSE_LISTING, ShardClaim};
+use ringfort_wire::message::{
+    After, BRIEF_LISTING, ListReply, ListRequest, ListWhat, SPARSE_LISTING, ShardClaim,
+};
 use ringfort_wire::task::spawn_boxed;
 use ringfort_wire::timeline::Timeline;
 use ringfort_wire::transport::Lane;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tokio::time::{Instant, timeout_at};
+use std::time::Duration;
+use tokio::sync::MutexGuard;
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// The limit on lone rows in one page of multipart uploads.
 ///
@@ -30,6 +35,8 @@ use tokio::time::{Instant, timeout_at};
 ///
 /// Each lone row can cost a separate read. Above this limit, it is cheaper to list again and ask for all rows.
 const LONE_ROWS_MAX: usize = 256;
+/// How long a page that wants the rows of all disks waits for the rest, once a majority has answered.
+const STRAGGLERS_WAIT: Duration = Duration::from_millis(500);
 
 impl Coordinator {
     /// Fetches one page from a majority of each shard's replicas, with retries, and merges their responses. The merged page ends
@@ -39,7 +46,7 @@ impl Coordinator {
         bucket: BucketRef,
         query: &ListQuery,
         after: &After,
-        size: PageSize,
+        size: &mut PageSize,
     ) -> Result<(MergedPage, Arc<Vec<NodePage>>, Arc<ClusterView>), ReadError> {
         let mut budget = RetryBudget::until(Instant::now() + self.inner.options.operation_timeout);
         let mut list = request(bucket, query, after);
@@ -47,8 +54,16 @@ impl Coordinator {
         // wait behind clients' listings.
         let is_look_up = bucket.id == BucketRef::SYSTEM.id || bucket.partition.is_some();
         let mut is_sparse = query.what == ListWhat::Uploads;
+        let mut scan_turn = None;
 
         loop {
+            if size.scan != Scan::Brief && scan_turn.is_none() && !is_look_up {
+                scan_turn = Some(
+                    budget
+                        .excluding(self.scan_turn(bucket, &query.prefix))
+                        .await,
+                );
+            }
             list.examine_limit = EXAMINE_LIMIT | if is_sparse { SPARSE_LISTING } else { 0 };
             let turn = match is_look_up {
                 true => None,
@@ -57,7 +72,26 @@ impl Coordinator {
             let view = self.view().ok_or_else(|| {
                 ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
             })?;
-            let page = self.page(bucket, query, &list, size, &view).await;
+            let has_dead_runs = view.layout.level >= level::DEAD_RUNS;
+            if has_dead_runs && size.scan == Scan::Brief {
+                list.examine_limit |= BRIEF_LISTING;
+            }
+            let mut page = self.page(bucket, query, &list, *size, &view).await;
+            if has_dead_runs && let Ok((merged, pages)) = &mut page {
+                if size.scan != Scan::AllDisks
+                    && self.has_uneven_runs(bucket, query.what, merged, pages)
+                {
+                    size.scan = Scan::AllDisks;
+                    budget.note_answers();
+                    continue;
+                }
+                let shared = self.share_dead_rows(bucket, query.what, merged, pages, &view);
+                size.scan = match (shared.await, size.scan) {
+                    (false, _) => Scan::Brief,
+                    (true, Scan::Brief) => Scan::Long,
+                    (true, scan) => scan,
+                };
+            }
             if let Some(turn) = turn {
                 turn.end(page.is_ok());
             }
@@ -92,6 +126,22 @@ impl Coordinator {
         }
     }
 
+    /// Waits until no other listing of this prefix is fetching a page of a long scan. Each listing then skips the deleted rows that
+    /// the others have met, so together they scan them once.
+    ///
+    /// A background job takes no turn, because nodes throttle it. The wait is limited, so that an outage fails all listings in time.
+    async fn scan_turn(&self, bucket: BucketRef, prefix: &str) -> Option<MutexGuard<'_, ()>> {
+        if Lane::current() != Lane::Metadata {
+            return None;
+        }
+        let turns = &self.inner.scan_turns;
+        let hash = shard_of(prefix.as_bytes(), u16::MAX).0 ^ u16::from(bucket.id.0[15]);
+        let turn = turns[usize::from(hash) % turns.len()].lock();
+        timeout(self.inner.options.operation_timeout / 2, turn)
+            .await
+            .ok()
+    }
+
     async fn page(
         &self,
         bucket: BucketRef,
@@ -106,7 +156,7 @@ impl Coordinator {
             let merged = merge(&mut pages, query, bucket);
             Ok((merged, pages))
         };
-        if view.layout.level < level::COMPARED_LISTINGS {
+        if view.layout.level < level::COMPARED_LISTINGS || size.scan == Scan::AllDisks {
             return of_all.await;
         }
 
@@ -136,7 +186,8 @@ impl Coordinator {
         Ok(page)
     }
 
-    /// Asks every disk for its rows, and returns the pages as soon as they cover a majority of each shard.
+    /// Asks every disk for its rows, and returns the pages as soon as they cover a majority of each shard. With
+    /// [`Scan::AllDisks`], also waits briefly for the other healthy disks.
     async fn ask(
         &self,
         list: &ListRequest,
@@ -144,7 +195,11 @@ impl Coordinator {
         shards: &[(Shard, Place)],
     ) -> Result<Vec<NodePage>, ListError> {
         let (sender, mut answers) = tokio::sync::mpsc::unbounded_channel();
+        let mut awaited = Vec::new();
         for ((node, disk), mut claims) in claims_by_disk(shards) {
+            if size.scan == Scan::AllDisks && self.is_worth_waiting_for(node, &claims) {
+                awaited.push(disk);
+            }
             let mut request = size.request(list, &claims);
             let coordinator = self.clone();
             let sender = sender.clone();
@@ -178,10 +233,13 @@ impl Coordinator {
         let mut pages: Vec<NodePage> = Vec::new();
         let mut refused = None;
         let mut errors = Vec::new();
-        let deadline = round_deadline();
-        while let Ok(Some((node, claims, reply, behind))) =
-            timeout_at(deadline, answers.recv()).await
+        let mut deadline = round_deadline();
+        let mut has_majority = false;
+        while (!has_majority || !awaited.is_empty())
+            && let Ok(Some((node, claims, reply, behind))) =
+                timeout_at(deadline, answers.recv()).await
         {
+            awaited.retain(|disk| claims.iter().all(|it| it.to.disk != *disk));
             // A disk with an outdated layout will catch up, so remember its refusal as a reason to retry.
             refused = refused.or(behind);
             if let Some((Shard(shard), _)) = shard_lacking(&reply, &claims) {
@@ -209,9 +267,13 @@ impl Coordinator {
             }
 
             let rules = shards.iter().map(|(shard, place)| (*shard, &place.rule));
-            if is_enough(rules, &pages) {
-                return Ok(pages);
+            has_majority = is_enough(rules, &pages);
+            if has_majority {
+                deadline = deadline.min(Instant::now() + STRAGGLERS_WAIT);
             }
+        }
+        if has_majority {
+            return Ok(pages);
         }
 
         Err(match refused {

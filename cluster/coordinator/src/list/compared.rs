@@ -246,7 +246,7 @@ fn judged_by_shard(
 /// Converts an entry that a majority agrees on into its name and a `Candidate` that needs no further check.
 fn agreed_name(entry: ListEntry) -> (Name, Candidate) {
     match found_in(entry) {
-        Ok((key, _, found)) => ((key.into(), Kind::Row), Candidate::Agreed(found)),
+        Ok((key, ballot, found)) => ((key.into(), Kind::Row), Candidate::Agreed(ballot, found)),
         Err((prefix, ..)) => ((prefix, Kind::Prefix), Candidate::Live),
     }
 }

@@ -29,16 +29,10 @@ pub(super) struct MergedPage {
 }
 
 impl MergedPage {
-    /// Counts the lone rows. A row is *lone* if it has nothing to list, and one replica has sent it while another has omitted it.
+    /// Counts the [lone](Candidate::is_lone) rows.
     pub(super) fn lone_rows(&self, pages: &[NodePage], bucket: BucketRef) -> usize {
-        let lone = self.names.iter().filter(|((name, _), candidate)| {
-            let Candidate::Row(rows) = candidate else {
-                return false;
-            };
-            let shard = placement::shard_of(name.as_bytes(), bucket.shard_count);
-            let asked = pages.iter().filter(|it| it.replicas.contains_key(&shard));
-            rows.len() < asked.count() && rows.iter().all(|(.., found)| found.is_none())
-        });
+        let names = self.names.iter();
+        let lone = names.filter(|((name, _), it)| it.is_lone(name, pages, bucket));
         lone.count()
     }
 }
@@ -57,8 +51,8 @@ pub(super) enum Kind {
     reason = "nearly all are of the largest one"
 )]
 pub(super) enum Candidate {
-    /// A row that a majority agrees on. `None` if it has nothing to list.
-    Agreed(Option<LiveRow>),
+    /// A row that a majority agrees on, with its ballot. `None` if it has nothing to list.
+    Agreed(Ballot, Option<LiveRow>),
     /// A common prefix, with a live key under it that a majority agrees on.
     Live,
     /// A row that still has to be resolved, with each replica's ballot and value.
@@ -73,7 +67,30 @@ pub(super) enum Candidate {
 impl Candidate {
     /// Whether a majority is already known to agree on this entry, so that it needs no further check.
     pub(super) const fn is_known(&self) -> bool {
-        matches!(self, Self::Agreed(_) | Self::Live)
+        matches!(self, Self::Agreed(..) | Self::Live)
+    }
+
+    /// Whether this is a row with nothing to list, which one replica has sent while another has omitted it.
+    pub(super) fn is_lone(&self, name: &str, pages: &[NodePage], bucket: BucketRef) -> bool {
+        let Self::Row(rows) = self else {
+            return false;
+        };
+        let shard = placement::shard_of(name.as_bytes(), bucket.shard_count);
+        let asked = pages.iter().filter(|it| it.replicas.contains_key(&shard));
+        rows.len() < asked.count() && rows.iter().all(|(.., found)| found.is_none())
+    }
+
+    /// Returns the ballot of a row with nothing to list, if all replicas that have sent the row agree on it.
+    pub(super) fn dead_ballot(&self) -> Option<Ballot> {
+        match self {
+            Self::Agreed(ballot, found) => found.is_none().then_some(*ballot),
+            Self::Row(rows) => {
+                let (_, ballot, found) = rows.first()?;
+                let is_undisputed = rows.iter().all(|(_, other, _)| other == ballot);
+                (is_undisputed && found.is_none()).then_some(*ballot)
+            }
+            Self::Live | Self::Prefix(_) => None,
+        }
     }
 }
 

@@ -9,12 +9,29 @@ pub(super) struct PageSize {
     total: usize,
     /// The fewest entries that a request asks for, however few shards it covers.
     each_min: usize,
+    pub(super) scan: Scan,
+}
+
+/// How a round of a listing deals with [dead rows](super::dead_rows).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Scan {
+    /// End the page early among many dead rows, because many listings may be meeting them at once.
+    Brief,
+    /// Fetch a full page of them, in turn with other listings.
+    Long,
+    /// The same, but ask every disk for all its shards, because some disk omits fewer rows than the others. A disk can skip a range
+    /// only when it knows about the rows of all its shards there, and the other disks no longer send those.
+    AllDisks,
 }
 
 impl PageSize {
     /// Returns the size for a listing's first round, which assumes that the entries are spread evenly over the shards.
     pub(super) const fn new(total: usize) -> Self {
-        Self { total, each_min: 0 }
+        Self {
+            total,
+            each_min: 0,
+            scan: Scan::Brief,
+        }
     }
 
     /// Returns the page size for another round of requests, when `found` entries have been listed so far.

@@ -89,7 +89,7 @@ impl Coordinator {
                 limit: query.limit,
                 what: ListWhat::Versions,
             };
-            let (merged, pages, view) = self.merged_page(bucket, &asked, &after, size).await?;
+            let (merged, pages, view) = self.merged_page(bucket, &asked, &after, &mut size).await?;
             let up_to = merged.up_to.clone();
             let scope = ListScope { bucket, deadline };
             let again = self
@@ -155,7 +155,7 @@ impl Coordinator {
             }
 
             let rows = match candidate {
-                Candidate::Agreed(found) => Ok(found),
+                Candidate::Agreed(_, found) => Ok(found),
                 Candidate::Row(rows) => Err(rows),
                 Candidate::Live => {
                     page.push_prefix(name);

@@ -3,7 +3,7 @@
 use super::summary::{self, ObjectSummary, UploadSummary};
 use super::versions::VersionsSummary;
 use ringfort_ring::ballot::Ballot;
-use ringfort_ring::id::{Epoch, Generation, PartitionId, Shard};
+use ringfort_ring::id::{DiskId, Epoch, Generation, PartitionId, Shard};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::Refusal;
 use ringfort_types::id::{BucketId, ObjectKey};
@@ -26,6 +26,11 @@ pub struct ShardClaim {
 /// A flag in [`ListRequest::examine_limit`]: a listing of uploads may omit the rows that [mention
 /// none](crate::glance::mentions_uploads). Nodes that do not know it take it for a high limit, apply their own, and send every row.
 pub const SPARSE_LISTING: u32 = 1 << 31;
+/// A flag in [`ListRequest::examine_limit`]: end the page after [`BRIEF_DEAD_ROWS`] consecutive dead rows, even if they belong to
+/// shards that were not requested. Requires feature level 6.
+pub const BRIEF_LISTING: u32 = 1 << 30;
+/// The number of consecutive dead rows that ends a [brief](BRIEF_LISTING) page.
+pub const BRIEF_DEAD_ROWS: usize = 256;
 
 /// List rows in the byte order of their keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,7 +51,8 @@ pub struct ListRequest {
     pub delimiter: Option<String>,
     /// At most this many entries.
     pub limit: u32,
-    /// At most this many rows are examined, whether or not they match. The highest bit is [`SPARSE_LISTING`].
+    /// At most this many rows are examined, whether or not they match. The highest bits are [`SPARSE_LISTING`] and
+    /// [`BRIEF_LISTING`].
     pub examine_limit: u32,
     /// What counts as live.
     pub what: ListWhat,
@@ -100,7 +106,7 @@ pub enum ListReply {
 ///
 /// Every examined row is included, even dead ones, except those covered by an earlier [`ListEntry::Prefix`]. Under a common
 /// prefix, dead rows are included up to the first live one, which is the witness; the rest are skipped. With
-/// [`SPARSE_LISTING`], only rows that mention an upload count.
+/// [`SPARSE_LISTING`], only rows that mention an upload count. Rows that a [`NoteDeadRowsRequest`] has named may be omitted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ListEntry {
     /// A row, live or not: a tombstone hides an older live row of another replica.
@@ -184,6 +190,23 @@ pub fn common_prefix<'a>(key: &'a str, prefix: &str, delimiter: Option<&str>) ->
     let end = prefix.len() + rest.find(delimiter)? + delimiter.len();
     Some(&key[..end])
 }
+
+/// These rows are chosen, and one kind of listing shows nothing for them. The disk may omit them from such listings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteDeadRowsRequest {
+    /// The addressed disk.
+    pub disk: DiskId,
+    /// The bucket.
+    pub bucket: BucketId,
+    /// The kind of listing.
+    pub what: ListWhat,
+    /// Each row's key, and the ballot at which a majority has held it.
+    pub rows: Vec<(ObjectKey, Ballot)>,
+}
+
+/// The answer to a NoteDeadRows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteDeadRowsReply {}
 
 /// Hold a bucket's generation on these replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -313,6 +313,8 @@ requests! {
     62 ChangeCounts(ChangeCountsRequest) -> ChangeCountsReply;
     /// A round has ended without an Accept.
     63 Withdraw(WithdrawRequest) -> WithdrawReply;
+    /// Omit these rows from later listings. Requires feature level 6.
+    64 NoteDeadRows(NoteDeadRowsRequest) -> NoteDeadRowsReply;
     /// The background jobs that a node knows of.
     70 ListJobs(ListJobsRequest) -> ListJobsReply;
     /// Remember a gateway's background jobs.

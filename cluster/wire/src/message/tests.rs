@@ -324,7 +324,7 @@ fn plain() -> Filling {
 }
 
 /// A number here is never changed and never given to another kind; new kinds are added.
-const KINDS: [(u16, &str); 73] = [
+const KINDS: [(u16, &str); 74] = [
     (1, "Prepare"),
     (2, "Accept"),
     (3, "Read"),
@@ -388,6 +388,7 @@ const KINDS: [(u16, &str); 73] = [
     (61, "CompareList"),
     (62, "ChangeCounts"),
     (63, "Withdraw"),
+    (64, "NoteDeadRows"),
     (70, "ListJobs"),
     (71, "ReportJobs"),
     (72, "ListProcesses"),

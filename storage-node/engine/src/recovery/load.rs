@@ -230,6 +230,7 @@ fn empty_state(stamp: Stamp, first_segment: u64) -> State {
         counts: Default::default(),
         digests: Digests::default(),
         sums: Sums::default(),
+        dead_runs: Default::default(),
         stamp,
         stored_stamp: stamp,
         applied: Position {

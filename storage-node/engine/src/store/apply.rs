@@ -107,6 +107,12 @@ impl State {
             self.active.digests.insert(new.partition);
         }
 
+        // A row that compaction has merely moved is still chosen.
+        if let Some(new) = new.as_ref().filter(|_| table == RowTable::Objects)
+            && old.is_none_or(|old| old.ballot != new.ballot || old.state != new.state)
+        {
+            self.dead_runs.note_arrival(&key, &new.state);
+        }
         self.active.set_row(table, key, new);
     }
 

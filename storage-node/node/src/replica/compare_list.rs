@@ -7,7 +7,7 @@ use ringfort_engine::EngineError;
 use ringfort_ring::id::Shard;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
-    After, CompareListReply, CompareListRequest, ListEntry, ListWhat, Shown,
+    After, BRIEF_DEAD_ROWS, CompareListReply, CompareListRequest, ListEntry, ListWhat, Shown,
 };
 
 /// The size limit for keeping a row in its stored form during a comparison. Most rows match and are never sent, so converting
@@ -68,6 +68,7 @@ fn compare(walk: Walk, request: &CompareListRequest) -> Result<CompareListReply,
     let limits = PageLimits {
         live_max: usize::MAX,
         entries_max: 2 * ENTRIES_MAX,
+        dead_max: 2 * BRIEF_DEAD_ROWS,
     };
     let stopped_at = walk.run(&request.list, limits, |seen| {
         let key = &seen.row.key;

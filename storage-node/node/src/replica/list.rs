@@ -1,5 +1,7 @@
 //! Lists the keys in some shards of a bucket on one node, merging the rows of its disks in key order. Keys under a common prefix
 //! yield one entry, and the rest of them are skipped. Each request is limited in time and in the number of rows examined.
+//!
+//! A disk also skips its *dead runs*: ranges of deleted rows that it knows to be chosen (docs/internals/design/listings.md).
 
 use super::{DiskReplica, node_error};
 use ringfort_engine::{Engine, EngineError, ListedRow, TimeSlice, is_bare};
@@ -14,8 +16,9 @@ use ringfort_types::manifest::{DecodeError, KeyState};
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::glance::{mentions_uploads, object_summary};
 use ringfort_wire::message::{
-    After, ListEntry, ListReply, ListRequest, ListWhat, ObjectSummary, RaiseRequest,
-    SPARSE_LISTING, ShardClaim, UploadSummary, common_prefix,
+    After, BRIEF_DEAD_ROWS, BRIEF_LISTING, ListEntry, ListReply, ListRequest, ListWhat,
+    NoteDeadRowsReply, NoteDeadRowsRequest, ObjectSummary, RaiseRequest, SPARSE_LISTING,
+    ShardClaim, UploadSummary, common_prefix,
 };
 use std::collections::{HashSet, VecDeque};
 use std::ops::Bound;
@@ -153,6 +156,18 @@ impl DiskReplica {
         }
     }
 
+    /// Lets later listings skip the dead rows that a gateway has found chosen. A chosen value stays chosen in later epochs, so the
+    /// request names none.
+    pub(crate) async fn note_dead(
+        &self,
+        request: NoteDeadRowsRequest,
+    ) -> Result<NoteDeadRowsReply, NodeError> {
+        let engine = self.engine();
+        let noted = engine.note_dead_rows(request.bucket, request.what, request.rows);
+        noted.await.map_err(node_error)?;
+        Ok(NoteDeadRowsReply {})
+    }
+
     /// Raises a bucket's generation on this disk. The generation is the version of the bucket's settings, and the disk refuses
     /// requests with an older one.
     ///
@@ -189,9 +204,33 @@ struct Cursor {
     /// How many rows this cursor has read.
     fetched: usize,
     next: Option<Bound<Vec<u8>>>,
+    /// Whether [`Cursor::advance`] has stopped at the first buffered row.
+    is_ready: bool,
 }
 
 impl Cursor {
+    /// Moves to the next row that the listing must examine, if there is one before `up_to`.
+    ///
+    /// Skips at most one dead run, which bounds the work. If another run follows at once, its first row is sent. The gateway
+    /// reports such rows again, and that joins the runs.
+    fn advance(&mut self, request: &ListRequest, up_to: Option<&[u8]>) -> Result<(), EngineError> {
+        self.fill(request, up_to)?;
+        if !self.is_ready
+            && let Some(row) = self.batch.front()
+            && let Some(end) = self.engine.dead_run_end(request.bucket, request.what, row)
+        {
+            self.seek(&end);
+            self.fill(request, up_to)?;
+        }
+        self.is_ready = true;
+        Ok(())
+    }
+
+    fn pop(&mut self) -> Option<ListedRow> {
+        self.is_ready = false;
+        self.batch.pop_front()
+    }
+
     /// Makes sure that the next row is buffered, if there is one before `up_to`.
     fn fill(&mut self, request: &ListRequest, up_to: Option<&[u8]>) -> Result<(), EngineError> {
         while self.batch.is_empty() {
@@ -239,7 +278,7 @@ impl Cursor {
     /// Skips all keys below `bound`.
     fn seek(&mut self, bound: &[u8]) {
         while self.head().is_some_and(|key| key < bound) {
-            self.batch.pop_front();
+            self.pop();
         }
         if self.batch.is_empty() && self.next.is_some() {
             self.next = Some(Bound::Included(bound.to_vec()));
@@ -281,6 +320,8 @@ pub(super) struct PageLimits {
     pub(super) live_max: usize,
     /// The limit for all entries, including those of deleted keys.
     pub(super) entries_max: usize,
+    /// The limit for consecutive entries of deleted keys, if the request asks for a brief page.
+    pub(super) dead_max: usize,
 }
 
 impl Walk {
@@ -302,6 +343,7 @@ impl Walk {
                     expected,
                     fetched: 0,
                     next: Some(start.clone()),
+                    is_ready: false,
                 }
             })
             .collect();
@@ -320,7 +362,7 @@ impl Walk {
         request: &ListRequest,
     ) -> Result<Option<(ListedRow, Option<Shard>)>, EngineError> {
         for cursor in &mut self.cursors {
-            cursor.fill(request, self.up_to.as_deref())?;
+            cursor.advance(request, self.up_to.as_deref())?;
         }
         let Some(key) = self.cursors.iter().filter_map(Cursor::head).min() else {
             return Ok(None);
@@ -335,7 +377,7 @@ impl Walk {
         let asked = self.cursors.iter().position(|it| is_asked(it) && holds(it));
         let index = asked.or_else(|| self.cursors.iter().position(holds));
         self.examined += 1;
-        let row = index.and_then(|index| self.cursors[index].batch.pop_front());
+        let row = index.and_then(|index| self.cursors[index].pop());
         Ok(row.map(|row| (row, asked.map(|_| shard))))
     }
 
@@ -356,15 +398,22 @@ impl Walk {
         limits: PageLimits,
         mut see: impl FnMut(ListingItem) -> Result<usize, EngineError>,
     ) -> Result<Option<After>, EngineError> {
-        let examine_limit = (request.examine_limit & !SPARSE_LISTING).clamp(1, EXAMINE_MAX);
+        let flags = SPARSE_LISTING | BRIEF_LISTING;
+        let examine_limit = (request.examine_limit & !flags).clamp(1, EXAMINE_MAX);
+        let is_brief = request.examine_limit & BRIEF_LISTING != 0;
+        // The dead entries since the last live one, and the tombstones of other shards since the last entry.
+        let mut dead: usize = 0;
+        let mut foreign: usize = 0;
         let mut live: usize = 0;
         let mut entries: usize = 0;
         let mut bytes: usize = 0;
         let mut position = request.after.clone();
         loop {
             // Rows of deleted keys are sent too, so they count towards the size limits.
-            let is_page_full =
-                live >= limits.live_max || entries >= limits.entries_max || bytes >= BYTES_MAX;
+            let is_page_full = live >= limits.live_max
+                || entries >= limits.entries_max
+                || bytes >= BYTES_MAX
+                || (is_brief && dead.max(foreign) >= limits.dead_max);
             let is_late = self.examined > 0 && self.cursors.iter().any(Cursor::is_out_of_time);
             if is_page_full || is_late || self.examined >= examine_limit {
                 return Ok(Some(position));
@@ -386,6 +435,7 @@ impl Walk {
             // its last checkpoint. Skip those rows, so that replicas with the same data send the same reply.
             let is_wanted = !is_sparse(request) || mentions_uploads(&row.state);
             let Some(shard) = shard.filter(|_| is_wanted) else {
+                foreign += usize::from(is_wanted && is_bare(&row.state));
                 position = After::Key(row.key.into());
                 continue;
             };
@@ -403,6 +453,8 @@ impl Walk {
                 }
             };
             live += usize::from(is_live);
+            dead = if is_live { 0 } else { dead + 1 };
+            foreign = 0;
 
             // An object has a main row, and separate rows for its noncurrent versions. Only a live main row proves that a common
             // prefix exists. A version's row does not, because it may linger after the main row has recorded the version's
@@ -445,6 +497,7 @@ fn show(walk: Walk, request: &ListRequest) -> Result<ListReply, EngineError> {
     let limits = PageLimits {
         live_max: limit,
         entries_max: ENTRIES_MAX,
+        dead_max: BRIEF_DEAD_ROWS,
     };
     let examined_to = walk.run(request, limits, |seen| {
         let entry = seen.into_entry(request.what)?;

@@ -129,6 +129,9 @@ async fn answer(node: &Node, peer: &Peer, request: Request, data: Payload) -> An
         Request::ReadParts(it) => Response::ReadParts(disk(it.to)?.read_parts(it).await?),
         Request::List(it) => Response::List(list::list(&all_disks(node), it).await?),
         Request::CompareList(it) => Response::CompareList(compare_listing(node, it).await?),
+        Request::NoteDeadRows(it) => {
+            Response::NoteDeadRows(node.disk(it.disk)?.note_dead(it).await?)
+        }
         Request::Raise(it) => Response::Raise(raise(node, it).await?),
 
         // Chunks.

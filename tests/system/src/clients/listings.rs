@@ -3,6 +3,9 @@
 //!
 //! Every key has one client that changes it, and so knows what must be there. A key whose state nobody can tell, because
 //! a write of it had no definite answer, is left alone from then on.
+//!
+//! Every other client treats its keys as a queue, so that replicas learn to skip runs of deleted keys. Now and then it writes
+//! into such a run, and so do the other clients.
 
 use super::body;
 use super::client::{Client, Conditional, Request};
@@ -17,6 +20,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+
+/// How many keys a queue checks. It forgets older ones once it has deleted them.
+const QUEUE_MEMORY: usize = 100;
 
 /// Writes, removes and lists until it is stopped.
 pub async fn run(cluster: &Cluster, workload: Workload, stop: watch::Receiver<bool>) -> Report {
@@ -97,14 +103,33 @@ impl Lister {
         format!("{}{delimiter}", folder.unwrap_or_default())
     }
 
-    async fn change(&mut self) -> Outcome {
+    fn any_key(&mut self) -> String {
         let is_new = self.known.len() < usize::try_from(self.workload.keys).unwrap_or(1);
-        let key = match is_new && self.random.chance(500) || self.known.is_empty() {
-            true => self.new_key(),
-            false => {
-                let at = self.random.index(self.known.len());
-                self.known.keys().nth(at).cloned().unwrap_or_default()
-            }
+        if is_new && self.random.chance(500) || self.known.is_empty() {
+            return self.new_key();
+        }
+        let at = self.random.index(self.known.len());
+        self.known.keys().nth(at).cloned().unwrap_or_default()
+    }
+
+    /// The oldest key of its queue, or a new one at the end.
+    fn queue_key(&mut self) -> String {
+        if self.known.len() > QUEUE_MEMORY
+            && let Some(first) = self.known.first_entry()
+            && first.get().is_none()
+        {
+            first.remove();
+        }
+        match self.known.iter().find(|(_, etag)| etag.is_some()) {
+            Some((oldest, _)) if self.random.chance(750) => oldest.clone(),
+            _ => self.new_key(),
+        }
+    }
+
+    async fn change(&mut self) -> Outcome {
+        let key = match self.number % 2 == 1 && self.random.chance(850) {
+            true => self.queue_key(),
+            false => self.any_key(),
         };
         let is_there = self.known.get(&key).is_some_and(Option::is_some);
         let path = format!("/{}/{key}", self.workload.bucket);

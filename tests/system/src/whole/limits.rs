@@ -62,6 +62,7 @@ impl Limits {
                 repairs_max: random.pick(&[1, 2]),
                 scan_page: random.pick(&[1, 2, 3]),
                 busy_from: random.pick(&[1, 2, 4]),
+                dead_rows_min: 1,
                 ..usual.coordinator
             },
             garbage: GarbagePace {

@@ -45,6 +45,10 @@ pub struct Carried {
     pub lost: u64,
     /// Links that a member has acknowledged.
     pub linked: u64,
+    /// Entries that nodes have sent in listings.
+    pub listed: usize,
+    /// Reports of dead rows that disks have taken.
+    pub dead_row_reports: usize,
 }
 
 struct End {

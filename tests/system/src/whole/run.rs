@@ -176,6 +176,7 @@ async fn whole(seed: u64, bias: &Bias, folder: &Path, is_shown: bool) -> Report 
     }
     let carried = cluster.world.network.carried();
     report.messages = (carried.sent, carried.lost);
+    report.count_asked("reports of dead rows", carried.dead_row_reports);
     report.layouts = cluster
         .layout()
         .map_or(0, |layout| layout.version - first_version(layout.era) + 1);

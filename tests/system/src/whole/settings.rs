@@ -512,6 +512,8 @@ pub fn coordinator() -> CoordinatorOptions {
         chunk_bytes: 4_000,
         // Few clients are enough to ask both ways: all replicas, and a majority first.
         busy_from: 2,
+        // Replicas omit deleted rows even in buckets with few keys.
+        dead_rows_min: 2,
         delete_grace: Duration::from_secs(5),
         ..CoordinatorOptions::default()
     }

@@ -6,6 +6,7 @@ mod catalog;
 mod clones;
 mod copies;
 mod damage;
+mod dead_runs;
 mod disk_time;
 mod downloads;
 mod extract;

@@ -277,6 +277,12 @@ impl Filling {
                 key: self.row(),
                 ballot: self.claim().ballot,
             }),
+            Request::NoteDeadRows(NoteDeadRowsRequest {
+                disk: DiskId(self.id),
+                bucket: self.bucket(),
+                what: ListWhat::Objects,
+                rows: vec![(self.key(), self.ballot())],
+            }),
             Request::ListJobs(ListJobsRequest {}),
             Request::ReportJobs(ReportJobsRequest {
                 name: self.text.clone(),

@@ -335,6 +335,7 @@ impl Filling {
                 stripes: vec![self.number],
             }),
             Response::Withdraw(WithdrawReply {}),
+            Response::NoteDeadRows(NoteDeadRowsReply {}),
             Response::ListJobs(ListJobsReply {
                 jobs: self.jobs(),
                 gateways: Vec::new(),

@@ -6,7 +6,9 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::NodeId;
 use ringfort_types::id::Payload;
 use ringfort_wire::error::{CallError, NodeError};
-use ringfort_wire::message::{LinkChunkReply, Request, Response, SPARSE_LISTING};
+use ringfort_wire::message::{
+    BRIEF_LISTING, CompareListReply, LinkChunkReply, ListReply, Request, Response, SPARSE_LISTING,
+};
 use ringfort_wire::transport::{Lane, Service};
 use std::sync::Arc;
 use std::time::Duration;
@@ -186,11 +188,24 @@ impl Network {
             _ => return,
         };
         if let Some(rows) = self.state.lock().rows_per_page {
-            *limit = rows | (*limit & SPARSE_LISTING);
+            *limit = rows | (*limit & (SPARSE_LISTING | BRIEF_LISTING));
         }
         if self.state.lock().is_list_slow {
             *limit = 1;
             sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    fn count_answer(&self, response: &Response) {
+        let carried = &mut self.state.lock().carried;
+        match response {
+            Response::LinkChunk(LinkChunkReply::Linked) => carried.linked += 1,
+            Response::NoteDeadRows(_) => carried.dead_row_reports += 1,
+            Response::List(ListReply::Page { entries, .. })
+            | Response::CompareList(CompareListReply::Compared { entries, .. }) => {
+                carried.listed += entries.len()
+            }
+            _ => {}
         }
     }
 
@@ -203,9 +218,7 @@ impl Network {
         let number = fate.number.to_be_bytes();
         match answer {
             Ok((response, payload)) => {
-                if matches!(response, Response::LinkChunk(LinkChunkReply::Linked)) {
-                    self.state.lock().carried.linked += 1;
-                }
+                self.count_answer(response);
                 let contents = self.trace.contents(|| response.encode());
                 let of: [&[u8]; 3] = [&number, &contents, payload];
                 let tell = || format!("#{} {response:?}", fate.number);
