@@ -139,6 +139,8 @@ pub const KEY_NAMES_EPOCH: Level = Level(6);
 pub const DISK_RETURNS: Level = Level(6);
 /// Gateways tell replicas which deleted rows listings may omit (`NoteDeadRowsRequest`), and may survey tombstones.
 pub const DEAD_RUNS: Level = Level(6);
+/// A site can consent to follow the paired site when that site shortens or bypasses a governance retention.
+pub const EXACT_MIRRORS: Level = Level(6);
 /// A recovery can merge the copies of damaged disks. An older node would misread the join epochs that ask for this, and vote
 /// without merging.
 pub const SALVAGE: Level = Level(6);

@@ -104,7 +104,8 @@ pub(crate) async fn unsent(
     }
     let page = state.replicator.unsent_page(&bucket, &body).await?;
     if body.discard && !page.changes.is_empty() {
-        let count = page.changes.len().to_string();
+        let what = if body.locks { " locks" } else { "" };
+        let count = format!("{}{what}", page.changes.len());
         caller.changed("", "DiscardUnsent", &bucket, &count);
     }
     Ok(page)

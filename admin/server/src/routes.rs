@@ -148,6 +148,8 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::ManageReplication), site::remove)
         .add(Operator(Right::ManageSnapshots), site::set_schedule)
         .add(Operator(Right::ManageSnapshots), site::end_schedule)
+        .add(Operator(Right::ManageReplication), site::start_mirror)
+        .add(Operator(Right::ManageReplication), site::end_mirror)
 
         .add(Operator(Right::ReadCluster), tiers::list)
         .add(Operator(Right::ReadCluster), tiers::show)

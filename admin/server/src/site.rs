@@ -10,8 +10,8 @@ use axum::response::Response;
 use ringfort_admin_api::client::WARNING_HEADER;
 use ringfort_admin_api::rights::Right;
 use ringfort_admin_api::site::{
-    DeleteSite, DeleteSiteSchedule, GetSite, PostSiteInvitation, PostSiteSync, PutSite,
-    PutSiteSchedule, SiteInvitation, SiteRole, SiteStatus,
+    DeleteSite, DeleteSiteMirror, DeleteSiteSchedule, GetSite, PostSiteInvitation, PostSiteSync,
+    PutSite, PutSiteMirror, PutSiteSchedule, SiteInvitation, SiteRole, SiteStatus,
 };
 use ringfort_site::SiteError;
 
@@ -96,6 +96,28 @@ pub(crate) async fn end_schedule(
 ) -> Result<SiteStatus, ApiError> {
     state.catalog.set_site_schedule(None).await?;
     caller.changed("", "DeleteSiteSchedule", "", "");
+    Ok(state.sites.status().await?)
+}
+
+/// The other site can then erase locked versions, so this needs the same right as discarding them.
+pub(crate) async fn start_mirror(
+    state: AdminState,
+    caller: Caller,
+    _: PutSiteMirror,
+) -> Result<SiteStatus, ApiError> {
+    caller.require(Right::Recover)?;
+    state.sites.consent_to_mirror().await?;
+    caller.changed("", "PutSiteMirror", "", "");
+    Ok(state.sites.status().await?)
+}
+
+pub(crate) async fn end_mirror(
+    state: AdminState,
+    caller: Caller,
+    _: DeleteSiteMirror,
+) -> Result<SiteStatus, ApiError> {
+    state.catalog.set_site_mirror(None).await?;
+    caller.changed("", "DeleteSiteMirror", "", "");
     Ok(state.sites.status().await?)
 }
 

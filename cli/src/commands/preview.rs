@@ -21,7 +21,8 @@ pub(super) fn print_effect(effect: &PartitionEffect) {
 
 /// Prints the command that does what the running one has previewed, and no more. `flags` confirm it.
 pub(super) fn print_bound_command(flags: &str, id: &str) {
-    let command = format!("{} {flags} --preview {id}", executing(words()));
+    let command = format!("{} {flags}", executing(words()));
+    let command = format!("{} --preview {id}", command.trim_end());
     outln!(
         "To go ahead unless the loss has grown, run `{}`",
         printable(&command)

@@ -1,7 +1,7 @@
 //! `ringfort replication`: sets up, follows and compares the copies of buckets at remotes.
 
 mod failover;
-mod unsent;
+pub(super) mod unsent;
 
 use crate::commands::admin_args::{AdminArgs, strict};
 use crate::commands::output::{moment, print_json, printable, success_if};

@@ -1,5 +1,7 @@
 //! `ringfort site`: lets a whole site follow another.
 
+mod mirror;
+
 use crate::commands::admin_args::{AdminArgs, strict};
 use crate::commands::doctor::{one_line, print_lines};
 use crate::commands::output::{moment, print_json, print_table, printable, span};
@@ -13,8 +15,8 @@ use clap::{Args, Subcommand, ValueEnum};
 use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_admin_api::site::{
     AddSite, DeleteSite, DeleteSiteSchedule, ExistingItems, GetSite, InviteSite, NEEDS_SCHEDULE,
-    PostSiteInvitation, PostSiteSync, PutSite, PutSiteSchedule, REPLACED, SiteDifference,
-    SiteDifferenceKind, SiteInfo, SiteOptions, SiteRole, SiteStatus, SyncSite,
+    PostSiteInvitation, PostSiteSync, PutSite, PutSiteMirror, PutSiteSchedule, REPLACED,
+    SiteDifference, SiteDifferenceKind, SiteInfo, SiteOptions, SiteRole, SiteStatus, SyncSite,
 };
 use ringfort_admin_api::snapshot::SnapshotSchedule;
 use ringfort_wire::task::boxed;
@@ -25,6 +27,7 @@ use std::time::Duration;
 /// For how long comparisons may link no further bucket.
 const PATIENCE: Duration = Duration::from_secs(30);
 const NO_SCHEDULE: &str = "the follower has confirmed no snapshot schedule, so a stolen key can erase both copies: run `ringfort site schedule` at both sites";
+const NO_PREVIEW: &str = "these sites are paired already: leave out --mirror, and run `ringfort site mirror` at each, which first shows what it would unlock";
 const NO_CONSENT: &str = "the other site's operator must consent: give --peer-admin-endpoint with its token, --peer-data, or --invitation-file with what `ringfort site invite` prints there";
 
 /// What to do.
@@ -39,6 +42,9 @@ pub(crate) enum SiteCommand {
         /// What becomes of the identities and buckets that only this site has. Needed if it is in use
         #[arg(long)]
         existing: Option<Existing>,
+        /// Also give the consent of `site mirror` for this site
+        #[arg(long)]
+        mirror: bool,
         #[command(flatten)]
         admin: AdminArgs,
     },
@@ -66,6 +72,10 @@ pub(crate) enum SiteCommand {
         #[command(flatten)]
         admin: AdminArgs,
     },
+    /// Let the leader shorten or bypass governance retentions here while this site follows. Run it at both sites
+    ///
+    /// It needs `--version-deletes` and a schedule. If that could unlock or erase anything now, it only shows what, and exits with 1.
+    Mirror(mirror::MirrorArgs),
     /// End the pairing at this site. It keeps all its objects and identities, and its buckets accept writes
     Delete(AdminArgs),
 }
@@ -109,6 +119,9 @@ pub(crate) struct AddArgs {
     /// Also replicate the deletion of versions for good. First run `site schedule` at both sites, or a stolen key can erase both
     #[arg(long)]
     version_deletes: bool,
+    /// Make a new pair an exact mirror: give the consent of `site mirror` here, and with its admin token at the other site too
+    #[arg(long, requires = "version_deletes")]
+    mirror: bool,
     /// The most that each gateway sends to the other site per second, such as 20MiB [default: none]
     #[arg(long, value_parser = quota::size)]
     bandwidth: Option<Limit>,
@@ -121,8 +134,16 @@ pub(crate) struct AddArgs {
 pub(crate) async fn run(command: SiteCommand) -> Result<ExitCode, Failure> {
     match command {
         SiteCommand::Create(args) => add(&args).await,
-        SiteCommand::Invite { existing, admin } => {
+        SiteCommand::Mirror(args) => mirror::run(&args).await,
+        SiteCommand::Invite {
+            existing,
+            mirror,
+            admin,
+        } => {
             let invited = admin.call_strict(invitation(existing)).await?;
+            if mirror {
+                admin.call_strict(PutSiteMirror {}).await?;
+            }
             admin.print(&invited, |invited| {
                 outln!("{}", printable(&invited.invitation));
             })?;
@@ -162,6 +183,8 @@ fn print_schedule(status: &SiteStatus) {
         .map(|it| format!("every {}, keeping {}", span(it.every_seconds), it.keep));
     let words = words.as_deref().unwrap_or("none");
     outln!("snapshots while this site follows: {words}");
+    let words = if status.is_mirror { "yes" } else { "no" };
+    outln!("exact mirror while this site follows: {words}");
 }
 
 fn invitation(existing: Option<Existing>) -> PostSiteInvitation {
@@ -190,7 +213,7 @@ async fn add(args: &AddArgs) -> Result<ExitCode, Failure> {
     let own = client.call(GetSite {}).await.map_err(strict)?;
     let invitation = match (&args.invitation_file, args.peer_client()?) {
         (Some(path), _) => Some(secrets::read_secret(path)?),
-        (None, Some(peer)) => consent(&peer, &own, args.existing).await?,
+        (None, Some(peer)) => consent(&peer, &own, args).await?,
         (None, None) if own.site.is_some() && args.existing.is_none() => None,
         (None, None) => return Err(Failure::usage(NO_CONSENT)),
     };
@@ -206,6 +229,9 @@ async fn add(args: &AddArgs) -> Result<ExitCode, Failure> {
         errln!("warning: {NO_SCHEDULE}");
     } else {
         added.map_err(strict)?;
+    }
+    if args.mirror {
+        client.call(PutSiteMirror {}).await.map_err(strict)?;
     }
     let code = sync(&args.admin, &client, false).await?;
     if !args.admin.json {
@@ -223,7 +249,7 @@ fn lacks_schedule(error: &AdminError) -> bool {
 async fn consent(
     peer: &AdminClient,
     own: &SiteStatus,
-    existing: Option<Existing>,
+    args: &AddArgs,
 ) -> Result<Option<String>, Failure> {
     let other = peer.call(GetSite {}).await.map_err(strict)?;
     if other.cluster_id == own.cluster_id {
@@ -233,9 +259,15 @@ async fn consent(
         one.site.as_ref().and_then(|it| it.peer_cluster_id.as_ref()) == Some(&another.cluster_id)
     };
     if names(own, &other) && names(&other, own) {
+        if args.mirror && !other.is_mirror {
+            return Err(Failure::failed(NO_PREVIEW));
+        }
         return Ok(None);
     }
-    let invited = peer.call(invitation(existing)).await.map_err(strict)?;
+    let invited = peer.call(invitation(args.existing)).await.map_err(strict)?;
+    if args.mirror {
+        peer.call(PutSiteMirror {}).await.map_err(strict)?;
+    }
     Ok(Some(invited.invitation))
 }
 

@@ -3,7 +3,7 @@
 use crate::client::REMOTE_TIMEOUT;
 use crate::endpoints;
 use crate::figures::moment;
-use crate::step::Step;
+use crate::step::{Step, StepSite};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -223,12 +223,31 @@ pub struct UnsentRequest {
     /// Selects the kept copies instead: versions that were erased only at the leader of the pair.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub erased: bool,
+    /// Selects locks instead: those that differ from the leader's. `discard` then takes the leader's lock, and deletes nothing.
+    /// With `erased`, or if the pair replicates erasures, it also selects the locks of kept copies, which `discard` lifts.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub locks: bool,
+    /// Limits `locks` to this key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    /// Limits `locks` to this version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version_id: Option<String>,
     /// Whether the caller has saved all kept copies. Discarding them needs this or `saved`, because the leader may have lost some.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_saved: bool,
     /// The receipts of the keys that the caller has saved. No other key is discarded, so prefer it to `is_saved`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub saved: Option<Vec<String>>,
+}
+
+/// What ends a difference between the locks of a bucket and those of its copy.
+#[must_use]
+pub fn lock_steps(bucket: &str) -> Vec<Step> {
+    let text = format!(
+        "Run `ringfort replication unsent {bucket} --locks --discard` to accept the leader's locks. Without `--discard`, it only lists them; `--key` and `--version-id` select some."
+    );
+    vec![StepSite::Follower.run(text).giving_up_data()]
 }
 
 /// What the primary never got.
@@ -256,9 +275,12 @@ pub struct UnsentChange {
     pub modified_ms: u64,
     /// The bytes that were not sent.
     pub size: u64,
-    /// Identifies all listed changes of its key. 0.4.0 gives none.
+    /// Identifies all listed changes of its key, or the two locks of its version. 0.4.0 gives none.
     #[serde(default)]
     pub receipt: String,
+    /// For a request with `locks`: the lock at each site, in words.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub locks: Option<String>,
     /// Why it could not be discarded.
     pub error: Option<String>,
 }

@@ -38,6 +38,14 @@ endpoints! {
     pub DeleteSiteSchedule: DELETE "/admin/v1/site/schedule",
         response: SiteStatus;
 
+    /// Consents to mirror the paired site's locks: while this site follows, the leader may shorten or bypass governance retentions here.
+    pub PutSiteMirror: PUT "/admin/v1/site/mirror",
+        response: SiteStatus;
+
+    /// Withdraws that consent.
+    pub DeleteSiteMirror: DELETE "/admin/v1/site/mirror",
+        response: SiteStatus;
+
     /// Ends the pairing at this site, or withdraws an invitation. Buckets, objects and identities stay.
     pub DeleteSite: DELETE "/admin/v1/site",
         response: SiteStatus, timeout: REMOTE_TIMEOUT;
@@ -129,6 +137,9 @@ pub struct SiteStatus {
     pub site: Option<SiteInfo>,
     /// The schedule of snapshots for the buckets here that follow the other site.
     pub schedule: Option<SnapshotSchedule>,
+    /// Whether this site's consent to mirror the other's locks is in force. It is not while this site has no schedule.
+    #[serde(default)]
+    pub is_mirror: bool,
 }
 
 /// Which way identities and settings flow.

@@ -150,6 +150,10 @@ extension_tags! {
     HOLD_STAMP = 4 / 203, Local;
     /// The same for its ACL.
     ACL_STAMP = 5 / 200, Local;
+    /// The same for its retention.
+    RETENTION_STAMP = 6 / 200, Local;
+    /// The retention that a follower's own default gave to a replica.
+    OWN_RETENTION = 6 / 201, Local;
     /// Present until the paired site has an object's last change of its ACL.
     ACL_UNSENT = 5 / 201, Local;
     /// What tells a bucket from itself before its site was last paired.

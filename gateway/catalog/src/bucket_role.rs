@@ -4,7 +4,7 @@
 use crate::bucket_register::raising;
 use crate::buckets::to_bucket;
 use crate::model::bucket::{BucketRole, RoleState, Term};
-use crate::paired_bucket::{LEADER_LOCK, SITE_REMOTE};
+use crate::paired_bucket::{LEADER_ENCRYPTION, LEADER_LOCK, SITE_REMOTE};
 use crate::record::{BucketRecord, RecordError, read_extension};
 use crate::{Bucket, Catalog, CatalogError};
 use ringfort_ring::level;
@@ -150,6 +150,9 @@ impl Catalog {
                 .set(HANDED_OVER, handed_over.map(|it| &it.since_ms));
             if current.accepts_writes() && current.has_site_rule() {
                 next.extensions.set(LEADER_LOCK, current.lock.as_ref());
+                let encryption = current.settings.encryption.as_deref();
+                let copied = encryption.map(|it| vec![it.clone()]);
+                next.extensions.set(LEADER_ENCRYPTION, copied.as_ref());
             }
             Ok((role != current.role).then_some(next))
         })

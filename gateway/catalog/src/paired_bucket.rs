@@ -2,8 +2,10 @@
 
 use crate::bucket_register::raising;
 use crate::record::{BucketRecord, RecordError, read_extension};
+use crate::settings::ENCRYPTION;
 use crate::{Bucket, BucketPairing, Catalog, CatalogError};
-use ringfort_types::extensions::Extension;
+use ringfort_s3::encryption::BucketEncryption;
+use ringfort_types::extensions::{Extension, encode};
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::locks::BucketLock;
 use ringfort_wire::task::boxed;
@@ -12,9 +14,12 @@ pub(crate) const SITE_REMOTE: &str = "peer-site";
 pub(crate) const INCARNATION: Extension<u64> = Extension::new(ExtensionTag::BUCKET_INCARNATION);
 /// The object lock that the leader has. It is a value and no flag, so that any release's change of the lock ends the match.
 pub(crate) const LEADER_LOCK: Extension<BucketLock> = Extension::new(ExtensionTag::optional(143));
+/// The leader's encryption setting, and the one before it. The list is written first, so it covers the bucket throughout a change.
+pub(crate) const LEADER_ENCRYPTION: Extension<Vec<BucketEncryption>> =
+    Extension::new(ExtensionTag::optional(146));
 
 #[cfg(test)]
-ringfort_pins::pin!("catalog-paired-bucket", extensions: [INCARNATION, LEADER_LOCK]);
+ringfort_pins::pin!("catalog-paired-bucket", extensions: [INCARNATION, LEADER_LOCK, LEADER_ENCRYPTION]);
 
 impl Bucket {
     /// Whether one of its rules leads to the paired site.
@@ -28,14 +33,34 @@ impl Bucket {
 impl BucketRecord {
     pub(super) fn pairing(&self) -> Result<BucketPairing, RecordError> {
         let leader_lock = read_extension(&self.extensions, LEADER_LOCK, "its leader's lock")?;
+        let copied = read_extension(&self.extensions, LEADER_ENCRYPTION, "its encryption")?;
+        let own = read_extension(&self.extensions, ENCRYPTION, "its encryption")?;
         Ok(BucketPairing {
             incarnation: read_extension(&self.extensions, INCARNATION, "its incarnation")?,
             has_leader_lock: leader_lock == self.lock()?,
+            has_leader_encryption: own.is_none_or(|it| copied.unwrap_or_default().contains(&it)),
         })
     }
 }
 
 impl Catalog {
+    /// Records that `setting` is the leader's encryption setting. Call it before the copy gets that setting.
+    ///
+    /// # Errors
+    /// As [`Catalog::set_setting`].
+    #[boxed]
+    pub async fn note_leader_encryption(
+        &self,
+        bucket: &Bucket,
+        setting: &BucketEncryption,
+    ) -> Result<(), CatalogError> {
+        let earlier = bucket.settings.encryption.as_deref();
+        let mut copied = vec![setting];
+        copied.extend(earlier.filter(|_| bucket.pairing.has_leader_encryption));
+        self.set_setting(bucket, LEADER_ENCRYPTION.tag(), Some(encode(&copied)))
+            .await
+    }
+
     /// Gives a copy the leader's object lock, and notes in the same write whose it is.
     ///
     /// # Errors

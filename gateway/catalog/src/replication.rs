@@ -5,6 +5,7 @@ use crate::bucket_register::raising;
 use crate::record::{Stored, StoredValue};
 use crate::registers::Update;
 use crate::{Bucket, Catalog, CatalogError, SnapshotSchedule};
+use ringfort_kms::Fingerprint;
 use ringfort_ring::level;
 use ringfort_s3::replication::{Replication, ReplicationDestination};
 use ringfort_s3::switched_off::REPLICATION_OPTIONS;
@@ -16,6 +17,8 @@ use ringfort_wire::task::boxed;
 /// Backups leave these registers out: they describe objects, which loading a backup does not bring back.
 pub(crate) const PREFIX: &str = "replication/";
 const SITE_SCHEDULE: &str = "site/schedule";
+/// Holds the fingerprint of the pair's secret, so the consent ends with the pairing.
+const SITE_MIRROR: &str = "site/mirror";
 
 #[cfg(test)]
 ringfort_pins::pin!("replication-envelope", types: [Stored<()>]);
@@ -94,6 +97,31 @@ impl Catalog {
         }
         let set = |slot: &mut Option<SnapshotSchedule>| *slot = new;
         self.update_replication_record(SITE_SCHEDULE, set).await
+    }
+
+    /// Whether this site's operator has consented to mirror the paired site's locks. The consent counts only while the site has a
+    /// schedule, because snapshots are then all that protects a version under governance retention.
+    ///
+    /// # Errors
+    /// If a register could not be read.
+    #[boxed]
+    pub async fn is_site_mirror(&self) -> Result<bool, CatalogError> {
+        if self.site_schedule().await?.is_none() {
+            return Ok(false);
+        }
+        let pair: Option<Fingerprint> = self.replication_record(SITE_MIRROR).await?;
+        Ok(pair.is_some() && pair == self.site_secret().await?.map(|it| it.fingerprint()))
+    }
+
+    /// Records that consent for the pair with this fingerprint; `None` withdraws it.
+    ///
+    /// # Errors
+    /// If the feature level is too low, or the register could not be changed.
+    #[boxed]
+    pub async fn set_site_mirror(&self, pair: Option<Fingerprint>) -> Result<(), CatalogError> {
+        level::require("an exact mirror", level::EXACT_MIRRORS, self.level())?;
+        let set = |slot: &mut Option<Fingerprint>| *slot = pair;
+        self.update_replication_record(SITE_MIRROR, set).await
     }
 
     /// The names of the records below `folder`, without it, in byte order.

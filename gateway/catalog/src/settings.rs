@@ -23,7 +23,8 @@ const NOTIFICATIONS: Extension<Notifications> = Extension::new(ExtensionTag::NOT
 #[cfg(test)]
 ringfort_pins::pin!("bucket-rules", extensions: [LIFECYCLE, TRANSITIONS, NOTIFICATIONS]);
 
-const ENCRYPTION: Extension<BucketEncryption> = Extension::new(ExtensionTag::BUCKET_ENCRYPTION);
+pub(crate) const ENCRYPTION: Extension<BucketEncryption> =
+    Extension::new(ExtensionTag::BUCKET_ENCRYPTION);
 
 /// All settings of a bucket. They are one row, which must fit into a message beside a page of other rows.
 const SETTINGS_BYTES_MAX: usize = 3 << 20;

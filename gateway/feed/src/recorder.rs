@@ -173,7 +173,10 @@ impl Recorder<'_> {
                 differs(ExtensionTag::TAGS) || differs(ExtensionTag::TAG_STAMP),
                 tagging,
             ),
-            (differs(ExtensionTag::RETENTION), EventKind::RetentionPut),
+            (
+                differs(ExtensionTag::RETENTION) || differs(ExtensionTag::RETENTION_STAMP),
+                EventKind::RetentionPut,
+            ),
             (
                 differs(ExtensionTag::LEGAL_HOLD) || differs(ExtensionTag::HOLD_STAMP),
                 EventKind::LegalHoldPut,

@@ -11,7 +11,7 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::ReadError;
 use ringfort_kms::{Encryption, Envelope, KeyName, KmsError, Scheme, SecretKey};
 use ringfort_s3::encryption::{
-    CustomerKey, EncryptionRequest, ManagedEncryption, SSE_HEADER, SseAlgorithm,
+    BucketEncryption, CustomerKey, EncryptionRequest, ManagedEncryption, SSE_HEADER, SseAlgorithm,
 };
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::stored_checksums;
@@ -129,10 +129,17 @@ impl ObjectHandle<'_> {
     /// operator has configured.
     #[must_use]
     pub fn default_encryption(&self) -> Option<&ManagedEncryption> {
-        let setting = self.bucket.settings.encryption.as_deref();
-        setting
+        self.encryption_setting()
             .and_then(|it| it.default.as_ref())
             .or(self.objects.default_encryption())
+    }
+
+    /// The paired site's replicas skip a setting that was copied from there. That site has applied it to every object that was
+    /// written under it, and older objects must arrive as they are.
+    fn encryption_setting(&self) -> Option<&BucketEncryption> {
+        let is_copied = self.actor.is_peer_site() && self.bucket.pairing.has_leader_encryption;
+        let setting = self.bucket.settings.encryption.as_deref();
+        setting.filter(|_| !is_copied)
     }
 
     /// Fails if the key for [`Self::default_encryption`] cannot be used now.
@@ -156,7 +163,7 @@ impl ObjectHandle<'_> {
                 Encryption::Customer(SecretKey::new(*customer.as_bytes()))
             }
             (None, Some(managed)) if managed.algorithm == SseAlgorithm::Kms => {
-                let setting = self.bucket.settings.encryption.as_deref();
+                let setting = self.encryption_setting();
                 let bucket_key = managed.bucket_key.or(setting.map(|it| it.bucket_key));
                 label = Some((managed.key_id.clone(), bucket_key.unwrap_or(false)));
                 Encryption::Kms {
@@ -300,7 +307,7 @@ impl ObjectHandle<'_> {
     }
 
     pub(crate) fn check_customer_keys_allowed(&self) -> Result<(), S3Error> {
-        let setting = self.bucket.settings.encryption.as_deref();
+        let setting = self.encryption_setting();
         if setting.is_some_and(|it| it.blocks_customer_keys == Some(true)) {
             let message = "The bucket blocks uploads with customer-provided keys (SSE-C).";
             return Err(S3Error::access_denied(message));

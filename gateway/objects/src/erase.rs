@@ -21,15 +21,25 @@ impl ObjectHandle<'_> {
         id: &VersionId,
         condition: &WriteCondition,
     ) -> Result<DeleteResult, OperationError> {
+        self.erase_bypassing(id, condition, false).await
+    }
+
+    #[boxed]
+    pub(crate) async fn erase_bypassing(
+        &self,
+        id: &VersionId,
+        condition: &WriteCondition,
+        bypasses_governance: bool,
+    ) -> Result<DeleteResult, OperationError> {
         if !self.bucket.snapshots.notes.has_hidden {
-            let deleted = self.delete(Some(id), condition, false).await;
+            let deleted = self.delete(Some(id), condition, bypasses_governance).await;
             let is_held = matches!(&deleted, Err(OperationError::Refused(it)) if it.code == ErrorCode::AccessDenied);
             if !is_held || !self.objects.catalog.admit_hidden(self.bucket).await? {
                 return deleted;
             }
         }
         let rights = RemovalRights {
-            bypasses_governance: false,
+            bypasses_governance,
             if_held: IfHeld::Hide,
         };
         self.remove_one(id, condition, rights, None).await

@@ -23,7 +23,7 @@ pub enum ReplicationError {
     /// The remote has failed or refused.
     #[error(transparent)]
     Remote(#[from] RemoteError),
-    /// The remote has all versions of a key, but refuses to delete some.
+    /// The remote has all versions of a key, but refuses to delete some, or to change their retention.
     #[error(transparent)]
     DeletionRefused(RemoteError),
     /// This cluster has failed or refused.

@@ -37,6 +37,7 @@ impl Sites {
         let (pairing, schedule) = tokio::try_join!(self.pairing(), self.catalog.site_schedule())?;
         Ok(SiteStatus {
             cluster_id: self.identity().0,
+            is_mirror: self.catalog.is_site_mirror().await?,
             site: pairing.map(|it| self.describe(it)),
             schedule: schedule.map(|it| SnapshotSchedule {
                 every_seconds: it.every_seconds,

@@ -35,6 +35,15 @@ pub(crate) struct UnsentArgs {
     /// At a follower, select the kept copies instead: versions that were erased only at the leader
     #[arg(long, conflicts_with = "keep")]
     erased: bool,
+    /// At a follower, select the locks that differ from the leader's instead. --discard then takes the leader's locks
+    #[arg(long, conflicts_with_all = ["keep", "fetch"])]
+    locks: bool,
+    /// Only the locks of this key
+    #[arg(long, requires = "locks")]
+    key: Option<String>,
+    /// Only the lock of this version
+    #[arg(long, value_name = "ID", requires = "locks")]
+    version_id: Option<String>,
     /// Save the objects in this folder, with a list of all changes in unsent.json. With --all, each bucket gets a subfolder
     #[arg(long, value_name = "FOLDER")]
     fetch: Option<PathBuf>,
@@ -64,10 +73,7 @@ pub(super) async fn run(args: UnsentArgs) -> Result<ExitCode, Failure> {
     let (client, named) = (args.admin.client()?, &args.buckets.bucket);
     let mut buckets = Vec::from_iter(named.clone());
     if named.is_none() {
-        let mut all = failover::roles(&client, None).await?;
-        all.retain(|it| matches!(it.role, BucketRoleKind::Deposed | BucketRoleKind::Secondary));
-        all.retain(|it| !args.erased || it.peer == Some(format!("{SITE_REMOTE}/{}", it.bucket)));
-        buckets.extend(all.into_iter().map(|it| it.bucket));
+        buckets = followers(&client, args.erased || args.locks).await?;
     }
     if buckets.is_empty() {
         return Err(Failure::failed("no bucket here follows another site"));
@@ -92,19 +98,21 @@ pub(super) async fn run(args: UnsentArgs) -> Result<ExitCode, Failure> {
             folder.extend(named.is_none().then_some(&bucket));
             fetch_all(&client, &bucket, &mut found, &folder).await?;
         }
-        if args.discard && !found.is_empty() && is_clean(&found) {
+        if args.discard && !found.is_empty() && (args.locks || is_clean(&found)) {
             let discarded = list(&args, &bucket, Some(&found)).await?;
             if args.fetch.is_none() || !is_clean(&discarded) {
                 found = discarded;
             }
         }
-        if (args.keep || args.discard) && !args.erased && is_clean(&found) {
+        if (args.keep || args.discard) && !args.erased && !args.locks && is_clean(&found) {
             let kept = args.admin.call_strict(PostUnsentKept { bucket }).await?;
             roles.extend(kept.roles);
         }
         entries.extend(found);
     }
     let what = match args.erased {
+        _ if args.locks && args.discard => "locks that differed from the leader's",
+        _ if args.locks => "locks that differ from the leader's",
         true => "versions that were erased only at the leader",
         false => "changes that were never sent",
     };
@@ -113,7 +121,7 @@ pub(super) async fn run(args: UnsentArgs) -> Result<ExitCode, Failure> {
     let report = json!({ "changes": entries, "roles": roles, "preview": id });
     args.admin.print(report, |_| {
         for entry in &entries {
-            print_entry(entry, named.is_none());
+            outln!("{}", printable(&describe(entry, named.is_none())));
         }
         outln!("{what}: {}", entries.len());
         print_roles(&roles);
@@ -122,6 +130,28 @@ pub(super) async fn run(args: UnsentArgs) -> Result<ExitCode, Failure> {
         }
     })?;
     Ok(success_if(is_handled && is_clean(&entries)))
+}
+
+async fn followers(client: &AdminClient, is_of_pair: bool) -> Result<Vec<String>, Failure> {
+    let mut all = failover::roles(client, None).await?;
+    all.retain(|it| matches!(it.role, BucketRoleKind::Deposed | BucketRoleKind::Secondary));
+    all.retain(|it| !is_of_pair || it.peer == Some(format!("{SITE_REMOTE}/{}", it.bucket)));
+    Ok(all.into_iter().map(|it| it.bucket).collect())
+}
+
+/// Describes each lock of this site that differs from the leader's, except the compliance retentions that must stay.
+pub(crate) async fn differing_locks(admin: &AdminArgs) -> Result<Vec<String>, Failure> {
+    let mut lines = Vec::new();
+    for bucket in followers(&admin.client()?, true).await? {
+        let request = UnsentRequest {
+            locks: true,
+            ..UnsentRequest::default()
+        };
+        let mut entries = pages(admin, &bucket, request, None).await?;
+        entries.retain(|it| it.change.error.is_none());
+        lines.extend(entries.iter().map(|it| describe(it, true)));
+    }
+    Ok(lines)
 }
 
 fn preview_id<'a>(entries: impl Iterator<Item = &'a Entry>) -> PreviewId {
@@ -135,30 +165,43 @@ async fn list(
     name: &str,
     earlier: Option<&[Entry]>,
 ) -> Result<Vec<Entry>, Failure> {
-    let (mut entries, mut after) = (Vec::new(), None::<String>);
     // 0.4.0 gives no receipts, and takes none.
     let has_receipts = |all: &[Entry]| all.iter().any(|it| !it.change.receipt.is_empty());
     let is_bound = args.fetch.is_some() || args.preview.is_some();
     let fetched = earlier.filter(|all| is_bound && has_receipts(all));
+    let request = UnsentRequest {
+        discard: earlier.is_some(),
+        erased: args.erased,
+        locks: args.locks,
+        key: args.key.clone(),
+        version_id: args.version_id.clone(),
+        ..UnsentRequest::default()
+    };
+    pages(&args.admin, name, request, fetched).await
+}
+
+/// Repeats `request` for every page, with the receipts of what was `fetched`.
+async fn pages(
+    admin: &AdminArgs,
+    name: &str,
+    request: UnsentRequest,
+    fetched: Option<&[Entry]>,
+) -> Result<Vec<Entry>, Failure> {
+    let (mut entries, mut after) = (Vec::new(), None::<String>);
     loop {
         let saved = fetched.map(|all| {
             let start = all.partition_point(|it| Some(&it.change.key) <= after.as_ref());
-            let keys = all[start..].chunk_by(|one, next| one.change.key == next.change.key);
+            let keys = all[start..].chunk_by(|one, next| one.change.receipt == next.change.receipt);
             let receipts = keys.map(|it| it[0].change.receipt.clone());
             Vec::from_iter(receipts.take(RECEIPTS_MAX))
         });
         let body = UnsentRequest {
             after,
-            discard: earlier.is_some(),
-            erased: args.erased,
-            is_saved: false,
             saved,
+            ..request.clone()
         };
         let bucket = name.to_owned();
-        let page = args
-            .admin
-            .call_strict(PostUnsentPage { bucket, body })
-            .await?;
+        let page = admin.call_strict(PostUnsentPage { bucket, body }).await?;
         let changes = page.changes.into_iter();
         entries.extend(changes.map(|change| Entry {
             bucket: name.to_owned(),
@@ -288,24 +331,23 @@ fn cannot_write(path: &Path, error: &std::io::Error) -> Failure {
     Failure::failed(format!("cannot write {}: {error}", path.display()))
 }
 
-fn print_entry(entry: &Entry, names_bucket: bool) {
+fn describe(entry: &Entry, names_bucket: bool) -> String {
     let change = &entry.change;
     let what = match change.kind {
         UnsentKind::Object => format!("object of {} bytes", change.size),
         UnsentKind::DeleteMarker => "delete marker".to_owned(),
         UnsentKind::Labels => "tags, lock or ACL of an object".to_owned(),
     };
+    let what = change.locks.as_ref().unwrap_or(&what);
     let end = match (&change.error, &entry.file) {
         (Some(error), _) => format!(": FAILED: {error}"),
         (None, Some(file)) => format!(": saved as {file}"),
         (None, None) => String::new(),
     };
-    if names_bucket {
-        anstream::print!("{}/", printable(&entry.bucket));
-    }
     let (key, id, date) = (&change.key, &change.version_id, moment(change.modified_ms));
-    outln!(
-        "{}",
-        printable(&format!("{key}: {what}, version {id} of {date}{end}"))
-    );
+    let line = format!("{key}: {what}, version {id} of {date}{end}");
+    match names_bucket {
+        true => format!("{}/{line}", entry.bucket),
+        false => line,
+    }
 }

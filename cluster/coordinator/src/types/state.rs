@@ -134,7 +134,7 @@ impl RegisterState for KeyState {
 /// Two kinds of field may grow without counting:
 ///
 /// - The field that the caller passes as `exempt`.
-/// - The fields that track changes to tags, legal holds and ACLs. Otherwise a full disk would refuse to release a legal hold.
+/// - The fields that track changes to tags, locks and ACLs. Otherwise a full disk would refuse to release a legal hold.
 pub(crate) fn change_needs_room(
     old: &ObjectHead,
     new: &ObjectHead,
@@ -143,6 +143,7 @@ pub(crate) fn change_needs_room(
     let records = [
         ExtensionTag::TAG_STAMP,
         ExtensionTag::HOLD_STAMP,
+        ExtensionTag::RETENTION_STAMP,
         ExtensionTag::ACL_STAMP,
         ExtensionTag::ACL_UNSENT,
         ExtensionTag::EARLIER_TAGS,

@@ -189,6 +189,8 @@ pub struct BucketPairing {
     pub incarnation: Option<u64>,
     /// Whether its object lock is the leader's, and not this site's own.
     pub has_leader_lock: bool,
+    /// The same for its default encryption and its block of SSE-C.
+    pub has_leader_encryption: bool,
 }
 
 /// A copy that no longer follows the paired site, and that the operators keep under another name.

@@ -13,6 +13,7 @@ mod foreign;
 mod handle;
 mod insert;
 mod list;
+mod locks;
 mod order;
 mod pieces;
 mod receive;
@@ -32,6 +33,7 @@ pub use foreign::{AppendError, ForeignObject, ForeignPart, ForeignVersion, Inser
 pub(crate) use handle::BUFFERED_BYTES_MAX;
 pub use handle::HistoryHandle;
 pub use list::{HistoryEntry, HistoryPage, KeyHistory};
+pub use locks::{LOCK_KEPT, LeaderLabels};
 pub use order::{Clocks, Dated};
 pub use pieces::{PieceStatus, UNITS_MAX, WHOLE_BYTES};
 pub use replica::{

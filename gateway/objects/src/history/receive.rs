@@ -4,10 +4,11 @@
 //! Object locks apply to replication just as to clients. Nothing here removes or replaces a version, or weakens a retention.
 
 use super::append::Append;
+use super::locks::OWN_RETENTION;
 use super::pieces::is_customers;
 use super::{
-    AppendError, ForeignObject, ForeignPart, ForeignVersion, HistoryHandle, LabelMerge,
-    ReplicaBody, ReplicaLabels, ReplicaObject, ReplicationState,
+    AppendError, ForeignObject, ForeignPart, ForeignVersion, HistoryHandle, ReplicaBody,
+    ReplicaLabels, ReplicaObject, ReplicationState,
 };
 use crate::{BodySource, NewObject, ObjectHandle, PendingChunks};
 use bytes::Bytes;
@@ -124,30 +125,6 @@ impl ObjectHandle<'_> {
         match changed.await {
             Ok(_) => Ok(Some(found.load(Ordering::Relaxed))),
             Err(OperationError::Refused(error)) if error.status() == 404 => Ok(None),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Merges the tags and lock that another site has sent into those of the local version. A repeated or delayed call does no
-    /// harm. Returns whether the version exists.
-    ///
-    /// # Errors
-    /// As [`Self::receive_labels`].
-    #[boxed]
-    pub async fn merge_labels(
-        &self,
-        id: &VersionId,
-        merge: &LabelMerge,
-    ) -> Result<bool, OperationError> {
-        self.check_labels(&merge.labels, encode(&merge.stamps).len())?;
-        let now_ms = self.now_ms();
-        let is_two_way = self.is_replicated();
-        let changed = self.relabel(Some(id), &WriteCondition::None, None, |head| {
-            Ok(merge.apply(&mut head.extensions, now_ms, is_two_way))
-        });
-        match changed.await {
-            Ok(_) => Ok(true),
-            Err(OperationError::Refused(error)) if error.status() == 404 => Ok(false),
             Err(error) => Err(error),
         }
     }
@@ -280,6 +257,9 @@ impl ObjectHandle<'_> {
         }
 
         let locked = self.with_default_retention(lock(&extensions), version.modified_ms);
+        if locked != lock(&extensions) && self.objects.catalog.supports(OWN_RETENTION.tag()) {
+            extensions.set(OWN_RETENTION, locked.retention.as_ref());
+        }
         set_lock(&mut extensions, &locked);
         let state = ReplicationState {
             received: Some(ReplicaLabels::of(&extensions).digest()),
@@ -307,11 +287,15 @@ impl ObjectHandle<'_> {
         locked
     }
 
-    fn check_labels(&self, labels: &ReplicaLabels, other_bytes: usize) -> Result<(), S3Error> {
+    pub(super) fn check_labels(
+        &self,
+        labels: &ReplicaLabels,
+        other_bytes: usize,
+    ) -> Result<(), S3Error> {
         if encode(labels).len() + other_bytes > LABEL_BYTES_MAX {
             return Err(ErrorCode::MetadataTooLarge.into());
         }
-        if self.bucket.lock.is_none() && labels.lock_after(Lock::default(), 0) != Lock::default() {
+        if self.bucket.lock.is_none() && labels.lock() != Lock::default() {
             return Err(object_lock::refuse_unlocked_bucket());
         }
         Ok(())

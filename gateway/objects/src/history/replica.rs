@@ -1,8 +1,9 @@
 //! The format in which versions are replicated between Ringfort clusters, and the replication state that is stored with each
 //! object (docs/internals/design/replication.md). No IO.
 
-use super::LabelStamps;
-use ringfort_ring::register::lock::{Lock, Mode, Retention};
+use super::locks::covers;
+use super::{LabelStamps, Stamp};
+use ringfort_ring::register::lock::{Lock, Retention};
 use ringfort_s3::encryption::ManagedEncryption;
 use ringfort_types::extensions::{Extension, encode};
 use ringfort_types::form::ExtensionTag;
@@ -95,6 +96,9 @@ impl ReplicaLabels {
         if self.stamps != LabelStamps::default() {
             bytes.extend(encode(&self.stamps));
         }
+        if self.stamps.retention != Stamp::default() {
+            bytes.extend(encode(&self.stamps.retention));
+        }
         (short_digest(&bytes) << 1) | u64::from(self.legal_hold == Some(true))
     }
 
@@ -128,24 +132,33 @@ impl ReplicaLabels {
         }
     }
 
-    /// Merges the lock in these replicated labels with the object's current lock, `held`, and returns the result.
+    /// The retention and the legal hold.
+    #[must_use]
+    pub const fn lock(&self) -> Lock {
+        Lock {
+            retention: self.retention,
+            legal_hold: self.legal_hold,
+        }
+    }
+
+    /// Returns the lock that an object with the lock `held` gets from these labels.
     ///
-    /// Replication never weakens a retention, even in governance mode. So the later retain-until date wins, and an unexpired
-    /// compliance mode wins over governance mode.
+    /// The sent retention replaces the held one only if that weakens nothing. The two are never combined: the date of one with
+    /// the mode of the other would be a lock that nobody set.
     #[must_use]
     pub fn lock_after(&self, held: Lock, now_ms: u64) -> Lock {
-        let both = [self.retention, held.retention].into_iter().flatten();
-        let is_strict = |it: &Retention| it.mode == Mode::Compliance;
-        let mut retention = both.clone().max_by_key(|it| (it.until_ms, is_strict(it)));
-        if let Some(later) = &mut retention
-            && both.filter(is_strict).any(|it| it.until_ms > now_ms)
-        {
-            later.mode = Mode::Compliance;
-        }
+        let is_taken = covers(self.retention, held.retention, now_ms);
         Lock {
-            retention,
+            retention: self.retention.filter(|_| is_taken).or(held.retention),
             legal_hold: self.legal_hold.or(held.legal_hold),
         }
+    }
+
+    /// Whether a copy with the lock `held` is protected at least as well as this retention demands.
+    #[must_use]
+    pub fn is_retained_by(&self, held: Lock, now_ms: u64) -> bool {
+        let running = self.retention.filter(|it| it.until_ms > now_ms);
+        covers(held.retention, running, now_ms)
     }
 
     /// Applies these received tags and lock to an object. Also updates the object's replication state, so that the change is not
@@ -243,6 +256,7 @@ impl ReplicationState {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ringfort_ring::register::lock::Mode;
 
     #[test]
     fn labels_in_doubt_equal_neither_the_old_nor_the_new() {
@@ -257,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replicated_retention_only_grows_stronger() {
+    fn a_replicated_retention_is_taken_whole_or_not_at_all() {
         let retention = |mode, until_ms| Some(Retention { mode, until_ms });
         let (soft, hard) = (Mode::Governance, Mode::Compliance);
         for (held, sent, merged) in [
@@ -266,8 +280,8 @@ mod tests {
             (retention(hard, 5), retention(hard, 6), retention(hard, 6)),
             (retention(soft, 5), retention(soft, 4), retention(soft, 5)),
             (retention(soft, 5), None, retention(soft, 5)),
-            (retention(hard, 5), retention(soft, 9), retention(hard, 9)),
-            (retention(soft, 9), retention(hard, 5), retention(hard, 9)),
+            (retention(hard, 5), retention(soft, 9), retention(hard, 5)),
+            (retention(soft, 9), retention(hard, 5), retention(soft, 9)),
             (retention(hard, 2), retention(soft, 9), retention(soft, 9)),
         ] {
             let labels = ReplicaLabels {

@@ -3,6 +3,7 @@
 //! Each change carries a stamp, which is a version vector. Comparing two stamps shows whether one change follows the other,
 //! without relying on clocks. If two changes are concurrent, the later tags win, and a legal hold stays on.
 
+use super::locks::RETENTION_STAMP;
 use super::{Clocks, Dated, ReplicaLabels, ReplicationState, incarnation, short_digest, site_id};
 use crate::ObjectHandle;
 use ringfort_s3::operation::Operation;
@@ -33,7 +34,7 @@ ringfort_pins::pin!("replication-stamps", types: [LabelMerge], extensions: [TAG_
 pub const SITES_MAX: usize = 8;
 const EARLIER_MAX: usize = 16;
 
-/// A version vector that records which changes a label (tags, legal hold or ACL) has seen. It is empty until the first change.
+/// A version vector that records which changes a label (tags, legal hold, retention or ACL) has seen. It is empty until the first change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamp {
     /// For each site, the sequence number of its latest known change. Sorted with the highest number first.
@@ -69,7 +70,7 @@ impl Stamp {
             .any(|it| it.1 == change.1 && it.0 >= change.0)
     }
 
-    fn has_seen(&self, other: &Self) -> bool {
+    pub(super) fn has_seen(&self, other: &Self) -> bool {
         other.seen.iter().all(|it| self.contains(*it))
     }
 
@@ -96,11 +97,14 @@ impl Stamp {
     }
 }
 
-/// The version vectors of an object's tags and legal hold. The retention needs none, because merging only ever extends it.
+/// The version vectors of an object's tags and lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LabelStamps {
     tags: Stamp,
-    hold: Stamp,
+    pub(super) hold: Stamp,
+    /// Only the paired site gets this one, which is encoded separately.
+    #[serde(skip)]
+    pub retention: Stamp,
 }
 
 impl LabelStamps {
@@ -109,11 +113,16 @@ impl LabelStamps {
         Self {
             tags: read(TAG_STAMP),
             hold: read(HOLD_STAMP),
+            retention: read(RETENTION_STAMP),
         }
     }
 
     pub(super) fn store(&self, extensions: &mut Extensions) {
-        for (key, stamp) in [(TAG_STAMP, &self.tags), (HOLD_STAMP, &self.hold)] {
+        for (key, stamp) in [
+            (TAG_STAMP, &self.tags),
+            (HOLD_STAMP, &self.hold),
+            (RETENTION_STAMP, &self.retention),
+        ] {
             let mut bounded = stamp.clone();
             bounded.include(&[]);
             extensions.set(key, Some(&bounded).filter(|it| !it.seen.is_empty()));
@@ -141,10 +150,21 @@ pub struct LabelMerge {
 }
 
 impl LabelMerge {
+    /// The tags and lock in an object's extensions.
+    #[must_use]
+    pub fn of(extensions: &Extensions) -> Self {
+        Self {
+            labels: ReplicaLabels::of(extensions),
+            stamps: LabelStamps::of(extensions),
+            skew_ms: 0,
+            may_release: false,
+            is_from_source: false,
+        }
+    }
+
     /// Merges the received tags and lock into an object's extensions, and returns whether anything changed.
     pub(super) fn apply(&self, extensions: &mut Extensions, now_ms: u64, is_two_way: bool) -> bool {
         let before = ReplicaLabels::of(extensions);
-        let held = extensions.clone();
         let mut stamps = before.stamps.clone();
         let mut locked = self.labels.lock_after(lock(extensions), now_ms);
         let takes_tags = self.takes_tags(&before, now_ms, is_two_way);
@@ -165,7 +185,6 @@ impl LabelMerge {
         if after == before {
             return false;
         }
-        note_earlier_tags(&held, extensions);
 
         let mut state = ReplicationState::of(extensions);
         // `state.received` is a digest of the tags and lock that the sender is known to have. While the object matches that
@@ -173,7 +192,7 @@ impl LabelMerge {
         //
         // If the merged result contains a local change, leave the digest alone, so that the sender gets that change.
         let had_nothing_to_send = state.received == Some(before.digest());
-        let is_as_sent = after.stamps == self.stamps
+        let is_as_sent = encode(&after.stamps) == encode(&self.stamps)
             && (had_nothing_to_send || encode(&after) == encode(&self.labels));
         if self.is_from_source && is_as_sent && state.received.is_some() {
             state.received = Some(after.digest());
@@ -272,7 +291,7 @@ fn tags_digest(tags: &Tags) -> u64 {
 /// as ours.
 ///
 /// Only third-party destinations need this. They are the entries of `deliveries` that have a non-empty `etag`.
-fn note_earlier_tags(before: &Extensions, after: &mut Extensions) {
+pub(super) fn note_earlier_tags(before: &Extensions, after: &mut Extensions) {
     let labels = ReplicaLabels::of(before);
     let mut earlier = earlier_tags(before);
     let deliveries = ReplicationState::of(before).deliveries;
@@ -299,7 +318,7 @@ fn note_earlier_tags(before: &Extensions, after: &mut Extensions) {
 }
 
 impl ObjectHandle<'_> {
-    /// Records a client's change to an object's tags, legal hold or ACL, by advancing the matching version vector.
+    /// Records a client's change to an object's tags, lock or ACL, by advancing the matching version vector.
     ///
     /// A request that sets the existing value again also counts as a change. Such a request must still win over an older change
     /// at another site.
@@ -317,6 +336,9 @@ impl ObjectHandle<'_> {
                 stamps.tags.advance(site, self.now_ms())
             }
             Operation::PutObjectLegalHold => stamps.hold.advance(site, self.now_ms()),
+            Operation::PutObjectRetention if catalog.supports(ExtensionTag::RETENTION_STAMP) => {
+                stamps.retention.advance(site, self.now_ms());
+            }
             Operation::PutObjectRetention if lock(before) != lock(after) => {}
             Operation::PutObjectAcl if catalog.supports(ExtensionTag::ACL_STAMP) => {
                 return super::acl::stamp(after, site, self.now_ms());

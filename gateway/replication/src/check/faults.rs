@@ -191,7 +191,7 @@ impl KeyTask<'_> {
             } else {
                 let is_owed =
                     is_newest && shows_object && self.rule(version.position, None).is_some();
-                is_owed.then_some(match version.has_original_id {
+                is_owed.then_some(match self.is_replica(version).await? {
                     true => FaultKind::Unforwarded,
                     false => FaultKind::Unsent,
                 })

@@ -51,10 +51,17 @@ impl Replicator {
     ) -> Result<UnsentPage, ReplicationError> {
         let bucket = self.bucket(bucket).await?;
         let link = self.link_to_primary(&bucket).await?;
-        if request.erased && request.discard && !request.is_saved && request.saved.is_none() {
+        if !request.locks && (request.key.is_some() || request.version_id.is_some()) {
+            return Err(ReplicationError::invalid("only `locks` can name a version"));
+        }
+        let erases = request.erased && request.discard && !request.locks;
+        if erases && !request.is_saved && request.saved.is_none() {
             return Err(ReplicationError::invalid(MAY_BE_LOST));
         }
-        let page = link.unsent(request).await?;
+        let page = match request.locks {
+            true => link.differing_locks(request).await?,
+            false => link.unsent(request).await?,
+        };
         if request.discard {
             self.update_role_record(&bucket, |it| it.scan = None)
                 .await?;
@@ -222,6 +229,7 @@ impl Link {
                         .filter(|_| kind == UnsentKind::Object)
                         .map_or(0, |it| it.size),
                     receipt: receipt.clone(),
+                    locks: None,
                     error,
                 });
             }
@@ -253,7 +261,8 @@ impl KeyTask<'_> {
                 let is_owed = !is_there
                     && !has_later_arrived
                     && self.rule(version.position, None).is_some()
-                    && (!version.has_original_id || self.is_from_elsewhere(version).await?);
+                    && (!self.is_replica(version).await?
+                        || self.is_from_elsewhere(version).await?);
                 is_owed.then_some(UnsentKind::DeleteMarker)
             } else if let Some(head) = self.head(version).await? {
                 let state = ReplicationState::of(&head.extensions);
@@ -279,7 +288,7 @@ impl KeyTask<'_> {
             } else {
                 None
             };
-            has_later_arrived |= is_there && !version.has_original_id;
+            has_later_arrived |= is_there && !self.is_replica(version).await?;
             unsent.extend(kind.map(|kind| (version, kind)));
         }
         unsent.reverse();

@@ -4,7 +4,9 @@ use crate::ReplicationError;
 use crate::link::Link;
 use crate::link::mode::Mode;
 use crate::link::reason::SyncReason;
+use crate::protocol::capability::Capability;
 use crate::protocol::message::VERSIONS_MAX;
+use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::history::{
     Candidate, CopyCursor, HistoryEntry, ReplicaDelivery, ReplicationState, destination_id,
@@ -24,13 +26,16 @@ use std::collections::{BTreeMap, BTreeSet};
 /// How many versions are listed at first, besides those that events name.
 const WINDOW_MIN: usize = 16;
 const PURGED_MAX: usize = 64;
+/// Precedes the ETag, if any, of a removal that may lift the legal hold of the follower's copy. The removals that an earlier
+/// release has queued lack it, so an upgrade erases nothing that a hold has kept.
+pub(crate) const RELEASED: &str = "released ";
 
 /// What is known to be left to do for a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KeyWork {
     pub(crate) key: ObjectKey,
     pub(crate) reason: SyncReason,
-    /// The versions that have changed; `None`: any may have. Empty after a failure: only refused deletions are left.
+    /// The versions that have changed; `None`: any may have. Empty after a failure: only refused deletions and locks are left.
     pub(crate) changed: Option<BTreeSet<Ballot>>,
     /// The first version that is known to be no existing object.
     pub(crate) first_new: Option<Ballot>,
@@ -80,7 +85,9 @@ impl KeyWork {
                 self.marker = is_marker.then_some((event.version, event.time_ms));
             }
             _ if is_purge && !link.is_exact() => self.note_purged(event),
-            _ if is_purge && link.replicates_deletes(self.key.as_str()) => self.note_removed(event),
+            _ if is_purge && link.replicates_deletes(self.key.as_str()) => {
+                self.note_removed(event, link.can(Capability::Exact).then_some(RELEASED))
+            }
             _ => {}
         }
     }
@@ -89,15 +96,15 @@ impl KeyWork {
         self.first_new = self.first_new.into_iter().chain(version).min();
     }
 
-    fn note_removed(&mut self, event: &Event) {
+    fn note_removed(&mut self, event: &Event, mark: Option<&str>) {
         let id = event.version_id.clone().filter(|id| id != "null");
         if let (None, Some(object)) = (&id, &event.object) {
             // The destination's null version may be another than ours, which then has an id there.
-            let etag = Some(object.etag.clone());
+            let etag = Some(format!("{}{}", mark.unwrap_or_default(), object.etag));
             self.removed.insert("null".to_owned(), etag);
         }
         let id = id.unwrap_or_else(|| id_text(event.version));
-        self.removed.insert(id, None);
+        self.removed.insert(id, mark.map(str::to_owned));
     }
 
     fn note_purged(&mut self, event: &Event) {
@@ -134,6 +141,12 @@ impl KeyWork {
     }
 }
 
+/// Whether every version with another store's id is a replica. Those of the first protocol record no origin, so nothing else
+/// identifies them.
+pub(crate) const fn has_only_replica_ids(bucket: &Bucket) -> bool {
+    bucket.has_replicas && bucket.import.is_none()
+}
+
 /// One attempt at a key.
 pub(crate) struct KeyTask<'a> {
     pub(crate) link: &'a Link,
@@ -141,6 +154,8 @@ pub(crate) struct KeyTask<'a> {
     /// The object that is being sent.
     pub(crate) sending: Option<Ballot>,
     pub(crate) mode: Mode<'a>,
+    /// The first change that a lock at the destination has refused. It does not hold up the key's other changes.
+    pub(crate) refusal: Option<ReplicationError>,
 }
 
 impl<'a> KeyTask<'a> {
@@ -149,6 +164,7 @@ impl<'a> KeyTask<'a> {
             link,
             work,
             sending: None,
+            refusal: None,
             mode: Mode::Blocking,
         }
     }
@@ -253,6 +269,13 @@ impl<'a> KeyTask<'a> {
         let (coordinator, bucket) = (self.link.objects.coordinator(), self.link.bucket.reference);
         let read = coordinator.read_version(bucket, &self.work.key, position);
         Ok(read.await?.unwrap_or_default())
+    }
+
+    /// Whether a version arrived by replication. An imported version has another store's id too, but counts as written here.
+    pub(crate) async fn is_replica(&self, version: &HistoryEntry) -> Result<bool, OperationError> {
+        let state = self.version_state(version.position);
+        Ok(version.has_original_id
+            && (has_only_replica_ids(&self.link.bucket) || state.await?.origin().is_some()))
     }
 
     /// An object with its body, unless it has been removed since it was listed.

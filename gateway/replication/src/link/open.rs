@@ -270,7 +270,7 @@ impl Link {
         let layout = self.objects.coordinator().layout();
         self.is_exact()
             && layout.is_some_and(|it| it.level >= capability.level())
-            && (capability != Capability::Mirror || self.is_pair())
+            && (!capability.is_of_pair() || self.is_pair())
             && header.is_some_and(|it| capability.is_in(it))
     }
 

@@ -2,7 +2,7 @@
 
 use crate::check::compare::to_entry;
 use crate::link::Link;
-use crate::link::key::KeyTask;
+use crate::link::key::{KeyTask, has_only_replica_ids};
 use crate::receive::survey::was_exchanged;
 use crate::state::record::{LinkName, MINUTE_MS};
 use crate::tasks::run_all;
@@ -73,6 +73,7 @@ impl Replicator {
         let arrived_ms = surveyed.info.arrived_before_ms;
         let arrived_ms = arrived_ms.map(|it| it.saturating_sub(MINUTE_MS));
         let since_ms = bucket.role.as_ref().map(|it| it.since_ms);
+        let since_ms = since_ms.filter(|_| has_only_replica_ids(bucket));
         // Of what is older than this term, only replicas count: a write of this site may be an unsent change that was kept.
         let has_arrived = move |version: &HistoryEntry| {
             let at_ms = Some(version.position.time.ms());
@@ -172,7 +173,7 @@ impl KeyTask<'_> {
 
     /// A marker does not record its arrival, but the leader remembers that a client has taken it back.
     async fn has_exchanged_marker(&self, marker: &HistoryEntry) -> Result<bool, ReplicationError> {
-        if marker.has_original_id || marker.id == VersionId::Null {
+        if marker.id == VersionId::Null || self.is_replica(marker).await? {
             return Ok(true);
         }
         match self.link.survey_key(self.key(), 1).await {

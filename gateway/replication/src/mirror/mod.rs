@@ -2,5 +2,6 @@
 
 mod differences;
 pub(crate) mod kept;
+pub(crate) mod locks;
 pub(crate) mod record;
 pub(crate) mod round;

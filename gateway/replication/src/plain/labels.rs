@@ -3,7 +3,7 @@
 use crate::ReplicationError;
 use crate::link::key::KeyTask;
 use crate::plain::copy::is_copy;
-use ringfort_objects::history::{HistoryEntry, ReplicaLabels, TagsThere};
+use ringfort_objects::history::{HistoryEntry, LOCK_KEPT, ReplicaLabels, TagsThere};
 use ringfort_remote::{Feature, ObjectHead as RemoteHead, StoredObject};
 use ringfort_ring::register::lock::Lock;
 use ringfort_s3::object_lock;
@@ -84,6 +84,12 @@ impl KeyTask<'_> {
                 put.await?;
             }
         }
+        let outcome = match labels.is_retained_by(lock, now_ms) {
+            true => Ok(()),
+            false => Err(ReplicationError::Invalid(format!(
+                "{LOCK_KEPT} Give the version the same retention in both stores"
+            ))),
+        };
         let wanted = match tagger {
             TagsThere::Ours if tags != labels.tags => Some(&labels.tags),
             // A store without tags looks as if a client had removed them. Writing the same empty set tells the two apart.
@@ -96,13 +102,13 @@ impl KeyTask<'_> {
                 if !was_known {
                     self.link.warn_of_lost_tags();
                 }
-                return Ok(());
+                return outcome;
             }
         }
         if tagger == TagsThere::Contested {
             return Err(ReplicationError::invalid(CONTESTED));
         }
-        Ok(())
+        outcome
     }
 }
 

@@ -17,7 +17,6 @@ use ringfort_objects::history::{
 };
 use ringfort_remote::{Feature, RemoteError, StoredObject};
 use ringfort_ring::ballot::Ballot;
-use ringfort_ring::register::lock::Lock;
 use ringfort_s3::encryption::{KMS_KEY_ID, SSE_HEADER, SseAlgorithm};
 use ringfort_s3::headers::write_stored;
 use ringfort_s3::object_lock;
@@ -325,7 +324,7 @@ fn headers_of(
             "it has metadata that is not UTF-8, which only another Ringfort can receive",
         ));
     }
-    let lock = running(replica.labels.lock_after(Lock::default(), now_ms), now_ms);
+    let lock = running(replica.labels.lock(), now_ms);
     object_lock::write_headers(&lock, &mut headers);
     let escape = |text: &String| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
     let tags = replica.labels.tags.iter();

@@ -4,7 +4,7 @@
 //! without that header, or a cluster below the feature level, has none. Unknown names are ignored.
 
 use ringfort_catalog::Catalog;
-use ringfort_ring::level::Level;
+use ringfort_ring::level::{self, Level};
 use ringfort_s3::error::{ErrorCode, S3Error};
 
 /// A group of requests. Its name is sent between clusters, and never changes its meaning.
@@ -18,14 +18,31 @@ pub enum Capability {
     Pieces,
     /// The paired site takes owners and ACLs, and describes its copies.
     Mirror,
+    /// The paired site takes the leader's locks, or refuses them, and compares whole versions.
+    Exact,
 }
 
 impl Capability {
-    const ALL: &[Self] = &[Self::Merge, Self::Roles, Self::Pieces, Self::Mirror];
+    const ALL: &[Self] = &[
+        Self::Merge,
+        Self::Roles,
+        Self::Pieces,
+        Self::Mirror,
+        Self::Exact,
+    ];
 
     /// From this level on, no gateway of a cluster is too old for its requests.
     pub(crate) const fn level(self) -> Level {
-        Level(if matches!(self, Self::Mirror) { 5 } else { 4 })
+        match self {
+            Self::Merge | Self::Roles | Self::Pieces => Level(4),
+            Self::Mirror => Level(5),
+            Self::Exact => level::EXACT_MIRRORS,
+        }
+    }
+
+    /// Whether only the paired site may use it.
+    pub(crate) const fn is_of_pair(self) -> bool {
+        matches!(self, Self::Mirror | Self::Exact)
     }
 
     const fn name(self) -> &'static str {
@@ -34,6 +51,7 @@ impl Capability {
             Self::Roles => "roles",
             Self::Pieces => "pieces",
             Self::Mirror => "mirror",
+            Self::Exact => "exact",
         }
     }
 

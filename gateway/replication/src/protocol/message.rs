@@ -9,12 +9,12 @@
 //! The signature covers the message through its BLAKE3 digest, and the message covers the bytes through their checksums. The
 //! response is postcard too. These layouts never change: a new message needs a `Capability`.
 //! With `Merge`, the message of an object or a marker is followed by a [`Merge`], which its length and digest include.
-//! With `Mirror`, a [`ReplicaAcl`] may follow that.
+//! With `Mirror`, a [`ReplicaAcl`] may follow that, and with `Exact` then the [`Stamp`] of the retention.
 
 use crate::protocol::capability::Capability;
 use ringfort_objects::history::{
-    ForeignVersion, HistoryEntry, LabelMerge, Merge, ReplicaAcl, ReplicaLabels, ReplicaObject,
-    SITES_MAX,
+    ForeignVersion, HistoryEntry, LabelMerge, LeaderLabels, Merge, ReplicaAcl, ReplicaLabels,
+    ReplicaObject, SITES_MAX, Stamp,
 };
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::error::S3Error;
@@ -57,6 +57,12 @@ pub(crate) enum Message {
     MergeAcl(String, Box<ReplicaAcl>),
     /// The sender's incarnation, and versions of any keys. Answered with the `CopyFacts` of each, if it is an object.
     Inspect(String, Vec<(ObjectKey, String)>),
+    /// Like `MergeLabels`, but the retention may be weaker than the copy's.
+    MirrorLabels(String, Box<LeaderLabels>),
+    /// Like `Remove`, but may lift a lock. The flag says that the leader has released any legal hold.
+    Erase(String, Option<String>, bool),
+    /// Names versions of any keys. Answered with the [`LeaderLabels`] of each, if it is an object.
+    ReadLabels(Vec<(ObjectKey, String)>),
 }
 
 /// Where a version goes.
@@ -101,24 +107,34 @@ impl From<&HistoryEntry> for VersionEntry {
 impl Message {
     pub(crate) const fn operation(&self) -> ReplicaOperation {
         match self {
-            Self::List(_) | Self::Survey(_) | Self::Origins(_) | Self::Inspect(..) => {
-                ReplicaOperation::List
-            }
+            Self::List(_)
+            | Self::Survey(_)
+            | Self::Origins(_)
+            | Self::Inspect(..)
+            | Self::ReadLabels(_) => ReplicaOperation::List,
             Self::Object(..) => ReplicaOperation::Object,
             Self::Marker(_) => ReplicaOperation::Marker,
-            Self::Labels { .. } | Self::MergeLabels(..) | Self::MergeAcl(..) => {
-                ReplicaOperation::Labels
-            }
-            Self::Remove(..) => ReplicaOperation::Remove,
+            Self::Labels { .. }
+            | Self::MergeLabels(..)
+            | Self::MergeAcl(..)
+            | Self::MirrorLabels(..) => ReplicaOperation::Labels,
+            Self::Remove(..) | Self::Erase(..) => ReplicaOperation::Remove,
             Self::Reinstate { .. } => ReplicaOperation::Reinstate,
         }
     }
 
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = encode(self);
-        if let Self::Object(place, _) | Self::Marker(place) = self {
-            bytes.extend(place.merge.iter().flat_map(encode));
-            bytes.extend(place.merge.iter().flat_map(|it| &it.acl).flat_map(encode));
+        if let Self::Object(place, _) | Self::Marker(place) = self
+            && let Some(merge) = &place.merge
+        {
+            bytes.extend(encode(merge));
+            if merge.stamps.retention == Stamp::default() {
+                bytes.extend(merge.acl.iter().flat_map(encode));
+            } else {
+                let acl = merge.acl.clone().unwrap_or_default();
+                bytes.extend(encode(&(acl, &merge.stamps.retention)));
+            }
         }
         bytes
     }
@@ -133,6 +149,9 @@ impl Message {
                 let merge = place.merge.insert(Box::new(merge));
                 if rest.is_empty() {
                     Some(Capability::Merge)
+                } else if let Ok((acl, stamp)) = postcard::from_bytes(rest) {
+                    (merge.acl, merge.stamps.retention) = (Some(acl), stamp);
+                    Some(Capability::Exact)
                 } else {
                     merge.acl = Some(postcard::from_bytes(rest).ok()?);
                     Some(Capability::Mirror)
@@ -140,6 +159,9 @@ impl Message {
             }
             Self::Survey(_) | Self::Origins(_) | Self::MergeLabels(..) => Some(Capability::Merge),
             Self::MergeAcl(..) | Self::Inspect(..) => Some(Capability::Mirror),
+            Self::MirrorLabels(..) | Self::Erase(..) | Self::ReadLabels(_) => {
+                Some(Capability::Exact)
+            }
             _ => None,
         };
         Some((message, needed))

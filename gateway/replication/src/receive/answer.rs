@@ -1,5 +1,6 @@
 //! Carries out a message, and encodes the answer.
 
+use crate::mirror::locks::read_labels;
 use crate::protocol::capability::Capability;
 use crate::protocol::message::{Message, VERSIONS_MAX, VersionEntry};
 use crate::protocol::piece::PieceMessage;
@@ -37,7 +38,7 @@ pub async fn receive(
     }
     let (encoded, rest) = read_encoded(query, body).await?;
     let (message, needed) = Message::from_bytes(&encoded).ok_or_else(|| refuse(MALFORMED))?;
-    if needed == Some(Capability::Mirror) && !object.actor.is_peer_site() {
+    if needed.is_some_and(Capability::is_of_pair) && !object.actor.is_peer_site() {
         return Err(refuse("Only the paired site may send this message."));
     }
     needed.map_or(Ok(()), |it| it.require(catalog))?;
@@ -67,15 +68,14 @@ pub async fn receive(
             let received = object.receive_labels(&id, revision, &labels, may_release);
             encode(&received.await?)
         }
-        Message::Remove(id, etag) => {
-            let id = VersionId::parse(&id)?;
-            let condition = etag.map_or(WriteCondition::None, |it| WriteCondition::if_match(&it));
-            match object.erase(&id, &condition).await {
-                Err(OperationError::Refused(error)) if matches!(error.status(), 404 | 412) => {}
-                outcome => drop(outcome?),
-            }
-            encode(&true)
+        Message::Remove(id, etag) => encode(&remove(&object, &id, etag, None).await?),
+        Message::Erase(id, etag, is_released) => {
+            encode(&remove(&object, &id, etag, Some(is_released)).await?)
         }
+        Message::MirrorLabels(id, sent) => {
+            encode(&object.mirror_labels(&VersionId::parse(&id)?, &sent).await?)
+        }
+        Message::ReadLabels(names) => encode(&read_labels(objects, object.bucket, &names).await?),
         Message::Reinstate { hidden, after } => encode(&object.reinstate(hidden, after).await?),
         Message::Survey(limit) => encode(&survey_key((catalog, objects), &object, limit).await?),
         Message::Origins(positions) => encode(&read_origins(&object, positions).await?),
@@ -90,6 +90,27 @@ pub async fn receive(
             encode(&object.merge_labels(&VersionId::parse(&id)?, &merge).await?)
         }
     })
+}
+
+/// Erases a version, unless it is gone or has another ETag. Only an `Erase` gives `is_released`, and may lift a lock.
+async fn remove(
+    object: &ObjectHandle<'_>,
+    id: &str,
+    etag: Option<String>,
+    is_released: Option<bool>,
+) -> Result<bool, OperationError> {
+    let id = VersionId::parse(id)?;
+    let condition = etag.map_or(WriteCondition::None, |it| WriteCondition::if_match(&it));
+    let outcome = match (object.erase(&id, &condition).await, is_released) {
+        (Err(OperationError::Refused(error)), Some(is_released)) if error.status() == 403 => {
+            object.erase_locked(&id, &condition, is_released).await
+        }
+        (outcome, _) => outcome.map(drop),
+    };
+    match outcome {
+        Err(OperationError::Refused(error)) if matches!(error.status(), 404 | 412) => Ok(true),
+        outcome => outcome.map(|()| true),
+    }
 }
 
 /// Answers a request with the operation `Piece`.

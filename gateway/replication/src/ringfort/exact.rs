@@ -2,14 +2,16 @@
 //!
 //! Every append names the version that it follows. So a request that is repeated or delayed cannot double or reorder versions.
 
-use crate::link::key::KeyTask;
+use crate::link::key::{KeyTask, RELEASED};
 use crate::link::reason::SyncReason;
 use crate::protocol::message::{Message, VERSIONS_MAX, VersionEntry, VersionPosition};
 use crate::ringfort::plan;
-use crate::{ReplicationError, metrics};
+use crate::{Capability, ReplicationError, metrics};
 use ::metrics::counter;
-use ringfort_objects::history::{HistoryEntry, ReplicaBody, ReplicaLabels, ReplicationState};
-use ringfort_remote::RemoteError::Refused;
+use ringfort_objects::history::{
+    HistoryEntry, ReplicaBody, ReplicaLabels, ReplicationState, Stamp,
+};
+use ringfort_remote::RemoteError::{self, Refused};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::encryption::SseAlgorithm;
 use ringfort_wire::task::boxed;
@@ -18,7 +20,6 @@ use std::sync::Arc;
 
 /// How often labels are sent before the destination's revision is taken for unsettled.
 const REVISIONS_MAX: usize = 5;
-const KEEP_THE_COPY: &str = "keep that copy: repeat `ringfort site create` without `--version-deletes`, and with it again once this key has arrived; or switch with `--force`";
 
 impl KeyTask<'_> {
     /// `is_whole`: compare all versions, not only the newest.
@@ -71,30 +72,45 @@ impl KeyTask<'_> {
         self.send_removals().await
     }
 
-    pub(crate) async fn send_removals(&self) -> Result<(), ReplicationError> {
-        let (link, key) = (self.link, self.key());
-        // A follower accepts no release.
-        let remedy = match link.is_pair() {
-            true => KEEP_THE_COPY,
-            false => "end that",
-        };
-        let mut outcome = Ok(());
+    /// Ends the work on a key, and fails if the destination has refused a removal or a retention.
+    pub(crate) async fn send_removals(&mut self) -> Result<(), ReplicationError> {
+        let (link, key, work) = (self.link, self.key(), self.work);
         if link.replicates_deletes(key) {
-            for (id, etag) in &self.work.removed {
-                let message = Message::Remove(id.clone(), etag.clone());
-                let mut error = match link.call::<bool>(key, message, None).await {
-                    Err(ReplicationError::Remote(it @ Refused { status: 403, .. })) => it,
-                    Err(error) => return Err(error),
-                    Ok(_) => continue,
+            for (id, etag) in &work.removed {
+                let released = etag.as_deref().and_then(|it| it.strip_prefix(RELEASED));
+                let etag = released.or(etag.as_deref()).filter(|it| !it.is_empty());
+                let etag = etag.map(str::to_owned);
+                let message = match link.can(Capability::Exact) {
+                    true => Message::Erase(id.clone(), etag, released.is_some()),
+                    false => Message::Remove(id.clone(), etag),
                 };
-                if let Refused { message, .. } = &mut error {
-                    let cause = "if a lock or a snapshot holds version";
-                    *message = format!("{message} ({cause} {id} there, {remedy})");
+                match link.call::<bool>(key, message, None).await {
+                    Err(ReplicationError::Remote(it @ Refused { status: 403, .. })) => {
+                        self.note_refusal(id, it)
+                    }
+                    outcome => outcome.map(drop)?,
                 }
-                outcome = outcome.and(Err(ReplicationError::DeletionRefused(error)));
             }
         }
-        outcome
+        self.refusal.take().map_or(Ok(()), Err)
+    }
+
+    /// Adds the remedy to the destination's refusal to change the version `id`, and keeps it for the end of the work.
+    pub(crate) fn note_refusal(&mut self, id: &str, mut error: RemoteError) {
+        let bucket = &self.link.destination.bucket;
+        let remedy = if self.link.can(Capability::Exact) {
+            format!("see `ringfort replication unsent {bucket} --locks` at the follower")
+        } else if self.link.is_pair() {
+            "raise both sites to feature level 6, or switch with `--force`".to_owned()
+        } else {
+            "end that".to_owned()
+        };
+        if let Refused { message, .. } = &mut error {
+            let cause = "if a lock or a snapshot holds version";
+            *message = format!("{message} ({cause} {id} there, {remedy})");
+        }
+        self.refusal
+            .get_or_insert(ReplicationError::DeletionRefused(error));
     }
 
     /// Returns its position at the destination, unless it is not to be sent.
@@ -155,6 +171,9 @@ impl KeyTask<'_> {
         let labels = replica.labels.digest();
         let site = place.merge.as_mut().and_then(|merge| {
             merge.stamps = replica.labels.stamps.clone();
+            if !link.can(Capability::Exact) {
+                merge.stamps.retention = Stamp::default();
+            }
             merge.acl = self.acl_to_send(&version.head);
             link.incarnation().map(str::to_owned)
         });

@@ -3,7 +3,7 @@
 //! `placement` finds each version's place. A request names the destination's newest version or its last insertion, and labels carry
 //! stamps. So a request that is repeated or delayed changes nothing.
 
-use crate::link::key::KeyTask;
+use crate::link::key::{KeyTask, has_only_replica_ids};
 use crate::link::reason::SyncReason;
 use crate::protocol::capability::Capability;
 use crate::protocol::message::{Message, VERSIONS_MAX, VersionEntry, VersionPosition};
@@ -13,9 +13,10 @@ use crate::ringfort::plan::rename_null;
 use crate::{ReplicationError, metrics};
 use ::metrics::counter;
 use ringfort_objects::history::{
-    Clocks, HistoryEntry, Insertion, LabelMerge, Merge, ReplicaAcl, ReplicaDelivery, ReplicaLabels,
-    ReplicationState, SITES_MAX,
+    Clocks, HistoryEntry, Insertion, LOCK_KEPT, LabelMerge, LeaderLabels, Merge, ReplicaAcl,
+    ReplicaDelivery, ReplicaLabels, ReplicationState, SITES_MAX,
 };
+use ringfort_remote::RemoteError::Refused;
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::names::VersionId;
 use ringfort_types::manifest::{KeyState, ObjectHead};
@@ -178,7 +179,7 @@ impl KeyTask<'_> {
         // An imported version has another store's id too, but counts as written here.
         let is_replica = match &state.head {
             Some(head) => ReplicationState::of(&head.extensions).received.is_some(),
-            None => version.has_original_id && self.link.bucket.has_replicas,
+            None => version.has_original_id && has_only_replica_ids(&self.link.bucket),
         };
         Ok(Held {
             is_untraced: is_replica && origin.is_none(),
@@ -500,18 +501,28 @@ impl KeyTask<'_> {
             return self.skip(head).await;
         }
         self.sending = Some(version.position);
-        let labels = ReplicaLabels::of(&head.extensions);
-        let digest = labels.digest();
         let merge = LabelMerge {
-            stamps: labels.stamps.clone(),
-            labels,
             skew_ms: exchange.clocks.skew_ms,
             // Without a record, the object may have arrived with a hold, and its answer was lost.
             may_release: known.is_none_or(ReplicaLabels::has_hold),
             is_from_source: !is_returning,
+            ..LabelMerge::of(&head.extensions)
         };
-        let message = Message::MergeLabels(id.to_owned(), Box::new(merge));
-        self.link.call::<bool>(self.key(), message, None).await?;
+        let digest = merge.labels.digest();
+        let message = if self.link.can(Capability::Exact) {
+            let labels = LeaderLabels::new(merge, !self.link.bucket.has_replicas);
+            Message::MirrorLabels(id.to_owned(), Box::new(labels))
+        } else {
+            Message::MergeLabels(id.to_owned(), Box::new(merge))
+        };
+        match self.link.call::<bool>(self.key(), message, None).await {
+            Err(ReplicationError::Remote(error)) if matches!(&error, Refused { message, .. } if message.contains(LOCK_KEPT)) =>
+            {
+                self.note_refusal(id, error);
+                return Ok(());
+            }
+            outcome => outcome.map(drop)?,
+        }
         // This may be the object's first record, if the one of its arrival has failed.
         let site = self
             .link

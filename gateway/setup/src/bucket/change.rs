@@ -40,9 +40,15 @@ pub async fn match_bucket(
     let current = BucketSetup::of(&bucket, &catalog.bucket_tags(&bucket).await?);
     let mut differing = settings.to_vec();
     differing.retain(|setting| setting.differs(&current, wanted));
-    // Replicas are arriving, and must never take the leader's default retention for this site's own.
+    // Replicas are arriving, and must never take the leader's defaults for this site's own.
+    let copied = Settings::read((&bucket.owner, name), wanted).0;
+    if differing.contains(&BucketSetting::Encryption)
+        && let Some(setting) = &copied.table.encryption
+    {
+        catalog.note_leader_encryption(&bucket, setting).await?;
+    }
     if differing.contains(&BucketSetting::ObjectLock)
-        && let Some(lock) = Settings::read((&bucket.owner, name), wanted).0.lock
+        && let Some(lock) = copied.lock
     {
         catalog.copy_object_lock(&bucket, &lock).await?;
     }

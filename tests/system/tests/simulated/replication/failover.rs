@@ -71,9 +71,7 @@ impl Site {
             let request = UnsentRequest {
                 after,
                 discard,
-                erased: false,
-                is_saved: false,
-                saved: None,
+                ..UnsentRequest::default()
             };
             let page = self.replicator().unsent_page("bucket", &request).await;
             let page = page.unwrap();

@@ -106,8 +106,8 @@ async fn list_unsent(
                 after,
                 discard: saved.is_some(),
                 erased,
-                is_saved: false,
                 saved: saved.map(|all| all.iter().map(|it| it.receipt.clone()).collect()),
+                ..UnsentRequest::default()
             },
         );
         let page = follower

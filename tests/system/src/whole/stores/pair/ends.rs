@@ -97,8 +97,8 @@ impl End {
                     after,
                     discard,
                     erased,
-                    is_saved: false,
                     saved: saved.clone(),
+                    ..UnsentRequest::default()
                 },
             );
             let page = self.admins.call(PostUnsentPage { bucket, body }).await?;
