@@ -149,6 +149,7 @@ impl ObjectHandle<'_> {
             held.stamps.hold.clone_from(&leader.merge.stamps.hold);
             held.stamps.retention.clone_from(&leader.retention);
             held.stamps.store(extensions);
+            extensions.set(OWN_RETENTION, None);
             set_lock(extensions, &leader.merge.labels.lock());
             Ok(true)
         })
@@ -222,10 +223,10 @@ impl ObjectHandle<'_> {
         }
     }
 
-    /// Whether the version's retention stems neither from an unsent change nor from this site's own default.
+    /// Whether the version's retention is the leader's alone: no change is unsent, and no default of this site still runs beneath it.
     fn has_leader_retention(&self, extensions: &Extensions) -> bool {
         let own = extensions.get(OWN_RETENTION).ok().flatten();
-        self.is_known_to_peer(extensions) && own != lock(extensions).retention
+        self.is_known_to_peer(extensions) && own.is_none_or(|it| it.until_ms <= self.now_ms())
     }
 
     /// Whether the paired site has got every change that was made here to the version's tags and lock.

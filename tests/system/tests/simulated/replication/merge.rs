@@ -192,7 +192,7 @@ fn labels_end_equal_and_a_hold_in_doubt_stays() {
         pass_seconds(5).await;
         there.send("PUT /bucket/key?tagging", &tags("newer")).await;
         there
-            .send("PUT /bucket/key?retention", &retention("GOVERNANCE", 2080))
+            .send("PUT /bucket/key?retention", &retention("GOVERNANCE", 2060))
             .await;
         here.send("PUT /bucket/key?legal-hold", NO_HOLD).await;
         for site in [&here, &there] {
@@ -213,6 +213,29 @@ fn labels_end_equal_and_a_hold_in_doubt_stays() {
         here.catch_up().await;
         assert_eq!(there.header("key", LOCK_HOLD).await, "OFF");
     });
+}
+
+#[test]
+fn a_longer_and_a_stricter_retention_are_never_combined() {
+    const RETAIN: &str = "PUT /bucket/key?retention";
+    for is_plain in [false, true] {
+        on_sites(is_plain, async |here, there| {
+            let bypass = [("x-amz-bypass-governance-retention", "true")];
+            let strict = retention("COMPLIANCE", 2070);
+            here.send("PUT /bucket/key", "x").await;
+            here.send(RETAIN, &retention("GOVERNANCE", 2080)).await;
+            here.replicate(rule()).await;
+            let before = there.read("key?retention").await;
+
+            here.send_with(RETAIN, &bypass, &strict).await;
+            here.until(|it| it.parked_keys == 1).await;
+            assert_eq!(there.read("key?retention").await, before);
+
+            there.send_with(RETAIN, &bypass, &strict).await;
+            here.act(LinkAction::Retry).await;
+            here.catch_up().await;
+        });
+    }
 }
 
 /// The second site replicates into another bucket of the first, which makes that the third site.

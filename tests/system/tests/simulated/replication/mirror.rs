@@ -2,8 +2,10 @@
 
 mod acls;
 mod handover;
+mod imported;
 mod kept;
 mod lifecycle;
+mod locks;
 mod rollback;
 mod settings;
 
@@ -23,6 +25,11 @@ async fn pair(leader: &Site, follower: &Site) {
 }
 
 async fn pair_with(leader: &Site, follower: &Site, version_deletes: bool) {
+    begin_pair(leader, follower, version_deletes).await;
+    settle(leader).await;
+}
+
+async fn begin_pair(leader: &Site, follower: &Site, version_deletes: bool) {
     let request = InviteSite {
         existing: Some(ExistingItems::Keep),
     };
@@ -38,7 +45,6 @@ async fn pair_with(leader: &Site, follower: &Site, version_deletes: bool) {
         },
     };
     leader.gateway().sites().add(&request).await.unwrap();
-    settle(leader).await;
 }
 
 async fn settle(leader: &Site) {

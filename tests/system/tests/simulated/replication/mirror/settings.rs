@@ -83,24 +83,41 @@ fn a_rewrite_at_the_leader_blocks_a_switch_until_the_follower_has_had_one() {
     });
 }
 
+const ENCRYPTED: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault><BlockedEncryptionTypes><EncryptionType>SSE-C</EncryptionType></BlockedEncryptionTypes></Rule></ServerSideEncryptionConfiguration>";
+
 #[test]
-fn a_plain_original_blocks_the_switch_back_from_its_encrypted_replica() {
-    const DEFAULT: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
+fn objects_from_before_the_leaders_encryption_setting_arrive_as_they_are() {
     on_sites(false, async |here, there| {
-        here.send("PUT /bucket/key", "x").await;
-        here.send("PUT /bucket?encryption", DEFAULT).await;
+        for body in ["x".to_owned(), "x".repeat(1_100_000)] {
+            here.send("PUT /bucket/plain", &body).await;
+            here.send_with("PUT /bucket/sealed", &SSE_C, &body).await;
+        }
+        here.send("PUT /bucket?encryption", ENCRYPTED).await;
+        here.send("PUT /bucket/encrypted", "x").await;
         pair(&here, &there).await;
-        switch(&here, false).await.unwrap();
-        expect_refusal(&there, &["rewrite encrypt bucket --wait"]).await;
-        let (action, bucket) = (RewriteKind::Encrypt, Some("bucket".to_owned()));
-        let body = StartRewrite { action, bucket };
-        here.cluster
-            .admin(0)
-            .call(PostRewrite { body })
-            .await
-            .unwrap();
-        pass_seconds(15).await;
-        switch(&there, false).await.unwrap();
         assert_eq!(here.history().await, there.history().await);
+
+        switch(&here, false).await.unwrap();
+        let refused = there.ask("PUT /bucket/sealed", &SSE_C, "x").await;
+        assert_eq!(refused.code(), "AccessDenied");
+        switch(&there, false).await.unwrap();
+    });
+}
+
+#[test]
+fn a_followers_own_default_encrypts_replicas_and_stops_a_switch() {
+    on_sites(false, async |here, there| {
+        pair(&here, &there).await;
+        there.send("PUT /bucket?encryption", ENCRYPTED).await;
+        settle(&here).await;
+        here.send("PUT /bucket/key", "x").await;
+        here.catch_up().await;
+        let encryption = there.header("key", "x-amz-server-side-encryption").await;
+        assert_eq!(encryption, "AES256");
+
+        here.send("PUT /bucket?encryption", ENCRYPTED).await;
+        settle(&here).await;
+        switch(&here, true).await.unwrap();
+        expect_refusal(&there, &["rewrite encrypt bucket"]).await;
     });
 }

@@ -1,0 +1,319 @@
+//! The follower stores the leader's lock, or refuses and reports it.
+
+use super::*;
+use ringfort_admin_api::site::{DeleteSiteSchedule, GetSite, PutSiteMirror, PutSiteSchedule};
+use ringfort_admin_api::snapshot::{GetSnapshots, SnapshotSchedule};
+
+const BYPASS: [(&str, &str); 1] = [("x-amz-bypass-governance-retention", "true")];
+const SOFT: &str = "GOVERNANCE";
+const HARD: &str = "COMPLIANCE";
+const NONE: &str = "<Retention></Retention>";
+
+async fn schedule(site: &Site) {
+    let body = SnapshotSchedule {
+        every_seconds: 3600,
+        keep: 2,
+    };
+    let admin = site.cluster.admin(0);
+    admin.call(PutSiteSchedule { body }).await.unwrap();
+}
+
+async fn consent(site: &Site) {
+    schedule(site).await;
+    let status = site.cluster.admin(0).call(PutSiteMirror {}).await;
+    assert!(status.unwrap().is_mirror);
+}
+
+async fn retain(site: &Site, key: &str, document: &str) {
+    let line = format!("PUT /bucket/{key}?retention");
+    site.send_with(&line, &BYPASS, document).await;
+}
+
+async fn hold(site: &Site, key: &str, document: &str) {
+    site.send(&format!("PUT /bucket/{key}?legal-hold"), document)
+        .await;
+}
+
+/// Writes an object whose body is its key, with a retention until 2080 or else a legal hold.
+async fn put_locked(site: &Site, key: &str, mode: Option<&str>) {
+    site.send(&format!("PUT /bucket/{key}"), key).await;
+    match mode {
+        Some(mode) => retain(site, key, &retention(mode, 2080)).await,
+        None => hold(site, key, HOLD).await,
+    }
+}
+
+/// Releases and erases the current versions. The follower hears nothing until they are gone.
+async fn purge(site: &Site, keys: &[&str]) {
+    site.wire.cut();
+    for key in keys {
+        hold(site, key, NO_HOLD).await;
+        let id = site.header(key, "x-amz-version-id").await;
+        let line = format!("DELETE /bucket/{key}?versionId={id}");
+        site.send_with(&line, &BYPASS, "").await;
+    }
+    site.wire.mend();
+}
+
+async fn expect_lock(site: &Site, key: &str, mode: &str, year: u32) {
+    let found = site.read(&format!("{key}?retention")).await;
+    assert!(
+        found.contains(mode) && found.contains(&format!(">{year}-")),
+        "{key}: {found}"
+    );
+}
+
+/// Lets the leader try again, and waits until only so many keys fail.
+async fn expect_refused(leader: &Site, keys: u64) {
+    leader.act(LinkAction::Retry).await;
+    pass_seconds(15).await;
+    leader.until(|it| it.parked_keys == keys).await;
+    if keys == 0 {
+        leader.catch_up().await;
+    }
+}
+
+/// Accepts the leader's locks, and returns the keys for which that has worked.
+async fn accept(follower: &Site, key: Option<&str>) -> Vec<String> {
+    let request = UnsentRequest {
+        locks: true,
+        discard: true,
+        key: key.map(str::to_owned),
+        ..UnsentRequest::default()
+    };
+    let page = follower.replicator().unsent_page("bucket", &request).await;
+    let accepted = page
+        .unwrap()
+        .changes
+        .into_iter()
+        .filter(|it| it.error.is_none());
+    accepted.map(|it| it.key).collect()
+}
+
+async fn raise_level(site: &Site) {
+    let raise = LayoutChange::SetLevel(Level(6));
+    site.cluster.operator.change(raise).await.unwrap();
+    pass_seconds(15).await;
+}
+
+#[test]
+fn a_weaker_retention_is_refused_until_the_followers_operator_agrees() {
+    on_sites(false, async |here, there| {
+        let keys = ["erased", "free", "short", "strict"];
+        for key in keys {
+            put_locked(&here, key, Some(SOFT)).await;
+        }
+        pair_with(&here, &there, true).await;
+        // Neither the leader's consent nor a schedule alone counts.
+        consent(&here).await;
+        schedule(&there).await;
+        retain(&here, "free", NONE).await;
+        retain(&here, "short", &retention(SOFT, 2070)).await;
+        retain(&here, "strict", &retention(HARD, 2070)).await;
+        here.send("PUT /bucket/short?tagging", TAGS).await;
+        purge(&here, &["erased"]).await;
+        expect_refused(&here, 4).await;
+        for key in keys {
+            expect_lock(&there, key, SOFT, 2080).await;
+        }
+        assert!(there.read("short?tagging").await.contains("b c"));
+        expect_refusal(&here, &["unsent bucket --locks"]).await;
+
+        assert_eq!(accept(&there, Some("strict")).await, ["strict"]);
+        expect_refused(&here, 3).await;
+        expect_lock(&there, "strict", HARD, 2070).await;
+        consent(&there).await;
+        expect_refused(&here, 0).await;
+        assert_eq!(here.history().await, there.history().await);
+
+        // The original follows its copy in the same way, also after a change that it did not make.
+        switch(&here, false).await.unwrap();
+        for year in [2065, 2060] {
+            retain(&there, "short", &retention(SOFT, year)).await;
+            there.catch_up().await;
+            expect_lock(&here, "short", SOFT, year).await;
+        }
+        assert!(unsent(&here, false).await.unwrap().is_empty());
+    });
+}
+
+#[test]
+fn a_released_hold_travels_with_its_erasure() {
+    on_sites(false, async |here, there| {
+        put_locked(&here, "key", None).await;
+        pair_with(&here, &there, true).await;
+        purge(&here, &["key"]).await;
+        here.catch_up().await;
+        assert_eq!(there.read("key").await, "NoSuchKey");
+    });
+}
+
+#[test]
+fn a_delayed_message_does_not_unlock() {
+    on_sites(false, async |here, there| {
+        put_locked(&here, "key", Some(SOFT)).await;
+        pair_with(&here, &there, true).await;
+        consent(&there).await;
+        here.wire.once("=ReplicateTags", Fate::Held);
+        retain(&here, "key", NONE).await;
+        here.catch_up().await;
+        retain(&here, "key", &retention(SOFT, 2090)).await;
+        here.catch_up().await;
+        assert_eq!(here.wire.release().await, [200]);
+        expect_lock(&there, "key", SOFT, 2090).await;
+    });
+}
+
+#[test]
+fn an_upgrade_neither_unlocks_what_was_kept_nor_spreads_its_lock() {
+    on_sites_with(Settings::calm_at(5), false, async |here, there| {
+        put_locked(&here, "held", None).await;
+        put_locked(&here, "short", Some(SOFT)).await;
+        pair_with(&here, &there, true).await;
+        retain(&here, "short", &retention(SOFT, 2070)).await;
+        purge(&here, &["held"]).await;
+        expect_refused(&here, 1).await;
+
+        raise_level(&here).await;
+        here.send("PUT /bucket/short?tagging", TAGS).await;
+        expect_refused(&here, 1).await;
+        assert_eq!(there.read("held").await, "held");
+        expect_lock(&there, "short", SOFT, 2080).await;
+        assert_eq!(accept(&there, Some("held")).await, ["held"]);
+        expect_refused(&here, 0).await;
+        assert_eq!(there.read("held").await, "NoSuchKey");
+
+        switch(&here, true).await.unwrap();
+        there.send("DELETE /bucket/short?tagging", "").await;
+        there.catch_up().await;
+        expect_lock(&here, "short", SOFT, 2070).await;
+    });
+}
+
+#[test]
+fn an_erasure_lifts_no_lock_that_was_never_sent() {
+    on_sites(false, async |here, there| {
+        let keys = ["hard", "held", "soft"];
+        for key in keys {
+            here.send(&format!("PUT /bucket/{key}"), key).await;
+        }
+        pair_with(&here, &there, true).await;
+        consent(&here).await;
+        here.wire.cut();
+        hold(&here, "held", HOLD).await;
+        retain(&here, "soft", &retention(SOFT, 2080)).await;
+        retain(&here, "hard", &retention(HARD, 2080)).await;
+        promote(&there).await;
+        here.wire.mend();
+        pass_seconds(20).await;
+        settle(&there).await;
+
+        purge(&there, &keys).await;
+        expect_refused(&there, 3).await;
+        assert_eq!(accept(&here, None).await, ["held", "soft"]);
+        expect_refused(&there, 1).await;
+        expect_lock(&here, "hard", HARD, 2080).await;
+    });
+}
+
+#[test]
+fn an_erasure_does_not_lift_the_followers_own_default() {
+    const VAULT: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention><Mode>GOVERNANCE</Mode><Years>1</Years></DefaultRetention></Rule></ObjectLockConfiguration>";
+    on_sites(false, async |here, there| {
+        pair_with(&here, &there, true).await;
+        consent(&there).await;
+        there.send("PUT /bucket?object-lock", VAULT).await;
+        here.send("PUT /bucket/key", "key").await;
+        here.catch_up().await;
+        // A longer retention from the leader must not open the way.
+        retain(&here, "key", &retention(SOFT, 2080)).await;
+        here.catch_up().await;
+        purge(&here, &["key"]).await;
+        expect_refused(&here, 1).await;
+        assert_eq!(there.read("key").await, "key");
+    });
+}
+
+#[test]
+fn consent_needs_erasures_and_a_schedule_and_ends_with_the_pairing() {
+    on_sites(false, async |here, there| {
+        let admin = there.cluster.admin(0);
+        let refusal = async || admin.call(PutSiteMirror {}).await.unwrap_err().to_string();
+        let pair_again = async || {
+            for site in [&here, &there] {
+                site.gateway().sites().remove().await.unwrap();
+            }
+            pair_with(&here, &there, true).await;
+        };
+        pair(&here, &there).await;
+        assert!(refusal().await.contains("--version-deletes"));
+        pair_again().await;
+        assert!(refusal().await.contains("site schedule"));
+        consent(&there).await;
+        assert!(!admin.call(DeleteSiteSchedule {}).await.unwrap().is_mirror);
+        consent(&there).await;
+        pair_again().await;
+        assert!(!admin.call(GetSite {}).await.unwrap().is_mirror);
+    });
+}
+
+/// The key is an `admin` key with the governance bypass. It works at both sites, because keys follow.
+#[test]
+fn a_stolen_key_takes_nothing_from_the_followers_snapshots_and_compliance_locks() {
+    on_sites(false, async |here, there| {
+        let erasable = ["plain", "held", "soft", "soft"];
+        here.send("PUT /bucket/plain", "plain").await;
+        put_locked(&here, "held", None).await;
+        for _ in 0..2 {
+            put_locked(&here, "soft", Some(SOFT)).await;
+        }
+        put_locked(&here, "hard", Some(HARD)).await;
+        pair_with(&here, &there, true).await;
+        // Only the follower locks this one, so the leader does send its erasure.
+        set_default_retention(&there, 1).await;
+        here.send("PUT /bucket/vault", "vault").await;
+        here.catch_up().await;
+        consent(&here).await;
+        consent(&there).await;
+        pass_seconds(60).await;
+        let name = "bucket".to_owned();
+        let listed = there.cluster.admin(0).call(GetSnapshots { name }).await;
+        let alias = listed.unwrap().snapshots.remove(0).alias;
+        let vault = there.read("vault?retention").await;
+
+        retain(&here, "vault", &retention(SOFT, 2080)).await;
+        expect_refused(&here, 1).await;
+        purge(&here, &erasable).await;
+        purge(&here, &["vault"]).await;
+        let id = here.header("hard", "x-amz-version-id").await;
+        for site in [&here, &there] {
+            for (line, body) in [
+                (format!("DELETE /bucket/hard?versionId={id}"), ""),
+                ("PUT /bucket/hard?retention".to_owned(), NONE),
+                (format!("DELETE /{alias}/soft"), ""),
+                (format!("DELETE /{alias}"), ""),
+                ("DELETE /bucket".to_owned(), ""),
+            ] {
+                let answer = site.ask(&line, &BYPASS, body).await;
+                assert!(answer.status().is_client_error(), "{line}: {answer:?}");
+            }
+        }
+        let rule = "<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>";
+        here.expire(rule).await;
+        there.expire(rule).await;
+        pass_seconds(60).await;
+        expect_refused(&here, 1).await;
+
+        for key in erasable {
+            assert_eq!(there.read(key).await, "NoSuchKey");
+        }
+        for key in ["plain", "held", "soft", "hard", "vault"] {
+            let saved = there
+                .send_with(&format!("GET /{alias}/{key}"), &[], "")
+                .await;
+            assert_eq!(saved.body, key.as_bytes());
+        }
+        expect_lock(&there, "hard", HARD, 2080).await;
+        assert_eq!(there.read("vault?retention").await, vault);
+    });
+}
