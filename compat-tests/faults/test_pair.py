@@ -22,6 +22,7 @@ from harness.imports import differences, histories, in_parallel, running_target
 from harness.ports import free_ports
 from harness.process import ManagedProcess, wait_until
 from harness.release import binary_of
+from harness.sites import pair, settle
 from harness.store import Store
 
 BUCKET = "photos"
@@ -139,16 +140,6 @@ def test_clients_ride_out_a_switch_and_back(tmp_path: Path) -> None:
         print(f"{len(written)} PUTs, at most {retries} retries and {seconds:.1f} s; {len(versions)} versions are equal")
 
 
-def pair(leader: Store, follower: Store, *options: str) -> None:
-    consent = ("--peer-data", follower.data, "--peer-admin-endpoint", f"http://{follower.admin}")
-    leader.ringfort("site", "create", f"http://{follower.endpoint}", "--own-url", f"http://{leader.endpoint}", *consent, *options)
-
-
-def settle(leader: Store) -> None:
-    leader.ringfort("site", "sync")
-    leader.ringfort("replication", "show", "--wait", timeout_seconds=LONG_SECONDS)
-
-
 def new_key(store: Store) -> Keys:
     made = store.ringfort("key", "create", "--role", "admin")
     return Keys(made["access_key"], made["secret_key"])
@@ -182,8 +173,9 @@ def test_the_followers_snapshot_undoes_a_purge(tmp_path: Path, takes: str) -> No
         if takes == "bucket":
             s3.delete_bucket(Bucket=BUCKET)
             first.ringfort("site", "sync")
+        (copy,) = [it["name"] for it in second.ringfort("bucket", "list")["buckets"] if it["name"].startswith(BUCKET)]
         as_thief = ("--admin-endpoint", f"http://{second.admin}", "--admin-token", f"{stolen.access_key}:{stolen.secret_key}")
-        for words in (("site", "schedule", "--off"), ("snapshot", "delete", BUCKET, good)):
+        for words in (("site", "schedule", "--off"), ("snapshot", "delete", copy, good)):
             refused = subprocess.run([second.binary, *words, *as_thief], capture_output=True, text=True, check=False)
             assert "AccessDenied" in refused.stderr, refused
 
@@ -191,14 +183,13 @@ def test_the_followers_snapshot_undoes_a_purge(tmp_path: Path, takes: str) -> No
         second.ringfort("site", "schedule", "--off")
         second.ringfort("replication", "promote", "--all")
         second.ringfort("key", "delete", stolen.access_key)
-        restored = BUCKET if takes == "objects" else "restored"
-        remedy = ("restore", BUCKET) if takes == "objects" else ("clone", BUCKET, restored)
+        remedy = ("restore", BUCKET) if takes == "objects" else ("clone", copy, BUCKET)
         done = second.run("bucket", *remedy, "--snapshot", good, timeout_seconds=LONG_SECONDS)
         assert done.returncode == 0, done.stderr
         settle(second)
         print(f"{len(keys)} objects are back at both sites after {time.monotonic() - began:.0f} s")
         for site in (first, second):
-            assert read_all(site.s3(), restored, keys) == keys
+            assert read_all(site.s3(), BUCKET, keys) == keys
 
 
 def test_a_refused_switch_succeeds_after_its_remedy(tmp_path: Path) -> None:

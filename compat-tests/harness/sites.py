@@ -1,10 +1,11 @@
-"""The line between two sites, and the remotes that lead over it."""
+"""The line between two sites, the remotes that lead over it, and their pairing."""
 
 import socket
 from typing import Any
 
 from .process import wait_until
 from .relay import Relay
+from .store import Store
 
 
 class Line(Relay):
@@ -28,3 +29,13 @@ def add_remote(store: Any, name: str, address: str, keys: Any, *more: str) -> An
     return store.ringfort(
         "remote", "add", name, f"http://{address}", "--remote-access-key", keys.access_key, "--remote-secret-key-file", secret, *more
     )
+
+
+def pair(leader: Store, follower: Store, *options: str) -> None:
+    consent = ("--peer-data", follower.data, "--peer-admin-endpoint", f"http://{follower.admin}")
+    leader.ringfort("site", "create", f"http://{follower.endpoint}", "--own-url", f"http://{leader.endpoint}", *consent, *options)
+
+
+def settle(leader: Store) -> None:
+    leader.ringfort("site", "sync")
+    leader.ringfort("replication", "show", "--wait", timeout_seconds=3600)
