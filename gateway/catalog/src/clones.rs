@@ -349,7 +349,7 @@ impl Catalog {
         self.registers.update(&register, remove).await
     }
 
-    async fn record_of(&self, bucket: &Bucket) -> Result<BucketRecord, CatalogError> {
+    pub(super) async fn record_of(&self, bucket: &Bucket) -> Result<BucketRecord, CatalogError> {
         let found = self.settled_bucket(&bucket.name).await?.record;
         let same = found.filter(|it| it.id == bucket.reference.id);
         same.ok_or(CatalogError::NoSuchBucket)

@@ -72,14 +72,6 @@ impl Bucket {
         self.site_schedule().or(self.snapshot_schedule)
     }
 
-    /// When the snapshots of the site's schedule go: once the bucket has led for as long as that schedule keeps them.
-    #[must_use]
-    pub fn site_snapshots_end_ms(&self, site: Option<SnapshotSchedule>) -> Option<u64> {
-        let (site, role) = site.zip(self.role.as_ref())?;
-        let end_ms = role.since_ms + site.every_seconds * u64::from(site.keep) * 1000;
-        (self.accepts_writes() && !self.snapshots.notes.of_site.is_empty()).then_some(end_ms)
-    }
-
     /// The snapshots that this schedule has taken, oldest first.
     pub fn scheduled_snapshots(&self) -> impl DoubleEndedIterator<Item = &Snapshot> {
         let (of_site, runs) = (&self.snapshots.notes.of_site, self.site_schedule());
@@ -116,6 +108,33 @@ impl Bucket {
 }
 
 impl Catalog {
+    /// Whether the snapshots of the site's schedule go: the bucket has led, or has been a kept copy, for as long as that schedule
+    /// keeps them. A kept copy also needs the consent to mirror, and must be empty. It then goes with them.
+    ///
+    /// # Errors
+    /// If the consent or the bucket's rows could not be read.
+    #[boxed]
+    pub async fn site_snapshots_have_ended(
+        &self,
+        bucket: &Bucket,
+        site: Option<SnapshotSchedule>,
+    ) -> Result<bool, CatalogError> {
+        let leads = bucket.accepts_writes() && !bucket.snapshots.notes.of_site.is_empty();
+        let led_ms = bucket.role.as_ref().filter(|_| leads).map(|it| it.since_ms);
+        let kept_ms = bucket.kept.as_ref().map(|it| it.since_ms);
+        let Some((site, since_ms)) = site.zip(kept_ms.or(led_ms)) else {
+            return Ok(false);
+        };
+        let end_ms = since_ms + site.every_seconds * u64::from(site.keep) * 1000;
+        let now_ms = self.coordinator.environment().now_ms();
+        let is_due = end_ms < now_ms && end_ms < self.nodes_now_ms().await;
+        if !is_due || kept_ms.is_none() {
+            return Ok(is_due);
+        }
+        Ok(self.is_site_mirror().await?
+            && !self.holds_objects(&self.record_of(bucket).await?).await?)
+    }
+
     /// Why the bucket cannot have another snapshot now.
     #[must_use]
     pub fn snapshot_obstacle(&self, bucket: &Bucket) -> Option<String> {
@@ -191,12 +210,12 @@ impl Catalog {
     #[boxed]
     pub async fn preview_pruning(&self, bucket: &Bucket) -> Result<Bucket, CatalogError> {
         let now_ms = self.coordinator.environment().now_ms();
-        let end_ms = match bucket.snapshots.notes.of_site.is_empty() {
+        let site = match bucket.snapshots.notes.of_site.is_empty() {
             true => None,
-            false => bucket.site_snapshots_end_ms(self.site_schedule().await?),
+            false => self.site_schedule().await?,
         };
         let mut pruned = bucket.clone();
-        for ends_site in [false, end_ms.is_some_and(|end_ms| end_ms < now_ms)] {
+        for ends_site in [false, self.site_snapshots_have_ended(bucket, site).await?] {
             while let Some(surplus) = pruned.surplus_snapshot(now_ms, ends_site).cloned() {
                 std::sync::Arc::make_mut(&mut pruned.snapshots).remove(surplus.generation);
             }

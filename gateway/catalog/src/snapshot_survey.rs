@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl Catalog {
-    /// The buckets that have snapshots, a schedule or a recovery's hold, or that follow the paired site, read fresh.
+    /// The buckets that have snapshots, a schedule or a recovery's hold, or that follow the paired site or are kept copies, read fresh.
     /// A call that is cancelled shortens the next.
     ///
     /// # Errors
@@ -42,8 +42,9 @@ impl Catalog {
         let Some(bucket) = skip_damaged(self.bucket_fresh(&name).await)? else {
             return Ok(None);
         };
-        let may_take = |it: &Bucket| it.snapshot_schedule.is_some() || it.follows_site();
-        let bucket = bucket.filter(|it| may_take(it) || *it.snapshots != Snapshots::default());
+        let has_job =
+            |it: &Bucket| it.snapshot_schedule.is_some() || it.follows_site() || it.kept.is_some();
+        let bucket = bucket.filter(|it| has_job(it) || *it.snapshots != Snapshots::default());
         if bucket.is_none() {
             self.without_snapshots.lock().insert(state);
         }

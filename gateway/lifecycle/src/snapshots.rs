@@ -6,8 +6,7 @@ use pace::{POLL_EVERY, Plan, Watch, after_taking};
 use parking_lot::Mutex;
 use ringfort_catalog::audit::AuditEvent;
 use ringfort_catalog::{
-    Bucket, CachedPoll, Catalog, RoleState, ScheduleProgress, Snapshot, SnapshotError,
-    SnapshotSchedule,
+    Bucket, CachedPoll, Catalog, RoleState, ScheduleProgress, SnapshotError, SnapshotSchedule,
 };
 use ringfort_jobs::{
     Backoff, Interrupted, Lease, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step, report,
@@ -173,14 +172,17 @@ impl Worker {
         if bucket.running_schedule().is_some() || (site.is_some() && bucket.follows_site()) {
             self.catalog.add_schedule_job(&bucket.name).await?;
         }
-        while let Some(end_ms) = bucket.site_snapshots_end_ms(site)
-            && end_ms < self.now_ms()
-            && end_ms < self.catalog.nodes_now_ms().await
-        {
-            let Some(oldest) = self.catalog.prune_snapshot(bucket, true).await? else {
-                break;
-            };
-            audit(bucket, "DeleteSnapshot", &oldest);
+        if !self.catalog.site_snapshots_have_ended(bucket, site).await? {
+            return Ok(());
+        }
+        while let Some(oldest) = self.catalog.prune_snapshot(bucket, true).await? {
+            audit(bucket, "DeleteSnapshot", &oldest.name);
+        }
+        // A kept copy goes at the first visit that finds it without snapshots.
+        let is_spent = bucket.kept.is_some() && bucket.snapshots.list.is_empty();
+        if is_spent && self.catalog.coordinator().deletion_hold().await.is_none() {
+            self.catalog.delete_bucket(bucket).await?;
+            audit(bucket, "DeleteBucket", "");
         }
         Ok(())
     }
@@ -200,12 +202,12 @@ impl Worker {
             .create_snapshot(bucket, &name, true, complete_ms)
             .await;
         if let Ok(snapshot) = &taken {
-            audit(bucket, "CreateSnapshot", snapshot);
+            audit(bucket, "CreateSnapshot", &snapshot.name);
             *progress = after_taking(*progress, snapshot);
         }
         // Also after a failure, because the surplus may be what leaves no room.
         while prunes && let Some(oldest) = self.catalog.prune_snapshot(bucket, false).await? {
-            audit(bucket, "DeleteSnapshot", &oldest);
+            audit(bucket, "DeleteSnapshot", &oldest.name);
         }
         taken?;
         if prunes {
@@ -215,13 +217,13 @@ impl Worker {
     }
 }
 
-fn audit(bucket: &Bucket, action: &str, snapshot: &Snapshot) {
+fn audit(bucket: &Bucket, action: &str, snapshot: &str) {
     AuditEvent {
         by: "snapshot schedule",
         account: &bucket.owner,
         action,
         what: bucket.name.as_str(),
-        value: &snapshot.name,
+        value: snapshot,
         ..AuditEvent::default()
     }
     .write();

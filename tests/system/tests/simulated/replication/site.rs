@@ -1,5 +1,6 @@
 //! A whole site that follows another.
 
+mod kept;
 mod switch;
 
 use super::*;
@@ -310,41 +311,6 @@ fn a_copy_gets_its_versioning_back() {
 }
 
 #[test]
-fn a_deleted_buckets_copy_is_closed_and_never_reused() {
-    on_pair(async |here, there| {
-        here.send("PUT /empty", "").await;
-        let version = here.send("PUT /bucket/key", "old").await;
-        eventually("the copy", async || there.read("key").await == "old").await;
-        here.send(&format!("DELETE /bucket/key?versionId={version}"), "")
-            .await;
-        for line in ["DELETE /bucket", "DELETE /empty", "PUT /bucket"] {
-            here.send(line, "").await;
-        }
-        here.send("PUT /bucket?policy", PUBLIC).await;
-        here.sync().await;
-        let conflict = (
-            site::SiteDifferenceKind::Conflict,
-            "bucket/bucket".to_owned(),
-        );
-        assert_eq!(here.problems().await, [conflict]);
-        assert_eq!(
-            there.ask("GET /empty", &[], "").await.code(),
-            "NoSuchBucket"
-        );
-        assert_eq!(there.read("key").await, "AccessDenied");
-
-        there.send("DELETE /bucket?policy", "").await;
-        assert_eq!(there.read("key").await, "old");
-        there
-            .send(&format!("DELETE /bucket/key?versionId={version}"), "")
-            .await;
-        here.sync().await;
-        assert_eq!(here.setting("policy").await, there.setting("policy").await);
-        assert_eq!(here.problems().await, []);
-    });
-}
-
-#[test]
 fn a_quota_stays_its_accounts_or_an_operators() {
     on_pair(async |here, there| {
         let (leader, follower) = (here.gateway(), there.gateway());
@@ -425,13 +391,14 @@ fn the_sites_schedule_covers_a_new_bucket_and_outlasts_its_deletion() {
             .await;
         here.send("DELETE /later", "").await;
         here.sync().await;
-        let left = list().await;
+        let left = there.kept_copy("later").await.unwrap();
         pass_seconds(25).await;
-        assert_eq!(
-            (left.schedule, &list().await.snapshots[0].name),
-            (None, &left.snapshots[0].name)
+        let bucket = there.kept_copy("later").await.unwrap();
+        assert!(
+            left.snapshots
+                .generations()
+                .eq(bucket.snapshots.generations())
         );
-        let bucket = gateway.catalog().require_bucket("later").await.unwrap();
         let view = bucket.at_snapshot(bucket.snapshots.list.last().unwrap());
         let key = ringfort_types::id::ObjectKey::parse("key").unwrap();
         let object = gateway

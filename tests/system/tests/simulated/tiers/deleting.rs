@@ -298,3 +298,19 @@ fn a_copy_of_the_store_with_the_right_lengths_and_wrong_bytes_is_refused() {
         assert!(matches!(refused, Err(DefinitionError::Invalid(_))));
     });
 }
+
+/// The ledger knows the bucket by the name that it had.
+#[test]
+fn a_bucket_that_has_moved_aside_keeps_its_bodies() {
+    on_store(LONG_DAY_S, async |store| {
+        store.put_in_tier("key", CHUNKED).await;
+        let (gateway, bucket) = (store.gateway(), store.bucket().await);
+        let (catalog, stored) = (gateway.catalog(), store.remote.keys());
+        let closing = catalog.prepare_closing(&bucket).await.unwrap();
+        catalog.commit_mirrored(closing).await.unwrap();
+        catalog.settle_closed_copy(&bucket, "other").await.unwrap();
+        store.scan().await;
+        pass_seconds(90).await;
+        assert_eq!(store.remote.keys(), stored);
+    });
+}
