@@ -257,7 +257,8 @@ impl ObjectHandle<'_> {
         }
 
         let locked = self.with_default_retention(lock(&extensions), version.modified_ms);
-        if locked != lock(&extensions) && self.objects.catalog.supports(OWN_RETENTION.tag()) {
+        let is_own = self.actor.is_peer_site() && locked != lock(&extensions);
+        if is_own && self.objects.catalog.supports(OWN_RETENTION.tag()) {
             extensions.set(OWN_RETENTION, locked.retention.as_ref());
         }
         set_lock(&mut extensions, &locked);

@@ -71,7 +71,9 @@ impl Link {
             let there: Vec<_> = listed.iter().map(to_entry).collect();
             let present: HashSet<_> = there.iter().map(summary).collect();
             for version in &history.versions {
-                let is_erased = kept.iter().any(|it| it.0.position == version.position);
+                // A version whose arrival was never recorded may be an unsent write, so the operator must name it.
+                let is_erased = kept.iter().any(|it| it.0.position == version.position)
+                    || (request.version_id.is_some() && absent.contains(&version.position));
                 let is_named = request.key.iter().all(|it| it == key.as_str())
                     && request
                         .version_id

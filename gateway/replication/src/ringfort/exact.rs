@@ -8,6 +8,7 @@ use crate::protocol::message::{Message, VERSIONS_MAX, VersionEntry, VersionPosit
 use crate::ringfort::plan;
 use crate::{Capability, ReplicationError, metrics};
 use ::metrics::counter;
+use ringfort_admin_api::figures::quoted;
 use ringfort_objects::history::{
     HistoryEntry, ReplicaBody, ReplicaLabels, ReplicationState, Stamp,
 };
@@ -99,7 +100,8 @@ impl KeyTask<'_> {
     pub(crate) fn note_refusal(&mut self, id: &str, mut error: RemoteError) {
         let bucket = &self.link.destination.bucket;
         let remedy = if self.link.can(Capability::Exact) {
-            format!("see `ringfort replication unsent {bucket} --locks` at the follower")
+            let flags = format!("--locks --version-id={}", quoted(id));
+            format!("see `ringfort replication unsent {bucket} {flags}` at the follower")
         } else if self.link.is_pair() {
             "raise both sites to feature level 6, or switch with `--force`".to_owned()
         } else {
