@@ -29,7 +29,7 @@ mod overload;
 pub mod planner;
 mod processes;
 mod redundancy;
-mod replication;
+pub mod replication;
 mod rescue;
 mod roles;
 mod serving;

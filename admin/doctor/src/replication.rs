@@ -123,6 +123,13 @@ fn problems(status: &ClusterStatus, link: &LinkInfo) -> Vec<LinkProblem> {
     problems
 }
 
+/// The steps that end a link's worst problem.
+#[must_use]
+pub fn remedy(link: &LinkInfo) -> Vec<Step> {
+    let worst = link.problems().into_iter().next();
+    worst.map_or_else(Vec::new, |it| describe(link, it).steps)
+}
+
 fn about(link: &LinkInfo) -> String {
     format!("{} to {}", link.bucket, link.destination())
 }

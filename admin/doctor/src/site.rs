@@ -219,7 +219,7 @@ const DIFFERENCES: [(SiteDifferenceKind, FindingCode, &str, &str); 4] = [
         SiteDifferenceKind::Changed,
         FindingCode::SiteChanged,
         "These were changed at the follower, and the leading site lacks the change",
-        "Repeat the change at the leading site, or undo it from there with `ringfort site sync --overwrite`.",
+        "At the leading site, repeat every revocation, and any other change that should stay. Then undo the rest from there with `ringfort site sync --overwrite`.",
     ),
     (
         SiteDifferenceKind::Refused,

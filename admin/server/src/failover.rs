@@ -12,7 +12,11 @@ use ringfort_admin_api::failover::{
 };
 use ringfort_admin_api::rights::Right;
 use ringfort_admin_api::site::SiteRole;
+use ringfort_admin_api::step::{Step, StepAction, StepSite, advised};
+use ringfort_doctor::replication::remedy;
 use ringfort_replication::SITE_REMOTE;
+
+const LINKS_SHOWN: usize = 10;
 
 pub(crate) async fn list(
     state: AdminState,
@@ -42,16 +46,13 @@ pub(crate) async fn hand_over(
     PostHandover { body: mut request }: PostHandover,
 ) -> Result<Handover, ApiError> {
     name_paired_site(&state, &mut request).await?;
-    if let Some((outcome, why)) = state.sites.prepare_handover(&request).await? {
-        return Ok(Handover {
-            outcome,
-            why: Some(why),
-            paused_ms: None,
-            staying: Vec::new(),
-            is_refused: outcome == HandoverOutcome::Blocked,
-            warnings: Vec::new(),
-            roles: Vec::new(),
-        });
+    let mut warnings = Vec::new();
+    if let Some(held) = state
+        .sites
+        .prepare_handover(&request, &mut warnings)
+        .await?
+    {
+        return Ok(held);
     }
     let mut handover = state.replicator.fail_over(&request).await?;
     if handover.paused_ms.is_some() {
@@ -66,7 +67,34 @@ pub(crate) async fn hand_over(
             "the buckets are switched, but identities do not flow back yet, so repeat the command: {why}"
         ));
     }
+    if handover.outcome == HandoverOutcome::Done && is_of_site(&request) {
+        handover.warnings.extend(warnings);
+        let left = state.sites.buckets_to_switch().await?;
+        let names = Vec::from_iter(left.iter().map(|it| it.name.as_str())).join(", ");
+        handover.why = (!left.is_empty()).then(|| format!("the other site leads, but lacks {names}: keep those clients here, or switch back with `ringfort replication failover --all` there"));
+    } else if handover.outcome == HandoverOutcome::Blocked && !handover.is_refused {
+        handover.steps = steps_for_links(&state, &request).await?;
+        handover.why = handover.why.map(|it| advised(&it, &handover.steps));
+    }
     Ok(handover)
+}
+
+/// What `doctor` advises for the links that hold a switch up.
+async fn steps_for_links(state: &AdminState, request: &RoleChange) -> Result<Vec<Step>, ApiError> {
+    let remote = request.peer.as_ref().and_then(|it| it.split('/').next());
+    let mut links = state.replicator.links().await?;
+    links.retain(|it| it.is_blocked() && remote.is_none_or(|name| name == it.remote));
+    links.retain(|it| request.all || request.bucket.as_ref() == Some(&it.bucket));
+    let mut steps = Vec::from_iter(links.iter().take(LINKS_SHOWN).flat_map(remedy));
+    steps.sort_by_key(|it| it.is_fallback);
+    if steps.is_empty() {
+        let text = "Wait until both sites are healthy, and reach each other.";
+        steps.push(Step::new(StepAction::Wait { within_s: None }, text));
+    }
+    Ok(steps
+        .into_iter()
+        .map(|it| it.at(StepSite::Leader))
+        .collect())
 }
 
 pub(crate) async fn promote(

@@ -9,4 +9,5 @@ mod exchange;
 mod handover;
 mod job;
 mod record;
+pub(crate) mod refusal;
 mod unsent;

@@ -27,6 +27,7 @@ mod status;
 mod tasks;
 
 pub use error::ReplicationError;
+pub use failover::refusal::{Obstacle, refusal};
 pub use link::remotes::StoredRemote;
 pub use protocol::capability::{Capability, capabilities};
 pub use receive::answer::receive;

@@ -149,16 +149,6 @@ impl Rewrites<'_> {
         Ok(jobs.into_values().collect())
     }
 
-    /// Whether a bucket has a rewrite, finished or not.
-    ///
-    /// # Errors
-    /// If a register could not be read.
-    pub async fn has_any(self, bucket: &str) -> Result<bool, CatalogError> {
-        let (active, name) = (self.register(bucket).await?, format!("{FINISHED}{bucket}"));
-        let finished: Register<RewriteJob> = self.0.registers().read(&name).await?;
-        Ok(active.record.is_some() || finished.record.is_some())
-    }
-
     /// The buckets whose rewrite has work left.
     ///
     /// # Errors

@@ -10,6 +10,7 @@ mod inventory;
 mod job;
 mod kept;
 mod locks;
+mod obstacles;
 mod pairing;
 mod plan;
 mod protocol;
@@ -28,6 +29,7 @@ pub use protocol::{MESSAGE_BYTES_MAX, PATH};
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt as _};
+use ringfort_admin_api::site::SiteDifference;
 use ringfort_catalog::Catalog;
 use ringfort_jobs::LeaseHolder;
 use ringfort_replication::Replicator;
@@ -52,6 +54,8 @@ struct Shared {
     scanned: parking_lot::Mutex<inventory::ScanCache>,
     /// Locked while this process works under the lease.
     holder: tokio::sync::Mutex<LeaseHolder>,
+    /// All differences that this process's last comparison has found. The record has room for only a hundred.
+    differences: parking_lot::Mutex<Vec<SiteDifference>>,
     gate: gate::GateState,
     writable: tokio::sync::Mutex<writable::WritableCache>,
 }
@@ -68,6 +72,7 @@ impl Sites {
             shared: Arc::new(Shared {
                 scanned: parking_lot::Mutex::default(),
                 holder: tokio::sync::Mutex::new(holder),
+                differences: parking_lot::Mutex::default(),
                 gate: gate::GateState::default(),
                 writable: tokio::sync::Mutex::default(),
             }),

@@ -7,6 +7,10 @@
 use crate::inventory::{BUCKET, Entry, SETTINGS, State};
 use ringfort_admin_api::site::SiteDifferenceKind;
 
+/// The details of a revocation at the follower. The leader reads them, so they never change.
+pub(crate) const DELETED: &str = "deleted";
+pub(crate) const DISABLED: &str = "disabled";
+
 /// All that is known of one item.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Facts {
@@ -84,7 +88,17 @@ pub(crate) fn replaces_change(facts: Facts) -> bool {
     is_changed && facts.leader.is_some_and(|it| Some(it.digest) != own) && !facts.overwrites
 }
 
-fn kind_of(name: &str) -> &str {
+/// How the follower has changed an item.
+pub(crate) fn change_of(facts: Facts) -> &'static str {
+    let is_off = |entry: Option<Entry>| entry.is_some_and(|it| it.state == State::Inactive);
+    match facts.follower {
+        None => DELETED,
+        own if is_off(own) && !is_off(facts.leader) => DISABLED,
+        Some(_) => "edited",
+    }
+}
+
+pub(crate) fn kind_of(name: &str) -> &str {
     let at = if name.starts_with("identity/") { 2 } else { 0 };
     name.split('/').nth(at).unwrap_or_default()
 }

@@ -79,6 +79,7 @@ pub(crate) struct Outcome {
     pub(crate) report: Option<Report>,
     /// The items that the next offer should contain, the most urgent first.
     pub(crate) wanted: Vec<String>,
+    /// What this offer could not settle. With a report: the differences that it omits, which 0.5.0 neither sends nor reads.
     pub(crate) refused: Vec<SiteDifference>,
     /// The buckets that are new there, and so need a full copy.
     pub(crate) created: Vec<String>,

@@ -125,7 +125,7 @@ impl Sites {
             for (change, step) in stage.iter().zip(&mut prepared) {
                 if !work.is_held_up(change.name) {
                     names.push(change.name);
-                    writes.push(self.commit(pair, change.name, step).boxed());
+                    writes.push(self.commit(pair, offer, change.name, step).boxed());
                 }
             }
             for (name, written) in names.into_iter().zip(run_all(writes).await) {

@@ -3,13 +3,14 @@
 //! A refused setting is saved with its bucket, and counts as the bucket's own until a client changes that setting. So it goes back
 //! to the other site after a promotion. Every comparison tries it again, at either site.
 
-use crate::inventory::{Inventory, SETTINGS, State};
+use crate::inventory::{Inventory, Item, SETTINGS, State};
 use crate::protocol::Offer;
 use crate::work::difference;
 use crate::write::bucket_name;
 use crate::{SiteError, Sites, run_all};
 use futures_util::FutureExt as _;
 use ringfort_admin_api::site::{SiteDifference, SiteDifferenceKind::Refused};
+use ringfort_kms::KeyName;
 use ringfort_objects::tier_store::TierDefinition;
 use ringfort_ring::class::ClassName;
 use ringfort_s3::names::BucketName;
@@ -20,6 +21,8 @@ use std::collections::BTreeSet;
 
 /// Begins the name of an empty item for each of the leader's tiers. They are in no inventory, so older releases ignore them.
 pub(crate) const TIER: &str = "tier/";
+/// A similar item, with the names of the leader's KMS keys, one on each line.
+pub(crate) const KMS_KEYS: &str = "kms-keys";
 const REFUSAL_CHARS_MAX: usize = 500;
 
 /// Both have only the refused settings.
@@ -35,6 +38,16 @@ ringfort_pins::pin_json!(RefusedSettings);
 type Refusals = Result<Vec<SiteDifference>, SiteError>;
 /// The settings that a bucket should have. If some are saved, also those that it still lacks.
 type Wanted = (BucketSetup, Option<Vec<BucketSetting>>);
+
+impl Offer {
+    /// The names of the leader's KMS keys, if it has sent them.
+    pub(crate) fn kms_keys(&self) -> Option<Vec<&str>> {
+        match self.items.get(KMS_KEYS)? {
+            Item::Settings(names) => Some(names.lines().collect()),
+            Item::Identity(_) | Item::Bucket(..) => None,
+        }
+    }
+}
 
 impl Sites {
     #[boxed]
@@ -80,24 +93,33 @@ impl Sites {
     }
 
     /// Tries the saved settings of the offered buckets again, and returns those that are still refused.
-    pub(crate) async fn retry_settings(&self, own: &Inventory, offered: &Inventory) -> Refusals {
+    pub(crate) async fn retry_settings(
+        &self,
+        own: &Inventory,
+        offered: &Inventory,
+        offer: Option<&Offer>,
+    ) -> Refusals {
         let mut retries = Vec::new();
         for (item, it) in own {
             if it.state == State::Loose && item.starts_with(SETTINGS) && offered.contains_key(item)
             {
-                retries.push(self.retry_item(item).boxed());
+                retries.push(self.retry_item(item, offer).boxed());
             }
         }
         let outcomes = run_all(retries).await.into_iter();
         outcomes.filter_map(Result::transpose).collect()
     }
 
-    async fn retry_item(&self, item: &str) -> Result<Option<SiteDifference>, SiteError> {
+    async fn retry_item(
+        &self,
+        item: &str,
+        offer: Option<&Offer>,
+    ) -> Result<Option<SiteDifference>, SiteError> {
         let name = bucket_name(item)?;
         let (wanted, Some(lacking)) = self.wanted_settings(&name).await? else {
             return Ok(None);
         };
-        let mut refusals = self.match_settings(&name, &wanted, &lacking).await?;
+        let mut refusals = self.match_settings(&name, &wanted, &lacking, offer).await?;
         // A client may have changed one meanwhile.
         let lacking = self.wanted_settings(&name).await?.1.unwrap_or_default();
         refusals.retain(|(setting, _)| lacking.contains(setting));
@@ -113,17 +135,32 @@ impl Sites {
     /// What a follower still cannot do as the leader does. A class with its own place in the layout stands in for a tier.
     #[boxed]
     pub(crate) async fn refusals(&self, offer: &Offer, own: &Inventory) -> Refusals {
-        let mut refusals = self.retry_settings(own, &offer.inventory).await?;
+        let mut refusals = self
+            .retry_settings(own, &offer.inventory, Some(offer))
+            .await?;
         let (tiers, layout) = (self.tiers().await?, self.catalog.coordinator().layout());
         let layout = layout.ok_or(SiteError::Busy)?;
         let mut lacking = Vec::from_iter(offer.items.keys().filter_map(|it| it.strip_prefix(TIER)));
         lacking.retain(|it| !tiers.contains(*it));
         lacking.retain(|it| layout.home_for(ClassName::parse(it)) == layout.home_for(None));
-        if lacking.is_empty() {
+        // A setting may have been copied before the leader created its key. A key that cannot be listed here counts as missing.
+        let own_keys = self.catalog.kms().key_names().await.unwrap_or_default();
+        let mut keys = offer.kms_keys().unwrap_or_default();
+        keys.retain(|name| own_keys.iter().all(|it| it.as_str() != *name));
+        if lacking.is_empty() && keys.is_empty() {
             return Ok(refusals);
         }
         for bucket in self.catalog.list_buckets().await? {
             let item = format!("{SETTINGS}{}", bucket.name.as_str());
+            let setting = bucket.settings.encryption.as_deref();
+            if let Some(id) = setting.and_then(|it| it.default.as_ref()?.key_id.as_deref())
+                && KeyName::from_key_id(id)
+                    .is_ok_and(|it| !it.is_master() && keys.contains(&it.as_str()))
+                && offer.inventory.contains_key(&item)
+            {
+                let why = format!("encryption: there is no KMS key {id}");
+                refusals.push(difference(Refused, &item, why));
+            }
             let rules = bucket.lifecycle.iter().flat_map(|it| &it.rules);
             let enabled = rules.filter(|it| it.is_enabled);
             for transition in enabled.flat_map(|it| &it.transitions) {

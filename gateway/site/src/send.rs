@@ -2,9 +2,10 @@
 
 use crate::inventory::{BUCKET, Inventory, Item, LinkState, Scan, State, bucket_of};
 use crate::kept::kept_copies;
+use crate::obstacles::all_differences;
 use crate::protocol::{Offer, Outcome, Peer, Purpose};
 use crate::record::{Pair, Pairing, Report, Sent, Standing};
-use crate::refused::TIER;
+use crate::refused::{KMS_KEYS, TIER};
 use crate::work::CHANGES_MAX;
 use crate::{AT_ONCE, SiteError, Sites, run_all};
 use futures_util::FutureExt as _;
@@ -32,7 +33,7 @@ impl Sites {
         // A promoted site cannot wait for the lost one.
         if greeted.is_err() && listed.iter().any(|it| it.kind.is_problem()) {
             let own = self.scan(pair).await?.inventory;
-            self.retry_settings(&own, &own).await?;
+            self.retry_settings(&own, &own, None).await?;
         }
         let (_, mut follower) = greeted?;
         let (mut wanted, mut refused, mut stale_tickets) = (Vec::new(), Vec::new(), 0);
@@ -51,7 +52,7 @@ impl Sites {
                     .fill_offer(pair, &scan, std::mem::take(&mut wanted))
                     .await?
             };
-            let lacking = self.retry_settings(&scan.inventory, &offer.inventory);
+            let lacking = self.retry_settings(&scan.inventory, &offer.inventory, None);
             for mut refusal in lacking.await? {
                 refusal.name.insert_str(0, LEADER);
                 offer.refused.push(refusal);
@@ -92,7 +93,10 @@ impl Sites {
             self.change(fingerprint, note).await?;
             follower = answered;
             match outcome {
-                Some(outcome) if outcome.report.is_some() => return Ok(()),
+                Some(outcome) if outcome.report.is_some() => {
+                    *self.shared.differences.lock() = all_differences(*outcome);
+                    return Ok(());
+                }
                 Some(outcome) => {
                     wanted = outcome.wanted;
                     refused.extend(outcome.refused);
@@ -155,6 +159,11 @@ impl Sites {
         }
         for class in self.tiers().await? {
             items.insert(format!("{TIER}{class}"), Item::Settings(String::new()));
+        }
+        // Revocations must not wait for a damaged registry. Without the list, the follower refuses every key that it lacks.
+        if let Ok(names) = self.catalog.kms().key_names().await {
+            let names = Vec::from_iter(names.iter().map(ToString::to_string));
+            items.insert(KMS_KEYS.to_owned(), Item::Settings(names.join("\n")));
         }
         Ok(Offer {
             inventory,

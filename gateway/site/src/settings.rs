@@ -1,5 +1,6 @@
 //! A bucket's settings other than its access, which travel as `ringfort export` writes them and arrive as `ringfort apply` sets them.
 
+use crate::protocol::Offer;
 use crate::{SiteError, Sites};
 use ringfort_catalog::Bucket;
 use ringfort_s3::names::BucketName;
@@ -57,6 +58,7 @@ impl Sites {
         &self,
         bucket: &BucketName,
         settings: &str,
+        offer: &Offer,
     ) -> Result<Option<String>, SiteError> {
         let Ok(sent) = serde_json::from_str::<SentSettings>(settings) else {
             return Ok(Some(
@@ -65,12 +67,14 @@ impl Sites {
         };
         let mut followed = BucketSetting::ALL.to_vec();
         followed.retain(|it| !LEFT_OUT.contains(it));
-        let refusals = self.match_settings(bucket, &sent.setup, &followed).await?;
+        let refusals = self
+            .match_settings(bucket, &sent.setup, &followed, Some(offer))
+            .await?;
         let mut ended = ENDED_IF_REFUSED.to_vec();
         ended.retain(|it| refusals.iter().any(|(setting, _)| setting == it));
         if !ended.is_empty()
             && let Some((_, why)) = self
-                .match_settings(bucket, &BucketSetup::default(), &ended)
+                .match_settings(bucket, &BucketSetup::default(), &ended, None)
                 .await?
                 .pop()
         {
@@ -90,13 +94,16 @@ impl Sites {
         bucket: &BucketName,
         wanted: &BucketSetup,
         settings: &[BucketSetting],
+        offer: Option<&Offer>,
     ) -> Result<Vec<(BucketSetting, String)>, SiteError> {
+        let leaders_keys = offer.and_then(Offer::kms_keys);
         let matched = match_bucket(
             &self.catalog,
             &self.replicator,
             bucket.as_str(),
             wanted,
             settings,
+            leaders_keys.as_deref(),
         );
         let refusals = matched
             .await

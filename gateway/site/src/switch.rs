@@ -1,12 +1,23 @@
 //! Reverses the flow of identities and settings, beside a switch of all buckets. An unpaired site has nothing to reverse.
 
+use crate::inventory::{bucket_of, is_linked};
 use crate::job::Task;
+use crate::obstacles::{UNLISTED, explain, is_kept};
+use crate::plan::kind_of;
 use crate::protocol::Purpose;
 use crate::record::Pairing;
 use crate::{SiteError, Sites};
-use ringfort_admin_api::failover::{HandoverOutcome, RoleChange};
-use ringfort_replication::SITE_REMOTE;
+use ringfort_admin_api::failover::{Handover, RoleChange};
+use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
+use ringfort_admin_api::site::SiteDifferenceKind;
+use ringfort_admin_api::step::StepSite::Leader;
+use ringfort_catalog::Bucket;
+use ringfort_replication::{Obstacle, SITE_REMOTE, refusal};
 use ringfort_wire::task::boxed;
+use std::sync::Arc;
+
+const KEPT: &str = "the other site has buckets of its own, which now follow to this site";
+const LINK: &str = "Finish any import or clone into it, and mend what `ringfort site sync` reports. To leave it behind, repeat `ringfort site create` with --exclude.";
 
 impl Sites {
     /// Makes this site the leader, without asking the other. Once this returns, no identity of the other's can arrive.
@@ -41,7 +52,8 @@ impl Sites {
         self.change(pairing.fingerprint, clear).await
     }
 
-    /// Sends what the follower lacks, before a planned switch. Returns what the switch has to wait for.
+    /// Sends what the follower lacks, before a planned switch. Returns the answer if the switch cannot go on, and otherwise adds
+    /// to `warnings` what the follower has kept.
     ///
     /// # Errors
     /// If the follower cannot be brought up to date.
@@ -49,7 +61,8 @@ impl Sites {
     pub async fn prepare_handover(
         &self,
         request: &RoleChange,
-    ) -> Result<Option<(HandoverOutcome, String)>, SiteError> {
+        warnings: &mut Vec<String>,
+    ) -> Result<Option<Handover>, SiteError> {
         let bucket = request.bucket.as_deref();
         let peer = request.peer.as_deref().unwrap_or(SITE_REMOTE);
         let is_to_site = peer.split('/').next() == Some(SITE_REMOTE);
@@ -58,15 +71,85 @@ impl Sites {
             return Ok(None);
         }
         self.work_in_turn(Task::Link).await?;
-        let site = self.status().await?.site.ok_or(SiteError::Busy)?;
-        if let Some(why) = site
-            .obstacle(bucket, "the follower")
-            .filter(|_| !request.force)
-        {
-            return Ok(Some((HandoverOutcome::Blocked, why)));
+        let pairing = self.pair().await?.pairing;
+        let unlinked = pairing.sending.unlinked.len();
+        if request.all && unlinked > 0 {
+            return Ok(Some(Handover {
+                why: Some(format!("{unlinked} buckets wait for their link")),
+                ..Handover::default()
+            }));
         }
-        let why = format!("{} buckets wait for their link", site.buckets_unlinked);
-        Ok((request.all && site.buckets_unlinked > 0).then_some((HandoverOutcome::Waiting, why)))
+
+        let all = self.shared.differences.lock().clone();
+        let mut obstacles = Vec::new();
+        for it in &all {
+            let item = it.name.strip_prefix("leader/").unwrap_or(&it.name);
+            let is_meant = request.all || bucket_of(item) == bucket || item == UNLISTED;
+            if is_meant && !request.force && !is_kept(it, pairing.term) {
+                let account = self.account_of(item).await;
+                if !account.as_ref().is_some_and(|it| request.waives(it)) {
+                    let (why, steps) = explain(it, &all);
+                    obstacles.push(Obstacle {
+                        account,
+                        why,
+                        steps,
+                    });
+                }
+            }
+        }
+        // A bucket that lacks only its link may have been created just now.
+        let is_refused = !obstacles.is_empty();
+        if request.all && !request.force {
+            let staying = self.buckets_to_switch().await?;
+            obstacles.extend(
+                staying
+                    .iter()
+                    .filter(|it| !is_linked(it))
+                    .map(|it| Obstacle {
+                        account: None,
+                        why: format!("{} has no copy (account {})", it.name.as_str(), it.owner),
+                        steps: vec![Leader.manual(LINK)],
+                    }),
+            );
+        }
+        let own = all.iter().filter(|it| it.kind == SiteDifferenceKind::Own);
+        let mut own = own.filter_map(|it| bucket_of(&it.name));
+        warnings.extend(own.any(|it| !pairing.excludes(it)).then(|| KEPT.to_owned()));
+        Ok((!obstacles.is_empty()).then(|| Handover {
+            is_refused,
+            ..refusal(request, &obstacles)
+        }))
+    }
+
+    /// The account that an item belongs to here. If that cannot be read, no account's waiver covers the item.
+    async fn account_of(&self, item: &str) -> Option<String> {
+        let name = item.split('/').nth(1)?;
+        Some(match kind_of(item) {
+            "key" => self.catalog.identity_record(item).await.ok()??.account,
+            "bucket" | "settings" => self.catalog.require_bucket(name).await.ok()?.owner.clone(),
+            _ => name.to_owned(),
+        })
+    }
+
+    /// The clients' buckets that this site of a pair has neither handed over nor excluded.
+    ///
+    /// # Errors
+    /// If the buckets could not be listed.
+    #[boxed]
+    pub async fn buckets_to_switch(&self) -> Result<Vec<Arc<Bucket>>, SiteError> {
+        let Some(pairing) = self.paired().await? else {
+            return Ok(Vec::new());
+        };
+        let mut buckets = self.catalog.list_buckets().await?;
+        buckets.retain(|it| !it.is_demoted() && !pairing.excludes(it.name.as_str()));
+        // Below feature level 6, a deleted bucket's copy stays in its account, and only its policy closes it.
+        let is_shut = |it: &Bucket| {
+            it.policy
+                .iter()
+                .any(|it| it.text.contains("NoLongerFollows"))
+        };
+        buckets.retain(|it| it.owner != OPERATORS_ACCOUNT && !is_shut(it));
+        Ok(buckets)
     }
 
     /// Sends the last changes, follows, and tells the other site to lead. It is safe to repeat.
@@ -80,6 +163,9 @@ impl Sites {
         };
         if pairing.is_leading {
             self.work_in_turn(Task::Compare).await?;
+            if let Some(bucket) = self.pair().await?.pairing.sending.unlinked.first() {
+                return Err(SiteError::Failed(format!("{bucket} was created meanwhile")));
+            }
             self.stop_leading(&pairing).await?;
         }
         let pair = self.pair().await?;

@@ -2,7 +2,7 @@
 
 use crate::inventory::{BUCKET, Inventory, Item, SETTINGS, bucket_of, digest};
 use crate::kept::kept_copies;
-use crate::plan::{Facts, Verdict, judge, replaces_change, stage};
+use crate::plan::{Facts, Verdict, change_of, judge, replaces_change, stage};
 use crate::protocol::{Offer, Outcome};
 use crate::record::{Pair, Report};
 use ringfort_admin_api::site::{ExistingItems, REPLACED, SiteDifference, SiteDifferenceKind};
@@ -120,6 +120,7 @@ impl<'a> Work<'a> {
             Verdict::Differs(kind) => {
                 let detail = match kind {
                     SiteDifferenceKind::Refused => "the leading site cannot read it",
+                    SiteDifferenceKind::Changed => change_of(facts),
                     _ => "",
                 };
                 self.differs(difference(kind, name, detail.to_owned()));
@@ -215,21 +216,19 @@ impl<'a> Work<'a> {
         let offered = || self.offer.inventory.keys();
         let buckets = offered().filter(|it| it.starts_with(BUCKET)).count();
         let is_complete = self.waiting.is_empty() && self.vacated.is_empty();
-        // What stops a switch must not be among those that are omitted.
         let mut listed = Vec::from_iter(self.differences.iter().cloned());
-        listed.sort_by_key(|it| !it.kind.stops_switch());
-        listed.truncate(DIFFERENCES_MAX);
+        let omitted = listed.split_off(listed.len().min(DIFFERENCES_MAX));
         listed.extend(self.notes.iter().cloned());
         let report = is_complete.then(|| Report {
             compared_ms: Some(now_ms),
             buckets: buckets.saturating_sub(self.conflicts.len()) as u64,
             identities: offered().filter(|it| bucket_of(it).is_none()).count() as u64,
             differences: listed,
-            differences_omitted: self.differences.len().saturating_sub(DIFFERENCES_MAX) as u64,
+            differences_omitted: omitted.len() as u64,
             conflicts: self.conflicts.clone(),
         });
         let wanted = self.waiting.iter().filter(|it| it.facts.leader.is_some());
-        let outcome = Outcome {
+        let mut outcome = Outcome {
             report,
             wanted: wanted
                 .take(CHANGES_MAX)
@@ -237,6 +236,9 @@ impl<'a> Work<'a> {
                 .collect(),
             ..self.outcome
         };
+        if is_complete {
+            outcome.refused = omitted;
+        }
         (self.agreed, outcome)
     }
 

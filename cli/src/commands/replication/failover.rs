@@ -33,7 +33,7 @@ impl Buckets {
             bucket,
             all,
             peer,
-            force: false,
+            ..RoleChange::default()
         }
     }
 }
@@ -65,6 +65,9 @@ pub(crate) struct FailoverArgs {
     /// Switch even if clients could tell the paired sites apart
     #[arg(long)]
     force: bool,
+    /// Switch even if this account's clients could. All its writes must still arrive. Repeat it for more
+    #[arg(long = "force-account", value_name = "NAME")]
+    force_accounts: Vec<String>,
     #[command(flatten)]
     args: SwitchArgs,
 }
@@ -95,9 +98,18 @@ pub(super) async fn promote(args: SwitchArgs) -> Result<ExitCode, Failure> {
     let bucket = body.bucket.clone();
     let list = args.admin.call_strict(PostPromotion { body }).await?;
     let obstacle = match args.admin.client()?.call(GetSite {}).await {
-        Ok(status) => status
-            .site
-            .and_then(|it| it.obstacle(bucket.as_deref(), "this site")),
+        Ok(status) => {
+            let is_meant =
+                |item: &str| bucket.is_none() || item.rsplit('/').next() == bucket.as_deref();
+            let mut all = status.site.iter().flat_map(|it| &it.differences);
+            let found = all.find(|it| it.kind.is_problem() && is_meant(&it.name));
+            found.map(|it| {
+                format!(
+                    "{} differs at this site: see `ringfort site show`. {}",
+                    it.name, it.detail
+                )
+            })
+        }
         Err(why) => Some(format!("cannot check whether settings are missing: {why}")),
     };
     if let Some(why) = obstacle {
@@ -107,10 +119,18 @@ pub(super) async fn promote(args: SwitchArgs) -> Result<ExitCode, Failure> {
 }
 
 pub(super) async fn fail_over(
-    FailoverArgs { force, args }: FailoverArgs,
+    FailoverArgs {
+        force,
+        force_accounts,
+        args,
+    }: FailoverArgs,
 ) -> Result<ExitCode, Failure> {
     let (client, body) = (args.admin.client()?, args.buckets.with_peer(args.to));
-    let body = RoleChange { force, ..body };
+    let body = RoleChange {
+        force,
+        force_accounts,
+        ..body
+    };
     let request = || client.call(PostHandover { body: body.clone() });
     let first = request().await.map_err(strict)?;
     let handover = wait::until(args.admin.json, Some(first), request, assess).await?;
@@ -124,7 +144,10 @@ pub(super) async fn fail_over(
         errln!("warning: {}", printable(warning));
     }
     match &handover.why {
-        Some(why) => Err(Failure::failed(printable(why))),
+        Some(why) => Err(Failure {
+            steps: handover.steps.clone(),
+            ..Failure::failed(printable(why))
+        }),
         None if handover.roles.is_empty() => Err(Failure::failed(NONE_APPLIES)),
         None => Ok(ExitCode::SUCCESS),
     }

@@ -25,6 +25,7 @@ mod stamps;
 mod tests;
 mod transfer;
 mod verification;
+mod view;
 
 pub use acl::ReplicaAcl;
 pub use compare::{KeyRange, Moment};
@@ -44,3 +45,4 @@ pub use selection::{
 };
 pub use stamps::{LabelMerge, LabelStamps, SITES_MAX, Stamp, TagsThere};
 pub(crate) use verification::Verifications;
+pub use view::{MirrorView, Mismatch};

@@ -211,13 +211,25 @@ impl ObjectHandle<'_> {
         version: &ForeignVersion,
         replica: &ReplicaObject,
     ) -> Result<ForeignObject, S3Error> {
+        let ReplicaObject {
+            size,
+            etag,
+            headers,
+            metadata,
+            checksums,
+            parts,
+            body,
+            // `labels_of_replica` stores these.
+            storage_class: _,
+            labels: _,
+        } = replica;
         let mut object = ForeignObject {
-            size: replica.size,
-            etag: replica.etag.clone(),
-            part_count: replica.parts.len().try_into().unwrap_or(u16::MAX),
+            size: *size,
+            etag: etag.clone(),
+            part_count: parts.len().try_into().unwrap_or(u16::MAX),
             headers: ObjectHeaders {
-                headers: replica.headers.clone(),
-                metadata: replica.metadata.clone(),
+                headers: headers.clone(),
+                metadata: metadata.clone(),
             },
             labels: self.labels_of_replica(version, replica)?,
             ..ForeignObject::default()
@@ -226,11 +238,11 @@ impl ObjectHandle<'_> {
         if let ReplicaBody::Plain {
             encryption,
             is_etag_opaque,
-        } = &replica.body
+        } = body
         {
             object.encryption = encryption.clone();
             object.is_etag_opaque = *is_etag_opaque;
-            object.checksum = replica.checksums.first().cloned();
+            object.checksum = checksums.first().cloned();
         }
         Ok(object)
     }

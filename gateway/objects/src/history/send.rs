@@ -1,13 +1,12 @@
 //! Reads a version in order to replicate it, and records the outcome of sending it.
 
 use super::pieces::is_customers;
-use super::{CopyCursor, ReplicaBody, ReplicaLabels, ReplicaObject, ReplicationState};
+use super::{CopyCursor, ReplicaBody, ReplicaObject, ReplicationState};
 use crate::{KeyUse, ObjectHandle, ObjectVersion, object_encryption, stored_chunks};
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{BodyStream, export_chunks};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::condition::WriteCondition;
-use ringfort_types::labels;
 use ringfort_wire::task::boxed;
 use std::ops::Range;
 
@@ -37,18 +36,7 @@ impl ObjectHandle<'_> {
             (body, self.parts_of(version).await?)
         };
 
-        let head = &version.head;
-        Ok(ReplicaObject {
-            size: head.size,
-            etag: head.etag.clone(),
-            headers: head.headers.clone(),
-            metadata: head.metadata.clone(),
-            checksums: head.checksums.clone(),
-            parts,
-            storage_class: labels::storage_class(&head.extensions).map(str::to_owned),
-            labels: ReplicaLabels::of(&head.extensions),
-            body,
-        })
+        Ok(ReplicaObject::of(&version.head, parts, body))
     }
 
     /// Returns the plaintext size of each chunk of a [`ReplicaBody::Sealed`].

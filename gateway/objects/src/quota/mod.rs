@@ -10,7 +10,7 @@ mod ledger;
 
 pub(crate) use ledger::UsageDelta;
 
-use crate::metrics;
+use crate::{Objects, metrics};
 use ledger::Ledger;
 use parking_lot::Mutex;
 use ringfort_catalog::{Bucket, Catalog, CatalogError, Quota};
@@ -301,6 +301,16 @@ impl Quotas {
             },
         };
         limit.held.ledger.lock().end(counted);
+    }
+}
+
+impl Objects {
+    /// Whether the quotas of a bucket and its owner admit another object, or `None` if the usage is not known yet.
+    pub async fn has_room(&self, bucket: &Bucket) -> Option<bool> {
+        let room = Box::pin(self.quotas().fresh_reservation(bucket)).await;
+        let mut limits = room.limits.iter();
+        let is_counted = limits.all(|it| it.held.ledger.lock().is_counted());
+        is_counted.then(|| room.fits(UsageDelta::of_object(1)))
     }
 }
 

@@ -5,11 +5,13 @@
 
 use super::commands::{NO_ROLES, all_of, is_meant, peer_of};
 use super::exchange::sends_everything;
+use super::refusal::refusal;
+use crate::mirror::remedies;
 use crate::mirror::round::Delay;
 use crate::state::record::{LinkName, to_position};
 use crate::status::SurveyedLink;
 use crate::tasks::run_all;
-use crate::{ReplicationError, Replicator, SITE_REMOTE};
+use crate::{Capability, Obstacle, ReplicationError, Replicator, SITE_REMOTE};
 use futures_util::FutureExt as _;
 use ringfort_admin_api::failover::{Handover, HandoverOutcome, RoleChange};
 use ringfort_admin_api::feed::FeedPosition;
@@ -32,6 +34,8 @@ const COMPARE_MAX: Duration = Duration::from_secs(10);
 /// How long a successor is asked again whether it has taken over.
 const CONFIRM_MAX: Duration = Duration::from_secs(15);
 const BELOW_LEVEL: &str = "the owners and ACLs of objects have stayed behind, and the comparison of the sites was incomplete, so erased objects may be back and copies may have weaker encryption: run `ringfort layout apply --level 5` at both sites";
+const NOT_EXACT: &str = "tags, ACLs, locks and the room under quotas were not compared: run `ringfort layout apply --level 6` at both sites";
+const EXTRAS: &str = "the other site may show what it has kept, such as older versions that were erased or expired here, or changes of its own";
 const UNSETTLED: &str = "not every node has answered in time, so a write that failed before the switch may appear later, and only at this site: once all nodes are up, run `ringfort replication unsent --all` here";
 const POLL_EVERY: Duration = Duration::from_millis(50);
 
@@ -61,14 +65,11 @@ impl Replicator {
         if !leaving.is_empty() {
             let peers = leaving.iter().map(|it| successor(it, request));
             let peers = all_of(&leaving, peers.collect())?;
-            delay = self.prepare_all(&leaving, &peers, request.force).await?;
+            delay = self.prepare_all(&leaving, &peers, request).await?;
             if delay.is_none() {
-                let name = LinkName::new(&leaving[0], &peers[0]);
-                if peers[0].remote == SITE_REMOTE && !self.mirror_record(&name).await?.has_acls {
-                    warnings.push(BELOW_LEVEL.to_owned());
-                }
+                warnings.extend(self.mirror_warnings(&leaving, &peers).await?);
                 fenced_at = Some(Instant::now());
-                let switch = self.switch_all(&leaving, &peers, request.force, &mut warnings);
+                let switch = self.switch_all(&leaving, &peers, request, &mut warnings);
                 delay = switch.await?;
             }
         }
@@ -77,24 +78,58 @@ impl Replicator {
         }
         let paused_ms =
             fenced_at.map(|it: Instant| it.elapsed().as_millis().try_into().unwrap_or(u64::MAX));
-        let is_refused = matches!(delay, Some(Delay::Refused(_)));
-        let (outcome, why) = match delay {
-            None => (HandoverOutcome::Done, None),
-            Some(Delay::Waiting(why)) => (HandoverOutcome::Waiting, Some(why)),
-            Some(Delay::Blocked(why) | Delay::Refused(why)) => {
-                (HandoverOutcome::Blocked, Some(why))
-            }
+        let unrefused = |outcome, why| Handover {
+            outcome,
+            why,
+            ..Handover::default()
+        };
+        let verdict = match delay {
+            None => unrefused(HandoverOutcome::Done, None),
+            Some(Delay::Waiting(why)) => unrefused(HandoverOutcome::Waiting, Some(why)),
+            Some(Delay::Blocked(why)) => unrefused(HandoverOutcome::Blocked, Some(why)),
+            Some(Delay::Refused(obstacles)) => refusal(request, &obstacles),
         };
         let names = buckets.iter().map(|it| it.name.clone()).collect();
         Ok(Handover {
-            outcome,
-            why,
             paused_ms,
             staying,
-            is_refused,
             warnings,
             roles: self.roles_of(names).await?,
+            ..verdict
         })
+    }
+
+    /// What the comparison with the paired site has let pass, or could not check.
+    #[boxed]
+    async fn mirror_warnings(
+        &self,
+        buckets: &[Arc<Bucket>],
+        peers: &[ReplicationDestination],
+    ) -> Result<Vec<String>, ReplicationError> {
+        let (mut warnings, mut names) = (Vec::new(), Vec::new());
+        for (bucket, peer) in buckets.iter().zip(peers) {
+            let round = self
+                .rounds
+                .lock()
+                .get(&LinkName::new(bucket, peer))
+                .cloned();
+            names.extend(
+                round
+                    .filter(|it| it.has_extras)
+                    .map(|_| bucket.name.as_str()),
+            );
+        }
+        warnings.extend((!names.is_empty()).then(|| format!("{}: {EXTRAS}", names.join(", "))));
+        if peers[0].remote == SITE_REMOTE {
+            let name = LinkName::new(&buckets[0], &peers[0]);
+            let link = self.open_link(&buckets[0], &peers[0]).await?;
+            if !self.mirror_record(&name).await?.has_acls {
+                warnings.push(BELOW_LEVEL.to_owned());
+            } else if !link.can(Capability::Exact) {
+                warnings.push(NOT_EXACT.to_owned());
+            }
+        }
+        Ok(warnings)
     }
 
     /// Everything that can be done while clients still write.
@@ -103,22 +138,22 @@ impl Replicator {
         &self,
         buckets: &[Arc<Bucket>],
         peers: &[ReplicationDestination],
-        is_forced: bool,
+        request: &RoleChange,
     ) -> Result<Option<Delay>, ReplicationError> {
         let tasks = buckets.iter().zip(peers);
-        let tasks = tasks.map(|(bucket, peer)| self.prepare(bucket, peer, is_forced).boxed());
+        let tasks = tasks.map(|(bucket, peer)| self.prepare(bucket, peer, request).boxed());
         let tasks = tasks.collect();
         let outcomes = all_of(buckets, run_all(tasks).await)?;
-        if let Some(delay) = outcomes.into_iter().flatten().next() {
+        if let Some(delay) = outcomes.into_iter().flatten().reduce(Delay::and) {
             return Ok(Some(delay));
         }
         let end = Instant::now() + COMPARE_MAX;
-        if !is_forced && let Some(delay) = self.compare_all(buckets, peers, Some(end)).await? {
+        if let Some(delay) = self.compare_all(buckets, peers, request, Some(end)).await? {
             return Ok(Some(delay));
         }
         // The checks have taken a while.
         let behind = self
-            .drain_all(buckets, peers, CATCH_UP_MAX, is_forced)
+            .drain_all(buckets, peers, CATCH_UP_MAX, request)
             .await?;
         Ok(behind.map(Delay::Waiting))
     }
@@ -129,11 +164,12 @@ impl Replicator {
         &self,
         buckets: &[Arc<Bucket>],
         peers: &[ReplicationDestination],
+        request: &RoleChange,
         end: Option<Instant>,
     ) -> Result<Option<Delay>, ReplicationError> {
         let rounds = buckets.iter().zip(peers).map(|(bucket, peer)| {
             async move {
-                if peer.remote != SITE_REMOTE {
+                if peer.remote != SITE_REMOTE || request.waives(&bucket.owner) {
                     return Ok::<_, ReplicationError>(None);
                 }
                 let delay = self
@@ -146,7 +182,7 @@ impl Replicator {
         });
         let rounds = rounds.collect();
         let delays = all_of(buckets, run_all(rounds).await)?;
-        Ok(delays.into_iter().flatten().min())
+        Ok(delays.into_iter().flatten().reduce(Delay::and))
     }
 
     #[boxed]
@@ -154,13 +190,22 @@ impl Replicator {
         &self,
         bucket: &Arc<Bucket>,
         peer: &ReplicationDestination,
-        is_forced: bool,
+        request: &RoleChange,
     ) -> Result<Option<Delay>, ReplicationError> {
-        self.check_successor(bucket, peer).await?;
+        if let Some(obstacle) = self.check_successor(bucket, peer).await? {
+            return Ok(Some(Delay::Refused(vec![obstacle])));
+        }
         let position = to_position(self.objects.feeds().barrier(bucket).await?);
         let end = Instant::now() + CATCH_UP_MAX;
-        let wait = |end| self.await_sent(bucket, peer, position, end, is_forced);
+        let wait = |end| self.await_sent(bucket, peer, position, end, request);
         let mut link = wait(end).await?;
+        // A repair tries the failing keys again, and a waiver passes them once the rest is sent.
+        let is_final = !link.info.is_mending() && !request.waives(&bucket.owner);
+        let is_held = is_final && peer.remote == SITE_REMOTE && link.info.parked_keys > 0;
+        if is_held && !self.has_parked_versions(&link.name).await? {
+            let obstacle = remedies::refused_by_locks(bucket);
+            return Ok(Some(Delay::Refused(vec![obstacle])));
+        }
         let is_checked = link.info.has_sent(position);
         if is_checked {
             self.check_link(&link).await?;
@@ -184,17 +229,20 @@ impl Replicator {
         &self,
         bucket: &Arc<Bucket>,
         peer: &ReplicationDestination,
-    ) -> Result<(), ReplicationError> {
+    ) -> Result<Option<Obstacle>, ReplicationError> {
         let Some(standing) = self.exchange(bucket, peer, true).await? else {
             return match self.open_link(bucket, peer).await?.is_exact() {
                 true => Err(ReplicationError::invalid(NO_ROLES)),
-                false => Ok(()),
+                false => Ok(None),
             };
         };
         let there = &peer.bucket;
         Err(ReplicationError::Invalid(match standing.state {
             Some(RoleState::Secondary) if standing.reached == Some(bucket.reference.id) => {
-                return Ok(());
+                return Ok(None);
+            }
+            Some(RoleState::Deposed) if peer.remote == SITE_REMOTE => {
+                return Ok(Some(remedies::undecided(there)));
             }
             None => format!(
                 "{peer} does not stand by. At that site, define this one with `ringfort remote create`, and run `ringfort replication standby {there} --of REMOTE`"
@@ -217,10 +265,10 @@ impl Replicator {
         &self,
         buckets: &[Arc<Bucket>],
         peers: &[ReplicationDestination],
-        is_forced: bool,
+        request: &RoleChange,
         warnings: &mut Vec<String>,
     ) -> Result<Option<Delay>, ReplicationError> {
-        let outcome = self.fence_and_hand_over(buckets, peers, is_forced, warnings);
+        let outcome = self.fence_and_hand_over(buckets, peers, request, warnings);
         let outcome = outcome.await;
         if !matches!(outcome, Ok(None)) {
             warnings.clear();
@@ -237,7 +285,7 @@ impl Replicator {
         &self,
         buckets: &[Arc<Bucket>],
         peers: &[ReplicationDestination],
-        is_forced: bool,
+        request: &RoleChange,
         warnings: &mut Vec<String>,
     ) -> Result<Option<Delay>, ReplicationError> {
         let fences = buckets.iter().zip(peers);
@@ -250,12 +298,12 @@ impl Replicator {
         if !self.settle_all(&fenced).await {
             warnings.push(UNSETTLED.to_owned());
         }
-        if let Some(behind) = self.drain_all(&fenced, peers, DRAIN_MAX, is_forced).await? {
+        if let Some(behind) = self.drain_all(&fenced, peers, DRAIN_MAX, request).await? {
             return Ok(Some(Delay::Blocked(format!(
                 "the last changes did not arrive in time, so writes go on here: {behind}"
             ))));
         }
-        if !is_forced && let Some(delay) = self.compare_all(&fenced, peers, None).await? {
+        if let Some(delay) = self.compare_all(&fenced, peers, request, None).await? {
             return Ok(Some(delay));
         }
         let handovers = fenced.iter().zip(peers);
@@ -300,7 +348,7 @@ impl Replicator {
         buckets: &[Arc<Bucket>],
         peers: &[ReplicationDestination],
         patience: Duration,
-        is_forced: bool,
+        request: &RoleChange,
     ) -> Result<Option<String>, ReplicationError> {
         let feeds = self.objects.feeds();
         let barriers = buckets.iter().map(|bucket| {
@@ -313,7 +361,7 @@ impl Replicator {
         let waits = buckets.iter().zip(peers).zip(positions);
         let waits = waits.map(|((bucket, peer), position)| {
             async move {
-                let link = self.await_sent(bucket, peer, position, end, is_forced);
+                let link = self.await_sent(bucket, peer, position, end, request);
                 let info = link.await?.info;
                 Ok::<_, ReplicationError>((!info.has_sent(position)).then(|| info.sentence()))
             }
@@ -412,8 +460,9 @@ impl Replicator {
         peer: &ReplicationDestination,
         position: FeedPosition,
         end: Instant,
-        is_forced: bool,
+        request: &RoleChange,
     ) -> Result<SurveyedLink, ReplicationError> {
+        let is_forced = request.waives(&bucket.owner);
         let mut seen = None;
         loop {
             let mut link = self.survey_link(bucket, peer).await?;

@@ -3,33 +3,17 @@
 use crate::check::compare::{PairedPage, summary, to_entry};
 use crate::link::Link;
 use crate::protocol::message::{Message, VersionEntry};
-use crate::protocol::survey::{CopyFacts, ORIGINS_MAX};
-use crate::receive::survey::inspect;
+use crate::protocol::survey::CopyFacts;
 use crate::ringfort::plan::rename_null;
 use crate::tasks::run_all;
 use crate::{Capability, ReplicationError, Replicator, incarnation};
 use futures_util::FutureExt as _;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::System;
-use ringfort_objects::history::HistoryEntry;
+use ringfort_objects::history::{HistoryEntry, Mismatch};
 use ringfort_s3::names::VersionId;
 use ringfort_types::id::ObjectKey;
 use ringfort_wire::task::boxed;
-
-/// Why a key reads differently at the follower.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mismatch {
-    /// It shows a version that was erased here.
-    KeptCopy,
-    /// It lacks the current version.
-    Missing,
-    /// A rewrite or the bucket's default has encrypted a version only here.
-    Unencrypted,
-    /// A version has a KMS key that its copy has not.
-    KmsKey,
-    /// It shows a change of its own, which its operator has kept on purpose.
-    Own,
-}
 
 pub(crate) type Differing = Vec<(ObjectKey, Mismatch)>;
 
@@ -122,44 +106,7 @@ impl Link {
         }))
     }
 
-    /// The keys with a version whose copy lacks its encryption.
-    #[boxed]
-    pub(super) async fn less_encrypted(
-        &self,
-        page: &PairedPage,
-    ) -> Result<Differing, ReplicationError> {
-        let (mut names, mut differing) = (Vec::new(), Vec::new());
-        for (history, _) in &page.keys {
-            let objects = history.versions.iter().filter(|it| it.object.is_some());
-            names.extend(objects.map(|it| (history.key.clone(), it.id.as_str().to_owned())));
-        }
-        for names in names.chunks(ORIGINS_MAX) {
-            let here = inspect(&self.objects, &self.bucket, "", names).await?;
-            if here.iter().flatten().all(|it| it.encryption.is_none()) {
-                continue;
-            }
-            let there = self.inspect(names).await?;
-            for ((name, here), there) in names.iter().zip(here).zip(there) {
-                let cause = match (
-                    here.and_then(|it| it.encryption),
-                    there.map(|it| it.encryption),
-                ) {
-                    (Some(_), Some(None)) => Mismatch::Unencrypted,
-                    (Some(here), Some(Some(there)))
-                        if here.key_id.is_some() && here.key_id != there.key_id =>
-                    {
-                        Mismatch::KmsKey
-                    }
-                    _ => continue,
-                };
-                differing.push((name.0.clone(), cause));
-            }
-        }
-        differing.dedup();
-        Ok(differing)
-    }
-
-    async fn inspect(
+    pub(super) async fn inspect(
         &self,
         names: &[(ObjectKey, String)],
     ) -> Result<Vec<Option<CopyFacts>>, ReplicationError> {

@@ -7,22 +7,20 @@ use crate::link::key::{KeyTask, KeyWork};
 use crate::link::reason::SyncReason;
 use crate::protocol::message::{Message, VersionEntry};
 use crate::protocol::survey::ORIGINS_MAX;
-use crate::tasks::run_all;
+use crate::receive::survey::describe_heads;
 use crate::{Capability, ReplicationError};
-use futures_util::FutureExt as _;
 use ringfort_admin_api::failover::{UnsentChange, UnsentKind, UnsentPage, UnsentRequest};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::history::{HistoryEntry, LabelMerge, LeaderLabels};
 use ringfort_objects::{Objects, System};
 use ringfort_ring::register::lock::Lock;
-use ringfort_s3::names::VersionId;
 use ringfort_s3::object_lock::mode_name;
 use ringfort_s3::time::iso8601;
 use ringfort_types::extensions::encode;
 use ringfort_types::id::ObjectKey;
 use ringfort_types::lost::PLACEHOLDER_ETAG;
-use ringfort_types::manifest::Extensions;
+use ringfort_types::manifest::{Extensions, ObjectHead};
 use ringfort_wire::task::boxed;
 use std::collections::HashSet;
 
@@ -163,18 +161,8 @@ pub(crate) async fn read_labels(
     bucket: &Bucket,
     names: &[(ObjectKey, String)],
 ) -> Result<Labels, OperationError> {
-    let mut reads = Vec::new();
-    for (key, id) in names {
-        let id = VersionId::parse(id)?;
-        let read = async move {
-            let object = objects.object(&System, bucket, key);
-            let found = object.find_if_present(&id, false).await?;
-            let merge = found.map(|it| LabelMerge::of(&it.head.extensions));
-            Ok::<_, OperationError>(merge.map(|it| LeaderLabels::new(it, false)))
-        };
-        reads.push(read.boxed());
-    }
-    run_all(reads).await.into_iter().collect()
+    let labels = |head: &ObjectHead| LeaderLabels::new(LabelMerge::of(&head.extensions), false);
+    describe_heads(objects, bucket, names, labels).await
 }
 
 fn describe(lock: Lock) -> String {

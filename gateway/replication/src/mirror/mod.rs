@@ -4,4 +4,6 @@ mod differences;
 pub(crate) mod kept;
 pub(crate) mod locks;
 pub(crate) mod record;
+pub(crate) mod remedies;
 pub(crate) mod round;
+mod views;

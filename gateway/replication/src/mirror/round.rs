@@ -1,26 +1,41 @@
 //! Compares all keys before a planned switch, over as many of its tries as that takes.
 
-use super::differences::{Differing, Mismatch};
-use crate::check::compare::SUSPECTS_MAX;
+use super::differences::Differing;
+use super::remedies;
+use crate::check::compare::{PairedPage, SUSPECTS_MAX};
+use crate::link::Link;
+use crate::protocol::message::Message;
 use crate::state::round::Round;
 use crate::status::SurveyedLink;
-use crate::{Capability, ReplicationError, Replicator};
-use ringfort_rewrite::Rewrites;
+use crate::{Capability, Obstacle, ReplicationError, Replicator};
+use ringfort_admin_api::step::StepSite::Leader;
+use ringfort_catalog::Bucket;
 use ringfort_wire::task::boxed;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// A round that no try has continued for this long starts over.
 const IDLE_MAX: Duration = Duration::from_mins(5);
-const KEYS_SHOWN: usize = 10;
 
 /// Why a try has not ended the switch, worst first.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Delay {
     /// Waiting will not help.
-    Refused(String),
+    Refused(Vec<Obstacle>),
     Blocked(String),
     Waiting(String),
+}
+
+impl Delay {
+    /// The worse of two delays. Refusals add up, so that one tenant's hides no other's.
+    pub(crate) fn and(self, other: Self) -> Self {
+        match (self, other) {
+            (Self::Refused(mut all), Self::Refused(more)) => {
+                all.extend(more);
+                Self::Refused(all)
+            }
+            (Self::Waiting(_), worse) | (_, worse @ Self::Refused(_)) | (worse, _) => worse,
+        }
+    }
 }
 
 impl Replicator {
@@ -32,13 +47,14 @@ impl Replicator {
         surveyed: &SurveyedLink,
         end: Option<Instant>,
     ) -> Result<Option<Delay>, ReplicationError> {
-        let (name, bucket) = (&surveyed.name, surveyed.bucket.name.as_str());
+        let (name, bucket) = (&surveyed.name, &*surveyed.bucket);
         let link = self.open_link(&surveyed.bucket, &name.destination).await?;
         let record = self.mirror_record(name).await?;
         let mut round = Round {
             incarnations: (surveyed.incarnation, link.incarnation().map(str::to_owned)),
             after: None,
             erasures: record.erasures,
+            has_extras: false,
             continued: Instant::now(),
         };
         let earlier = self.rounds.lock().get(name).cloned();
@@ -51,16 +67,14 @@ impl Replicator {
             if let Some(delay) = verdict(bucket, self.differing(&link, keys).await?) {
                 return Ok(Some(delay));
             }
-            round.after = earlier.after;
+            (round.after, round.has_extras) = (earlier.after, earlier.has_extras);
         } else if end.is_none() {
-            return Ok(Some(Delay::Refused(format!(
-                "clients have erased too many versions in {bucket} during the switch: stop them and try again, or add --force"
-            ))));
+            let why = "clients have erased too many versions during the switch";
+            let steps = vec![Leader.manual("Stop the clients that erase versions.")];
+            let obstacle = remedies::obstacle(bucket, why, steps);
+            return Ok(Some(Delay::Refused(vec![obstacle])));
         }
         let Some(end) = end else { return Ok(None) };
-        // The bucket's default may have encrypted a replica on arrival.
-        let may_be_stronger = link.can(Capability::Mirror)
-            && (link.bucket.has_replicas || Rewrites(&self.catalog).has_any(bucket).await?);
         loop {
             let page = self
                 .check_page(surveyed, &link, round.after.as_deref())
@@ -71,45 +85,67 @@ impl Replicator {
                     return Ok(Some(delay));
                 }
             }
-            if may_be_stronger
-                && let Some(delay) = verdict(bucket, Some(link.less_encrypted(&page).await?))
-            {
+            let unlike = self.unlike_after_drain(&link, &page).await?;
+            round.has_extras |= !page.only_there.is_empty()
+                || page.keys.iter().any(|it| it.1.len() > it.0.versions.len())
+                || unlike.as_ref().is_some_and(|it| !it.is_empty());
+            if let Some(delay) = verdict(bucket, unlike) {
                 return Ok(Some(delay));
             }
             (round.after, round.continued) = (page.next.clone().or(round.after), Instant::now());
             self.rounds.lock().insert(name.clone(), round.clone());
-            if page.next.is_none() || round.continued >= end {
-                return Ok(page
-                    .next
-                    .map(|it| Delay::Waiting(format!("comparing {bucket}, at {it:?}"))));
+            let Some(next) = page.next else {
+                return self.compare_room(&link).await;
+            };
+            if round.continued >= end {
+                let why = format!("comparing {}, at {next:?}", bucket.name.as_str());
+                return Ok(Some(Delay::Waiting(why)));
             }
         }
     }
+
+    /// The keys with a version that still differs once its changes have arrived. `None` if the link does not catch up.
+    #[boxed]
+    async fn unlike_after_drain(
+        &self,
+        link: &Link,
+        page: &PairedPage,
+    ) -> Result<Option<Differing>, ReplicationError> {
+        let now_ms = link.now_ms();
+        let keys = Vec::from_iter(page.keys.iter().map(|it| &it.0));
+        let viewed = link.view_all(keys, now_ms).await?;
+        if link.unlike(&viewed, now_ms).await?.is_empty() {
+            return Ok(Some(Vec::new()));
+        }
+        match self.drain(link).await? {
+            true => link.unlike(&viewed, now_ms).await.map(Some),
+            false => Ok(None),
+        }
+    }
+
+    /// Refuses if a quota is exhausted only at the follower. The second look follows the erasures that were on their way.
+    #[boxed]
+    async fn compare_room(&self, link: &Link) -> Result<Option<Delay>, ReplicationError> {
+        let ask = || link.call::<Option<bool>>("test", Message::HasRoom, None);
+        if !link.can(Capability::Exact) || ask().await? == Some(true) {
+            return Ok(None);
+        }
+        let bucket = &link.bucket;
+        let here = self.objects.has_room(bucket).await;
+        Ok(match (here, self.drain(link).await?, ask().await?) {
+            (Some(false), ..) | (.., Some(true)) => None,
+            (Some(_), true, Some(_)) => Some(Delay::Refused(vec![remedies::full_quota(bucket)])),
+            _ => verdict(bucket, None),
+        })
+    }
 }
 
-/// Names the first cause that forbids a switch, with its keys and its remedy.
-fn verdict(bucket: &str, differing: Option<Differing>) -> Option<Delay> {
+/// Refuses if any of the differences forbids a switch. Waits if they are not known yet.
+fn verdict(bucket: &Bucket, differing: Option<Differing>) -> Option<Delay> {
     let Some(differing) = differing else {
-        return Some(Delay::Waiting(format!("{bucket} is catching up")));
+        let why = format!("{} is catching up", bucket.name.as_str());
+        return Some(Delay::Waiting(why));
     };
-    differing.iter().find_map(|(_, cause)| {
-        let keys = differing.iter().filter(|it| it.1 == *cause);
-        let keys: Vec<_> = keys.take(KEYS_SHOWN).map(|it| it.0.as_str()).collect();
-        let why = match cause {
-            Mismatch::Own => return None,
-            Mismatch::KeptCopy => format!(
-                "the follower would show versions that were erased or lost here, of keys such as {keys:?}. There, `ringfort replication unsent {bucket} --erased` lists all such copies, and `--fetch FOLDER --discard` saves and deletes them. If one is locked or cannot be saved, or the follower runs 0.4.0, write or delete its key again here"
-            ),
-            Mismatch::Missing => format!(
-                "the follower lacks the current versions of keys such as {keys:?}. Send them with `ringfort replication repair {bucket}`, or write or delete those keys again here"
-            ),
-            Mismatch::Unencrypted => format!(
-                "the follower's copies are unencrypted, of keys such as {keys:?}. There, run `ringfort rewrite encrypt {bucket} --wait`"
-            ),
-            Mismatch::KmsKey => format!(
-                "the follower's copies lack their KMS key, for keys such as {keys:?}. With a KMS key as the bucket's default, run `ringfort rewrite encrypt {bucket} --reencrypt --wait` at both sites"
-            ),
-        };
-        Some(Delay::Refused(format!("{bucket}: {why}. To switch regardless, add --force")))
-    })
+    let obstacles = remedies::of_keys(bucket, &differing);
+    (!obstacles.is_empty()).then_some(Delay::Refused(obstacles))
 }

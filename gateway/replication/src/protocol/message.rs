@@ -63,6 +63,10 @@ pub(crate) enum Message {
     Erase(String, Option<String>, bool),
     /// Names versions of any keys. Answered with the [`LeaderLabels`] of each, if it is an object.
     ReadLabels(Vec<(ObjectKey, String)>),
+    /// The sender's time, and versions of any keys. Answered with the `MirrorView` of each, if it is an object.
+    Views(u64, Vec<(ObjectKey, String)>),
+    /// Answered with whether the bucket's quotas admit another object, if its usage is known.
+    HasRoom,
 }
 
 /// Where a version goes.
@@ -111,7 +115,9 @@ impl Message {
             | Self::Survey(_)
             | Self::Origins(_)
             | Self::Inspect(..)
-            | Self::ReadLabels(_) => ReplicaOperation::List,
+            | Self::ReadLabels(_)
+            | Self::Views(..)
+            | Self::HasRoom => ReplicaOperation::List,
             Self::Object(..) => ReplicaOperation::Object,
             Self::Marker(_) => ReplicaOperation::Marker,
             Self::Labels { .. }
@@ -159,9 +165,11 @@ impl Message {
             }
             Self::Survey(_) | Self::Origins(_) | Self::MergeLabels(..) => Some(Capability::Merge),
             Self::MergeAcl(..) | Self::Inspect(..) => Some(Capability::Mirror),
-            Self::MirrorLabels(..) | Self::Erase(..) | Self::ReadLabels(_) => {
-                Some(Capability::Exact)
-            }
+            Self::MirrorLabels(..)
+            | Self::Erase(..)
+            | Self::ReadLabels(_)
+            | Self::Views(..)
+            | Self::HasRoom => Some(Capability::Exact),
             _ => None,
         };
         Some((message, needed))

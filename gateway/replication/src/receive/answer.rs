@@ -5,9 +5,10 @@ use crate::protocol::capability::Capability;
 use crate::protocol::message::{Message, VERSIONS_MAX, VersionEntry};
 use crate::protocol::piece::PieceMessage;
 use crate::receive::request::{MALFORMED, PartlyReadBody, read_encoded, read_message, refuse};
-use crate::receive::survey::{inspect, read_origins, survey_key};
+use crate::receive::survey::{describe_heads, inspect, read_origins, survey_key};
 use ringfort_catalog::Catalog;
 use ringfort_catalog::failure::OperationError;
+use ringfort_objects::history::MirrorView;
 use ringfort_objects::{BodySource, ObjectHandle, Objects};
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::names::VersionId;
@@ -15,6 +16,7 @@ use ringfort_s3::query::Query;
 use ringfort_s3::replication::ReplicaOperation;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::extensions::encode;
+use ringfort_types::manifest::ObjectHead;
 
 /// Carries out another Ringfort's request, which the caller has authorized as `operation`, and returns the answer.
 ///
@@ -82,6 +84,11 @@ pub async fn receive(
         Message::Inspect(site, names) => {
             encode(&inspect(objects, object.bucket, &site, &names).await?)
         }
+        Message::Views(now_ms, names) => {
+            let view = |head: &ObjectHead| MirrorView::of(head, now_ms);
+            encode(&describe_heads(objects, object.bucket, &names, view).await?)
+        }
+        Message::HasRoom => encode(&objects.has_room(object.bucket).await),
         Message::MergeAcl(id, acl) => {
             object.merge_acl(&VersionId::parse(&id)?, &acl).await?;
             encode(&true)

@@ -13,7 +13,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::Era;
 use ringfort_s3::names::VersionId;
 use ringfort_types::id::ObjectKey;
-use ringfort_types::manifest::KeyState;
+use ringfort_types::manifest::{KeyState, ObjectHead};
 use ringfort_types::merge::Origin;
 use ringfort_wire::task::boxed;
 
@@ -66,6 +66,23 @@ pub(crate) fn was_exchanged(state: &KeyState, site: &str) -> bool {
         || state
             .origin()
             .is_some_and(|it| it.sites.contains(&site_id(site)))
+}
+
+/// Describes each of these versions, if it is an object.
+pub(crate) async fn describe_heads<T: Send>(
+    objects: &Objects,
+    bucket: &Bucket,
+    names: &[(ObjectKey, String)],
+    describe: impl Fn(&ObjectHead) -> T + Send + Sync,
+) -> Result<Vec<Option<T>>, OperationError> {
+    let mut reads = Vec::new();
+    for (key, id) in names {
+        let (object, id) = (objects.object(&System, bucket, key), VersionId::parse(id)?);
+        reads.push(async move { object.find_if_present(&id, false).await }.boxed());
+    }
+    let found = run_all(reads).await.into_iter();
+    let described = found.map(|it| Ok(it?.map(|it| describe(&it.head))));
+    described.collect()
 }
 
 /// Describes versions to the site with this incarnation.

@@ -11,5 +11,7 @@ pub(crate) struct Round {
     pub(crate) after: Option<String>,
     /// How many of the recorded erasures it has allowed for.
     pub(crate) erasures: usize,
+    /// Whether the follower seemed to have more versions, or changes of its own.
+    pub(crate) has_extras: bool,
     pub(crate) continued: Instant,
 }

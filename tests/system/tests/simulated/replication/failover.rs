@@ -18,6 +18,7 @@ fn change() -> RoleChange {
         bucket: Some("bucket".to_owned()),
         all: false,
         force: false,
+        force_accounts: Vec::new(),
         peer: Some("other".to_owned()),
     }
 }

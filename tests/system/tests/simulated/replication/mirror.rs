@@ -6,6 +6,7 @@ mod imported;
 mod kept;
 mod lifecycle;
 mod locks;
+mod refusals;
 mod rollback;
 mod settings;
 

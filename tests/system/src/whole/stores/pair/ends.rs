@@ -163,6 +163,7 @@ impl Pair {
             bucket: (!is_site).then(|| BUCKET.to_owned()),
             all: is_site,
             force: false,
+            force_accounts: Vec::new(),
             peer: (!is_site).then(|| self.remote().to_owned()),
         }
     }

@@ -1,0 +1,101 @@
+//! What ends each difference between a bucket and its copy at the follower. Pure.
+
+use super::differences::Differing;
+use crate::{Obstacle, SITE_REMOTE};
+use ringfort_admin_api::failover::lock_steps;
+use ringfort_admin_api::step::Step;
+use ringfort_admin_api::step::StepSite::{Follower, Leader};
+use ringfort_catalog::Bucket;
+use ringfort_objects::history::Mismatch;
+use std::collections::BTreeSet;
+
+const KEYS_SHOWN: usize = 10;
+
+/// One obstacle for each cause, with some of its keys.
+pub(super) fn of_keys(bucket: &Bucket, differing: &Differing) -> Vec<Obstacle> {
+    let name = bucket.name.as_str();
+    let again = |what| Leader.manual(what).only_if("that does not help");
+    let rewrite = again("Write or delete those keys again.");
+    let relabel = again("Set those versions' tags and ACLs again.");
+    let rekey = again("Make a KMS key the bucket's default, and repeat both rewrites.");
+    let causes = BTreeSet::from_iter(differing.iter().map(|it| it.1));
+    let obstacles = causes.into_iter().filter_map(|cause| {
+        let (what, mut steps, fallback) = match cause {
+            Mismatch::Own => return None,
+            Mismatch::KeptCopy => (
+                "shows erased or lost versions",
+                discard(name),
+                Some(&rewrite),
+            ),
+            Mismatch::Missing => ("lacks current versions", repair(name), Some(&rewrite)),
+            Mismatch::Lock => ("has other locks", take_locks(name), None),
+            Mismatch::Metadata => ("has other tags or ACLs", repair(name), Some(&relabel)),
+            Mismatch::Unencrypted => ("differs in encryption", encrypt(name, ""), None),
+            Mismatch::KmsKey => (
+                "has other KMS keys",
+                encrypt(name, " --reencrypt"),
+                Some(&rekey),
+            ),
+        };
+        steps.extend(fallback.cloned());
+        let keys = differing.iter().filter(|it| it.1 == cause);
+        let keys = Vec::from_iter(keys.take(KEYS_SHOWN).map(|it| it.0.as_str()));
+        let why = format!("the follower {what}, for keys such as {keys:?}");
+        Some(obstacle(bucket, &why, steps))
+    });
+    obstacles.collect()
+}
+
+pub(super) fn full_quota(bucket: &Bucket) -> Obstacle {
+    let mut steps = discard(bucket.name.as_str());
+    let raise = Leader.manual("Raise the quota of the bucket, or of its account.");
+    steps.push(raise.only_if("that does not help"));
+    obstacle(bucket, "a quota is exhausted only at the follower", steps)
+}
+
+pub(crate) fn refused_by_locks(bucket: &Bucket) -> Obstacle {
+    let why = "the follower refuses erasures or weaker locks";
+    obstacle(bucket, why, take_locks(bucket.name.as_str()))
+}
+
+/// Nothing waives it, because the follower would not take over.
+pub(crate) fn undecided(bucket: &str) -> Obstacle {
+    let text = format!(
+        "Run `ringfort replication unsent {bucket} --keep`, which lists them, and lets the switch bring them back. With --discard instead, it deletes them."
+    );
+    Obstacle {
+        account: None,
+        why: format!("{bucket}: the follower may hold changes that it never sent"),
+        steps: vec![Follower.run(text)],
+    }
+}
+
+pub(super) fn obstacle(bucket: &Bucket, why: &str, steps: Vec<Step>) -> Obstacle {
+    Obstacle {
+        account: Some(bucket.owner.clone()),
+        why: format!("{}: {why}", bucket.name.as_str()),
+        steps,
+    }
+}
+
+fn discard(bucket: &str) -> Vec<Step> {
+    let text = format!(
+        "Save and delete all copies of erased versions: run `ringfort replication unsent {bucket} --erased --fetch FOLDER --discard` with a new folder."
+    );
+    vec![Follower.run(text).giving_up_data()]
+}
+
+fn repair(bucket: &str) -> Vec<Step> {
+    let text = format!("Run `ringfort replication repair {bucket} --to {SITE_REMOTE}`.");
+    vec![Leader.run(text)]
+}
+
+fn take_locks(bucket: &str) -> Vec<Step> {
+    [lock_steps(bucket), repair(bucket)].concat()
+}
+
+/// A rewrite covers the whole bucket, so one at a single site would make other versions differ.
+fn encrypt(bucket: &str, flag: &str) -> Vec<Step> {
+    let text = format!("Run `ringfort rewrite encrypt {bucket}{flag} --wait`.");
+    vec![Follower.run(&text), Leader.run(text)]
+}

@@ -1,0 +1,172 @@
+//! Says which differences in identities and settings stop a switch, and what ends each of them. Pure.
+
+use crate::inventory::BUCKET;
+use crate::plan::{DELETED, DISABLED, kind_of};
+use crate::protocol::Outcome;
+use crate::work::difference;
+use ringfort_admin_api::figures::quoted;
+use ringfort_admin_api::site::SiteDifferenceKind::{Changed, Closed, Conflict, Own, Refused};
+use ringfort_admin_api::site::{REPLACED, SiteDifference};
+use ringfort_admin_api::step::Step;
+use ringfort_admin_api::step::StepSite::{Follower, Leader};
+
+/// Stands for the differences that a follower of 0.5.0 leaves out.
+pub(crate) const UNLISTED: &str = "something unlisted";
+const REVOCATIONS_SHOWN: usize = 20;
+const OVERWRITE: &str = "Run `ringfort site sync --overwrite`. That undoes all changes that were made at the follower, so first repeat here any that should stay, such as a stricter policy.";
+
+/// The differences in a follower's last answer, in the order in which their remedies work.
+pub(crate) fn all_differences(outcome: Outcome) -> Vec<SiteDifference> {
+    let report = outcome.report.unwrap_or_default();
+    let mut all = report.differences;
+    all.retain(|it| !it.name.starts_with(REPLACED));
+    let omitted = Vec::from_iter(outcome.refused.into_iter().filter(|it| !all.contains(it)));
+    if (omitted.len() as u64) < report.differences_omitted {
+        // 0.5.0 lists the problems first.
+        let may_be_problem = all.last().is_some_and(|it| it.kind.is_problem());
+        let kind = if may_be_problem { Changed } else { Own };
+        all.push(difference(kind, UNLISTED, String::new()));
+    }
+    all.extend(omitted);
+    // Deleting a user deletes its keys, and only a policy that nobody has can be deleted.
+    all.sort_by_key(|it| {
+        (
+            it.kind,
+            kind_of(&it.name) != "key",
+            kind_of(&it.name) == "policy",
+        )
+    });
+    all
+}
+
+/// Whether a difference only warns, because an operator has chosen to keep it.
+///
+/// The first switch copies all that the follower has kept. So an identity that only it has in a later term was never sent. A bucket
+/// may be the last copy of its objects, and only a switch brings it to the other site.
+pub(crate) fn is_kept(difference: &SiteDifference, term: u64) -> bool {
+    let SiteDifference { kind, name, .. } = difference;
+    match kind {
+        Conflict | Changed | Refused => false,
+        Own => term == 1 || name.starts_with(BUCKET),
+        Closed => true,
+    }
+}
+
+/// What a difference means, and its remedy. `all` includes the differences that the operator has waived.
+pub(crate) fn explain(difference: &SiteDifference, all: &[SiteDifference]) -> (String, Vec<Step>) {
+    let SiteDifference { kind, name, detail } = difference;
+    let (what, steps) = match kind {
+        Conflict => {
+            let text = format!("Save what you need from {name}, and delete it.");
+            (
+                "is another one at the follower",
+                vec![Follower.manual(text)],
+            )
+        }
+        Refused => {
+            let site = name.strip_prefix("leader/").map_or(Follower, |_| Leader);
+            let text = "Define the missing KMS key, target or tier, or mend what `ringfort doctor` reports.";
+            return (
+                format!("{name} differs: {}", detail.trim_end_matches('.')),
+                vec![site.manual(text)],
+            );
+        }
+        Changed => {
+            // Overwriting covers all accounts, so it has to wait until the leader has every revocation.
+            let mut steps = Vec::from_iter(
+                all.iter()
+                    .filter_map(repeat_revocation)
+                    .take(REVOCATIONS_SHOWN),
+            );
+            if steps.is_empty() {
+                steps.push(Leader.run(OVERWRITE).giving_up_data());
+            }
+            ("was changed at the follower", steps)
+        }
+        Own | Closed => {
+            let manual = || Follower.manual(format!("Remove {name}."));
+            let delete = |text: String| Follower.run(text).giving_up_data();
+            let step = command("delete", name).map_or_else(manual, delete);
+            ("exists only at the follower", vec![step])
+        }
+    };
+    (format!("{name} {what}"), steps)
+}
+
+/// The step that repeats a change at the leader, if it may be the revocation of a key, a user or a role.
+fn repeat_revocation(difference: &SiteDifference) -> Option<Step> {
+    let SiteDifference { kind, name, detail } = difference;
+    let can_be_revoked = matches!(kind_of(name), "key" | "user" | "role" | UNLISTED);
+    match detail.as_str() {
+        _ if *kind != Changed || !can_be_revoked => None,
+        DELETED => Some(Leader.run(command("delete", name)?)),
+        DISABLED => Some(Leader.run(command("disable", name)?)),
+        "" => Some(Leader.manual(format!("Repeat the follower's change of {name}."))),
+        _ => None,
+    }
+}
+
+fn command(verb: &str, item: &str) -> Option<String> {
+    let (account, name) = match Vec::from_iter(item.splitn(4, '/'))[..] {
+        ["key", id] => (String::new(), id),
+        ["identity", account, _, name] => (format!("--account {} ", quoted(account)), name),
+        _ => return None,
+    };
+    let dashes = if name.starts_with('-') { "-- " } else { "" };
+    let (kind, name) = (kind_of(item), quoted(name));
+    Some(format!(
+        "Run `ringfort {kind} {verb} {account}{dashes}{name}`."
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_step_undoes_a_revocation() {
+        let policy = difference(Changed, "bucket/data", String::new());
+        for (name, detail, expected) in [
+            ("key/AK", DELETED, Some("ringfort key delete AK")),
+            (
+                "identity/a/user/b",
+                DISABLED,
+                Some("ringfort user disable --account a b"),
+            ),
+            (
+                "identity/a/role/b",
+                DELETED,
+                Some("ringfort role delete --account a b"),
+            ),
+            (
+                "identity/a/user/b",
+                "edited",
+                Some("ringfort site sync --overwrite"),
+            ),
+            // A follower of 0.5.0 does not say what has changed.
+            ("key/AK", "", None),
+            (UNLISTED, "", None),
+        ] {
+            let all = [policy.clone(), difference(Changed, name, detail.to_owned())];
+            let (_, steps) = explain(&policy, &all);
+            let found = Vec::from_iter(steps.iter().map(|it| (it.site, it.command.as_deref())));
+            assert_eq!(found, [(Some(Leader), expected)]);
+        }
+    }
+
+    #[test]
+    fn only_what_an_operator_has_kept_passes() {
+        for (kind, name, term, expected) in [
+            (Changed, "bucket/data", 1, false),
+            (Own, "key/AK", 1, true),
+            (Own, "key/AK", 2, false),
+            (Own, "bucket/data", 2, true),
+        ] {
+            assert_eq!(
+                is_kept(&difference(kind, name, String::new()), term),
+                expected,
+                "{name}"
+            );
+        }
+    }
+}
