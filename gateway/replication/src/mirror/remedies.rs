@@ -24,7 +24,7 @@ pub(super) fn of_keys(bucket: &Bucket, differing: &Differing) -> Vec<Obstacle> {
             Mismatch::Own => return None,
             Mismatch::KeptCopy => (
                 "shows erased or lost versions",
-                discard(name),
+                discard(bucket),
                 Some(&rewrite),
             ),
             Mismatch::Missing => ("lacks current versions", repair(name), Some(&rewrite)),
@@ -47,7 +47,7 @@ pub(super) fn of_keys(bucket: &Bucket, differing: &Differing) -> Vec<Obstacle> {
 }
 
 pub(super) fn full_quota(bucket: &Bucket) -> Obstacle {
-    let mut steps = discard(bucket.name.as_str());
+    let mut steps = discard(bucket);
     let raise = Leader.manual("Raise the quota of the bucket, or of its account.");
     steps.push(raise.only_if("that does not help"));
     obstacle(bucket, "a quota is exhausted only at the follower", steps)
@@ -78,11 +78,18 @@ pub(super) fn obstacle(bucket: &Bucket, why: &str, steps: Vec<Step>) -> Obstacle
     }
 }
 
-fn discard(bucket: &str) -> Vec<Step> {
-    let text = format!(
-        "Save and delete all copies of erased versions: run `ringfort replication unsent {bucket} --erased --fetch FOLDER --discard` with a new folder."
+fn discard(bucket: &Bucket) -> Vec<Step> {
+    let unsent = format!(
+        "ringfort replication unsent {} --erased",
+        bucket.name.as_str()
     );
-    vec![Follower.run(text).giving_up_data()]
+    let delete = format!(
+        "Save the kept copies in a new folder, and delete them: `{unsent} --fetch FOLDER --discard`."
+    );
+    let unlock = Follower.run(format!("First run `{unsent} --locks --discard`."));
+    let unlock = bucket.lock.map(|_| unlock.only_if("a lock prevents that"));
+    let steps = [Follower.run(delete)].into_iter().chain(unlock);
+    steps.map(Step::giving_up_data).collect()
 }
 
 fn repair(bucket: &str) -> Vec<Step> {
