@@ -10,13 +10,14 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, NamedTuple
 
+from harness.process import wait_until
 from shape import Bench, Figure, Shape
 from steady import SMALL, Load, report_of
 
-from harness.process import wait_until
-
 CODE = (4, 2)
 OBJECT_MIB = 64
+# With the usual number, a store this small would spend its rebuild on listing empty partitions.
+SETTINGS = {"RINGFORT_PARTITIONS": "32"}
 # Latency is measured in windows, because nobody knows beforehand how long a rebuild lasts.
 WINDOW_SECONDS = 2
 # Ringfort takes this long to notice that its clients have changed.
@@ -114,7 +115,7 @@ def measure(load: Load, objects: int) -> Iterator[tuple[str, float]]:
 
 def rebuilds(bench: Bench) -> Iterator[Figure]:
     for objects in bench.sizes(30):
-        with bench.server(code=CODE) as server:
+        with bench.server(code=CODE, settings=SETTINGS) as server:
             load = Load(argparse.Namespace(load=bench.load, objects=objects, rates=None), server)
             load.prepare()
             for name, value in measure(load, objects):
