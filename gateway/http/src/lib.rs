@@ -1,7 +1,7 @@
 //! The S3 listener and its handlers: parse, authorize, call the object layer, respond.
 
-pub mod archive_slots;
-mod config;
+mod archive_slots;
+pub mod config;
 mod exchange;
 pub mod metrics;
 mod occupancy;
