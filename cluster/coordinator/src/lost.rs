@@ -10,9 +10,11 @@ use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::level;
+use ringfort_ring::restore::ANY_EPOCH;
 use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::lost::is_lost;
 use ringfort_types::manifest::{KeyState, PartState};
+use ringfort_wire::error::{CallError, NodeErrorCode};
 use ringfort_wire::message::ReadReply;
 use ringfort_wire::task::boxed;
 use ringfort_wire::transport::Lane;
@@ -85,11 +87,20 @@ impl Coordinator {
             ..BestCopy::default()
         };
         while best.body.is_none()
-            && let Some((from, reply)) = answers.next().await
+            && let Some((from, mut reply)) = answers.next().await
         {
+            // A disk that does not vote may hold the only intact copy. Its word is enough, because a ballot identifies its value.
+            if matches!(&reply, Err(CallError::Refused(it)) if it.code == NodeErrorCode::NotMember)
+                && let Some(node) = place.view.node(from)
+            {
+                let mut request = place.read_request(from, bucket, row, true);
+                request.to.joined = ANY_EPOCH;
+                reply = self.call(node, Lane::Metadata, request, Bytes::new()).await;
+            }
+            let is_gone = self.inner.health.is_gone(&place.view, from);
             match reply {
                 Ok((ReadReply::Row { accepted, state }, body)) => {
-                    best.is_uncertain |= accepted > ballot;
+                    best.is_uncertain |= accepted > ballot && !is_gone;
                     if let Some(state) = state.filter(|it| accepted == ballot && !is_lost(it)) {
                         let len = S::decode_state(&state).map(|it| it.inline_len());
                         best.body = (len == Ok(body.len() as u64)).then_some(body);
@@ -97,7 +108,7 @@ impl Coordinator {
                     }
                 }
                 Ok((ReadReply::Refused(_), _)) => best.is_uncertain = true,
-                Err(_) => best.is_uncertain |= !self.inner.health.is_gone(&place.view, from),
+                Err(_) => best.is_uncertain |= !is_gone,
             }
         }
         best

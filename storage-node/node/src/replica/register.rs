@@ -7,6 +7,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::invariant;
 use ringfort_ring::level::Level;
 use ringfort_ring::register::acceptor::{self, Accepting, Claim, Guard};
+use ringfort_ring::restore::ANY_EPOCH;
 use ringfort_types::form::level_of;
 use ringfort_types::id::{Payload, RowKey};
 use ringfort_types::lost::is_lost;
@@ -306,8 +307,11 @@ impl DiskReplica {
             .wait_while_closed(request.partition)
             .await?;
 
+        // The search for an intact copy of a damaged value also asks disks that do not vote. No quorum counts that answer.
+        let is_vote = request.to.joined != ANY_EPOCH;
         for _ in 0..3 {
-            let guard = self.guard(request.to, request.partition, key.bucket)?;
+            let guard = is_vote.then(|| self.guard(request.to, request.partition, key.bucket));
+            let guard = guard.transpose()?;
             let row = self.engine().look_up(|engine| engine.row(key));
             let row = row.await.map_err(node_error)?;
             let durable = row.as_ref().map_or(Ballot::ZERO, |row| row.ballot);
@@ -316,7 +320,9 @@ impl DiskReplica {
                 accepted: durable,
                 durable,
             };
-            if let Err(refusal) = acceptor::admit(&slot, &guard, request.epoch, request.generation)
+            if let Some(guard) = guard
+                && let Err(refusal) =
+                    acceptor::admit(&slot, &guard, request.epoch, request.generation)
             {
                 return Ok((ReadReply::Refused(refusal), Payload::new()));
             }

@@ -89,6 +89,52 @@ fn only_a_bucket_with_versioning_needs_consent() {
     });
 }
 
+/// One replica has missed a write, one has lost its value, and the third has stopped voting. The key stayed unavailable, and the
+/// third disk's refill waited for it.
+#[test]
+fn a_disk_that_no_longer_votes_supplies_its_copy_or_confirms_the_loss() {
+    for (has_copy, expected) in [(true, 200), (false, 500)] {
+        on_cluster(1, async move |cluster| {
+            let mut store = Store::new(&cluster).await;
+            store.put("/plain/a", INLINE).await;
+            let key = row(bucket(&store, "plain").await, "a");
+            lose(&cluster, 1, &key).await;
+
+            let engines = cluster.machines[2]
+                .lock()
+                .running
+                .as_ref()
+                .unwrap()
+                .node
+                .engines();
+            let engine = &engines[0];
+            let held = engine.row(&key).unwrap().unwrap();
+            let partition = held.partition;
+            let copy = Mutation::Row {
+                partition,
+                epoch: held.epoch,
+                key,
+                ballot: Ballot::last_at(held.ballot.time),
+                body: engine.body(&held).await.unwrap(),
+                state: held.state,
+            };
+            if has_copy {
+                engine.submit(copy).await.unwrap();
+            }
+            let joined = engine.partition(partition).joined;
+            engine
+                .submit(Mutation::Lost { partition, joined })
+                .await
+                .unwrap();
+
+            assert_eq!(status(&mut store, Method::GET, "/plain/a").await, expected);
+            let is_refilled = async || !engine.partition(partition).is_lost();
+            crate::tiers::until("the refill", is_refilled).await;
+            assert_eq!(status(&mut store, Method::GET, "/plain/a").await, expected);
+        });
+    }
+}
+
 #[test]
 fn a_lost_older_version_keeps_its_chunks() {
     on_cluster(1, async |cluster| {
