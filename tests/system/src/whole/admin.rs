@@ -2,10 +2,11 @@
 
 use super::cluster::Cluster;
 use super::gateway::Gateways;
+use crate::clients::client::Answer;
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use bytes::Bytes;
-use http::{Request, Response};
+use http::{Method, Request, Response};
 use ringfort_admin_api::client::AdminClient;
 use ringfort_admin_api::endpoint::Endpoint;
 use ringfort_admin_server::{
@@ -18,6 +19,7 @@ use ringfort_s3::origin::Peer;
 use serde::de::DeserializeOwned;
 use std::cell::Cell;
 use std::sync::Arc;
+use std::time::Duration;
 use tower::ServiceExt as _;
 
 const TOKEN: &str = "an-admin-token-that-all-may-know";
@@ -60,6 +62,7 @@ pub(super) fn router(gateway: &Arc<Gateway>, recover: Option<Arc<dyn Recover>>) 
 /// The admin APIs of all gateways of a cluster.
 pub(super) struct Admins {
     clients: Vec<AdminClient>,
+    gateways: Arc<Gateways>,
     calls: Cell<usize>,
 }
 
@@ -68,7 +71,57 @@ impl Admins {
         let gateways = 0..cluster.gateways.0.len();
         Self {
             clients: gateways.map(|it| cluster.admin(it)).collect(),
+            gateways: Arc::clone(&cluster.gateways),
             calls: Cell::new(0),
+        }
+    }
+
+    /// The client of each gateway in turn.
+    pub(super) fn next_client(&self) -> &AdminClient {
+        let calls = self.calls.replace(self.calls.get() + 1);
+        &self.clients[calls % self.clients.len()]
+    }
+
+    /// Kills the first gateway, and starts it again.
+    pub(super) fn restart_gateway(&self) {
+        let mut gateway = self.gateways.0[0].lock();
+        gateway.crash();
+        gateway.start();
+    }
+
+    /// Sends JSON or IAM's form to any path below `/admin/v1/`, at the first gateway. A refusal is an answer.
+    pub(super) async fn send(
+        &self,
+        method: &Method,
+        path: &str,
+        body: &str,
+    ) -> Result<Answer, String> {
+        let content_type = match path {
+            "iam" => "application/x-www-form-urlencoded",
+            _ => "application/json",
+        };
+        let request = Request::builder()
+            .method(method)
+            .uri(format!("http://g0:9001/admin/v1/{path}"))
+            .header("authorization", format!("Bearer {TOKEN}"))
+            .header("content-type", content_type)
+            .header("content-length", body.len())
+            .body(Bytes::from(body.to_owned()))
+            .map_err(|why| why.to_string())?;
+        let routes = InProcess {
+            gateways: Arc::clone(&self.gateways),
+            gateway: 0,
+            router: None,
+        };
+        let limits = Limits {
+            timeout: Duration::MAX,
+            body_bytes_max: usize::MAX,
+        };
+        let response = routes.send(request, limits).await;
+        let (head, body) = response.map_err(|why| why.to_string())?.into_parts();
+        match head.status.is_server_error() {
+            true => Err(format!("{method} {path}: {} {body:?}", head.status)),
+            false => Ok(Answer { head, body }),
         }
     }
 
@@ -77,10 +130,7 @@ impl Admins {
     where
         E: Endpoint<Response: DeserializeOwned>,
     {
-        let calls = self.calls.replace(self.calls.get() + 1);
-        let answer = self.clients[calls % self.clients.len()]
-            .call(endpoint)
-            .await;
+        let answer = self.next_client().call(endpoint).await;
         answer.map_err(|error| format!("{:?} {}: {error}", E::METHOD, E::PATH))
     }
 }

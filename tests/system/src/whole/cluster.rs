@@ -213,9 +213,13 @@ impl Cluster {
         };
         let reach: Arc<dyn Reach> = Arc::clone(&self.gateways) as _;
         let environment = self.client_clock.environment(seed);
-        let grace = super::settings::coordinator().delete_grace;
+        // A download has an hour, which is longer than any client here waits.
+        let grace = match self.level < ringfort_ring::level::DOWNLOAD_HOLDS {
+            true => settings::coordinator().delete_grace,
+            false => Duration::MAX,
+        };
         clients::cluster::Cluster::new(reach, access, environment)
-            .judging_slow_reads(|| Exemption::SlowRead.excuses())
+            .judging_slow_reads(|| Exemption::SlowReadAtOldLevel.excuses())
             .with_delete_grace(grace)
     }
 

@@ -39,7 +39,7 @@ exemptions! {
     SingleReplica: SurvivesClocks, Design, "with fewer than three replicas, writes need every node";
     FirstWriteAfterJump: SurvivesClocks, Design, "after clocks were ahead, a gateway's first write to a partition may get SlowDown";
     SkewedRequests: ValidAnswers, Design, "a gateway whose clock is far off refuses signatures";
-    SlowRead: ValidAnswers, Design, "a read that outlasts the grace period of a replaced object may fail";
+    SlowReadAtOldLevel: ValidAnswers, Design, "below level 4, a read that outlasts the grace period of a replaced object may fail";
     FutureGarbage: Heals, Design, "replicas differ in garbage that is dated far ahead, so their chunks are not compared";
 
     // Incidents
@@ -80,12 +80,15 @@ exemptions! {
     // Two sites
     DeletionHeldAtOldLevel: FollowerMirrors, Design, "below level 5, a follower's snapshot refuses the leader's deletion, and so blocks a switch";
     DiscardHeldAtOldLevel: SwitchWorks, Design, "below level 5, a deposed site cannot discard a version that a snapshot holds";
-    LockBlocksDeletion: FollowerMirrors, Design, "a deletion lifts no lock at the follower";
+    LockKeptAtOldLevel: FollowerMirrors, Design, "below level 6, an erasure lifts no hold at the follower";
+    RetentionKept: CopyEqual, Design, "without `site mirror`, a follower keeps a retention until it ends by the follower's clocks";
+    RewriteStaysLocal: CopyEqual, Design, "each site encrypts its existing objects by itself, and a switch asks for that";
+    ComplianceStays: SwitchWorks, Design, "no step undoes a COMPLIANCE retention that a deposed site never sent";
     ExpiredCopyRevived: FollowerMirrors, Design, "a rollback or an unsent erasure has revived an object whose key the leader no longer has, and no comparison may erase it";
-    OlderCopyKept: SwitchInvisible, Design, "a follower keeps an older version whose deletion was not sent";
+    OlderCopyKept: SwitchInvisible, Design, "a version that is not current stays at one site, if the pair lacks `--version-deletes` or an accident has lost its erasure";
     UnsentKept: SwitchInvisible, Design, "a deposed site shows the unsent changes that it has reported and kept";
-    RulesRunApart: SwitchInvisible, Design, "lifecycle rules and tiers have got further at one site";
-    ReplicaEncrypted: SwitchInvisible, Design, "the site that takes over has encrypted a copy more strongly, on arrival or by its own rewrite";
+    RulesRunApart: SwitchInvisible, Design, "a rule or a tier that applies to this version has got further at one site";
+    EncryptedAtOldLevel: SwitchInvisible, Design, "below level 6, the site that takes over has encrypted a copy more strongly, on arrival or by its own rewrite";
     KeptCopyAtOldLevel: SwitchInvisible, Design, "below level 5, a switch takes an erased object that the follower wrote for an unsent one";
     AclAtOldLevel: SwitchInvisible, Design, "below level 5, an object's ACL does not reach the other site";
     RewriteAtOldLevel: SwitchInvisible, Design, "below level 5, a switch does not compare the encryption of copies";

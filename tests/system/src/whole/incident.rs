@@ -63,6 +63,7 @@ impl<'a> Incident<'a> {
             | Theme::WrongDate
             | Theme::Feed
             | Theme::Advice
+            | Theme::Pair
             | Theme::Rewrites => return Ok(()),
             Theme::NarrowLinks => (Promise::NarrowLinkServes, self.narrow_link().await),
             Theme::BusyKeys => (Promise::NoStarvation, self.busy_key(report).await),

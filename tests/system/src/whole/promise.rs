@@ -105,6 +105,8 @@ promises! {
     SwitchWorks: "an operator can pair, switch, promote and discard",
     SwitchInvisible: "after a planned switch, clients read what they read before",
     FollowerMirrors: "a follower drops what its leader deletes, and announces nothing",
+    CopyEqual: "a follower that has caught up answers as its leader does",
+    NoInventedLock: "no site shows a retention that no client has set",
     OneWriter: "a secondary takes no writes, and a primary no replicas",
     UnsentReported: "a deposed site reports what it never sent",
     RevocationLasts: "a revocation comes first, and lasts",

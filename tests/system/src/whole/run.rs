@@ -193,6 +193,9 @@ async fn use_it(cluster: &Cluster, settings: &Settings, report: &mut Report) -> 
         cluster.form().await?;
         return double_fault::check_drawn(cluster, report).await;
     }
+    if settings.theme == Theme::Pair {
+        return super::stores::differential::check(cluster, report).await;
+    }
     let (clients, model) = (cluster.clients(cluster.world.seed), Model::new(settings));
     let run = Run {
         cluster,

@@ -249,6 +249,9 @@ impl Settings {
         if bias.theme == Some(Theme::Advice) {
             return double_fault::alone(seed, bias);
         }
+        if bias.theme == Some(Theme::Pair) {
+            return super::stores::differential::settings();
+        }
         let mut settings = Self::draw(seed, bias.theme_of(seed)).biased(bias);
         settings.features = feature::allowed(&bias.features_of(seed), &settings);
         draw_levels(&mut settings, seed, bias);

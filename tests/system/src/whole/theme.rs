@@ -36,6 +36,8 @@ pub enum Theme {
     Feed,
     /// A small store meets two faults, and an operator follows the printed steps. Nothing else runs. Only a flag chooses this theme.
     Advice,
+    /// Two small sites get requests for every route, and switch. Nothing else runs. Only a flag chooses this theme.
+    Pair,
 }
 
 impl Theme {
@@ -65,7 +67,7 @@ impl Theme {
     pub fn parse(name: &str) -> Option<Self> {
         Self::CYCLE
             .into_iter()
-            .chain([Self::Advice])
+            .chain([Self::Advice, Self::Pair])
             .find(|it| format!("{it:?}") == name)
     }
 
@@ -101,7 +103,7 @@ impl Theme {
                 calm_ms: mixed.calm_ms / 2,
                 ..mixed
             },
-            Self::Mixed | Self::Advice => mixed,
+            Self::Mixed | Self::Advice | Self::Pair => mixed,
             Self::OlderVersions => Settings {
                 gateways: 3,
                 pause_ms: 1_000,

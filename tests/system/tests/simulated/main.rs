@@ -23,6 +23,7 @@ mod lost_rows;
 mod model;
 mod older_versions;
 mod outages;
+mod pair_routes;
 mod policies;
 mod queues;
 mod rebuilds;

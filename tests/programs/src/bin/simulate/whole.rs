@@ -37,7 +37,8 @@ simulate --whole [FLAGS]
   --only-faults A,B    keep only these of the faults that seeds draw
   --only-backups       skip the workloads and faults, and only restore a damaged backup a month later
   --fault NAME         replace the faults that seeds draw; can be repeated
-  --theme NAME         give every seed this theme; with `Advice`, seeds only meet two faults and follow the printed steps
+  --theme NAME         give every seed this theme; with `Advice`, seeds only meet two faults and follow the printed steps;
+                       with `Pair`, two small sites only get requests for every route, and switch
   --disks N            give each machine this many disks, from 1 to 4
   --level N            start at this feature level, unless the theme needs more; later features follow an upgrade
   --no-exemptions      fail on the product's known faults too

@@ -4,7 +4,7 @@
 //! runs `doctor` again. If that prints the same alternative for long, it has not helped, and the next one follows.
 
 mod hardware;
-mod terminal;
+pub(super) mod terminal;
 
 use super::cluster::Cluster;
 use super::promise::Promise;

@@ -12,6 +12,7 @@ use ringfort_wire::environment::Environment;
 use ringfort_wire::transport::BoxFuture;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -29,6 +30,20 @@ const RUNNABLE: [&str; 10] = [
     "unsafe-recover",
     "verify",
 ];
+const RUNNABLE_IN_PAIRS: [&str; 12] = [
+    "account",
+    "bucket",
+    "group",
+    "key",
+    "policy",
+    "replication",
+    "rewrite",
+    "role",
+    "site mirror",
+    "site sync",
+    "snapshot",
+    "user",
+];
 const ENDS_WITHIN: Duration = Duration::from_secs(300);
 
 thread_local! {
@@ -37,10 +52,12 @@ thread_local! {
 }
 
 /// What a command has done.
-pub(super) struct Output {
-    pub(super) printed: String,
+pub(in crate::whole) struct Output {
+    pub(in crate::whole) printed: String,
+    /// Whether its exit code is 0.
+    pub(in crate::whole) is_success: bool,
     /// `None` if it ran to its end, whatever its exit code.
-    pub(super) failure: Option<Failure>,
+    pub(in crate::whole) failure: Option<Failure>,
     /// The preview of a recovery, if the operator has confirmed one.
     pub(super) confirmed: Option<RecoveryPlan>,
 }
@@ -77,6 +94,36 @@ pub(super) async fn run(cluster: &Cluster, command: &str, turn: usize) -> Result
         }
         None => cluster.admin(0),
     };
+    run_on(screen, cluster, client, command).await
+}
+
+/// Runs a command at one site of a pair. The folder that it names lies in the run's own.
+pub(in crate::whole) async fn run_at_site(
+    cluster: &Cluster,
+    client: AdminClient,
+    command: &str,
+) -> Result<Output, String> {
+    let words = command.trim_start_matches("ringfort ");
+    if !can_run(command) && !RUNNABLE_IN_PAIRS.iter().any(|it| words.starts_with(it)) {
+        return Err(format!("the simulation cannot run `{command}`"));
+    }
+    let folder = format!("'{}'", cluster.world.folder.join("fetched").display());
+    run_on(
+        Arc::default(),
+        cluster,
+        client,
+        &command.replace("FOLDER", &folder),
+    )
+    .await
+}
+
+async fn run_on(
+    screen: Arc<Mutex<Screen>>,
+    cluster: &Cluster,
+    client: AdminClient,
+    command: &str,
+) -> Result<Output, String> {
+    let line = parse(command)?;
     let terminal = Terminal {
         client,
         environment: cluster.client_clock.environment(0),
@@ -90,6 +137,7 @@ pub(super) async fn run(cluster: &Cluster, command: &str, turn: usize) -> Result
         ended.map_err(|_| format!("`{command}` does not end: {:?}", screen.lines.last()))?;
     Ok(Output {
         printed,
+        is_success: ended == Ok(ExitCode::SUCCESS),
         failure: ended.err(),
         confirmed: screen.confirmed,
     })

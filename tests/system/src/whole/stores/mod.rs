@@ -22,6 +22,7 @@ pub mod wire;
 mod writer;
 
 pub use outside::{Outside, Strike};
+pub use pair::differential;
 
 use super::cluster::Cluster;
 use super::feature::Feature;

@@ -60,10 +60,8 @@ impl Site {
         self.builds.load(Ordering::Relaxed)
     }
 
-    /// Forms a new and empty cluster, in the place of any earlier one.
-    pub(super) async fn build(&self) -> Result<(), String> {
-        self.shut_down();
-        let settings = Settings {
+    pub(super) fn settings() -> Settings {
+        Settings {
             nodes: 1,
             gateways: 1,
             partitions: 1,
@@ -73,7 +71,13 @@ impl Site {
                 ..Limits::usual()
             },
             ..Settings::calm()
-        };
+        }
+    }
+
+    /// Forms a new and empty cluster, in the place of any earlier one.
+    pub(super) async fn build(&self) -> Result<(), String> {
+        self.shut_down();
+        let settings = Self::settings();
         let builds = self.builds.fetch_add(1, Ordering::Relaxed);
         let name = format!("{}-{builds}", self.name);
         let seed = (name.bytes()).fold(self.world.seed, |seed, it| mix(seed ^ u64::from(it)));

@@ -11,8 +11,8 @@ use crate::whole::part::Run;
 use crate::whole::stores::commands::{remote, repeat};
 use crate::whole::stores::contents::BucketClient;
 use ringfort_admin_api::failover::{
-    HandoverOutcome, PostHandover, PostRoleRemoval, PostStandby, PostUnsentPage, RoleChange,
-    UnsentChange, UnsentRequest,
+    Handover, HandoverOutcome, PostHandover, PostRoleRemoval, PostStandby, PostUnsentPage,
+    RoleChange, UnsentChange, UnsentRequest,
 };
 use ringfort_admin_api::replication::{AddReplication, LinkAction, PostReplicationRule};
 use ringfort_admin_api::site::{
@@ -49,11 +49,12 @@ impl End {
         Ok(entries.map(|it| it.id).collect())
     }
 
-    /// One try at `ringfort replication failover`.
-    pub(super) async fn hand_over(&self, body: RoleChange) -> Result<(), String> {
+    /// One try at `ringfort replication failover`. Returns its refusal, if an operator has to act.
+    pub(super) async fn hand_over(&self, body: RoleChange) -> Result<Option<Handover>, String> {
         let handover = self.admins.call(PostHandover { body }).await?;
         match handover.outcome {
-            HandoverOutcome::Done => Ok(()),
+            HandoverOutcome::Done if handover.why.is_none() => Ok(None),
+            _ if handover.is_refused => Ok(Some(handover)),
             _ => Err(format!("the switch does not end: {handover:?}")),
         }
     }
@@ -64,43 +65,14 @@ impl End {
         bucket: &str,
         discard: bool,
     ) -> Result<Vec<UnsentChange>, String> {
-        self.select_unsent(bucket, false, discard).await
-    }
-
-    /// The same, with or without `--erased`.
-    pub(super) async fn select_unsent(
-        &self,
-        bucket: &str,
-        erased: bool,
-        discard: bool,
-    ) -> Result<Vec<UnsentChange>, String> {
-        let mut saved = None;
-        if erased && discard {
-            let listed = self.unsent_pages(bucket, true, false, None).await?;
-            saved = Some(listed.into_iter().map(|it| it.receipt).collect());
-        }
-        self.unsent_pages(bucket, erased, discard, saved).await
-    }
-
-    async fn unsent_pages(
-        &self,
-        bucket: &str,
-        erased: bool,
-        discard: bool,
-        saved: Option<Vec<String>>,
-    ) -> Result<Vec<UnsentChange>, String> {
         let (mut changes, mut after) = (Vec::new(), None);
         loop {
-            let (bucket, body) = (
-                bucket.to_owned(),
-                UnsentRequest {
-                    after,
-                    discard,
-                    erased,
-                    saved: saved.clone(),
-                    ..UnsentRequest::default()
-                },
-            );
+            let bucket = bucket.to_owned();
+            let body = UnsentRequest {
+                after,
+                discard,
+                ..UnsentRequest::default()
+            };
             let page = self.admins.call(PostUnsentPage { bucket, body }).await?;
             changes.extend(page.changes);
             after = page.next;

@@ -1,17 +1,20 @@
 //! Two sites with writers at both, while the line fails, clocks differ, the second site is rebuilt, and an operator switches.
 //!
 //! - `ends`: the sites and their set-up; `clients`: who writes and reads; `history`: the order of what they saw;
-//! - `switches`, `stragglers`: failovers; `refusals`: their remedies; `revocations`: identities, if the whole site follows;
-//! - `mirror`: the main bucket, as clients see it before and after a switch.
+//! - `switches`, `stragglers`: failovers; `refusals`, `manual_steps`: their remedies; `revocations`: identities, if the whole site follows;
+//! - `view`: what clients read; `mirror`: the main bucket before and after a switch; [`differential`]: the same for every route.
 
 mod clients;
+pub mod differential;
 mod ends;
 mod history;
+mod manual_steps;
 mod mirror;
 mod refusals;
 mod revocations;
 mod stragglers;
 mod switches;
+mod view;
 
 use super::contents::check_equal;
 use super::outside::Trouble;

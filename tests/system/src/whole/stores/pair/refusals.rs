@@ -1,85 +1,97 @@
-//! Does what a refused switch says, and nothing else. The next try must then get further.
+//! The obedient operator of a pair. It follows the typed steps of a refused switch, and does nothing else.
+//!
+//! Commands run in the real code of `ringfort`, at the site that their step names. If the same refusal comes again and again, the next
+//! fallback follows.
 
 use super::ends::End;
-use super::{BUCKET, UNDONE};
-use crate::whole::stores::commands::repeat;
-use http::Method;
-use ringfort_admin_api::replication::LinkAction;
-use ringfort_admin_api::rewrite::{
-    GetRewrites, PostRewrite, RewriteKind, RewriteState, StartRewrite,
-};
-use ringfort_admin_api::site::SITE_REMOTE;
-use std::collections::BTreeSet;
+use super::manual_steps;
+use crate::whole::cluster::Cluster;
+use crate::whole::obedient::terminal::{Output, run_at_site};
+use crate::whole::tally;
+use ringfort_admin_api::failover::Handover;
+use ringfort_admin_api::step::{Step, StepSite};
+use ringfort_wire::task::boxed;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::sleep;
 
-const KMS_DEFAULT: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>aws:kms</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
-/// How a refusal names the keys that differ.
-pub(super) const NAMES_KEYS: &str = "keys such as";
+/// How long the steps get to take effect.
+const PAUSE: Duration = Duration::from_secs(2);
 
-/// Returns the keys that a client has to write again, because their kept copies are held.
-pub(super) async fn follow_remedy(
-    (leader, follower): (&End, &End),
-    why: &str,
-) -> Result<BTreeSet<String>, String> {
-    let advice = why.split_once(NAMES_KEYS).unwrap_or_default().1;
-    let command = advice.split('`').nth(1).unwrap_or_default();
-    match command.split(' ').skip(1).collect::<Vec<_>>()[..] {
-        ["replication", "unsent", bucket, "--erased"] => {
-            let mut copies = follower.select_unsent(bucket, true, true).await?;
-            copies.retain(|it| it.error.is_some() && advice.contains(&it.key));
-            return Ok(copies.into_iter().map(|it| it.key).collect());
-        }
-        // A promotion has brought the bad version back.
-        ["replication", "repair", BUCKET] if advice.contains(UNDONE) => {
-            let mut bucket = leader.bucket();
-            let versions = bucket.listing().await?.remove(UNDONE).unwrap_or_default();
-            for bad in versions.iter().skip(1) {
-                bucket.delete_version(UNDONE, &bad.id).await?;
-            }
-        }
-        ["replication", "repair", bucket] => {
-            leader
-                .admins
-                .change_link_to(bucket, SITE_REMOTE, LinkAction::Repair)
-                .await?;
-        }
-        ["rewrite", "encrypt", bucket, "--wait"] => {
-            rewrite(follower, bucket, RewriteKind::Encrypt).await?
-        }
-        ["rewrite", "encrypt", bucket, "--reencrypt", "--wait"] => {
-            for end in [leader, follower] {
-                let mut client = if bucket == BUCKET {
-                    end.bucket()
-                } else {
-                    end.main()
-                };
-                client
-                    .send(Method::PUT, "", &[("encryption", "")], &[], KMS_DEFAULT)
-                    .await?;
-            }
-            rewrite(leader, bucket, RewriteKind::Reencrypt).await?;
-            rewrite(follower, bucket, RewriteKind::Reencrypt).await?;
-        }
-        _ => {}
-    }
-    Ok(BTreeSet::new())
+/// The operator, during one switch.
+#[derive(Default)]
+pub(super) struct Remedies {
+    /// How often each refusal has come.
+    seen: BTreeMap<String, usize>,
 }
 
-/// `ringfort rewrite --wait`.
-pub(super) async fn rewrite(end: &End, bucket: &str, action: RewriteKind) -> Result<(), String> {
-    let request = || PostRewrite {
-        body: StartRewrite {
-            action,
-            bucket: Some(bucket.to_owned()),
-        },
-    };
-    end.admins.insist(request).await?;
-    repeat(async || {
-        let mut open = end.admins.call(GetRewrites {}).await?.rewrites;
-        open.retain(|it| {
-            it.bucket == bucket && matches!(it.state, RewriteState::Waiting | RewriteState::Running)
-        });
-        open.pop()
-            .map_or(Ok(()), |it| Err(format!("a rewrite does not end: {it:?}")))
-    })
-    .await
+pub(super) enum Followed {
+    /// The operator has taken these steps, and may try again.
+    Steps(Vec<Step>),
+    /// Nothing has helped. This command would waive the differences.
+    OnlyForceLeft(String),
+}
+
+impl Remedies {
+    /// `sites`: the leader and the follower.
+    #[boxed(?Send)]
+    pub(super) async fn follow(
+        &mut self,
+        cluster: &Cluster,
+        sites: [&End; 2],
+        refusal: &Handover,
+    ) -> Result<Followed, String> {
+        let why = refusal.why.as_deref().unwrap_or_default();
+        let seen = self.seen.entry(why.to_owned()).or_default();
+        // The first remedy gets two tries, because it may only start something.
+        let place = seen.saturating_sub(1);
+        *seen += 1;
+        let mut alternatives = refusal.steps.chunk_by(|_, next| !next.is_fallback);
+        let steps = alternatives
+            .nth(place)
+            .ok_or_else(|| format!("no step is left: {why}"))?;
+        for step in steps {
+            let end = sites[usize::from(step.site == Some(StepSite::Follower))];
+            match &step.command {
+                Some(command) if command.contains(" --force") => {
+                    return Ok(Followed::OnlyForceLeft(command.clone()));
+                }
+                Some(command) => {
+                    tally::note_step(&Vec::from_iter(command.split(' ').skip(1).take(2)).join(" "));
+                    type_in(cluster, end, command).await?;
+                }
+                None => {
+                    tally::note_step("Manual");
+                    cluster
+                        .world
+                        .trace
+                        .note("operator", &[], || step.text.clone());
+                    manual_steps::carry_out(cluster, sites, &step.text, why).await?;
+                }
+            }
+        }
+        sleep(PAUSE).await;
+        Ok(Followed::Steps(steps.to_vec()))
+    }
+}
+
+/// Whether a step may change what clients read at the leader. Sending must not.
+pub(super) fn changes_leader(step: &Step) -> bool {
+    let only_sends = ["ringfort replication", "ringfort site sync"]
+        .iter()
+        .any(|it| step.text.contains(it));
+    step.site != Some(StepSite::Follower) && (step.command.is_none() || !only_sends)
+}
+
+/// Runs a command, which may fail.
+#[boxed(?Send)]
+pub(super) async fn type_in(cluster: &Cluster, end: &End, command: &str) -> Result<Output, String> {
+    let trace = &cluster.world.trace;
+    trace.note("operator", &[], || format!("at {}: {command}", end.side));
+    let output = run_at_site(cluster, end.admins.next_client().clone(), command).await?;
+    let failure = output.failure.as_ref().map(|it| it.message.as_str());
+    for line in output.printed.lines().chain(failure) {
+        trace.note("operator", &[], || format!("> {line}"));
+    }
+    Ok(output)
 }

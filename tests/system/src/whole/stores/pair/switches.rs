@@ -2,8 +2,8 @@
 
 use super::ends::End;
 use super::history::Ack;
-use super::refusals::follow_remedy;
-use super::{BUCKET, Pair};
+use super::refusals::Remedies;
+use super::{BUCKET, Pair, UNDONE};
 use crate::whole::exemption::Exemption;
 use crate::whole::fault::Fault;
 use crate::whole::part::Run;
@@ -54,11 +54,17 @@ impl Pair {
         self.refuses_since[new.side].set(None);
         self.unfinished.set(Some(Switch::Planned(old.side)));
         repeat(async || {
-            let outcome = old.hand_over(self.change()).await;
-            if let Err(why) = &outcome {
-                follow_remedy((old, new), why).await?;
+            let Some(refusal) = old.hand_over(self.change()).await? else {
+                return Ok(());
+            };
+            let why = refusal.why.clone().unwrap_or_default();
+            if !erase_revived(old, &why).await? {
+                // Amid faults, a step may fail many times. The first remedy must do, because the others change what clients wrote.
+                Remedies::default()
+                    .follow(run.cluster, [old, new], &refusal)
+                    .await?;
             }
-            outcome
+            Err(why)
         })
         .await?;
         self.unfinished.set(None);
@@ -190,6 +196,19 @@ impl Pair {
             Err(format!("site {} lacks {ack:?} of site {}", to.id, from.id))
         }))
     }
+}
+
+/// If a promotion has brought the bad version back, its client erases it again, as the reference says. Returns whether it has.
+async fn erase_revived(leader: &End, refusal: &str) -> Result<bool, String> {
+    if !refusal.contains(&format!("{UNDONE:?}")) {
+        return Ok(false);
+    }
+    let mut bucket = leader.bucket();
+    let versions = bucket.listing().await?.remove(UNDONE).unwrap_or_default();
+    for bad in versions.iter().skip(1) {
+        bucket.delete_version(UNDONE, &bad.id).await?;
+    }
+    Ok(versions.len() > 1)
 }
 
 async fn role(end: &End) -> Result<Option<BucketRoleInfo>, String> {

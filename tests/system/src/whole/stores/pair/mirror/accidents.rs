@@ -2,9 +2,9 @@
 
 use super::super::Pair;
 use super::super::ends::HOSTS;
+use super::super::view::{Aspect, Question};
 use super::identities::{USER_ITEM, user};
 use super::remedies::{BY_LOCK, BY_SNAPSHOT};
-use super::view::{Aspect, Question};
 use super::{Mirror, whole_site};
 use crate::whole::exemption::Exemption;
 use crate::whole::feature::Feature;

@@ -1,8 +1,8 @@
 //! What clients and operators do between two switches. Each action is drawn by itself.
 
+use super::super::view::VersionName;
 use super::Mirror;
 use super::provisions::Provision;
-use super::view::VersionName;
 use crate::whole::feature::Feature;
 use crate::whole::objects::{MAIN, TIER, put_lifecycle_rules};
 use crate::whole::part::Run;
@@ -13,7 +13,7 @@ use ringfort_admin_api::snapshot::{
 use std::time::Duration;
 use tokio::time::sleep;
 
-const FAR_YEAR: &str = "2099";
+pub(super) const FAR_YEAR: &str = "2099";
 /// Keys that the main bucket's clients have used.
 const KEYS: [&str; 4] = ["keep/0", "cold/0", "brief/0", "brief/1"];
 
@@ -107,6 +107,9 @@ impl Mirror<'_> {
         self.causes
             .of_this_term
             .insert((key.to_owned(), id.clone()));
+        if let Some(unruled) = &mut self.causes.unruled {
+            unruled.insert((key.to_owned(), id.clone()));
+        }
         self.writers.insert(id, self.leader);
         Ok(())
     }
@@ -208,7 +211,8 @@ impl Mirror<'_> {
         self.has(Feature::Lifecycle) && self.leader_has(Provision::Tier)
     }
 
-    pub(super) async fn put_rules(&self) -> Result<(), String> {
+    pub(super) async fn put_rules(&mut self) -> Result<(), String> {
+        self.causes.unruled = None;
         let mut run: Run<'_> = self.run;
         run.clients = &self.leader().clients;
         put_lifecycle_rules(run, MAIN).await

@@ -1,6 +1,7 @@
 //! Names the cause of a difference between the two sites, from what has happened to them. Pure.
 
-use super::view::{Aspect, Difference, Question, VersionName, View};
+use super::super::view::{Aspect, Difference, Question, VersionName, View};
+use super::actions::FAR_YEAR;
 use crate::whole::exemption::Exemption;
 use crate::whole::feature::{Feature, Features};
 use crate::whole::objects::{BRIEF, COLD, THINNED, TIER};
@@ -25,6 +26,10 @@ pub(super) struct Causes {
     pub(super) was_rewritten: bool,
     /// Whether the first site is below feature level 5.
     pub(super) is_at_old_level: bool,
+    /// Whether it is below level 6.
+    pub(super) is_inexact: bool,
+    /// While neither site has lifecycle rules: what clients have written since the rules went.
+    pub(super) unruled: Option<BTreeSet<VersionName>>,
 }
 
 impl Causes {
@@ -68,7 +73,11 @@ impl Causes {
             {
                 None
             }
-            Aspect::Listed => only.and_then(|_| self.explain_absence(name)),
+            Aspect::Listed => {
+                let view = only?;
+                let cause = self.explain_absence(name)?;
+                (cause != Exemption::RulesRunApart || self.may_be_due(name, view)).then_some(cause)
+            }
             Aspect::Content => None,
             Aspect::Tags | Aspect::Hold | Aspect::Retention => self.explain_unsent(question),
             Aspect::Acl if self.is_at_old_level => {
@@ -87,6 +96,20 @@ impl Causes {
                 .filter(|_| self.may_expire(&name.0))
                 .map(|_| Exemption::RulesRunApart),
         }
+    }
+
+    /// Whether a rule could remove a version that `view` shows. No rule takes a locked one, or a current object that it does not cover.
+    fn may_be_due(&self, name: &VersionName, view: &View) -> bool {
+        let hold = view.answer(&Question::Version(name.clone(), Aspect::Hold));
+        // An earlier leader may have removed it before it was locked here.
+        let is_locked = self.of_this_term.contains(name)
+            && (hold.ends_with("ON")
+                || view
+                    .retentions
+                    .get(name)
+                    .is_some_and(|it| it.until.starts_with(FAR_YEAR)));
+        let is_current = view.answer(&Question::Current(name.0.clone())) == name.1;
+        !is_locked && (!is_current || self.may_expire_current(&name.0))
     }
 
     /// Rules can only hide a current object, only while they are set, and not behind a kept copy.
@@ -129,13 +152,15 @@ impl Causes {
 
     /// Why only one site has a version.
     pub(super) fn explain_absence(&self, name: &VersionName) -> Option<Exemption> {
+        let has_met_rules =
+            self.may_expire(&name.0) && self.unruled.as_ref().is_none_or(|it| !it.contains(name));
         let kept = self.kept.contains(name).then_some(Exemption::OlderCopyKept);
         kept.or(self.explain_unsent(&Question::Version(name.clone(), Aspect::Listed)))
             .or(self
                 .revived
                 .contains(name)
                 .then_some(Exemption::OlderCopyKept))
-            .or(self.may_expire(&name.0).then_some(Exemption::RulesRunApart))
+            .or(has_met_rules.then_some(Exemption::RulesRunApart))
     }
 
     /// Whether an erasure or an unsent write has left this version at one site.
@@ -164,7 +189,7 @@ impl Causes {
         let is_replica = views[usize::from(after > before)].replicas.contains(name);
         let has_cause = self.was_rewritten || (before != after && is_replica);
         if after > before {
-            return has_cause.then_some(Exemption::ReplicaEncrypted);
+            return (has_cause && self.is_inexact).then_some(Exemption::EncryptedAtOldLevel);
         }
         (has_cause && self.is_at_old_level).then_some(Exemption::RewriteAtOldLevel)
     }
@@ -214,6 +239,18 @@ mod tests {
             .of_this_term
             .insert((BRIEF.to_owned(), "a".to_owned()));
         assert_eq!(causes.explain(&lost, [&before, &after]), None);
+    }
+
+    #[test]
+    fn rules_explain_no_version_that_they_have_never_met() {
+        let name = |id: &str| (BRIEF.to_owned(), id.to_owned());
+        let causes = Causes {
+            features: [Feature::Lifecycle].into(),
+            unruled: Some([name("late")].into()),
+            ..Causes::default()
+        };
+        assert!(causes.explain_absence(&name("early")).is_some());
+        assert_eq!(causes.explain_absence(&name("late")), None);
     }
 
     #[test]

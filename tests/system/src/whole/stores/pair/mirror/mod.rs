@@ -5,7 +5,7 @@
 //!
 //! - `actions`, `identities`: what changes; `provisions`: what the second site may lack; `webhook`: who hears of it;
 //! - `accidents`: promotions and rollbacks; `purge`: a stolen key; `remedies`: what an operator does about a link that is stuck;
-//! - `view`: what clients read; `causes`: why that may differ.
+//! - `causes`: why what clients read may differ.
 
 mod accidents;
 mod actions;
@@ -14,14 +14,15 @@ mod identities;
 mod provisions;
 mod purge;
 mod remedies;
-mod view;
 mod webhook;
 
 pub(super) use provisions::{Provision, TIER_HOST};
 pub(super) use webhook::Webhook;
 
 use super::ends::End;
-use super::refusals::{NAMES_KEYS, follow_remedy, rewrite};
+use super::manual_steps::NAMES_KEYS;
+use super::refusals::{Followed, Remedies, changes_leader, type_in};
+use super::view::{VersionName, View};
 use super::{Mode, Pair};
 use crate::clients::cluster::AccessKey;
 use crate::random::{Random, mix};
@@ -35,15 +36,13 @@ use crate::whole::snapshots::hidden::await_freed;
 use crate::whole::stores::commands::repeat;
 use crate::whole::stores::contents::Contents;
 use causes::Causes;
-use ringfort_admin_api::failover::RoleChange;
+use ringfort_admin_api::failover::{Handover, RoleChange};
 use ringfort_admin_api::replication::{GetLinks, LinkAction};
-use ringfort_admin_api::rewrite::RewriteKind;
 use ringfort_admin_api::site::SITE_REMOTE;
 use ringfort_admin_api::snapshot::DeleteSnapshotHold;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::sleep;
-use view::{VersionName, View};
 
 #[derive(Clone, Copy, Debug)]
 enum Event {
@@ -90,6 +89,7 @@ impl<'a> Mirror<'a> {
             causes: Causes {
                 features: run.settings.features.clone(),
                 is_at_old_level: run.settings.final_level().0 < 5,
+                is_inexact: run.settings.final_level() < ringfort_ring::level::EXACT_MIRRORS,
                 ..Causes::default()
             },
             unread: BTreeSet::new(),
@@ -118,6 +118,10 @@ impl<'a> Mirror<'a> {
                 self.random
                     .pick(&[Event::Switch, Event::Outage, Event::Outage, Event::Rollback]);
             self.note(&format!("{event:?}"));
+            if !matches!(event, Event::Switch) {
+                // An accident can bring older rules back.
+                self.causes.unruled = None;
+            }
             match event {
                 Event::Switch => {}
                 Event::Outage => Box::pin(self.outage()).await?,
@@ -183,7 +187,8 @@ impl<'a> Mirror<'a> {
         }
         if self.has(Feature::Rewrites) || self.run.settings.has_rewriters() {
             self.causes.was_rewritten = true;
-            rewrite(self.leader(), MAIN, RewriteKind::Encrypt).await?;
+            let command = format!("ringfort rewrite encrypt {MAIN} --wait");
+            type_in(self.run.cluster, self.leader(), &command).await?;
         }
         if self.random.chance(500) {
             self.act().await?;
@@ -228,26 +233,17 @@ impl<'a> Mirror<'a> {
         }
         let mut before = View::read(self.leader(), &self.keys, &self.unread).await?;
         self.note("hands over");
-        repeat(async || match self.leader().hand_over(whole_site()).await {
-            Ok(()) => Ok(()),
-            Err(why) if why.contains("Mend that there") => {
-                self.define_missing().await.and(Err(why))
+        let mut remedies = Remedies::default();
+        repeat(async || {
+            let refusal = match self.leader().hand_over(whole_site()).await {
+                Ok(None) => return Ok(()),
+                Ok(Some(refusal)) => refusal,
+                Err(why) => return Err(format!("{:?}; {why}", self.remove_obstacles().await)),
+            };
+            if Box::pin(self.follow_steps(&mut remedies, &refusal)).await? {
+                before = View::read(self.leader(), &self.keys, &self.unread).await?;
             }
-            Err(why) if why.contains(NAMES_KEYS) => {
-                self.note(&why);
-                // The remedy must not cover up a deletion that was owed.
-                self.check_erased().await?;
-                self.causes.was_rewritten |= why.contains("rewrite encrypt");
-                let held = follow_remedy((self.leader(), self.follower()), &why).await?;
-                for key in &held {
-                    self.put(key).await?;
-                }
-                if !held.is_empty() || why.contains("at both sites") {
-                    before = View::read(self.leader(), &self.keys, &self.unread).await?;
-                }
-                Err(why)
-            }
-            Err(why) => Err(format!("{:?}; {why}", self.remove_obstacles().await)),
+            Err(refusal.why.unwrap_or_default())
         })
         .await?;
         self.check_erased().await?;
@@ -269,6 +265,33 @@ impl<'a> Mirror<'a> {
         Ok(())
     }
 
+    /// Returns whether the steps may have changed what the leader shows.
+    async fn follow_steps(
+        &mut self,
+        remedies: &mut Remedies,
+        refusal: &Handover,
+    ) -> Result<bool, String> {
+        let why = refusal.why.as_deref().unwrap_or_default();
+        self.note(why);
+        if why.contains("define the missing") {
+            return self.define_missing().await.map(|()| false);
+        }
+        // The steps must not cover up a deletion that was owed.
+        if why.contains("refuses erasures") {
+            self.remove_obstacles().await?;
+        } else if why.contains(NAMES_KEYS) && why.contains(&format!("{MAIN}: ")) {
+            self.check_erased().await?;
+        }
+        self.causes.was_rewritten |= why.contains("rewrite encrypt");
+        match remedies
+            .follow(self.run.cluster, [self.leader(), self.follower()], refusal)
+            .await?
+        {
+            Followed::Steps(steps) => Ok(steps.iter().any(changes_leader)),
+            Followed::OnlyForceLeft(_) => Err(format!("the steps lead nowhere: {why}")),
+        }
+    }
+
     /// Clients rest until the rules have caught up with them. Otherwise few objects would get old enough.
     async fn let_objects_expire(&mut self) -> Result<(), String> {
         self.note("objects expire");
@@ -288,7 +311,10 @@ impl<'a> Mirror<'a> {
         }
         self.check_follower().await?;
         // So that the next switch finds objects too.
-        self.set("lifecycle", None).await
+        self.set("lifecycle", None).await?;
+        self.leader().sync_site(false).await?;
+        self.causes.unruled = Some(BTreeSet::new());
+        Ok(())
     }
 
     fn change_leader(&mut self) {

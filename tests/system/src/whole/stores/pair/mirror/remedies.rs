@@ -1,8 +1,8 @@
 //! Waits for the follower. An operator removes an obstacle only if it is known what has put it there.
 
 use super::super::ends::End;
+use super::super::view::{Aspect, Question, Retention, VersionName};
 use super::provisions::Provision;
-use super::view::VersionName;
 use super::{Mirror, names};
 use crate::whole::exemption::Exemption;
 use crate::whole::feature::Feature;
@@ -120,8 +120,11 @@ impl Mirror<'_> {
             self.excuse(Exemption::DeletionHeldAtOldLevel, format!("{failing:?}"));
             drop_snapshots(self.follower()).await?;
         } else if says(BY_LOCK) && self.has(Feature::Locks) {
-            self.excuse(Exemption::LockBlocksDeletion, format!("{failing:?}"));
-            // A follower accepts no release, so the pair has to keep its copies.
+            let Some(cause) = self.explain_lock(&failing.key).await? else {
+                return Ok(false);
+            };
+            self.excuse(cause, format!("{failing:?}"));
+            // Nothing lifts COMPLIANCE, so the pair has to keep its copies.
             if self.pair.sends_deletions.replace(false) {
                 self.pair.put_site(self.leader(), None).await?;
             }
@@ -134,6 +137,33 @@ impl Mirror<'_> {
             return Ok(false);
         }
         Ok(true)
+    }
+
+    /// Why a lock at the follower may refuse the erasure of one of this key's versions. A hold that the leader has released may not.
+    async fn explain_lock(&self, key: &str) -> Result<Option<Exemption>, String> {
+        if self.run.settings.level < ringfort_ring::level::EXACT_MIRRORS {
+            return Ok(Some(Exemption::LockKeptAtOldLevel));
+        }
+        let here = names(&self.leader().main().listing().await?);
+        let there = names(&self.follower().main().listing().await?);
+        for name in there.difference(&here).filter(|it| it.0 == key) {
+            let copy = self
+                .follower()
+                .main()
+                .read(key, &[("versionId", name.1.as_str())])
+                .await?;
+            if Retention::of(&copy).is_some() {
+                return Ok(Some(Exemption::RetentionKept));
+            }
+            if self
+                .causes
+                .unsent
+                .contains(&Question::Version(name.clone(), Aspect::Hold))
+            {
+                return Ok(Some(Exemption::UnsentKept));
+            }
+        }
+        Ok(None)
     }
 
     /// Why the follower lacks versions of these keys, or has covered them. `None`: it lacks one for no known reason.

@@ -1,7 +1,6 @@
 //! All that a client can read of one site, as questions and their answers, and how two such views differ.
 
-use super::super::ends::End;
-use super::identities;
+use super::ends::End;
 use crate::clients::client::Answer;
 use crate::clients::cluster::AccessKey;
 use crate::clients::document::Element;
@@ -9,6 +8,7 @@ use crate::model::digest::md5_base64;
 use crate::whole::objects::MAIN;
 use crate::whole::stores::contents::{BucketClient, Entry};
 use http::Method;
+use ringfort_admin_api::identity::GetIdentities;
 use ringfort_admin_api::message::GetKeys;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,6 +27,27 @@ const SETTINGS: [&str; 12] = [
     "versioning",
     "website",
 ];
+
+/// Clients encrypt the objects of this name with a key of their own (SSE-C).
+pub(super) const CUSTOMER_ENCRYPTED: &str = "own-key";
+
+/// The headers that a write or a read of this key needs.
+pub(super) fn customer_key(key: &str) -> &'static [(&'static str, &'static str)] {
+    match key {
+        CUSTOMER_ENCRYPTED => &[
+            ("x-amz-server-side-encryption-customer-algorithm", "AES256"),
+            (
+                "x-amz-server-side-encryption-customer-key",
+                "a2tra2tra2tra2tra2tra2tra2tra2tra2tra2tra2s=",
+            ),
+            (
+                "x-amz-server-side-encryption-customer-key-md5",
+                "mT2HRsMGJ5IX5C+0rreZ8Q==",
+            ),
+        ],
+        _ => &[],
+    }
+}
 
 /// A key, and a version's id.
 pub(super) type VersionName = (String, String);
@@ -89,6 +110,31 @@ pub(super) struct View {
     histories: BTreeMap<String, Vec<String>>,
     /// The objects that have come from another site.
     pub(super) replicas: BTreeSet<VersionName>,
+    pub(super) retentions: BTreeMap<VersionName, Retention>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Retention {
+    pub(super) is_compliance: bool,
+    /// Such dates sort as text.
+    pub(super) until: String,
+}
+
+impl Retention {
+    /// From the answer to a GET or a HEAD.
+    pub(super) fn of(object: &Answer) -> Option<Self> {
+        Some(Self {
+            is_compliance: object.header("x-amz-object-lock-mode")? == "COMPLIANCE",
+            until: object
+                .header("x-amz-object-lock-retain-until-date")?
+                .to_owned(),
+        })
+    }
+
+    /// Whether `other` is absent, shorter or weaker.
+    pub(super) fn exceeds(&self, other: Option<&Self>) -> bool {
+        other.is_none_or(|it| it.until < self.until || (self.is_compliance && !it.is_compliance))
+    }
 }
 
 /// A question with two answers. An empty one stands for something that is absent.
@@ -105,25 +151,12 @@ impl View {
         keys: &[AccessKey],
         unread: &BTreeSet<VersionName>,
     ) -> Result<Self, String> {
-        let (mut view, mut bucket) = (Self::default(), end.main());
-        for setting in SETTINGS {
-            let answer = bucket.read("", &[(setting, "")]).await?;
-            view.add(Question::Setting(setting), &document(&answer));
-        }
-        for (key, entries) in bucket.listing().await? {
-            let current = bucket.ask(Method::HEAD, &key, &[], &[], "").await?;
-            if current.status().is_success() {
-                let id = current.header("x-amz-version-id").unwrap_or("null");
-                view.add(Question::Current(key.clone()), id);
-            }
-            for entry in entries {
-                view.read_version(&mut bucket, &key, entry, unread).await?;
-            }
-        }
-        view.add(
-            Question::Identities,
-            &format!("{:?}", identities::list(end).await?),
-        );
+        let mut view = Self::of_bucket(end.main(), unread).await?;
+        let request = || GetIdentities {
+            account: "root".to_owned(),
+        };
+        let identities = end.admins.insist(request).await?;
+        view.add(Question::Identities, &format!("{identities:?}"));
         for key in end.admins.insist(|| GetKeys {}).await?.keys {
             view.add(Question::Key(key.access_key.clone()), &format!("{key:?}"));
         }
@@ -131,6 +164,31 @@ impl View {
             let mut bucket = BucketClient::new(&end.clients.with_key(key.clone()), MAIN);
             let answer = bucket.read("", &[("max-keys", "1")]).await?;
             view.add(Question::Access(key.id.clone()), &outcome(&answer));
+        }
+        Ok(view)
+    }
+
+    /// Reads a bucket's settings and versions.
+    pub(super) async fn of_bucket(
+        mut bucket: BucketClient,
+        unread: &BTreeSet<VersionName>,
+    ) -> Result<Self, String> {
+        let mut view = Self::default();
+        for setting in SETTINGS {
+            let answer = bucket.read("", &[(setting, "")]).await?;
+            view.add(Question::Setting(setting), &document(&answer));
+        }
+        for (key, entries) in bucket.listing().await? {
+            let current = bucket
+                .ask(Method::HEAD, &key, &[], customer_key(&key), "")
+                .await?;
+            if current.status().is_success() {
+                let id = current.header("x-amz-version-id").unwrap_or("null");
+                view.add(Question::Current(key.clone()), id);
+            }
+            for entry in entries {
+                view.read_version(&mut bucket, &key, entry, unread).await?;
+            }
         }
         Ok(view)
     }
@@ -151,7 +209,11 @@ impl View {
         if entry.object.is_none() {
             facts.push((Aspect::Listed, "delete marker".to_owned()));
         } else if !unread.contains(&name) {
-            let object = bucket.read(key, &[id]).await?;
+            let mut headers = vec![("x-amz-checksum-mode", "ENABLED")];
+            headers.extend_from_slice(customer_key(key));
+            let object = bucket.ask(Method::GET, key, &[id], &headers, "").await?;
+            self.retentions
+                .extend(Retention::of(&object).map(|it| (name.clone(), it)));
             if object.header("x-amz-tagging-count").is_some() {
                 facts.push((
                     Aspect::Tags,
@@ -160,6 +222,7 @@ impl View {
             }
             let acl = bucket.read(key, &[("acl", ""), id]).await?;
             if acl.status() == 404 {
+                self.retentions.remove(&name);
                 return Ok(());
             }
             facts.push((Aspect::Acl, document(&acl)));
@@ -200,6 +263,10 @@ impl View {
             .unwrap_or_default()
     }
 
+    pub(super) fn newest(&self, key: &str) -> Option<VersionName> {
+        Some((key.to_owned(), self.history(key).last()?.clone()))
+    }
+
     pub(super) fn has(&self, (key, id): &VersionName) -> bool {
         self.history(key).contains(id)
     }
@@ -232,7 +299,7 @@ impl View {
     }
 }
 
-fn document(answer: &Answer) -> String {
+pub(super) fn document(answer: &Answer) -> String {
     match Element::parse(&answer.body) {
         _ if !answer.status().is_success() => outcome(answer),
         Ok(root) => canonical(root),
@@ -242,12 +309,13 @@ fn document(answer: &Answer) -> String {
 
 /// As SDKs read XML: only elements of one name have an order.
 fn canonical(mut element: Element) -> String {
+    element.children.retain(|it| it.name != "ResponseMetadata");
     element.children.sort_by(|a, b| a.name.cmp(&b.name));
     let children: String = element.children.into_iter().map(canonical).collect();
     format!("{}({}{children})", element.name, element.text)
 }
 
-fn outcome(answer: &Answer) -> String {
+pub(super) fn outcome(answer: &Answer) -> String {
     format!("{} {}", answer.status().as_u16(), answer.code())
 }
 

@@ -1,0 +1,189 @@
+//! The steps of a refused switch that are no command. The operator takes the buckets and keys from the refusal's words.
+
+use super::ends::End;
+use super::refusals::type_in;
+use crate::clients::client::Answer;
+use crate::clients::document::Element;
+use crate::whole::cluster::Cluster;
+use crate::whole::stores::commands::repeat;
+use http::Method;
+use ringfort_admin_api::snapshot::GetSnapshots;
+use ringfort_bench::encode::component;
+use ringfort_wire::task::boxed;
+
+/// How a refusal names the keys that differ.
+pub(super) const NAMES_KEYS: &str = "keys such as ";
+const KMS_DEFAULT: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>aws:kms</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
+
+/// One of the reasons that a refusal gives.
+struct Reason<'a> {
+    bucket: &'a str,
+    account: &'a str,
+    keys: Vec<String>,
+}
+
+/// `sites`: the leader and the follower. A step that nothing here knows is an error.
+#[boxed(?Send)]
+pub(super) async fn carry_out(
+    cluster: &Cluster,
+    sites: [&End; 2],
+    step: &str,
+    why: &str,
+) -> Result<(), String> {
+    let [leader, follower] = sites;
+    if step.contains("delete those keys again") {
+        for Reason { bucket, keys, .. } in reasons(why, " versions, for") {
+            for key in keys {
+                send(leader, Method::DELETE, &object_path(bucket, &key), "").await?;
+            }
+        }
+    } else if step.contains("tags and ACLs again") {
+        for Reason { bucket, keys, .. } in reasons(why, "tags or ACLs") {
+            for version in version_paths(leader, bucket, Some(&keys)).await? {
+                set_again(leader, &format!("{version}&tagging")).await?;
+                set_again(leader, &format!("{version}&acl")).await?;
+            }
+        }
+    } else if step.contains("KMS key the bucket's default") {
+        for Reason { bucket, .. } in reasons(why, NAMES_KEYS) {
+            send(
+                leader,
+                Method::PUT,
+                &format!("s3/{bucket}?encryption"),
+                KMS_DEFAULT,
+            )
+            .await?;
+            leader.sync_site(false).await?;
+            for end in sites {
+                type_in(
+                    cluster,
+                    end,
+                    &format!("ringfort rewrite encrypt {bucket} --reencrypt --wait"),
+                )
+                .await?;
+            }
+        }
+    } else if step.contains("raise the quota") {
+        for Reason {
+            bucket, account, ..
+        } in reasons(why, "quota is exhausted")
+        {
+            send(
+                leader,
+                Method::PUT,
+                &format!("buckets/{bucket}/quota"),
+                "{}",
+            )
+            .await?;
+            send(
+                leader,
+                Method::PUT,
+                &format!("accounts/{account}/quota"),
+                "{}",
+            )
+            .await?;
+        }
+    } else if let Some(account) = between(step, "remove account/", ".") {
+        send(
+            follower,
+            Method::PUT,
+            &format!("accounts/{account}/quota"),
+            "{}",
+        )
+        .await?;
+        send(
+            follower,
+            Method::PUT,
+            &format!("accounts/{account}/limit"),
+            "{}",
+        )
+        .await?;
+    } else if let Some(bucket) = between(step, "what you need from bucket/", ",") {
+        delete_bucket(follower, bucket).await?;
+    } else if step.contains("`ringfort site sync` reports") {
+        type_in(cluster, leader, "ringfort site sync").await?;
+    } else {
+        return Err(format!(
+            "the operator cannot follow \"{step}\", after: {why}"
+        ));
+    }
+    Ok(())
+}
+
+/// The reasons that contain these words.
+fn reasons<'a>(why: &'a str, words: &str) -> Vec<Reason<'a>> {
+    let parse = |reason: &'a str| {
+        let keys = between(reason, NAMES_KEYS, " (account").unwrap_or("[]");
+        Some(Reason {
+            bucket: reason.split_once(':')?.0,
+            account: between(reason, "(account ", ")")?,
+            keys: serde_json::from_str(keys).ok()?,
+        })
+    };
+    why.split("; ")
+        .filter(|it| it.contains(words))
+        .filter_map(parse)
+        .collect()
+}
+
+fn between<'a>(text: &'a str, start: &str, end: &str) -> Option<&'a str> {
+    Some(text.split_once(start)?.1.split_once(end)?.0)
+}
+
+async fn set_again(end: &End, path: &str) -> Result<(), String> {
+    let read = send(end, Method::GET, path, "").await?;
+    if read.status().is_success() {
+        send(end, Method::PUT, path, &String::from_utf8_lossy(&read.body)).await?;
+    }
+    Ok(())
+}
+
+async fn delete_bucket(end: &End, bucket: &str) -> Result<(), String> {
+    let request = || GetSnapshots {
+        name: bucket.to_owned(),
+    };
+    let snapshots = end.admins.insist(request).await?.snapshots;
+    let mut paths = Vec::from_iter(
+        snapshots
+            .iter()
+            .map(|it| format!("buckets/{bucket}/snapshots/{}", it.name)),
+    );
+    paths.push(format!("s3/{bucket}?policy"));
+    paths.extend(version_paths(end, bucket, None).await?);
+    paths.push(format!("buckets/{bucket}"));
+    for path in paths {
+        send(end, Method::DELETE, &path, "").await?;
+    }
+    Ok(())
+}
+
+/// Of these keys, or of all.
+async fn version_paths(
+    end: &End,
+    bucket: &str,
+    keys: Option<&[String]>,
+) -> Result<Vec<String>, String> {
+    let listed = send(end, Method::GET, &format!("s3/{bucket}?versions"), "").await?;
+    let mut versions = Element::parse(&listed.body)?.children;
+    versions.retain(|it| {
+        it.child("Key")
+            .is_some_and(|key| keys.is_none_or(|all| all.contains(&key.text)))
+    });
+    let path = |it: &Element| {
+        format!(
+            "{}&versionId={}",
+            object_path(bucket, it.text_of("Key")),
+            it.text_of("VersionId")
+        )
+    };
+    Ok(versions.iter().map(path).collect())
+}
+
+fn object_path(bucket: &str, key: &str) -> String {
+    format!("s3/{bucket}?x-key={}", component(key))
+}
+
+/// The next try at the switch shows whether it has helped.
+async fn send(end: &End, method: Method, path: &str, body: &str) -> Result<Answer, String> {
+    repeat(async || end.admins.send(&method, path, body).await).await
+}
