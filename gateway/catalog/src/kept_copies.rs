@@ -87,7 +87,6 @@ impl Catalog {
                 next.extensions.set(LINEAGE, Some(&(access.origin, false)));
                 return Ok(Some(next));
             }
-            next.close(&kept.name, access.origin);
             for tag in DROPPED {
                 next.extensions.set_bytes(tag, None);
             }
@@ -105,11 +104,13 @@ impl Catalog {
         old: &BucketRecord,
     ) -> Result<bool, CatalogError> {
         let kept = old.kept().and_then(|it| it.ok_or(RecordError::Empty));
-        let new = BucketRecord {
+        let mut new = BucketRecord {
             name: kept.map_err(|it| corrupt(&old.name, it))?.name,
             phase: BucketPhase::Live,
             ..old.clone()
         };
+        let text = Some(closing_policy(&new.name));
+        new.extensions.set_bytes(ExtensionTag::BUCKET_POLICY, text);
         let [from, to] = [&old.name, &new.name].map(|it| format!("{BUCKET_PREFIX}{it}"));
         let (write, stored) = self.registers.prepare(&to).await?;
         if let Some(stored) = stored {

@@ -143,21 +143,6 @@ impl BucketRecord {
         self.created_ms = access.created_ms;
         Ok(self)
     }
-
-    /// Closes a copy that goes by `name`.
-    pub(super) fn close(&mut self, name: &str, origin: BucketId) {
-        let extensions = &mut self.extensions;
-        extensions.set(LINEAGE, Some(&(origin, true)));
-        extensions.set(BINDINGS, None);
-        extensions.set_bytes(ExtensionTag::BUCKET_POLICY, Some(closing_policy(name)));
-        for tag in [
-            ExtensionTag::ACCESS_LIST,
-            ExtensionTag::LIFECYCLE,
-            ExtensionTag::LIFECYCLE_TRANSITIONS,
-        ] {
-            extensions.set_bytes(tag, None);
-        }
-    }
 }
 
 /// The policy of a closed copy. Its text never changes, because any other text means that somebody has reopened the copy.
@@ -360,7 +345,18 @@ impl Catalog {
         let (write, stored) = self.prepare_bucket_write(name, id).await?;
         let mut record = raising(&stored.ok_or(CatalogError::Busy)?);
         let access = record.access().map_err(|it| corrupt(name.as_str(), it))?;
-        record.close(name.as_str(), access.origin);
+        let policy = closing_policy(name.as_str());
+        let extensions = &mut record.extensions;
+        extensions.set(LINEAGE, Some(&(access.origin, true)));
+        extensions.set(BINDINGS, None);
+        extensions.set_bytes(ExtensionTag::BUCKET_POLICY, Some(policy));
+        for tag in [
+            ExtensionTag::ACCESS_LIST,
+            ExtensionTag::LIFECYCLE,
+            ExtensionTag::LIFECYCLE_TRANSITIONS,
+        ] {
+            extensions.set_bytes(tag, None);
+        }
         let body = Some(record::encode(&record).into());
         Ok(MirrorWrite { write, body })
     }
