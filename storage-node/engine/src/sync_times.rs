@@ -21,6 +21,8 @@ const USUAL_COMMIT_BYTES: u64 = 2 << 20;
 /// luck. After [`QUICK_IN_A_ROW`] quick syncs in a row, the engine concludes that the disk does not spin.
 const QUICK: Duration = Duration::from_millis(2);
 const QUICK_IN_A_ROW: u32 = 12;
+/// A commit of this size may be slow because of its transfer alone, so it does not end a run of quick syncs.
+const BULK_BYTES: u64 = 256 << 10;
 
 /// How long the syncs of the last ten seconds took.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -43,7 +45,7 @@ pub struct SyncLog {
 impl SyncLog {
     pub fn note(&self, ended: Instant, took: Duration, bytes: u64) {
         let took = took / u32::try_from((bytes / USUAL_COMMIT_BYTES).max(1)).unwrap_or(u32::MAX);
-        if !self.rules_out_seeks() {
+        if !self.rules_out_seeks() && (took < QUICK || bytes < BULK_BYTES) {
             let count = self.quick_in_a_row.load(Relaxed) + 1;
             self.quick_in_a_row
                 .store(if took < QUICK { count } else { 0 }, Relaxed);
@@ -121,6 +123,17 @@ mod tests {
             (times.syncs, times.longest),
             (REMEMBERED, Duration::from_millis(1))
         );
+    }
+
+    #[test]
+    fn bulk_uploads_do_not_make_a_disk_seem_to_seek() {
+        let log = SyncLog::default();
+        for _ in 0..QUICK_IN_A_ROW {
+            log.note(Instant::now(), Duration::from_millis(8), 1 << 20);
+            assert!(!log.rules_out_seeks());
+            log.note(Instant::now(), Duration::from_millis(1), 512);
+        }
+        assert!(log.rules_out_seeks());
     }
 
     #[test]
