@@ -11,6 +11,7 @@ mod progress;
 mod readmit;
 mod rounds;
 mod tasks;
+mod traffic;
 
 pub(crate) use compaction::make_room;
 

@@ -126,6 +126,7 @@ impl Node {
             tokio::join!(
                 futures_util::future::join_all(disks),
                 self.watch_moves(),
+                self.learn_traffic(transport.as_ref(), joiner.coordinator.clients()),
                 jobs.supervise("sweep", || self.sweep(&sweeper)),
                 jobs.supervise("collect-garbage", || self.collect_garbage(&collector)),
             );

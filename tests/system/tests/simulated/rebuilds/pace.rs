@@ -18,6 +18,8 @@ fn seconds_beside(traffic: Option<Traffic>, is_pace_fixed: bool) -> u64 {
     on_cluster_with(13, settings, async move |cluster| {
         let store = Store::new(&cluster, 30).await;
         let chunks = store.engine(2).stats().chunks;
+        // Both gateways report at least once.
+        sleep(Duration::from_secs(4)).await;
         store.wipe(2);
         let began = tokio::time::Instant::now();
         let is_rebuilt = |it: &Store| it.engine(2).stats().chunks >= chunks;
