@@ -129,9 +129,9 @@ impl Registers {
     }
 
     /// Pauses after a lost compare-and-set. Rivals that retried at once would collide again, and one would win per attempt. The
-    /// pause is random, and its limit doubles with each attempt, from 8 ms to about a second.
+    /// pause is random, and its limit doubles with each attempt, from 8 ms to four seconds.
     pub(super) async fn back_off(&self, attempt: usize) {
-        let limit_ms = 8 << attempt.min(7);
+        let limit_ms = 8 << attempt.min(9);
         let pause_ms = self.coordinator.environment().random_below(limit_ms);
         tokio::time::sleep(Duration::from_millis(pause_ms)).await;
     }
