@@ -628,7 +628,6 @@ def is_healthy_after_commands(cluster: Cluster) -> bool:
     """Runs the changes of the layout that `doctor` asks for. `repair` saves the wait for the next comparison."""
     cluster.admin("repair", codes=(0, 1))
     left = problems(cluster)
-    print(left)
     for command in {it["steps"][0].get("command") or "" for it in left}:
         if command.startswith("ringfort layout apply"):
             cluster.admin(*shlex.split(command)[1:], "--yes")

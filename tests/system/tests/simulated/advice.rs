@@ -12,10 +12,19 @@ use ringfort_tests::whole::settings::Settings;
 
 /// Follows the advice for partitions without a quorum. Returns the preview of the recovery, if that took one.
 pub(crate) async fn regain_quorum(cluster: &Cluster) -> Result<Option<RecoveryPlan>, String> {
+    only_recovery(obey_for_quorum(cluster).await?)
+}
+
+pub(crate) async fn obey_for_quorum(cluster: &Cluster) -> Result<Obedient<'_>, String> {
     let mut operator = Obedient::new(cluster);
     operator
         .solve(&[PartitionsWithoutQuorum, RestoreMerging])
         .await?;
+    Ok(operator)
+}
+
+/// Returns the preview of the operator's recovery, if there was one. Fails if the operator has taken any other step.
+pub(crate) fn only_recovery(mut operator: Obedient<'_>) -> Result<Option<RecoveryPlan>, String> {
     match &operator.done[..] {
         [] => Ok(None),
         [only] if only.action == StepAction::Recover => Ok(operator.previews.pop()),

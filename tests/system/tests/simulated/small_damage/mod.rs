@@ -11,9 +11,10 @@
 mod fields;
 mod store;
 
-use crate::advice::regain_quorum;
+use crate::advice::{obey_for_quorum, only_recovery};
 use fields::{Damage, HEAD_LEN, all_damage};
 use http::{Method, StatusCode};
+use ringfort_admin_api::step::StepAction;
 use ringfort_control::disk_layout;
 use ringfort_engine::disk::Disk;
 use ringfort_engine::salvage::{Entry, LogReader};
@@ -189,6 +190,8 @@ async fn unserved(
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Effort {
     Nothing,
+    /// A damaged index closed one disk while a hole kept another from voting. This command gives no consent to a rollback.
+    Restart,
     Command,
     /// A hole hid the access key's own record on one disk. The merge cannot tell that from a revocation that the other disks'
     /// holes hide, so it sets the key aside until the operator confirms it.
@@ -234,11 +237,19 @@ async fn await_served(
     let mut missing = Vec::new();
     for _ in 0..8 {
         sleep(Duration::from_secs(2)).await;
-        let has_consent = effort > Effort::Nothing;
+        let has_consent = effort >= Effort::Command;
         missing = unserved(&mut client, faults, has_consent).await?;
-        if let Some(preview) = Box::pin(regain_quorum(cluster)).await? {
-            let unnamed = faults.iter().filter(|it| it.is_unnamed()).count();
-            if has_consent || unnamed <= faults.len() / 2 {
+        let operator = Box::pin(obey_for_quorum(cluster)).await?;
+        let unnamed = faults.iter().filter(|it| it.is_unnamed()).count();
+        if let [only] = &operator.done[..]
+            && matches!(only.action, StepAction::Restart { .. })
+            && effort == Effort::Nothing
+            && faults.iter().any(|it| it.damage.file == "index.redb")
+            && unnamed > 0
+        {
+            effort = Effort::Restart;
+        } else if let Some(preview) = only_recovery(operator)? {
+            if effort > Effort::Nothing || unnamed <= faults.len() / 2 {
                 return Err("doctor prints a needless command".into());
             }
             if !preview.salvage_warnings.concat().contains("roll back") {
@@ -341,7 +352,7 @@ fn sweep(nodes: u8) {
         });
         match outcome.unwrap_or_else(|| Err("it panicked".to_owned())) {
             Ok(effort) => {
-                commands += usize::from(effort >= Effort::Command);
+                commands += usize::from(effort > Effort::Nothing);
                 keys += usize::from(effort == Effort::CommandAndKey);
             }
             Err(why) => {
