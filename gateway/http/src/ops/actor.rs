@@ -6,7 +6,7 @@ use http::{HeaderMap, Method};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::{Actor, BodyTransfer, Invocation, ObjectHandle, RetryStatus};
-use ringfort_s3::error::S3Error;
+use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::operation::Operation;
 use ringfort_s3::replication::ReplicaOperation;
 use ringfort_types::event::{Cause, EventSource};
@@ -113,7 +113,16 @@ impl Actor for RequestContext {
         &'a self,
         stale: &'a Bucket,
     ) -> BoxFuture<'a, Result<Arc<Bucket>, OperationError>> {
-        Box::pin(async { self.reauthorize_bucket(stale, &self.access()).await })
+        Box::pin(async {
+            let current = self.reauthorize_bucket(stale, &self.access()).await?;
+            // A replica got its default retention and encryption from the stale settings. On this error, its sender starts over.
+            let is_outdated = current.lock != stale.lock
+                || current.settings.encryption != stale.settings.encryption;
+            if is_outdated && self.operation() == Operation::Replica(ReplicaOperation::Object) {
+                return Err(ErrorCode::PreconditionFailed.into());
+            }
+            Ok(current)
+        })
     }
 
     fn set_acl(&self, bucket: &Bucket, labels: &mut Extensions) -> Result<(), S3Error> {

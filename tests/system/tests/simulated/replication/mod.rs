@@ -226,7 +226,11 @@ impl Site {
 
     /// Each key with its error.
     async fn retry_queue(&self) -> Vec<(String, String)> {
-        let page = self.replicator().parked_keys("bucket", "other", None).await;
+        let replicator = self.replicator();
+        let page = match replicator.parked_keys("bucket", "other", None).await {
+            Err(_) => replicator.parked_keys("bucket", "peer-site", None).await,
+            page => page,
+        };
         let keys = page.unwrap().keys.into_iter();
         keys.map(|it| (it.key, it.error)).collect()
     }

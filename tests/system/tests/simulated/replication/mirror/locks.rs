@@ -154,7 +154,7 @@ fn a_delayed_message_does_not_unlock() {
         put_locked(&here, "key", Some(SOFT)).await;
         pair_with(&here, &there, true).await;
         consent(&there).await;
-        here.wire.once("=ReplicateTags", Fate::Held);
+        here.wire.once("=ReplicateLabels", Fate::Held);
         retain(&here, "key", NONE).await;
         here.catch_up().await;
         retain(&here, "key", &retention(SOFT, 2090)).await;
@@ -225,6 +225,8 @@ fn an_erasure_does_not_lift_the_followers_own_default() {
         there.send("PUT /bucket?object-lock", VAULT).await;
         here.send("PUT /bucket/key", "key").await;
         here.catch_up().await;
+        // The receiving gateway still had the bucket's earlier settings in its cache.
+        assert!(there.read("key?retention").await.contains(SOFT));
         // A longer retention from the leader must not open the way.
         retain(&here, "key", &retention(SOFT, 2080)).await;
         here.catch_up().await;
