@@ -90,7 +90,12 @@ impl OneNode {
     /// A new gateway's coordinator over the node.
     pub fn coordinator(&self) -> Arc<Coordinator> {
         // The layout stays in force when its sender is gone.
-        let (_, known) = watch::channel(Some(Arc::new(layout(Level::NEWEST))));
+        self.coordinator_at(Level::NEWEST)
+    }
+
+    /// A new gateway's coordinator, at this feature level.
+    pub fn coordinator_at(&self, level: Level) -> Arc<Coordinator> {
+        let (_, known) = watch::channel(Some(Arc::new(layout(level))));
         let options = CoordinatorOptions::default();
         let node = Arc::new(self.clone());
         Arc::new(Coordinator::new(node, known, Environment::os(), options))

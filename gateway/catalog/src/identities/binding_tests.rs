@@ -159,3 +159,14 @@ async fn a_policy_that_older_gateways_cannot_read_waits_for_its_level() {
         .await
         .unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_pair_notices_a_new_trust_policy() {
+    let catalog = OneNode::default().catalog();
+    make(&catalog, user("ann")).await;
+    let role = create_role(&catalog).await;
+    let before = catalog.rights_digest().await.unwrap();
+    let denial = trust("Deny", ANN);
+    catalog.set_trust(&role, &denial, None).await.unwrap();
+    assert_ne!(catalog.rights_digest().await.unwrap(), before);
+}

@@ -194,9 +194,7 @@ impl Catalog {
             bindings::write(&mut role.extensions, document, trust.bindings());
             Ok(())
         };
-        self.change_identity((&role.account, IdentityKind::Role, &role.name), change)
-            .await
-            .map(drop)
+        self.change_role_terms(role, change).await.map(drop)
     }
 
     /// Changes a role's maximum session duration and its description, where they are given, and returns the role.
@@ -221,8 +219,22 @@ impl Catalog {
             role.store(&stored);
             Ok(())
         };
-        self.change_identity((&role.account, IdentityKind::Role, &role.name), change)
-            .await
+        self.change_role_terms(role, change).await
+    }
+
+    /// Gateways read a role's terms for each new session, so this need not wait for their caches. It still raises the keys' epoch,
+    /// or a pair would send new versions to a follower that has the old terms.
+    async fn change_role_terms(
+        &self,
+        role: &Identity,
+        change: impl Fn(&mut Identity) -> Result<(), IdentityError> + Send + Sync,
+    ) -> Result<Identity, IdentityError> {
+        let changed = self
+            .change_identity((&role.account, IdentityKind::Role, &role.name), change)
+            .await?;
+        let raised = self.forget_keys().await;
+        raised.map_err(CatalogError::after_write)?;
+        Ok(changed)
     }
 
     /// The role with this ARN; `None`: there is none. `asker`: the requester's account, if it has one.
