@@ -89,12 +89,12 @@ pub struct OneNode(Arc<Inner>);
 impl OneNode {
     /// A new gateway's coordinator over the node.
     pub fn coordinator(&self) -> Arc<Coordinator> {
-        // The layout stays in force when its sender is gone.
         self.coordinator_at(Level::NEWEST)
     }
 
     /// A new gateway's coordinator, at this feature level.
     pub fn coordinator_at(&self, level: Level) -> Arc<Coordinator> {
+        // The layout stays in force when its sender is gone.
         let (_, known) = watch::channel(Some(Arc::new(layout(level))));
         let options = CoordinatorOptions::default();
         let node = Arc::new(self.clone());
