@@ -217,6 +217,9 @@ async fn add(args: &AddArgs) -> Result<ExitCode, Failure> {
         (None, None) if own.site.is_some() && args.existing.is_none() => None,
         (None, None) => return Err(Failure::usage(NO_CONSENT)),
     };
+    if args.mirror && invitation.is_none() && !own.is_mirror {
+        return Err(Failure::failed(NO_PREVIEW));
+    }
     let mut body = AddSite {
         requires_schedule: args.version_deletes,
         invitation,

@@ -142,14 +142,16 @@ impl Sites {
         };
         let mut buckets = self.catalog.list_buckets().await?;
         buckets.retain(|it| !it.is_demoted() && !pairing.excludes(it.name.as_str()));
-        // Below feature level 6, a deleted bucket's copy stays in its account, and only its policy closes it.
-        let is_shut = |it: &Bucket| {
-            it.policy
-                .iter()
-                .any(|it| it.text.contains("NoLongerFollows"))
-        };
-        buckets.retain(|it| it.owner != OPERATORS_ACCOUNT && !is_shut(it));
-        Ok(buckets)
+        buckets.retain(|it| it.owner != OPERATORS_ACCOUNT);
+        // Below feature level 6, a deleted bucket's closed copy stays in its account.
+        let mut open = Vec::new();
+        for bucket in buckets {
+            let access = self.catalog.bucket_access(&bucket.name);
+            if is_linked(&bucket) || access.await?.is_some_and(|it| !it.1.is_closed) {
+                open.push(bucket);
+            }
+        }
+        Ok(open)
     }
 
     /// Sends the last changes, follows, and tells the other site to lead. It is safe to repeat.

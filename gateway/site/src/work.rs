@@ -217,6 +217,8 @@ impl<'a> Work<'a> {
         let buckets = offered().filter(|it| it.starts_with(BUCKET)).count();
         let is_complete = self.waiting.is_empty() && self.vacated.is_empty();
         let mut listed = Vec::from_iter(self.differences.iter().cloned());
+        // A leader of 0.5.0 sees only the listed differences, and stops a switch only for conflicts and refusals.
+        listed.sort_by_key(|it| !it.kind.is_problem() || it.kind == SiteDifferenceKind::Changed);
         let omitted = listed.split_off(listed.len().min(DIFFERENCES_MAX));
         listed.extend(self.notes.iter().cloned());
         let report = is_complete.then(|| Report {

@@ -105,6 +105,39 @@ fn a_waiver_covers_no_other_account_even_beyond_the_listed_differences() {
     });
 }
 
+/// A leader of 0.5.0 judges a switch by the report alone.
+#[test]
+fn a_hundred_changes_push_no_refusal_out_of_the_report() {
+    const ENCRYPTION: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>aws:kms</SSEAlgorithm><KMSMasterKeyID>main</KMSMasterKeyID></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
+    on_sites(false, async |here, there| {
+        let (leader, follower) = (here.gateway(), there.gateway());
+        let mut keys = Vec::new();
+        for _ in 0..100 {
+            let key = leader.catalog().create_key(NewKey::drawn(Role::ReadWrite));
+            keys.push(key.await.unwrap().id);
+        }
+        pair(&here, &there).await;
+        for key in &keys {
+            follower.catalog().delete_key(key).await.unwrap();
+        }
+        let body = CreateKmsKey {
+            name: "main".to_owned(),
+            source: Some(KmsSource::BuiltIn),
+        };
+        let admin = here.cluster.admin(0);
+        admin.call(PostKmsKey { body }).await.unwrap();
+        here.send("PUT /bucket?encryption", ENCRYPTION).await;
+        leader.sites().sync(false).await.unwrap();
+        let site = leader.sites().status().await.unwrap().site.unwrap();
+        assert!(site.differences_omitted > 0);
+        assert!(
+            site.differences
+                .iter()
+                .any(|it| it.name == "settings/bucket")
+        );
+    });
+}
+
 #[test]
 fn no_waiver_hides_a_bucket_without_a_copy() {
     on_sites(false, async |here, there| {
@@ -112,6 +145,9 @@ fn no_waiver_hides_a_bucket_without_a_copy() {
         there.send("PUT /taken", "").await;
         there.send("PUT /taken/key", "x").await;
         here.send("PUT /taken", "").await;
+        // Any client can imitate the policy of a closed copy.
+        let policy = PUBLIC.replace("bucket/*", "taken/NoLongerFollows");
+        here.send("PUT /taken?policy", &policy).await;
         let refusal = try_once(&here, waiving(&["root"])).await;
         assert_eq!(refusal.outcome, HandoverOutcome::Blocked);
         assert!(refusal.why.unwrap().contains("taken has no copy"));
