@@ -308,6 +308,10 @@ impl Objects {
     /// Whether the quotas of a bucket and its owner admit another object, or `None` if the usage is not known yet.
     pub async fn has_room(&self, bucket: &Bucket) -> Option<bool> {
         let room = Box::pin(self.quotas().fresh_reservation(bucket)).await;
+        // An operator may have made room through another gateway within the last second.
+        for limit in &room.limits {
+            Box::pin(self.quotas().count(limit, Duration::ZERO)).await;
+        }
         let mut limits = room.limits.iter();
         let is_counted = limits.all(|it| it.held.ledger.lock().is_counted());
         is_counted.then(|| room.fits(UsageDelta::of_object(1)))
