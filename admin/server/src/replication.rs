@@ -143,6 +143,9 @@ impl From<ReplicationError> for ApiError {
     fn from(error: ReplicationError) -> Self {
         let (status, code) = match error {
             ReplicationError::Local(OperationError::Catalog(error)) => return error.into(),
+            ReplicationError::Unready(why, steps) => {
+                return Self::from(ReplicationError::Invalid(why)).with_steps(steps);
+            }
             ReplicationError::Invalid(_)
             | ReplicationError::Unversioned
             | ReplicationError::Local(OperationError::Refused(_)) => {

@@ -197,7 +197,10 @@ pub(super) fn strict(error: AdminError) -> Failure {
         AdminError::Refused {
             status: 400,
             problem,
-        } => Failure::usage(printable(&problem.message)),
+        } => Failure {
+            steps: problem.steps,
+            ..Failure::usage(printable(&problem.message))
+        },
         error => error.into(),
     }
 }

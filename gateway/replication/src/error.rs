@@ -1,5 +1,6 @@
 //! Why replication, or a request about it, has failed.
 
+use ringfort_admin_api::step::Step;
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::skip::MaybeDamage;
 use ringfort_catalog::{CatalogError, DefinitionError};
@@ -14,6 +15,9 @@ pub enum ReplicationError {
     /// Somebody has to change the request, a setting or an object.
     #[error("{0}")]
     Invalid(String),
+    /// Buckets cannot change their roles until an operator has taken these steps.
+    #[error("{0}")]
+    Unready(String, Vec<Step>),
     /// There is no such link.
     #[error("{0}")]
     NotFound(String),
@@ -37,6 +41,14 @@ pub enum ReplicationError {
 impl ReplicationError {
     pub(crate) fn invalid(why: impl Into<String>) -> Self {
         Self::Invalid(why.into())
+    }
+
+    /// What an operator does about it, if that is known.
+    pub(crate) fn steps(&self) -> &[Step] {
+        match self {
+            Self::Unready(_, steps) => steps,
+            _ => &[],
+        }
     }
 
     /// Whether the destination is gone or unversioned.

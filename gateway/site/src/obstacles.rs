@@ -109,7 +109,7 @@ fn repeat_revocation(difference: &SiteDifference) -> Option<Step> {
 fn command(verb: &str, item: &str) -> Option<String> {
     let (account, name) = match Vec::from_iter(item.splitn(4, '/'))[..] {
         ["key", id] => (String::new(), id),
-        ["identity", account, _, name] => (format!("--account {} ", quoted(account)), name),
+        ["identity", account, _, name] => (format!("--account={} ", quoted(account)), name),
         _ => return None,
     };
     let dashes = if name.starts_with('-') { "-- " } else { "" };
@@ -131,12 +131,12 @@ mod tests {
             (
                 "identity/a/user/b",
                 DISABLED,
-                Some("ringfort user disable --account a b"),
+                Some("ringfort user disable --account=a b"),
             ),
             (
                 "identity/a/role/b",
                 DELETED,
-                Some("ringfort role delete --account a b"),
+                Some("ringfort role delete --account=a b"),
             ),
             (
                 "identity/a/user/b",

@@ -347,7 +347,12 @@ pub(super) fn all_of<T>(
     }
     let (failed, all) = (failures.len(), buckets.len());
     let shown = failures[..failed.min(FAILURES_SHOWN)].join("; ");
-    Err(ReplicationError::Invalid(format!(
+    let why = format!(
         "{failed} of {all} buckets have failed; repeat the command once that is mended. {shown}"
-    )))
+    );
+    let errors = outcomes.iter().filter_map(|it| it.as_ref().err());
+    let steps = errors
+        .take(FAILURES_SHOWN)
+        .flat_map(ReplicationError::steps);
+    Err(ReplicationError::Unready(why, steps.cloned().collect()))
 }

@@ -11,11 +11,12 @@ use crate::mirror::round::Delay;
 use crate::state::record::{LinkName, to_position};
 use crate::status::SurveyedLink;
 use crate::tasks::run_all;
-use crate::{Capability, Obstacle, ReplicationError, Replicator, SITE_REMOTE};
+use crate::{Capability, ReplicationError, Replicator, SITE_REMOTE};
 use futures_util::FutureExt as _;
 use ringfort_admin_api::failover::{Handover, HandoverOutcome, RoleChange};
 use ringfort_admin_api::feed::FeedPosition;
 use ringfort_admin_api::replication::{Arrival, CheckedCopies};
+use ringfort_admin_api::step::StepSite::Follower;
 use ringfort_catalog::{Bucket, RoleState};
 use ringfort_s3::replication::ReplicationDestination;
 use ringfort_wire::task::boxed;
@@ -192,9 +193,7 @@ impl Replicator {
         peer: &ReplicationDestination,
         request: &RoleChange,
     ) -> Result<Option<Delay>, ReplicationError> {
-        if let Some(obstacle) = self.check_successor(bucket, peer).await? {
-            return Ok(Some(Delay::Refused(vec![obstacle])));
-        }
+        self.check_successor(bucket, peer).await?;
         let position = to_position(self.objects.feeds().barrier(bucket).await?);
         let end = Instant::now() + CATCH_UP_MAX;
         let wait = |end| self.await_sent(bucket, peer, position, end, request);
@@ -229,34 +228,39 @@ impl Replicator {
         &self,
         bucket: &Arc<Bucket>,
         peer: &ReplicationDestination,
-    ) -> Result<Option<Obstacle>, ReplicationError> {
+    ) -> Result<(), ReplicationError> {
         let Some(standing) = self.exchange(bucket, peer, true).await? else {
             return match self.open_link(bucket, peer).await?.is_exact() {
                 true => Err(ReplicationError::invalid(NO_ROLES)),
-                false => Ok(None),
+                false => Ok(()),
             };
         };
         let there = &peer.bucket;
-        Err(ReplicationError::Invalid(match standing.state {
+        let (what, step) = match standing.state {
             Some(RoleState::Secondary) if standing.reached == Some(bucket.reference.id) => {
-                return Ok(None);
+                return Ok(());
             }
-            Some(RoleState::Deposed) if peer.remote == SITE_REMOTE => {
-                return Ok(Some(remedies::undecided(there)));
-            }
-            None => format!(
-                "{peer} does not stand by. At that site, define this one with `ringfort remote create`, and run `ringfort replication standby {there} --of REMOTE`"
+            None => (
+                "does not stand by",
+                Follower.manual(format!("Define this site with `ringfort remote create`, and run `ringfort replication standby {there} --of REMOTE`.")),
             ),
-            Some(RoleState::Secondary | RoleState::Retired) => format!(
-                "{peer} does not reach this bucket as its leader. At that site, see `ringfort replication role {there}` and `ringfort remote test`"
+            Some(RoleState::Secondary | RoleState::Retired) => (
+                "does not reach this bucket as its leader",
+                Follower.manual(format!("Mend what `ringfort replication role {there}` and `ringfort remote test` report.")),
             ),
-            Some(RoleState::Deposed) => format!(
-                "{peer} may hold changes that it never sent. At that site, run `ringfort replication unsent {there}`"
+            Some(RoleState::Deposed) => (
+                "may hold changes that it never sent",
+                Follower.run(format!("Run `ringfort replication unsent {there} --keep`, which lists them, and lets the switch bring them back. With --discard instead, it deletes them.")),
             ),
-            Some(RoleState::Primary | RoleState::HandingOver) => {
-                format!("{peer} is a leader too: see `ringfort replication role` at both sites")
-            }
-        }))
+            Some(RoleState::Primary | RoleState::HandingOver) => (
+                "is a leader too",
+                Follower.manual("Compare `ringfort replication role` with this site's."),
+            ),
+        };
+        Err(ReplicationError::Unready(
+            format!("{peer} {what}"),
+            vec![step],
+        ))
     }
 
     /// The part during which writes stop. No bucket stays fenced: each is handed over, or accepts writes again.

@@ -37,7 +37,7 @@ pub fn refusal(request: &RoleChange, obstacles: &[Obstacle]) -> Handover {
     let accounts: Option<BTreeSet<_>> = obstacles.iter().map(|it| it.account.as_ref()).collect();
     if let Some(accounts) = accounts {
         let accounts = request.force_accounts.iter().chain(accounts);
-        let flags = accounts.map(|it| format!("--force-account {}", quoted(it)));
+        let flags = accounts.map(|it| format!("--force-account={}", quoted(it)));
         let flags = Vec::from_iter(flags).join(" ");
         let buckets = request.bucket.as_deref().unwrap_or("--all");
         let text = format!("Run `ringfort replication failover {buckets} {flags}`.");

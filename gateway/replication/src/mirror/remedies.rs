@@ -58,18 +58,6 @@ pub(crate) fn refused_by_locks(bucket: &Bucket) -> Obstacle {
     obstacle(bucket, why, take_locks(bucket.name.as_str()))
 }
 
-/// Nothing waives it, because the follower would not take over.
-pub(crate) fn undecided(bucket: &str) -> Obstacle {
-    let text = format!(
-        "Run `ringfort replication unsent {bucket} --keep`, which lists them, and lets the switch bring them back. With --discard instead, it deletes them."
-    );
-    Obstacle {
-        account: None,
-        why: format!("{bucket}: the follower may hold changes that it never sent"),
-        steps: vec![Follower.run(text)],
-    }
-}
-
 pub(super) fn obstacle(bucket: &Bucket, why: &str, steps: Vec<Step>) -> Obstacle {
     Obstacle {
         account: Some(bucket.owner.clone()),

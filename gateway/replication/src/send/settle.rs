@@ -302,6 +302,7 @@ impl KeyTask<'_> {
                     has_doubt.store(true, Ordering::Relaxed);
                 }
                 ReplicationError::Invalid(_)
+                | ReplicationError::Unready(..)
                 | ReplicationError::Unversioned
                 | ReplicationError::NotFound(_) => break error,
             }

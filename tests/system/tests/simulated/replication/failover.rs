@@ -151,7 +151,10 @@ fn a_copy_that_does_not_stand_by_is_not_handed_to() {
     on_sites(false, async |here, there| {
         here.replicate(rule()).await;
         let refused = here.replicator().fail_over(&change()).await.unwrap_err();
-        assert!(refused.to_string().contains("standby"), "{refused}");
+        assert!(
+            refused.to_string().contains("does not stand by"),
+            "{refused}"
+        );
         assert!(here.accepts_writes().await && there.accepts_writes().await);
     });
 }

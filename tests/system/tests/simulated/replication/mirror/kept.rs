@@ -1,6 +1,7 @@
 //! Kept copies and unsent changes: what blocks a switch, and what a discard removes.
 
 use super::*;
+use ringfort_admin_api::client::AdminError;
 
 #[test]
 fn kept_copies_block_a_switch_until_they_are_discarded() {
@@ -106,6 +107,17 @@ fn unsent_changes_are_no_kept_copies() {
             unsent(&here, false).await.unwrap(),
             ["deleted", "new", "opened"]
         );
+        let request = PostHandover { body: all(false) };
+        let refused = there.cluster.admin(0).call(request).await;
+        let Err(AdminError::Refused {
+            status: 400,
+            problem,
+        }) = refused
+        else {
+            panic!("{refused:?}")
+        };
+        let command = problem.steps[0].command.as_deref();
+        assert_eq!(command, Some("ringfort replication unsent bucket --keep"));
         here.replicator().keep_unsent("bucket").await.unwrap();
         assert!(unsent(&here, true).await.unwrap().is_empty());
         settle(&there).await;

@@ -210,7 +210,7 @@ fn a_lock_that_only_the_follower_has_stops_a_switch() {
         here.send("PUT /bucket/key", "x").await;
         here.catch_up().await;
         here.gateway().sites().sync(true).await.unwrap();
-        expect_refusal(&here, &["--locks", "--force-account root"]).await;
+        expect_refusal(&here, &["--locks", "--force-account=root"]).await;
         switch_with(&here, waiving(&["other"])).await.unwrap_err();
         switch_with(&here, waiving(&["root"])).await.unwrap();
     });
