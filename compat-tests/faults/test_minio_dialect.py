@@ -273,6 +273,6 @@ def test_a_policy_is_explained_for_the_key_as_it_is_stored(store, dropping, app)
     denial = {"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": f"arn:aws:s3:::{app}/secret"}
     for site, is_allowed in ((store, True), (dropping, False)):
         site.s3().put_bucket_policy(Bucket=app, Policy=json.dumps({"Statement": denial}))
-        done = site.run("policy", "explain", f"{app}//secret", "--action", "s3:PutObject", "--access-key", site.keys().access_key, "--json")
-        assert json.loads(done.stdout)["is_allowed"] == is_allowed
+        told = site.ringfort("policy", "explain", f"{app}//secret", "--action", "s3:PutObject", "--access-key", site.keys().access_key)
+        assert told["is_allowed"] == is_allowed
         assert (send(site, "PUT", f"{app}//secret").status == 200) == is_allowed
