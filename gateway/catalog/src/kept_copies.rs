@@ -29,20 +29,20 @@ const DROPPED: [ExtensionTag; 7] = [
     ExtensionTag::SNAPSHOT_SCHEDULE,
 ];
 /// How much of the old name fits into the new one.
-const STEM_BYTES_MAX: usize = 39;
+const STEM_BYTES_MAX: usize = 41;
 
 #[cfg(test)]
 ringfort_pins::pin!("catalog-kept-copy", extensions: [KEPT]);
 
 /// The new name without its random end. It sorts after the old name, so a walk over all buckets still has the copy ahead of it.
+/// The exception is a name that is too long and whose stem has only the letter z.
 fn name_prefix(name: &str, id: BucketId) -> String {
-    let cut = if name.len() > STEM_BYTES_MAX {
-        "zz"
-    } else {
-        ""
-    };
-    let id = hex::encode(&id.0[..4]);
-    format!("{name:.STEM_BYTES_MAX$}{cut}{KEPT_INFIX}{id}")
+    let mut stem = format!("{name:.STEM_BYTES_MAX$}");
+    // To make up for the cut, raise the last character that can be raised.
+    if let Some(last) = stem.rfind(|it| it != 'z').filter(|_| stem != name) {
+        stem.replace_range(last.., "z");
+    }
+    format!("{stem}{KEPT_INFIX}{}", hex::encode(&id.0[..4]))
 }
 
 impl BucketRecord {
@@ -196,7 +196,7 @@ mod tests {
     #[test]
     fn the_new_name_is_valid_and_sorts_after_the_old() {
         for length in 3..=63 {
-            for letters in ["a.", "y-", "9"] {
+            for letters in ["a.", "y-", "9", "azzzzz"] {
                 let old = format!("{}y", &letters.repeat(63)[..length - 1]);
                 let new = name_prefix(&old, BucketId([7; 16])) + "01234567";
                 assert!(BucketName::parse(&new).is_ok() && new > old, "{new}");
@@ -223,6 +223,7 @@ mod tests {
     async fn a_paused_gateway_revives_no_deleted_copy() {
         let (node, catalog, copy) = interrupted_move(1).await;
         let marked = catalog.registers.read::<BucketRecord>(OLD).await.unwrap();
+        assert_eq!(marked.record.as_ref().unwrap().phase, BucketPhase::Moving);
         let other = node.catalog();
         let kept = other.bucket_with_id("photos", copy.reference.id).await;
         other.delete_bucket(&kept.unwrap().unwrap()).await.unwrap();
@@ -254,7 +255,11 @@ mod tests {
             catalog.settle_closed_copy(&copy, OPERATORS).await.unwrap();
         });
         assert!(node.coordinator().bucket_ids().await.unwrap().contains(&id));
-        assert!(node.was_interrupted());
+        assert!(
+            names(&node.catalog()).await[1]
+                .as_str()
+                .contains(KEPT_INFIX)
+        );
     }
 
     #[tokio::test(start_paused = true)]

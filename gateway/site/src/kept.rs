@@ -21,12 +21,23 @@ impl Sites {
             return Ok(scan);
         }
         for name in closed {
-            if let Some(copy) = self.catalog.bucket_named(name).await? {
-                let settled = self.catalog.settle_closed_copy(&copy, OPERATORS_ACCOUNT);
-                settled.await?;
-            }
+            self.settle_copy(name).await;
         }
         self.scan(pair).await
+    }
+
+    /// Returns whether it has succeeded. A failure must not hold up revocations, so the copy stays closed until the next comparison.
+    #[boxed]
+    pub(crate) async fn settle_copy(&self, name: &str) -> bool {
+        let catalog = &self.catalog;
+        let settled = match catalog.bucket_named(name).await {
+            Ok(Some(copy)) => catalog.settle_closed_copy(&copy, OPERATORS_ACCOUNT).await,
+            other => other.map(drop),
+        };
+        if let Err(why) = &settled {
+            tracing::warn!("cannot move the closed bucket {name}: {why}");
+        }
+        settled.is_ok()
     }
 }
 

@@ -31,7 +31,7 @@ pub(crate) enum Written {
     /// The same for a bucket that was not the leader's copy before.
     Created(u64),
     Removed,
-    /// Below feature level 6, a bucket that holds objects stays under its name.
+    /// A bucket that holds objects stays under its name, because it cannot move yet.
     Closed,
     /// The name is free. The next offer can create a bucket under it, and reports the copy that was kept.
     MadeRoom,

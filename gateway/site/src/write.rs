@@ -156,15 +156,13 @@ impl Sites {
                     true => self.catalog.delete_bucket(&bucket).await,
                     false => Err(CatalogError::BucketNotEmpty),
                 };
+                let has_moved = deleted == Err(CatalogError::BucketNotEmpty)
+                    && self.catalog.supports(ExtensionTag::BUCKET_KEPT)
+                    && self.settle_copy(bucket.name.as_str()).await;
                 match (deleted, is_replaced) {
                     (Ok(()), true) => Written::MadeRoom,
                     (Ok(()), false) => Written::Removed,
-                    (Err(CatalogError::BucketNotEmpty), _)
-                        if self.catalog.supports(ExtensionTag::BUCKET_KEPT) =>
-                    {
-                        let moved = self.catalog.settle_closed_copy(&bucket, OPERATORS_ACCOUNT);
-                        moved.await.map(|()| Written::MadeRoom)?
-                    }
+                    _ if has_moved => Written::MadeRoom,
                     (Err(CatalogError::BucketNotEmpty), true) => Written::Conflict,
                     (Err(CatalogError::BucketNotEmpty), false) => Written::Closed,
                     (Err(error), _) => return Err(error.into()),
