@@ -21,8 +21,7 @@ pub(super) fn print_effect(effect: &PartitionEffect) {
 
 /// Prints the command that does what the running one has previewed, and no more. `flags` confirm it.
 pub(super) fn print_bound_command(flags: &str, id: &str) {
-    let command = format!("{} {flags}", executing(words()));
-    let command = format!("{} --preview {id}", command.trim_end());
+    let command = format!("{} {flags} --preview {id}", executing(words()));
     outln!(
         "To go ahead unless the loss has grown, run `{}`",
         printable(&command)
@@ -30,7 +29,7 @@ pub(super) fn print_bound_command(flags: &str, id: &str) {
 }
 
 /// Turns the words of a dry run into the command itself.
-fn executing(words: Vec<String>) -> String {
+pub(super) fn executing(words: Vec<String>) -> String {
     let mut command = vec!["ringfort".to_owned()];
     let mut words = words.into_iter().skip(1);
     while let Some(word) = words.next() {

@@ -183,7 +183,11 @@ fn print_schedule(status: &SiteStatus) {
         .map(|it| format!("every {}, keeping {}", span(it.every_seconds), it.keep));
     let words = words.as_deref().unwrap_or("none");
     outln!("snapshots while this site follows: {words}");
-    let words = if status.is_mirror { "yes" } else { "no" };
+    let words = match status.is_mirror {
+        true => "yes",
+        false if status.schedule.is_none() => "no, a consent counts only with a schedule",
+        false => "no",
+    };
     outln!("exact mirror while this site follows: {words}");
 }
 

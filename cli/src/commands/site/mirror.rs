@@ -3,8 +3,9 @@
 use super::print_schedule;
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::doctor::print_lines;
-use crate::commands::preview::print_bound_command;
+use crate::commands::preview::executing;
 use crate::commands::replication::unsent::differing_locks;
+use crate::embedded::words;
 use crate::failure::{FAILED, Failure};
 use clap::Args;
 use ringfort_admin_api::site::{DeleteSiteMirror, GetSite, PutSiteMirror, SiteDifferenceKind};
@@ -43,7 +44,10 @@ pub(super) async fn run(args: &MirrorArgs) -> Result<ExitCode, Failure> {
             admin.print(json!({ "losses": losses, "preview": id }), |_| {
                 outln!("an exact mirror may unlock or erase these:");
                 print_lines(&losses);
-                print_bound_command("", &id);
+                let command = format!("{} --preview {id}", executing(words()));
+                print_lines(&[format!(
+                    "To go ahead unless this list has changed, run `{command}`"
+                )]);
             })?;
             return Ok(ExitCode::from(FAILED));
         }

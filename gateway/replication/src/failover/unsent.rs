@@ -1,6 +1,7 @@
 //! What a deposed bucket never sent: finding it, counting it, reading it, and giving it up.
 //!
-//! A change is unsent only if the primary lacks it, and it does not record its arrival there. So what the primary has deleted since is not.
+//! A change is unsent only if the primary lacks it, and it does not record its arrival there. So what the primary has deleted since is not,
+//! unless an unsent lock protects it here.
 
 use super::commands::{peer_of, rules_with};
 use super::record::UnsentScan;
@@ -29,6 +30,7 @@ use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::names::VersionId;
 use ringfort_types::extensions::encode;
 use ringfort_types::id::ObjectKey;
+use ringfort_types::locks::lock;
 use ringfort_wire::task::boxed;
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -277,8 +279,13 @@ impl KeyTask<'_> {
                 let labels = ReplicaLabels::of(&head.extensions).digest();
                 let has_new_acl =
                     self.link.can(Capability::Mirror) && ReplicaAcl::is_unsent(&head.extensions);
+                let is_locked = lock(&head.extensions).removal(self.link.now_ms()).is_err();
                 match delivered.and_then(|it| it.labels).or(received) {
                     _ if is_there && has_new_acl => Some(UnsentKind::Labels),
+                    // The primary has erased it without knowing of this lock, so this is the last copy.
+                    Some(known) if !is_there && is_locked && known != labels => {
+                        Some(UnsentKind::Object)
+                    }
                     Some(known) => (is_there && known != labels).then_some(UnsentKind::Labels),
                     None if is_there || self.is_skipped(&head) => None,
                     None => self

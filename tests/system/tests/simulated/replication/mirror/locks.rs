@@ -210,6 +210,7 @@ fn an_erasure_lifts_no_lock_that_was_never_sent() {
 
         purge(&there, &keys).await;
         expect_refused(&there, 3).await;
+        assert_eq!(unsent(&here, false).await.unwrap(), keys);
         assert_eq!(accept(&here, None).await, ["held", "soft"]);
         expect_refused(&there, 1).await;
         expect_lock(&here, "hard", HARD, 2080).await;
