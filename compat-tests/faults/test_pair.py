@@ -150,7 +150,6 @@ def test_the_followers_snapshot_undoes_a_purge(tmp_path: Path, takes: str) -> No
     with running_target(tmp_path / "first") as first, running_target(tmp_path / "second") as second:
         for site in (first, second):
             site.ringfort("site", "schedule", "--every", "10s", "--keep", "250")
-        first.s3().create_bucket(Bucket="earlier")
         pair(first, second, "--version-deletes")
         stolen = new_key(first)
         s3 = s3_client(f"http://{first.endpoint}", stolen, retries=dict(RETRIES))

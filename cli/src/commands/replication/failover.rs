@@ -11,7 +11,7 @@ use ringfort_admin_api::failover::{
     BucketRoleInfo, BucketRoleList, GetBucketRoles, Handover, HandoverOutcome, PostHandover,
     PostPromotion, PostRoleRemoval, PostStandby, RoleChange,
 };
-use ringfort_admin_api::site::GetSite;
+use ringfort_admin_api::site::{GetSite, SITE_REMOTE, SiteRole};
 use std::process::ExitCode;
 
 const NONE_APPLIES: &str = "this applies to no bucket: see `ringfort replication show`";
@@ -96,8 +96,12 @@ pub(super) async fn stand_by(args: StandbyArgs) -> Result<ExitCode, Failure> {
 pub(super) async fn promote(args: SwitchArgs) -> Result<ExitCode, Failure> {
     let body = args.buckets.with_peer(args.to);
     let bucket = body.bucket.clone();
+    let is_of_site = body.all && body.peer.as_deref().is_none_or(|it| it == SITE_REMOTE);
     let list = args.admin.call_strict(PostPromotion { body }).await?;
-    let obstacle = match args.admin.client()?.call(GetSite {}).await {
+    let status = args.admin.client()?.call(GetSite {}).await;
+    let site = status.as_ref().ok().and_then(|it| it.site.as_ref());
+    let leads = is_of_site && site.is_some_and(|it| it.role == SiteRole::Leading);
+    let obstacle = match status {
         Ok(status) => {
             let is_meant =
                 |item: &str| bucket.is_none() || item.rsplit('/').next() == bucket.as_deref();
@@ -114,6 +118,13 @@ pub(super) async fn promote(args: SwitchArgs) -> Result<ExitCode, Failure> {
     };
     if let Some(why) = obstacle {
         errln!("warning: {}", printable(&why));
+    }
+    // The old leader may have deleted every bucket.
+    if leads && list.roles.is_empty() {
+        args.admin.print(&list, |_| {
+            outln!("this site leads; it has no bucket to promote")
+        })?;
+        return Ok(ExitCode::SUCCESS);
     }
     show_changed(&args.admin, &list)
 }
