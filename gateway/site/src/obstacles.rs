@@ -80,6 +80,8 @@ pub(crate) fn explain(difference: &SiteDifference, all: &[SiteDifference]) -> (S
             );
             if steps.is_empty() {
                 steps.push(Leader.run(OVERWRITE).giving_up_data());
+            } else if let Some(last) = steps.last_mut() {
+                last.text += " The next try then prints the step for any other changes.";
             }
             ("was changed at the follower", steps)
         }

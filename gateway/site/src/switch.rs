@@ -145,10 +145,10 @@ impl Sites {
         buckets.retain(|it| it.owner != OPERATORS_ACCOUNT);
         // Below feature level 6, a deleted bucket's closed copy stays in its account.
         let mut open = Vec::new();
-        for bucket in buckets {
+        for bucket in &buckets {
             let access = self.catalog.bucket_access(&bucket.name);
-            if is_linked(&bucket) || access.await?.is_some_and(|it| !it.1.is_closed) {
-                open.push(bucket);
+            if is_linked(bucket) || access.await?.is_some_and(|it| !it.1.is_closed) {
+                open.push(Arc::clone(bucket));
             }
         }
         Ok(open)
