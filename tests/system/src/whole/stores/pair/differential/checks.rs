@@ -6,6 +6,7 @@ use super::Sites;
 use super::judge::{Moment, Setup, Verdict};
 use super::site_view::{SiteView, full_buckets};
 use crate::whole::exemption::Exemption;
+use crate::whole::obedient::terminal::Output;
 use crate::whole::promise::Promise;
 use ringfort_admin_api::failover::Handover;
 use ringfort_admin_api::site::SITE_REMOTE;
@@ -67,14 +68,7 @@ impl Sites<'_> {
                 "ringfort replication failover --all --json",
             )
             .await?;
-            let mut printed =
-                serde_json::Deserializer::from_str(&output.printed).into_iter::<Handover>();
-            let Some(Ok(handover)) = printed.next() else {
-                return Err(format!(
-                    "the switch fails without steps: {:?} {}",
-                    output.failure, output.printed
-                ));
-            };
+            let handover = handover_in(&output)?;
             if output.is_success {
                 self.ends.reverse();
                 let filled = &full_buckets(&self.ends[0]).await? - &full;
@@ -196,5 +190,19 @@ impl Sites<'_> {
         let outcome = breaches.first().cloned().map_or(Ok(()), Err);
         self.report.check_none(promise, breaches);
         outcome
+    }
+}
+
+/// What `failover --json` has printed. A refusal of the request itself has its steps only in the error.
+fn handover_in(output: &Output) -> Result<Handover, String> {
+    let mut printed = serde_json::Deserializer::from_str(&output.printed).into_iter::<Handover>();
+    match (printed.next(), &output.failure) {
+        (Some(Ok(handover)), _) => Ok(handover),
+        (_, Some(failure)) => Ok(Handover {
+            why: Some(failure.message.clone()),
+            steps: failure.steps.clone(),
+            ..Handover::default()
+        }),
+        (_, None) => Err(format!("the switch prints no result: {}", output.printed)),
     }
 }

@@ -14,6 +14,16 @@ const NAMES: [(&str, &[&str]); 4] = [
     ("PolicyArn", &["arn:aws:iam::root:policy/rights"]),
 ];
 
+/// Ringfort stores none of what these read.
+const ALWAYS_EMPTY: [&str; 6] = [
+    "GetLoginProfile",
+    "ListInstanceProfilesForRole",
+    "ListMFADevices",
+    "ListServiceSpecificCredentials",
+    "ListSigningCertificates",
+    "ListSSHPublicKeys",
+];
+
 pub(super) fn is_read(action: &str) -> bool {
     action.starts_with("Get") || action.starts_with("List")
 }
@@ -52,10 +62,21 @@ pub(super) fn draw(action: &Action, scene: &mut Scene) -> Option<Call> {
     Some(call(action.0, &form))
 }
 
-/// Every read of every identity that the draws can create.
-pub(super) fn reads() -> Vec<Call> {
+/// For each identity that the draws can create, every read of it. The first one fails only if the identity is absent.
+pub(super) fn reads() -> Vec<Vec<Call>> {
+    let identities = NAMES
+        .iter()
+        .flat_map(|it| it.1.iter().map(move |value| reads_of(it.0, value)));
+    identities.collect()
+}
+
+fn reads_of(parameter: &str, value: &str) -> Vec<Call> {
+    let form = format!("&{parameter}={}", encode::component(value));
     let mut calls = Vec::new();
-    for (action, parameters, _) in ACTIONS.iter().filter(|it| is_read(it.0)) {
+    for (action, parameters, _) in ACTIONS {
+        if !is_read(action) || !parameters.contains(&parameter) || ALWAYS_EMPTY.contains(action) {
+            continue;
+        }
         let further: &[&str] = if parameters.contains(&"PolicyName") {
             &["&PolicyName=rights"]
         } else if parameters.contains(&"VersionId") {
@@ -63,16 +84,11 @@ pub(super) fn reads() -> Vec<Call> {
         } else {
             &[""]
         };
-        for (parameter, values) in NAMES.iter().filter(|it| parameters.contains(&it.0)) {
-            for value in *values {
-                let form = format!("&{parameter}={}", encode::component(value));
-                calls.extend(
-                    further
-                        .iter()
-                        .map(|it| call(action, &format!("{form}{it}"))),
-                );
-            }
-        }
+        calls.extend(
+            further
+                .iter()
+                .map(|it| call(action, &format!("{form}{it}"))),
+        );
     }
     calls
 }

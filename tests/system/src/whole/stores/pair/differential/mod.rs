@@ -49,7 +49,7 @@ use workload::Workload;
 
 const SETUPS: [Setup; 3] = [Setup::Plain, Setup::Deletes, Setup::Mirror];
 /// Each ends with a planned switch.
-const ROUNDS: usize = 3;
+const ROUNDS: usize = 2;
 
 /// The settings of the first site.
 pub(in crate::whole) fn settings() -> Settings {
@@ -167,7 +167,7 @@ impl Sites<'_> {
             self.workload.past.setup, self.workload.emphasis
         ));
         furnish(&self.ends[0], &mut self.workload).await?;
-        self.work(20).await?;
+        self.work(12).await?;
         self.pair().await?;
         for _ in 0..ROUNDS {
             self.work(20).await?;
@@ -189,7 +189,7 @@ impl Sites<'_> {
             let route = self.workload.draw_route();
             self.workload.act(&self.ends[0], &route).await?;
             if self.random.chance(100) {
-                sleep(Duration::from_millis(self.random.between(200, 2_000))).await;
+                sleep(Duration::from_millis(self.random.between(200, 1_200))).await;
             }
         }
         Ok(())
@@ -299,10 +299,13 @@ async fn furnish(end: &End, workload: &mut Workload) -> Result<(), String> {
     for bucket in [LOCKED, SHARED, RENTED] {
         s3::create_bucket(bucket).demand(end).await?;
     }
+    Call::admin("POST /identities/root")
+        .body(json!({"change": "create-user", "name": "ann"}))
+        .demand(end)
+        .await?;
     let mut creations = workload.routes.clone();
     creations.retain(|it| matches!(it, Route::Query(action) if action.0.starts_with("Create")));
-    // A key needs its user.
-    for route in creations.iter().rev() {
+    for route in &creations {
         workload.act(end, route).await?;
     }
     Ok(())

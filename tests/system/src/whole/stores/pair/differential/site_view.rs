@@ -32,10 +32,14 @@ impl SiteView {
             view.add(Question::Setting("feed"), &feed["is_enabled"].to_string());
             site.buckets.insert(name, view);
         }
-        for call in iam::reads() {
-            let answer = call.send(end).await?;
-            if answer.status() != 404 {
-                site.identities.insert(call.body, document(&answer));
+        for reads in iam::reads() {
+            for (number, call) in reads.into_iter().enumerate() {
+                let answer = call.send(end).await?;
+                if answer.status() != 404 {
+                    site.identities.insert(call.body, document(&answer));
+                } else if number == 0 {
+                    break;
+                }
             }
         }
         for key in items(&get_json(end, "/keys").await?, "keys") {

@@ -7,7 +7,7 @@ use super::call::{
 };
 use super::judge::{Past, Setup};
 use super::routes::{Emphasis, Route};
-use super::s3::{ETAG, UPLOAD_ID};
+use super::s3::{ETAG, UPLOAD_ID, create_bucket};
 use super::site_view::items;
 use crate::clients::client::Answer;
 use crate::clients::cluster::AccessKey;
@@ -73,6 +73,18 @@ impl Workload {
             }
             _ => self.random.pick(&BUCKETS),
         };
+        if let Route::Query(_) = route {
+            let mut scene = self.scene(end, bucket, None).await?;
+            if self.send_all(end, route.draw(&mut scene)).await? {
+                *self.worked.entry(route.name().to_owned()).or_default() += 1;
+            }
+            return Ok(());
+        }
+        // A deleted bucket soon comes back. Otherwise most requests would miss.
+        if route.name() == "PutObject" && bucket != SPARE && !exists(end, bucket).await? {
+            self.change(end, bucket, "CreateBucket", |_| vec![create_bucket(bucket)])
+                .await?;
+        }
         self.change(end, bucket, route.name(), |scene| route.draw(scene))
             .await
     }
@@ -207,14 +219,20 @@ impl Workload {
     }
 }
 
+async fn exists(end: &End, bucket: &str) -> Result<bool, String> {
+    let answer = client(end, owner_of(bucket), bucket)
+        .read("", &[("location", "")])
+        .await?;
+    Ok(answer.status() != 404)
+}
+
 /// `None`: the bucket does not exist.
 async fn list(end: &End, bucket: &str) -> Result<Option<Listing>, String> {
-    let mut client = client(end, owner_of(bucket), bucket);
-    if client.read("", &[("location", "")]).await?.status() == 404 {
+    if !exists(end, bucket).await? {
         return Ok(None);
     }
     let mut listing = Listing::new();
-    for (key, entries) in client.listing().await? {
+    for (key, entries) in client(end, owner_of(bucket), bucket).listing().await? {
         listing.extend(
             entries
                 .into_iter()
