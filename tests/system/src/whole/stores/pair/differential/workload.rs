@@ -200,7 +200,11 @@ impl Workload {
         let [before, after] = [before, after].map(Option::unwrap_or_default);
         for name in before.keys().filter(|it| !after.contains_key(*it)) {
             past.erased.insert(name.clone());
-            past.kept.extend(is_kept.then(|| name.clone()));
+            // A version that an accident has brought back may be erased a second time, and that erasure is owed.
+            match is_kept {
+                true => past.kept.insert(name.clone()),
+                false => past.kept.remove(name),
+            };
         }
         for name in after
             .keys()
