@@ -6,7 +6,6 @@ use futures_util::stream::{self, BoxStream, StreamExt as _};
 use parking_lot::Mutex;
 use ringfort_wire::message::{TrafficCounts, TrafficHistory};
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// What a piece of work counts for besides its bytes: its requests and its fsync.
@@ -180,6 +179,7 @@ impl RateLimiter {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::Duration;
 
     const MIB: u64 = 1 << 20;
 

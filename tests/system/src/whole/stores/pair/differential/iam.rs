@@ -62,6 +62,25 @@ pub(super) fn draw(action: &Action, scene: &mut Scene) -> Option<Call> {
     Some(call(action.0, &form))
 }
 
+/// Detaches the policy and deletes its other versions first, as clients must.
+pub(super) fn delete_policy() -> Vec<Call> {
+    let [holders @ .., (_, policies)] = NAMES;
+    let arn = format!("&PolicyArn={}", encode::component(policies[0]));
+    let mut calls = Vec::new();
+    for (parameter, names) in holders {
+        let action = format!("Detach{}Policy", parameter.trim_end_matches("Name"));
+        calls.extend(
+            names
+                .iter()
+                .map(|name| call(&action, &format!("{arn}&{parameter}={name}"))),
+        );
+    }
+    // A policy has at most five versions, and other draws delete only the first three.
+    calls.extend((1..=8).map(|it| call("DeletePolicyVersion", &format!("{arn}&VersionId=v{it}"))));
+    calls.push(call("DeletePolicy", &arn));
+    calls
+}
+
 /// For each identity that the draws can create, every read of it. The first one fails only if the identity is absent.
 pub(super) fn reads() -> Vec<Vec<Call>> {
     let identities = NAMES

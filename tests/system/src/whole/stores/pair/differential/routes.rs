@@ -96,6 +96,7 @@ impl Route {
     pub(super) fn draw(&self, scene: &mut Scene) -> Vec<Call> {
         match self {
             Self::S3(operation) => s3::draw(*operation, scene).unwrap_or_default(),
+            Self::Query(("DeletePolicy", ..)) => iam::delete_policy(),
             Self::Query(action) => Vec::from_iter(iam::draw(action, scene)),
             Self::Admin(line) => admin::draw(line, scene).unwrap_or_default(),
         }
