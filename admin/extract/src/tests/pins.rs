@@ -120,7 +120,8 @@ fn a_lost_record_of_a_bucket_loses_its_objects_but_a_deleted_one_does_not() {
 /// A restore marks every partition as lost, but keeps the data. It also pads holes, so that a scan no longer sees them.
 #[test]
 fn a_restored_disk_still_covers_its_partitions_and_reports_its_holes() {
-    // Only without a pin does the extraction read the segment in which the restore ends the disk's votes.
+    // Only without a pin does the extraction read the segment in which the restore ends the disk's votes. Such a copy
+    // never counts as complete.
     for (has_pin, has_hole) in [(true, false), (true, true), (false, false), (false, true)] {
         let disk = TestDisk::with([delete("hole-key", 2), put("k", 2, "x")]);
         let disk = if has_pin { disk.pinned(1_000) } else { disk };
@@ -137,7 +138,7 @@ fn a_restored_disk_still_covers_its_partitions_and_reports_its_holes() {
         let summary = check(&[&disk], &["objects/b/k=x"]);
         assert_eq!(
             (summary.missing_partitions, summary.is_complete),
-            (0, !has_hole)
+            (0, has_pin && !has_hole)
         );
     }
 }

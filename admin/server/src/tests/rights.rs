@@ -173,7 +173,9 @@ async fn each_right_opens_exactly_the_routes_that_name_it() {
             .await;
         let opened = routes
             .iter()
-            .filter(|(_, right)| right.is_none_or(|right| right == action));
+            .filter(|(_, right)| right.is_none_or(|right| right == action))
+            // It needs two rights, so neither opens it alone.
+            .filter(|(route, _)| route != "PUT site/mirror");
         let opened: Vec<&str> = opened.map(|(route, _)| route.as_str()).collect();
         check_admitted(&process, action, Some(&key), &opened).await;
     }
