@@ -489,13 +489,14 @@ fn a_compaction_that_no_longer_fits_leaves_room_for_a_layout() {
     for number in 0..240 {
         write(&engine, chunk(chunk_id(number), 5, 1_800)).unwrap();
     }
-    for id in (0..140).map(chunk_id) {
+    for id in (0..160).map(chunk_id) {
         write(&engine, Mutation::DeleteChunk { id }).unwrap();
     }
     // Each large chunk fills a segment of its own, so the copies need a new one.
     write(&engine, chunk(chunk_id(240), 5, 600_000)).unwrap();
-    disk.set_capacity(Some(disk.used_bytes() + (4 << 20)));
-    assert!((0..9).any(|_| now(engine.compact_once(1)).unwrap().bytes_copied > 0));
+    disk.set_capacity(Some(disk.used_bytes() + (3 << 20)));
+    // Compaction may first copy removal records, one in each step. Stop at the first chunk.
+    assert!((0..300).any(|_| now(engine.compact_once(1)).unwrap().bytes_copied > 1_800));
     write(&engine, chunk(chunk_id(241), 5, 600_000)).unwrap();
 
     disk.set_capacity(Some(disk.used_bytes() + (150 << 10)));
