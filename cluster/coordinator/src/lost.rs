@@ -1,6 +1,7 @@
 //! Tells a value that is damaged on every replica from one that is only unreachable for now, and gives up the former
 //! (docs/internals/design/lost-rows.md).
 
+use crate::read::DAMAGED_TRIES_MAX;
 use crate::view::Place;
 use crate::{
     BodyNeed, BucketRef, Change, Coordinator, InlineBody, OperationContext, ReadError,
@@ -55,6 +56,8 @@ pub(crate) struct BestCopy {
     pub(crate) body: Option<Bytes>,
     /// Whether a replica may have more: it has not answered, or it has a newer value.
     pub(crate) is_uncertain: bool,
+    /// Whether a replica that votes has a newer value. The caller has then raced with a write, and should start again.
+    pub(crate) is_superseded: bool,
 }
 
 impl BestCopy {
@@ -89,6 +92,8 @@ impl Coordinator {
         while best.body.is_none()
             && let Some((from, mut reply)) = answers.next().await
         {
+            best.is_superseded |=
+                matches!(&reply, Ok((ReadReply::Row { accepted, .. }, _)) if *accepted > ballot);
             // A disk that does not vote may hold the only intact copy. Its word is enough, because a ballot identifies its value.
             if matches!(&reply, Err(CallError::Refused(it)) if it.code == NodeErrorCode::NotMember)
                 && let Some(node) = place.view.node(from)
@@ -128,21 +133,28 @@ impl Coordinator {
             let read = self.read_or_placeholder::<PartState>(bucket, row, BodyNeed::None);
             return Ok(read.await?.is_lost.then_some(Loss::Value));
         }
-        let read = self.read_with_placeholder(bucket, row).await?;
-        if read.is_lost || read.state.is_none_or(|it| it.inline_len() == 0) {
-            return Ok(read.is_lost.then_some(Loss::Value));
-        }
 
         let unsure = || ReadError::NotEnoughReplicas("not every replica has answered".to_owned());
-        let place = self.view().and_then(|view| view.place_row(bucket, row));
-        let place = place.ok_or_else(unsure)?;
-        let best = self
-            .best_copy::<KeyState>(bucket, row, &place, read.ballot)
-            .await;
-        match best.body {
-            Some(_) => Ok(None),
-            None => best.loss().map(Some).ok_or_else(unsure),
+        for tries in 0..DAMAGED_TRIES_MAX {
+            let read = self.read_with_placeholder(bucket, row).await?;
+            if read.is_lost || read.state.is_none_or(|it| it.inline_len() == 0) {
+                return Ok(read.is_lost.then_some(Loss::Value));
+            }
+
+            let place = self.view().and_then(|view| view.place_row(bucket, row));
+            let place = place.ok_or_else(unsure)?;
+            let best = self
+                .best_copy::<KeyState>(bucket, row, &place, read.ballot)
+                .await;
+            if best.body.is_some() || !best.is_uncertain {
+                return Ok(best.loss());
+            }
+            if !best.is_superseded {
+                break;
+            }
+            self.pause(20 << (2 * tries)).await;
         }
+        Err(unsure())
     }
 
     /// Returns the row that holds version `id` of a key, or the newest version if `id` is `None`. If the key's own row is lost,

@@ -377,7 +377,7 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
         self.await_lower_floor().await;
         self.best_copy = None;
         if self.may_be_damaged() {
-            self.find_best_copy().await;
+            self.find_best_copy(&reached).await?;
         }
         self.read_clocks(&reached).await?;
 

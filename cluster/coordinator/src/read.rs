@@ -35,7 +35,7 @@ use tokio::time::{Instant, timeout_at};
 const STRAGGLER: Duration = Duration::from_millis(250);
 
 /// How often a read tries a value that is damaged on all replicas that answer. Each try may hit a bad sector.
-const DAMAGED_TRIES_MAX: u32 = 3;
+pub(crate) const DAMAGED_TRIES_MAX: u32 = 3;
 
 /// Which replicas a round asks for the inline body.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -336,7 +336,7 @@ impl Coordinator {
     }
 
     /// Waits between `ms` and twice `ms` milliseconds.
-    async fn pause(&self, ms: u64) {
+    pub(crate) async fn pause(&self, ms: u64) {
         let wait_ms = ms + self.environment().random_below(ms);
         tokio::time::sleep(Duration::from_millis(wait_ms)).await;
     }

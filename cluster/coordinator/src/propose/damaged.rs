@@ -1,6 +1,6 @@
 //! Lets a proposal continue although replicas cannot read the register's current value (docs/internals/design/lost-rows.md).
 
-use super::Proposal;
+use super::{AttemptError, Proposal, Reachability};
 use crate::lost::{BestCopy, Loss};
 use crate::{ReadError, RegisterState, WriteError};
 use bytes::Bytes;
@@ -18,9 +18,12 @@ impl<S: RegisterState> Proposal<'_, S> {
     }
 
     /// Asks all replicas for the current value. If none sends it, continues with an older value, provided that a majority has
-    /// never accepted the damaged one.
+    /// never accepted the damaged one. Fails the attempt if a rival has replaced the value meanwhile.
     #[boxed]
-    pub(super) async fn find_best_copy(&mut self) {
+    pub(super) async fn find_best_copy(
+        &mut self,
+        reached: &Reachability,
+    ) -> Result<(), AttemptError> {
         self.await_late_promises(|_| false).await;
         while self.may_be_damaged()
             && let Some(ballot) = self.proposer.view().map(|view| view.accepted)
@@ -29,11 +32,17 @@ impl<S: RegisterState> Proposal<'_, S> {
                 .coordinator
                 .best_copy::<S>(self.bucket, self.row, &self.place, ballot)
                 .await;
+            if best.is_superseded && best.is_uncertain && is_lost(&best.state) {
+                self.withdraw();
+                let step = self.proposer.abandon();
+                return Err(self.attempt_error(step, reached));
+            }
             if best.body.is_some() || !self.proposer.ignore_newest() {
                 self.best_copy = Some(best);
                 break;
             }
         }
+        Ok(())
     }
 
     pub(super) fn best_copy_at(&self, ballot: Ballot) -> Option<&BestCopy> {

@@ -29,6 +29,39 @@ impl Rig {
         }
     }
 
+    /// Returns a cluster that has lost the value of `k`. A rival's write arrives just before the search for an intact copy.
+    async fn with_a_rival_for(loss: Loss) -> Self {
+        let rig = Self::holding_one(LOST_ROWS).await;
+        let nodes = rig.cluster.nodes.clone();
+        let older = nodes.lock()[0].rows.clone();
+        rig.put("k", "two").await.unwrap();
+        until(|| {
+            nodes
+                .lock()
+                .iter()
+                .all(|it| it.rows[&row("k")].body == "two")
+        })
+        .await;
+        let newer = nodes.lock()[0].rows.clone();
+        for node in nodes.lock().iter_mut() {
+            node.rows.clone_from(&older);
+        }
+        rig.lose(loss, &[0, 1, 2]);
+
+        let write = std::sync::Once::new();
+        rig.cluster.script(move |_, request| {
+            if matches!(request, Request::Read(read) if read.wants_body) {
+                write.call_once(|| {
+                    for node in nodes.lock().iter_mut() {
+                        node.rows.clone_from(&newer);
+                    }
+                });
+            }
+            None
+        });
+        rig
+    }
+
     async fn body_of_k(&self) -> Result<Bytes, ReadError> {
         Ok(self
             .coordinator
@@ -94,6 +127,21 @@ async fn a_lost_value_fails_a_read_at_once_and_stays_untouched() {
         );
         assert_eq!(rig.ballots_of_k(), before);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rival_that_replaces_a_lost_value_fails_nobody() {
+    for loss in [Loss::Body, Loss::Value] {
+        let rig = Rig::with_a_rival_for(loss).await;
+        assert_eq!(rig.coordinator.find_loss(BUCKET, &row("k")).await, Ok(None));
+
+        let rig = Rig::with_a_rival_for(loss).await;
+        assert_eq!(rig.body_of_k().await.unwrap(), "two");
+    }
+
+    let rig = Rig::with_a_rival_for(Loss::Value).await;
+    rig.put("k", "three").await.unwrap();
+    assert_eq!(rig.body_of_k().await.unwrap(), "three");
 }
 
 #[tokio::test(start_paused = true)]
