@@ -35,7 +35,7 @@ COPY --from=binary --chmod=755 /ringfort /usr/bin/ringfort
 # A pattern, because a folder may have only the binary.
 COPY --from=binary /NOTICE[S] /usr/share/doc/ringfort/
 LABEL org.opencontainers.image.title="Ringfort" org.opencontainers.image.licenses="Apache-2.0 AND LGPL-2.1-or-later"
-ENV PATH=/usr/bin RINGFORT_DATA=/data
+ENV PATH=/usr/bin RINGFORT_DATA=/data MC_CONFIG_DIR=/tmp/.mc
 USER 10001:10001
 WORKDIR /data
 VOLUME /data
@@ -50,7 +50,7 @@ COPY --from=binary /NOTICE[S] /usr/share/doc/ringfort/
 RUN --mount=source=deploy/packages/image-files.sh,target=/image-files.sh sh /image-files.sh standard /
 LABEL org.opencontainers.image.title="Ringfort" org.opencontainers.image.licenses="Apache-2.0 AND LGPL-2.1-or-later AND GPL-2.0-only"
 # The binary starts as root, takes over its empty volumes, and goes on as this user.
-ENV RINGFORT_DATA=/data RINGFORT_RUN_AS=10001:10001
+ENV RINGFORT_DATA=/data RINGFORT_RUN_AS=10001:10001 MC_CONFIG_DIR=/tmp/.mc
 WORKDIR /data
 VOLUME /data
 EXPOSE 9000 9001

@@ -34,7 +34,7 @@ mod preview;
 mod profile;
 mod quota;
 mod rate_limit;
-mod ready;
+pub(crate) mod ready;
 mod rebuild;
 mod recover;
 mod reference;

@@ -10,6 +10,7 @@ mod embedded;
 mod commands;
 mod input;
 mod logging;
+mod mc;
 mod profiles;
 mod runtime;
 mod user;
@@ -17,7 +18,7 @@ mod user;
 pub use embedded::{CommandLine, Host};
 
 use clap::{ArgMatches, FromArgMatches};
-use commands::{Cli, Command};
+use commands::Cli;
 use failure::Failure;
 use input::command_line::Notes;
 use input::stand_in::Translation;
@@ -29,9 +30,12 @@ use std::process::ExitCode;
 pub fn main() -> ExitCode {
     let words = match input::stand_in::translate(std::env::args_os().collect()) {
         Ok(Translation::Ringfort(words)) => words,
-        Ok(Translation::Skipped(note)) => {
-            anstream::eprintln!("ringfort: {note}");
-            return ExitCode::SUCCESS;
+        Ok(Translation::Mc(arguments)) => {
+            let Err(failure) = run(Box::pin(mc::run(&arguments))) else {
+                return ExitCode::SUCCESS;
+            };
+            errln!("mc: {}", failure.message);
+            return ExitCode::from(failure.code);
         }
         Ok(Translation::Shell(arguments)) => {
             anstream::eprintln!("ringfort: {}", input::stand_in::run_shell(&arguments));
@@ -66,7 +70,7 @@ fn execute(cli: Cli, matches: &ArgMatches, notes: &Notes) -> ExitCode {
     ringfort_engine::disk::os::raise_files_max();
     let ended = started
         .and_then(|()| user::settle(matches))
-        .and_then(|()| run(cli.command));
+        .and_then(|()| run(Box::pin(commands::run(cli.command))));
     ended.unwrap_or_else(|failure| {
         let failure = notes.explain(failure);
         output::eprint_line(&format!("ringfort: {}", advice::explain(&failure)));
@@ -74,11 +78,11 @@ fn execute(cli: Cli, matches: &ArgMatches, notes: &Notes) -> ExitCode {
     })
 }
 
-fn run(command: Command) -> Result<ExitCode, Failure> {
+fn run<T>(command: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let runtime = runtime::build()
         .map_err(|error| Failure::failed(format!("the runtime cannot start: {error}")))?;
     runtime.spawn(ringfort_wire::buffers::free_unused());
-    let ended = runtime.block_on(Box::pin(commands::run(command)));
+    let ended = runtime.block_on(command);
     // What still runs is idle or safe to cut: nothing waits for it.
     runtime.shutdown_background();
     ended

@@ -107,7 +107,7 @@ def test_the_dockerfile_and_the_release_agree(release, stage, file):
     said = dict(re.findall(r"(?m)^([A-Z]+) (.*)", text.split(f" AS {stage}\n")[1].split("\nFROM")[0]))
     assert (json.loads(said["ENTRYPOINT"]), json.loads(said["CMD"])) == (config["Entrypoint"], config["Cmd"])
     assert (said.get("USER"), said["WORKDIR"], [said["VOLUME"]]) == (config.get("User"), config["WorkingDir"], list(config["Volumes"]))
-    assert re.findall(r"RINGFORT_\S+", said["ENV"]) == config["Env"][1:]
+    assert re.findall(r"(?:RINGFORT|MC)_\S+", said["ENV"]) == config["Env"][1:]
     channel = re.search(r'channel = "(.*)"', (ROOT / "rust-toolchain.toml").read_text())[1]
     assert f"FROM rust:{channel}-" in text
 

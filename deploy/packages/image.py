@@ -125,9 +125,9 @@ def image_config(arch, version, revision, diff_id, is_minimal):
         **({"org.opencontainers.image.revision": revision} if revision else {}),
     }
     if is_minimal:
-        user = {"User": f"{USER}:{USER}", "Env": ["PATH=/usr/bin", "RINGFORT_DATA=/data"]}
+        user = {"User": f"{USER}:{USER}", "Env": ["PATH=/usr/bin", "RINGFORT_DATA=/data", "MC_CONFIG_DIR=/tmp/.mc"]}
     else:
-        user = {"Env": ["PATH=/usr/local/bin:/usr/bin", "RINGFORT_DATA=/data", f"RINGFORT_RUN_AS={USER}:{USER}"]}
+        user = {"Env": ["PATH=/usr/local/bin:/usr/bin", "RINGFORT_DATA=/data", f"RINGFORT_RUN_AS={USER}:{USER}", "MC_CONFIG_DIR=/tmp/.mc"]}
     return {
         "architecture": arch,
         "os": "linux",

@@ -44,3 +44,11 @@ pub(crate) async fn run(args: ReadyArgs) -> Result<ExitCode, Failure> {
     outln!("{}", String::from_utf8_lossy(answer.body()).trim_end());
     Ok(success_if(answer.status().is_success()))
 }
+
+/// Whether a process has started in the folder that this command asks when it has no flags.
+pub(crate) fn has_local_server() -> bool {
+    let named = std::env::var("RINGFORT_DATA").unwrap_or_else(|_| DEFAULT_DATA.to_owned());
+    let named: Vec<_> = named.split(',').map(PathBuf::from).collect();
+    let data = folder_for_commands(&whole_folders(&named));
+    data.is_some_and(|it| !matches!(AdminEndpoint::recorded(&it), Ok(None)))
+}

@@ -1,6 +1,6 @@
 //! MinIO's compose files run `minio`, `mc`, `curl` and `bash` in the server's image. Our images link these names to `ringfort`, and
-//! the minimal one also `sh` and `timeout`. It turns their usual health checks and entry points into its own commands, and refuses
-//! all else with the way out.
+//! the minimal one also `sh` and `timeout`. It turns their usual health checks and entry points into its own commands, passes
+//! set-up commands to [`crate::mc`], and refuses all else with the way out.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
@@ -19,11 +19,7 @@ const NAMES: [&str; 7] = [
 const SHELL: &str = "/bin/sh";
 const NO_SHELL: &str = "this image has no shell or other tools, and understands only MinIO's usual health checks and entry points. \
     Run `ringfort ready` as a health check and `ringfort server` as the command, or use the image without -minimal";
-const NO_MC: &str = "this image has no real mc, only a stand-in for `mc ready`. Run mc from its own image, or mount its binary at \
-    /usr/local/bin/mc. To do without it, name buckets in MINIO_DEFAULT_BUCKETS, or declare buckets, users and policies in a file \
-    for `ringfort apply`";
 const NO_CURL: &str = "this image has no real curl, only a stand-in for health checks. Use wget, or run curl from its own image";
-const NO_ALIAS: &str = "skipping `mc alias set`: this image's mc is a stand-in, whose `mc ready` asks the local server";
 
 /// What a command line comes to.
 pub(crate) enum Translation {
@@ -31,8 +27,8 @@ pub(crate) enum Translation {
     Ringfort(Vec<OsString>),
     /// The arguments of a `bash` that is no health check, for [`run_shell`].
     Shell(Vec<OsString>),
-    /// Nothing to do but to say so.
-    Skipped(&'static str),
+    /// The arguments of an `mc` that is no health check of this container.
+    Mc(Vec<String>),
 }
 
 /// Reads a command line, the program's name included.
@@ -46,13 +42,19 @@ pub(crate) fn translate(mut words: Vec<OsString>) -> Result<Translation, &'stati
         return Ok(Translation::Ringfort(words));
     };
     let texts: Option<Vec<_>> = words.iter().map(|word| word.to_str()).collect();
-    if let Some(translated) = texts.as_deref().and_then(command) {
+    let translated = texts.as_deref().and_then(command);
+    if name == "mc" {
+        let texts = texts.ok_or("the arguments of mc must be UTF-8")?;
+        let arguments: Vec<_> = texts.into_iter().skip(1).map(str::to_owned).collect();
+        if translated.is_none() || crate::mc::names_another_server(&arguments) {
+            return Ok(Translation::Mc(arguments));
+        }
+    }
+    if let Some(translated) = translated {
         let words = ["ringfort".to_owned()].into_iter().chain(translated);
         return Ok(Translation::Ringfort(words.map(OsString::from).collect()));
     }
     match name {
-        "mc" if texts.as_deref().is_some_and(is_alias) => Ok(Translation::Skipped(NO_ALIAS)),
-        "mc" => Err(NO_MC),
         "curl" => Err(NO_CURL),
         "bash" => Ok(Translation::Shell(words[1..].to_vec())),
         _ => Err(NO_SHELL),
@@ -199,7 +201,7 @@ mod tests {
                     .to_string_lossy()
                     .into_owned(),
                 Translation::Shell(_) => "shell".to_owned(),
-                Translation::Skipped(_) => "skipped".to_owned(),
+                Translation::Mc(_) => "mc".to_owned(),
             },
         )
     }
@@ -212,8 +214,9 @@ mod tests {
             (&["bash", "-e", "-c", "minio -C /etc server /data"], server),
             (&["sh", "-e", "minio server /data"], Err(NO_SHELL)),
             (&["bash", "-c", "echo $HOME"], Ok("shell")),
-            (&["/bin/mc", "-q", "alias", "set", "a"], Ok("skipped")),
-            (&["mc", "mb", "a/b"], Err(NO_MC)),
+            (&["/bin/mc", "-q", "alias", "set", "a"], Ok("mc")),
+            (&["mc", "mb", "a/b"], Ok("mc")),
+            (&["mc", "ready", "local"], Ok("ringfort ready")),
             (&["curl", "http://localhost:9000/a/b"], Err(NO_CURL)),
         ] {
             assert_eq!(run(words), expected.map(str::to_owned), "{words:?}");

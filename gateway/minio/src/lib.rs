@@ -5,6 +5,7 @@
 //! Left out: fetching the documents, and objects.
 
 pub mod admin;
+mod anonymous;
 pub mod answers;
 pub mod batch;
 mod bucket;
@@ -18,6 +19,7 @@ mod policy;
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests;
 
+pub use anonymous::set_anonymous;
 pub use bucket::{BucketDocuments, BucketPlan, Dialect, PublicAccess, SUBRESOURCES};
 pub use export::{
     BUCKET_EXPORT_PATH, BucketExport, EXPORT_BYTES_MAX, ExportError, IAM_EXPORT_PATH, IamExport,

@@ -31,6 +31,8 @@ pub(crate) struct S3Request {
     pub(crate) path_and_query: String,
     headers: Vec<(String, String)>,
     pub(crate) payload: Option<Payload>,
+    /// The payload of a call to MinIO's admin API. Its signature covers the payload, and names no region.
+    pub(crate) admin_body: Option<Vec<u8>>,
     accepts_gzip: bool,
 }
 
@@ -43,6 +45,7 @@ impl S3Request {
             path_and_query: format!("/{}", utf8_percent_encode(path, PATH)),
             headers: Vec::new(),
             payload: None,
+            admin_body: None,
             accepts_gzip: false,
         }
     }
@@ -126,7 +129,11 @@ impl S3Request {
         .into();
         let parameters = SigningParams::builder()
             .identity(&identity)
-            .region(&route.region)
+            .region(
+                self.admin_body
+                    .as_ref()
+                    .map_or(route.region.as_str(), |_| ""),
+            )
             .name("s3")
             .time(UNIX_EPOCH + Duration::from_millis(now_ms))
             .settings(settings)
@@ -152,9 +159,9 @@ impl S3Request {
             builder = builder.header(name, value);
         }
         let mut request = builder.body(Bytes::new()).map_err(unsendable)?;
-        let body = match self.payload {
-            Some(_) => SignableBody::UnsignedPayload,
-            None => SignableBody::Bytes(&[]),
+        let body = match &self.admin_body {
+            None if self.payload.is_some() => SignableBody::UnsignedPayload,
+            body => SignableBody::Bytes(body.as_deref().unwrap_or_default()),
         };
         let signed = SignableRequest::new(self.method.as_str(), url, headers, body)
             .and_then(|signable| sign(signable, &parameters.into()))

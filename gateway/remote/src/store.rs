@@ -108,6 +108,12 @@ impl RemoteStore {
         self.0.is_minio.load(Relaxed)
     }
 
+    /// The secret that signs the requests. MinIO's admin API also encrypts bodies with it.
+    #[must_use]
+    pub fn secret_key(&self) -> &str {
+        &self.0.credentials.secret_key
+    }
+
     pub(crate) fn mark_as_minio(&self) {
         self.0.is_minio.store(true, Relaxed);
     }
@@ -224,7 +230,10 @@ impl RemoteStore {
             let (head, body) = response.into_parts();
             let body = read_document(body, ERROR_BYTES_MAX).await?;
             // A response to HEAD, or from a proxy, has only its status to tell.
-            let error = parse_tree(&body).unwrap_or_default();
+            let error = match request.admin_body {
+                Some(_) if body.starts_with(b"{") => admin_error(&body),
+                _ => parse_tree(&body).unwrap_or_default(),
+            };
             let status = head.status.as_u16();
             let region = header(&head.headers, "x-amz-bucket-region").or(error.text_of("Region"));
             if matches!(status, 301 | 307 | 400)
@@ -317,6 +326,16 @@ fn redirected_path(
         "{path} is redirected to {}",
         uri.path()
     )))
+}
+
+/// MinIO's admin API sends S3's errors as JSON.
+fn admin_error(body: &[u8]) -> Element {
+    let error: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
+    let fields = ["Code", "Message"].map(|name| Element {
+        text: error[name].as_str().unwrap_or_default().to_owned(),
+        ..Element::new(name, Vec::new())
+    });
+    Element::new("Error", fields.into())
 }
 
 fn refusal(head: &Parts, error: &Element) -> Failure {

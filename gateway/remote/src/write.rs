@@ -280,6 +280,25 @@ impl RemoteStore {
         self.fetch(&request, Ok).await
     }
 
+    /// Any write that is safe to repeat. A path under `minio/admin/v3/` is a call to MinIO's admin API.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    pub async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        query: &[(&str, &str)],
+        body: Vec<u8>,
+    ) -> Result<(), RemoteError> {
+        let mut request = S3Request::path(path).with(method, Payload::of(body.clone()));
+        request.admin_body = path.starts_with("minio/admin/v3/").then_some(body);
+        for (name, value) in query {
+            request = request.query(name, value);
+        }
+        self.fetch(&request, Ok).await.map(drop)
+    }
+
     /// PutObject, tried once.
     ///
     /// # Errors

@@ -20,7 +20,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 const SALT_BYTES: usize = 32;
 const NONCE_BYTES: usize = 8;
-pub(super) const HEADER_BYTES: usize = SALT_BYTES + 1 + NONCE_BYTES;
+/// The length of a body before its first fragment.
+pub const HEADER_BYTES: usize = SALT_BYTES + 1 + NONCE_BYTES;
 const FRAGMENT_BYTES: usize = 16 << 10;
 const TAG_BYTES: usize = 16;
 const LAST_FRAGMENT: u8 = 0x80;
@@ -75,7 +76,8 @@ impl KeyDerivations {
 }
 
 /// Encrypts with the algorithm that every client reads. `random` supplies the salt and the nonce.
-pub(super) fn encrypt(secret: &str, random: [u8; HEADER_BYTES], plain: &[u8]) -> Option<Vec<u8>> {
+#[must_use]
+pub fn encrypt(secret: &str, random: [u8; HEADER_BYTES], plain: &[u8]) -> Option<Vec<u8>> {
     let mut header = random;
     header[SALT_BYTES] = ARGON2_AES_GCM;
     let stream = Stream::new(secret, &header)?;

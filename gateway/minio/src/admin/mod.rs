@@ -22,6 +22,7 @@ mod tests;
 mod usage;
 mod users;
 
+pub use cipher::{HEADER_BYTES, encrypt};
 pub use error::AdminError;
 pub use policies::create_built_in;
 pub use rights::update_denials;

@@ -1,0 +1,147 @@
+//! The image's `mc`: the commands of the usual set-up scripts, sent to the server of their alias.
+//!
+//! Scripts run again at every start, so each command can be repeated, and waits while the server answers 503. A command that fails
+//! exits with 1, as in the real `mc`. Other commands and flags exit with 2, before anything is sent.
+
+mod alias;
+mod line;
+
+use crate::failure::Failure;
+use hyper::Method;
+use line::Line;
+use ringfort_minio::admin::{HEADER_BYTES, encrypt};
+use ringfort_remote::{RemoteError, RemoteStore};
+use ringfort_wire::environment::Environment;
+use serde_json::{Value, json};
+
+pub(crate) use alias::names_another_server;
+
+const UNSUPPORTED: &str = "this image's mc is a stand-in that runs only `alias set`, `config host add`, `ready`, `mb`, `anonymous set`, \
+    `policy set`, `admin user add`, `admin policy create` and `admin policy attach`, with their usual arguments and flags. For more, \
+    mount the real mc at /usr/local/bin/mc, or declare buckets, users and policies in a file for `ringfort apply`";
+const ACCESS: [&str; 5] = ["download", "none", "private", "public", "upload"];
+
+type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
+
+/// Runs the arguments after the program's name.
+pub(crate) async fn run(arguments: &[String]) -> Result<(), Failure> {
+    let line = &Line::parse(arguments);
+    let outcome = match line.words[..] {
+        ["alias", "set", name, url, ref key @ ..]
+        | ["config", "host", "add", name, url, ref key @ ..] => {
+            alias::set(line, name, url, key).await
+        }
+        ["ready" | "ping", name] => alias::connect(line, name).await.map(drop),
+        _ if line.has_unknown_flag() => return Err(Failure::usage(UNSUPPORTED)),
+        ["mb", _, ..] => make_buckets(line).await,
+        ["anonymous" | "policy", "set", access, target] | ["policy", access, target]
+            if ACCESS.contains(&access) =>
+        {
+            set_access(line, access, target).await
+        }
+        ["admin", "user", "add", _, user, secret] => add_user(line, user, secret).await,
+        ["admin", "policy", "create", _, name, file] => create_policy(line, name, file).await,
+        ["admin", "policy", "attach", _, ref names @ ..] => attach(line, names).await,
+        _ => return Err(Failure::usage(UNSUPPORTED)),
+    };
+    outcome.map_err(Failure::failed)
+}
+
+/// The bucket and the prefix of `ALIAS/BUCKET/PREFIX`.
+fn bucket_and_prefix(target: &str) -> Outcome<(&str, &str)> {
+    let mut parts = target.splitn(3, '/').skip(1);
+    let bucket = parts.next().filter(|it| !it.is_empty());
+    let bucket = bucket.ok_or("name a bucket as ALIAS/BUCKET")?;
+    Ok((bucket, parts.next().unwrap_or_default()))
+}
+
+/// A bucket that fails does not stop the others.
+async fn make_buckets(line: &Line<'_>) -> Outcome {
+    let mut outcome = Ok(());
+    for target in &line.words[1..] {
+        if let Err(why) = make_bucket(line, target).await {
+            errln!("mc: cannot create {target}: {why}");
+            outcome = Err("not every bucket was created".into());
+        }
+    }
+    outcome
+}
+
+async fn make_bucket(line: &Line<'_>, target: &str) -> Outcome {
+    let (bucket, folder) = bucket_and_prefix(target)?;
+    let store = alias::connect(line, target).await?;
+    // CreateBucket would succeed a second time, but scripts such as `mc mb … && …` rely on MinIO's refusal.
+    match store.bucket_setting(bucket, "location").await {
+        Err(RemoteError::Refused { .. }) => store.create_bucket(bucket, line.has("l")).await?,
+        Err(error) => return Err(error.into()),
+        Ok(_) if line.has("p") || !folder.is_empty() => {}
+        Ok(_) => return Err("it already exists, and you already own it".into()),
+    }
+    if !folder.is_empty() {
+        let path = format!("{bucket}/{}/", folder.trim_end_matches('/'));
+        store.send(Method::PUT, &path, &[], Vec::new()).await?;
+    }
+    if line.has("with-versioning") {
+        store.enable_versioning(bucket).await?;
+    }
+    outln!("The bucket {target} is ready.");
+    Ok(())
+}
+
+async fn set_access(line: &Line<'_>, access: &str, target: &str) -> Outcome {
+    let (bucket, prefix) = bucket_and_prefix(target)?;
+    let store = alias::connect(line, target).await?;
+    // Current releases of mc ignore `policy set`, so such a script may never have had an effect on these objects.
+    if line.words[0] == "policy" && !store.list_keys(bucket, "", "").await?.0.is_empty() {
+        errln!("mc: `mc policy` changes only empty buckets. For {bucket}, use `mc anonymous set`");
+        return Ok(());
+    }
+    let current = store.bucket_setting(bucket, "policy").await?;
+    let current = current.map_or(Ok(Value::Null), |it| serde_json::from_slice(&it))?;
+    let grant = ringfort_setup::anonymous_policy(bucket, access);
+    let (method, body) = match ringfort_minio::set_anonymous(current, bucket, prefix, grant) {
+        Some(policy) => (Method::PUT, policy.to_string().into_bytes()),
+        None => (Method::DELETE, Vec::new()),
+    };
+    store.send(method, bucket, &[("policy", "")], body).await?;
+    outln!("The anonymous rule for {target} is `{access}`. Other rules of the bucket still apply.");
+    Ok(())
+}
+
+async fn add_user(line: &Line<'_>, user: &str, secret: &str) -> Outcome {
+    let store = alias::connect(line, line.words[3]).await?;
+    let body = encrypted(&store, &json!({"secretKey": secret, "status": "enabled"}))?;
+    let (path, query) = ("minio/admin/v3/add-user", [("accessKey", user)]);
+    store.send(Method::PUT, path, &query, body).await?;
+    outln!("The user {user} is ready.");
+    Ok(())
+}
+
+async fn create_policy(line: &Line<'_>, name: &str, file: &str) -> Outcome {
+    let policy = crate::input::text::read("policy", file.as_ref()).map_err(|it| it.message)?;
+    let store = alias::connect(line, line.words[3]).await?;
+    let (path, query) = ("minio/admin/v3/add-canned-policy", [("name", name)]);
+    store.send(Method::PUT, path, &query, policy.into()).await?;
+    outln!("The policy {name} is ready.");
+    Ok(())
+}
+
+async fn attach(line: &Line<'_>, names: &[&str]) -> Outcome {
+    let store = alias::connect(line, line.words[3]).await?;
+    let request = json!({"policies": names, "user": line.value("u"), "group": line.value("g")});
+    let body = encrypted(&store, &request)?;
+    let path = "minio/admin/v3/idp/builtin/policy/attach";
+    match store.send(Method::POST, path, &[], body).await {
+        Err(RemoteError::Refused { code, .. }) if code.ends_with("ChangeAlreadyApplied") => {}
+        outcome => outcome?,
+    }
+    outln!("Attached: {}.", names.join(", "));
+    Ok(())
+}
+
+fn encrypted(store: &RemoteStore, document: &Value) -> Outcome<Vec<u8>> {
+    let mut random = [0; HEADER_BYTES];
+    Environment::os().fill(&mut random);
+    let body = encrypt(store.secret_key(), random, document.to_string().as_bytes());
+    Ok(body.ok_or("the request cannot be encrypted")?)
+}
