@@ -91,14 +91,15 @@ async fn make_bucket(line: &Line<'_>, target: &str) -> Outcome {
 async fn set_access(line: &Line<'_>, access: &str, target: &str) -> Outcome {
     let (bucket, prefix) = bucket_and_prefix(target)?;
     let store = alias::connect(line, target).await?;
+    let grant = ringfort_setup::anonymous_policy(bucket, access);
     // Current releases of mc ignore `policy set`, so such a script may never have had an effect on these objects.
-    if line.words[0] == "policy" && !store.list_keys(bucket, "", "").await?.0.is_empty() {
-        errln!("mc: `mc policy` changes only empty buckets. For {bucket}, use `mc anonymous set`");
+    let is_old_grant = line.words[0] == "policy" && grant.is_some();
+    if is_old_grant && !store.list_keys(bucket, "", "").await?.0.is_empty() {
+        errln!("mc: `mc policy` opens only empty buckets. For {bucket}, use `mc anonymous set`");
         return Ok(());
     }
     let current = store.bucket_setting(bucket, "policy").await?;
     let current = current.map_or(Ok(Value::Null), |it| serde_json::from_slice(&it))?;
-    let grant = ringfort_setup::anonymous_policy(bucket, access);
     let (method, body) = match ringfort_minio::set_anonymous(current, bucket, prefix, grant) {
         Some(policy) => (Method::PUT, policy.to_string().into_bytes()),
         None => (Method::DELETE, Vec::new()),

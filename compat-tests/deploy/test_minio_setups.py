@@ -107,11 +107,9 @@ SET_UPS = {
     "tf-provider": SetUp("server --console-address :9001 '/data{0...3}'", health=MC_READY, env={"MINIO_CI_CD": "1"}),
     "velero": SetUp("server /storage --config-dir=/config", "-v /srv/data:/storage", host="mkdir -m 777 /srv/data", has_old_variables=True),
 }  # fmt: skip
-# These run `mc` in the server's image, so they need more than another image.
+# These run `mc` in the server's image, with a command that the stand-in lacks.
 WITH_MC_INSIDE = {
     "docs-ci": (HOST_FOLDER, f"{CREATE} && mc version enable it/files", ROOT),
-    "lakekeeper": ("", CREATE, ROOT),
-    "lakekeeper-ci": ("", CREATE, ROOT),
     "wundergraph": ("", f"{ADD_USER} && {SHOW_USER} && {PUBLISH}", APP),
 }
 
@@ -154,11 +152,19 @@ def test_only_the_image_changes(engine, tmp_path, name):
         assert "Access-Control-Allow-Origin: http://app.test" in engine.run(f"curl -fsi {preflight} http://127.0.0.1:{it.port}/files/b")
 
 
+def test_the_stand_in_sets_up_the_server_of_its_container(engine, tmp_path):
+    engine.start(WITH_CONSOLE, "", **root_key())
+    engine.wait_until_ready()
+    engine.run(f"docker exec store sh -ec {shlex.quote(f'{ALIAS}; {ADD_USER}; {PUBLISH}')}")
+    put_and_get(engine, tmp_path, key=APP)
+
+
 @pytest.mark.parametrize("name", WITH_MC_INSIDE)
 def test_the_stand_in_names_a_way_out_that_works(engine, tmp_path, name):
     options, script, key = WITH_MC_INSIDE[name]
     inside = f"docker exec store sh -ec {shlex.quote(f'{ALIAS}; {script}')}"
     engine.start(WITH_CONSOLE, options, **root_key())
+    engine.wait_until_ready()
     refused = engine.run(inside, check=False)
     assert refused.returncode == 2 and "/usr/local/bin/mc" in refused.stderr, refused
     engine.clear()

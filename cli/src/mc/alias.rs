@@ -96,3 +96,41 @@ fn open(line: &Line<'_>, alias: &str) -> Result<RemoteStore, RemoteError> {
     let config = RemoteConfig::new(&format!("{scheme}://{host}"), region, id, secret);
     RemoteStore::connect(config, None, None, Arc::new(|| Environment::os().now_ms()))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hyper::body::Bytes;
+    use ringfort_http_client::{HttpClient, Limits, ResponseFuture};
+    use tokio::time::{Duration, Instant};
+
+    /// Answers with `status` until it `opens`.
+    struct Starting {
+        status: u16,
+        opens: Instant,
+    }
+
+    impl HttpClient for Starting {
+        fn send(&self, _: hyper::Request<Bytes>, _: Limits) -> ResponseFuture<'_> {
+            let status = if Instant::now() < self.opens {
+                self.status
+            } else {
+                200
+            };
+            let body = Bytes::from("<ListAllMyBucketsResult></ListAllMyBucketsResult>");
+            let response = hyper::Response::builder().status(status).body(body);
+            Box::pin(async { Ok(response.unwrap()) })
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_script_waits_out_a_takeover_but_no_other_failure() {
+        for (status, goes_on) in [(503, true), (502, false), (403, false)] {
+            let opens = Instant::now() + Duration::from_mins(10);
+            let config = RemoteConfig::new("http://store.test", None, "key", "secret");
+            let server = Arc::new(Starting { status, opens });
+            let store = RemoteStore::new(config, server, Arc::new(|| 0)).unwrap();
+            assert_eq!(wait(&store, 1).await.is_ok(), goes_on, "{status}");
+        }
+    }
+}
