@@ -18,7 +18,7 @@ use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, Era, Generation, PartitionId};
 use ringfort_ring::invariant;
 use ringfort_ring::layout::{DiskStanding, Layout, Member, Members as RowMembers};
-use ringfort_ring::level::{LOST_ROWS, Level};
+use ringfort_ring::level::{DELETION_HOLD, LOST_ROWS, Level};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::recover::{begins_empty, is_recovered};
 use ringfort_ring::restore::ANY_EPOCH;
@@ -482,6 +482,9 @@ impl DiskReplica {
     /// Partitions that `unsafe-recover` took from this disk are left out. Their data was never copied to the new members, so this
     /// disk may hold the last copy. For the same reason, the result is empty if the cluster has given up this disk and
     /// `unsafe-recover` has ever run.
+    ///
+    /// A recovery takes no erasure-coded partition from a disk that stays, so those are included. They have no rows, and while
+    /// deletions are held, the members take over even the pieces that no object refers to.
     pub(crate) fn left_behind(&self, layout: &Layout) -> Vec<(PartitionId, PartitionFacts)> {
         let mut left = Vec::new();
         let own = layout.disk(self.id());
@@ -502,7 +505,12 @@ impl DiskReplica {
 
             // This runs on idle disks too, so the cheapest tests come first.
             let is_own = |member: &Member| Some(usize::from(member.disk)) == own.map(|(at, _)| at);
-            if row.is_joint() || row.wanted().iter().any(is_own) || is_recovered(layout.era, row) {
+            if row.is_joint() || row.wanted().iter().any(is_own) {
+                continue;
+            }
+            let can_hand_over =
+                || layout.level >= DELETION_HOLD && layout.code_of(partition).is_some();
+            if is_recovered(layout.era, row) && !can_hand_over() {
                 continue;
             }
             let held = self.inner.engine.digest(partition);

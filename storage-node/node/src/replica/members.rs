@@ -97,9 +97,11 @@ impl LockedMemberships<'_> {
     }
 }
 
-/// Whether the disk has ever been a member of the partition. Its rows prove that too, because damage may hide the record of a join.
+/// Whether the disk has ever been a member of the partition. Its data proves that too, because damage may hide the record of a join.
 pub(super) fn was_member(engine: &Engine, partition: PartitionId) -> bool {
-    engine.partition(partition).joined > Epoch(0) || !engine.digest(partition).rows.is_empty()
+    engine.partition(partition).joined > Epoch(0)
+        || !engine.digest(partition).rows.is_empty()
+        || !engine.digest(partition).chunks.is_empty()
 }
 
 impl Members {

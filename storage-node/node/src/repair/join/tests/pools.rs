@@ -146,3 +146,33 @@ async fn fragments_are_rebuilt_in_the_order_of_their_sources_logs() {
         log_order::assert_follows(&log_order::fetched_chunks(&requests, disk), &log);
     }
 }
+
+/// Damage has hidden a fragment's deletion on a former member, and the record of its join. A recovery then renews the partition,
+/// and no later move changes its epoch. Nothing else would ever free the fragment.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_strands_no_piece_on_a_former_member() {
+    for is_held in [true, false] {
+        let coded = CodedCluster::new().await;
+        let cluster = &coded.cluster;
+        let fragment = coded.chunks().next().unwrap().remove(2);
+        coded.store(3, &fragment).await;
+        let mut layout = (*coded.layout).clone();
+        layout.era = Era(1);
+        layout.version = ringfort_ring::recover::first_version(layout.era);
+        layout.rows[CODED.0 as usize].epoch = Epoch(layout.version);
+        layout.deletions_held_since_ms = is_held.then_some(0);
+        let layout = Arc::new(layout);
+        cluster.take_in_all(&layout).await;
+
+        let mut without_holds = (*layout).clone();
+        without_holds.level = Level(5);
+        assert_eq!(cluster.disk(3).left_behind(&without_holds), []);
+
+        let joiner = cluster.joiner();
+        let mut leaver = Leaver::new(Duration::ZERO);
+        let left = leaver.leave(cluster.disk(3), &layout, &joiner);
+        assert_eq!(left.await.unwrap(), (0, 1));
+        let is_handed_over = cluster.disk(2).engine().has_chunk(fragment.0.id);
+        assert_eq!(is_handed_over.unwrap(), is_held);
+    }
+}

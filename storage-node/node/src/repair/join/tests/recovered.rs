@@ -396,3 +396,16 @@ async fn a_salvage_skips_a_member_that_has_become_an_old_copy() {
     assert!(cluster.joiner().merge(intact, &layout).await);
     assert!(intact.engine().row(&row("k001")).unwrap().is_none());
 }
+
+/// The members are lost while the disk that has left them waits out its grace period. That disk now has the only rows.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_former_member_keeps_what_a_recovery_has_lost() {
+    let cluster = Cluster::new().await;
+    fill(&cluster, 0..20).await;
+    let emptied = cluster.take_in(FIRST, stable_on(&[(3, FIRST)])).await;
+    let mut layout = Layout::clone(&emptied);
+    layout.level = ringfort_ring::level::Level::NEWEST;
+    assert_ne!(cluster.disk(0).left_behind(&layout), []);
+    layout.era = Era(1);
+    assert_eq!(cluster.disk(0).left_behind(&layout), []);
+}
