@@ -97,7 +97,12 @@ async fn list(
         };
         Some(Ok((response, Bytes::new())))
     });
+    list_nothing(&rig).await;
+    *outcome.lock()
+}
 
+/// Lists a bucket that has only dead rows, and waits for the reports.
+async fn list_nothing(rig: &Rig) {
     let query = ListQuery {
         prefix: String::new(),
         after: After::Start,
@@ -109,7 +114,6 @@ async fn list(
     assert!(page.entries.is_empty());
     // The paused clock advances only when the reports have nothing left to do.
     tokio::time::sleep(Duration::from_secs(1)).await;
-    *outcome.lock()
 }
 
 async fn list_tombstones(replicas: [Replica; 2], count: usize) -> Outcome {
@@ -154,4 +158,63 @@ async fn a_key_with_a_hidden_version_is_not_dead() {
         .add(ballot(1), Default::default(), Generation(2));
     let outcome = list([Sends(1); 2], ROWS, level::DEAD_RUNS, versions);
     assert_eq!(outcome.await, Outcome::default());
+}
+
+/// Returns how many tombstones a listing reports. The first disk that it asks sends `lone` of them, and the second omits them all.
+/// The third, which a majority does not need, has restarted and sends `2 * ROWS`.
+async fn reported_after_restart(lone: usize) -> usize {
+    let rig = Rig::new();
+    let mut layout = crate::fake::layout();
+    layout.level = level::DEAD_RUNS;
+    rig.layout.send_replace(Some(Arc::new(layout)));
+    let reported = Arc::new(Mutex::new(0));
+    let seen = Arc::clone(&reported);
+    let asked = Mutex::new(Vec::new());
+    rig.cluster.script(move |node, request| {
+        let entries = || {
+            let mut asked = asked.lock();
+            if !asked.contains(&node) {
+                asked.push(node);
+            }
+            let turn = asked.iter().position(|it| *it == node).unwrap();
+            let tombstone = |number: usize| ListEntry::Version {
+                key: row(&format!("{number:03}")).key,
+                accepted: ballot(1),
+                versions: Box::default(),
+                object: None,
+                owner: None,
+            };
+            Vec::from_iter((0..[lone, 0, 2 * ROWS][turn]).map(tombstone))
+        };
+        let response = match request {
+            Request::List(_) => Response::List(ListReply::Page {
+                entries: entries(),
+                examined_to: None,
+            }),
+            Request::CompareList(_) => Response::CompareList(CompareListReply::Compared {
+                differing: vec![Shard(0)],
+                entries: entries(),
+                examined_to: None,
+            }),
+            Request::SurveyTombstones(it) => {
+                let held = vec![Holding::Same; it.rows.len()];
+                Response::SurveyTombstones(SurveyTombstonesReply::Held(held))
+            }
+            Request::NoteDeadRows(it) => {
+                *seen.lock() = it.rows.len();
+                Response::NoteDeadRows(NoteDeadRowsReply {})
+            }
+            _ => return None,
+        };
+        Some(Ok((response, Bytes::new())))
+    });
+    list_nothing(&rig).await;
+    *reported.lock()
+}
+
+/// Other disks no longer send the rows that a restarted disk has forgotten. It learns them only for the shards that it is asked for.
+#[tokio::test(start_paused = true)]
+async fn uneven_runs_make_a_listing_ask_every_replica() {
+    assert_eq!(reported_after_restart(5).await, 5);
+    assert_eq!(reported_after_restart(ROWS).await, 2 * ROWS);
 }
