@@ -85,9 +85,9 @@ exemptions! {
     RewriteStaysLocal: CopyEqual, Design, "each site encrypts its existing objects by itself, and a switch asks for that";
     ComplianceStays: SwitchWorks, Design, "no step undoes a COMPLIANCE retention that a deposed site never sent";
     ExpiredCopyRevived: FollowerMirrors, Design, "a rollback or an unsent erasure has revived an object whose key the leader no longer has, and no comparison may erase it";
-    OlderCopyKept: SwitchInvisible, Design, "a version that is not current stays at one site, if the pair lacks `--version-deletes` or an accident has lost its erasure";
+    OlderCopyKept: SwitchInvisible, Design, "an erased version stays at one site until it is sent back, and no switch makes it current, if the pair lacks `--version-deletes` or an accident has lost its erasure";
     UnsentKept: SwitchInvisible, Design, "a deposed site shows the unsent changes that it has reported and kept";
-    RulesRunApart: SwitchInvisible, Design, "a rule or a tier that applies to this version has got further at one site";
+    RulesRunApart: SwitchInvisible, Design, "a rule or a tier that applies to this version has got further at one site, but no follower has removed what its leader has";
     EncryptedAtOldLevel: SwitchInvisible, Design, "below level 6, the site that takes over has encrypted a copy more strongly, on arrival or by its own rewrite";
     KeptCopyAtOldLevel: SwitchInvisible, Design, "below level 5, a switch takes an erased object that the follower wrote for an unsent one";
     AclAtOldLevel: SwitchInvisible, Design, "below level 5, an object's ACL does not reach the other site";

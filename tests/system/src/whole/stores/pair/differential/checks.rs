@@ -44,6 +44,7 @@ impl Sites<'_> {
                 .any(|it| it.cause == Some(Exemption::RetentionKept));
             if failing.is_empty() || (is_held && verdicts.iter().all(|it| it.cause.is_some())) {
                 self.guard(&there)?;
+                self.workload.past.note_shared([&here, &there]);
                 return self.judge(Promise::CopyEqual, verdicts);
             }
             seen = failing;
@@ -117,10 +118,14 @@ impl Sites<'_> {
     ) -> Result<(), String> {
         let after = self.read(0).await?;
         let moment = Moment::Switched {
-            has_warned: !handover.warnings.is_empty(),
+            has_warned: handover
+                .warnings
+                .iter()
+                .any(|it| it.contains("older versions")),
         };
         let verdicts = self.workload.past.compare(before, &after, moment);
         self.judge(Promise::SwitchInvisible, verdicts)?;
+        self.workload.past.note_shared([before, &after]);
         self.workload.past.begin_term();
         self.guard(before)
     }

@@ -85,6 +85,15 @@ impl Past {
         }
     }
 
+    /// A kept copy that has been sent back is an ordinary version again.
+    pub(super) fn note_shared(&mut self, sites: [&SiteView; 2]) {
+        for (bucket, past) in &mut self.buckets {
+            if let [Some(here), Some(there)] = sites.map(|it| it.buckets.get(bucket)) {
+                past.kept.retain(|it| !(here.has(it) && there.has(it)));
+            }
+        }
+    }
+
     /// A promoted site keeps the versions whose erasure it has refused.
     pub(super) fn promote(&mut self) {
         self.has_switched = true;

@@ -58,13 +58,15 @@ impl Mirror<'_> {
     /// The second site returns to an image of its machine, whether it leads or follows.
     pub(super) async fn rollback(&mut self) -> Result<(), String> {
         self.check_follower().await?;
+        let kept = self.causes.kept.clone();
         let (image, lacks) = (self.pair.second.image()?, self.lacks.clone());
         self.act().await?;
         let erased = self.erased.clone();
         self.check_follower().await?;
         self.note("the second site is rolled back");
         self.pair.second.restore(image).await?;
-        self.causes.kept.extend(erased);
+        self.causes.kept.extend(kept.into_iter().chain(erased));
+        self.causes.shared.clear();
         (self.lacks, self.may_retry) = (lacks, true);
 
         if self.leader == 1 {
@@ -110,7 +112,7 @@ impl Mirror<'_> {
             .insist(|| PostPromotion { body: whole_site() })
             .await?;
         self.change_leader();
-        self.causes.of_this_term.clear();
+        self.causes.begin_term();
         self.note("is promoted");
         self.causes.kept.extend(self.erased.drain(..));
         Ok(())

@@ -22,6 +22,8 @@ pub(super) struct Causes {
     pub(super) unsent: BTreeSet<Question>,
     /// What the leader has written since it took over. The follower's rules must spare these while the leader has them.
     pub(super) of_this_term: BTreeSet<VersionName>,
+    /// What both sites were seen to have since the leader took over. The follower's rules must spare these too.
+    pub(super) shared: BTreeSet<VersionName>,
     /// Whether a rewrite has run at either site.
     pub(super) was_rewritten: bool,
     /// Whether the first site is below feature level 5.
@@ -33,6 +35,26 @@ pub(super) struct Causes {
 }
 
 impl Causes {
+    pub(super) fn begin_term(&mut self) {
+        self.of_this_term.clear();
+        self.shared.clear();
+    }
+
+    /// Notes versions that both sites have. No earlier erasure or expiry explains it if one of them goes missing.
+    pub(super) fn note_shared(&mut self, names: BTreeSet<VersionName>) {
+        self.kept.retain(|it| !names.contains(it));
+        self.shared.extend(names);
+    }
+
+    /// Whether the follower must have this version for as long as the leader does.
+    pub(super) fn is_owed(&self, name: &VersionName) -> bool {
+        self.of_this_term.contains(name) || self.shared.contains(name)
+    }
+
+    fn has_met_rules(&self, name: &VersionName) -> bool {
+        self.unruled.as_ref().is_none_or(|it| !it.contains(name))
+    }
+
     pub(super) fn may_expire(&self, key: &str) -> bool {
         self.features.contains(&Feature::Lifecycle) && EXPIRING.iter().any(|it| key.starts_with(it))
     }
@@ -68,9 +90,7 @@ impl Causes {
             .map(|at| views[1 - at]);
         match aspect {
             // Without rules, the new leader cannot have removed it since the switch.
-            Aspect::Listed
-                if self.of_this_term.contains(name) && !views[1].has(name) && !has_rules(views) =>
-            {
+            Aspect::Listed if self.is_owed(name) && !views[1].has(name) && !has_rules(views) => {
                 None
             }
             Aspect::Listed => {
@@ -88,12 +108,13 @@ impl Causes {
             // An upload's class travels with it, even if its bytes move later.
             Aspect::Place => {
                 let is_cold = answers.iter().all(|it| it.contains(TIER));
-                (is_cold || (mentions(TIER) && self.may_move(&name.0)))
+                (is_cold || (mentions(TIER) && self.may_move(&name.0) && self.has_met_rules(name)))
                     .then_some(Exemption::RulesRunApart)
             }
             // The header follows from the rules, and from whether the version is current.
             Aspect::Expiry => only
-                .filter(|_| self.may_expire(&name.0))
+                .filter(|view| view.newest(&name.0).as_ref() == Some(name))
+                .filter(|_| self.may_expire_current(&name.0) && has_rules(views))
                 .map(|_| Exemption::RulesRunApart),
         }
     }
@@ -152,8 +173,7 @@ impl Causes {
 
     /// Why only one site has a version.
     pub(super) fn explain_absence(&self, name: &VersionName) -> Option<Exemption> {
-        let has_met_rules =
-            self.may_expire(&name.0) && self.unruled.as_ref().is_none_or(|it| !it.contains(name));
+        let has_met_rules = self.may_expire(&name.0) && self.has_met_rules(name);
         let kept = self.kept.contains(name).then_some(Exemption::OlderCopyKept);
         kept.or(self.explain_unsent(&Question::Version(name.clone(), Aspect::Listed)))
             .or(self
@@ -251,6 +271,23 @@ mod tests {
         };
         assert!(causes.explain_absence(&name("early")).is_some());
         assert_eq!(causes.explain_absence(&name("late")), None);
+    }
+
+    #[test]
+    fn nothing_earlier_explains_the_loss_of_what_both_sites_had() {
+        let name = (BRIEF.to_owned(), "a".to_owned());
+        let mut causes = Causes {
+            features: [Feature::Lifecycle].into(),
+            kept: [name.clone()].into(),
+            ..Causes::default()
+        };
+        let before = View::of_key(BRIEF, &["a", "b"]);
+        let after = View::of_key(BRIEF, &["b"]);
+        let lost = before.diff(&after).remove(0);
+        assert!(causes.explain(&lost, [&before, &after]).is_some());
+        causes.note_shared([name].into());
+        assert_eq!(causes.explain(&lost, [&before, &after]), None);
+        assert!(causes.kept.is_empty());
     }
 
     #[test]

@@ -255,7 +255,7 @@ impl<'a> Mirror<'a> {
             let cause = self.causes.explain(&difference, [&before, &after]);
             self.fail(Promise::SwitchInvisible, cause, format!("{difference:?}"));
         }
-        self.causes.of_this_term.clear();
+        self.causes.begin_term();
         if !std::mem::take(&mut self.causes.unsent).is_empty() {
             self.catch_up().await?;
         }
@@ -325,7 +325,21 @@ impl<'a> Mirror<'a> {
         let here = self.leader().main().listing().await?;
         self.catch_up().await?;
         self.check_expired(&here).await?;
-        self.check_erased().await
+        self.check_erased().await?;
+        self.check_spared().await
+    }
+
+    /// The follower's rules remove only what the leader no longer has. The follower is listed first, so no expiry can come between.
+    async fn check_spared(&mut self) -> Result<(), String> {
+        let there = names(&self.follower().main().listing().await?);
+        let here = names(&self.leader().main().listing().await?);
+        Promise::FollowerMirrors.checked();
+        for name in here.difference(&there).filter(|it| self.causes.is_owed(it)) {
+            let why = format!("the follower has lost {name:?}");
+            self.fail(Promise::FollowerMirrors, None, why);
+        }
+        self.causes.note_shared(&here & &there);
+        Ok(())
     }
 
     /// A follower that has caught up shows no object that had expired when the leader held `here`.

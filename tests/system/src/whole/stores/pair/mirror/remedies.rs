@@ -141,9 +141,7 @@ impl Mirror<'_> {
 
     /// Why a lock at the follower may refuse the erasure of one of this key's versions. A hold that the leader has released may not.
     async fn explain_lock(&self, key: &str) -> Result<Option<Exemption>, String> {
-        if self.run.settings.level < ringfort_ring::level::EXACT_MIRRORS {
-            return Ok(Some(Exemption::LockKeptAtOldLevel));
-        }
+        let began_inexact = self.run.settings.level < ringfort_ring::level::EXACT_MIRRORS;
         let here = names(&self.leader().main().listing().await?);
         let there = names(&self.follower().main().listing().await?);
         for name in there.difference(&here).filter(|it| it.0 == key) {
@@ -162,6 +160,12 @@ impl Mirror<'_> {
             {
                 return Ok(Some(Exemption::UnsentKept));
             }
+            // Only the model's clients can have released a hold before the upgrade.
+            let is_old =
+                self.causes.is_inexact || (began_inexact && !self.writers.contains_key(&name.1));
+            if is_old && copy.header("x-amz-object-lock-legal-hold") == Some("ON") {
+                return Ok(Some(Exemption::LockKeptAtOldLevel));
+            }
         }
         Ok(None)
     }
@@ -175,7 +179,8 @@ impl Mirror<'_> {
         let there = names(&self.follower().main().listing().await?);
         let is_faulty = |name: &&VersionName| faults.iter().any(|it| it.key == name.0);
         let explain = |name: &VersionName| self.causes.explain_absence(name);
-        let lacking = here.difference(&there).filter(is_faulty).map(explain);
+        let lacking = here.difference(&there).filter(is_faulty);
+        let lacking = lacking.map(|it| explain(it).filter(|_| !self.causes.is_owed(it)));
         let covering = there.difference(&here).filter(is_faulty).map(explain);
         Ok(lacking.chain(covering.filter(Option::is_some)).collect())
     }
