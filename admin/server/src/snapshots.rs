@@ -67,7 +67,9 @@ pub(crate) async fn delete(
 ) -> Result<SnapshotList, ApiError> {
     let bucket = state.catalog.require_bucket(&name).await?;
     let generation = find(&bucket, &snapshot)?.generation;
-    if bucket.snapshots.notes.of_site.contains(&generation) {
+    // The leader's keys work here too, and must not reach any snapshot that guards against them.
+    let is_of_site = bucket.snapshots.notes.of_site.contains(&generation);
+    if is_of_site || runs_site_schedule(&state, &bucket).await? {
         caller.require(Right::ManageSnapshots)?;
     }
     // Logged first: a deletion that reports a failure may still take effect.

@@ -4,7 +4,7 @@ mod mirror;
 
 use crate::commands::admin_args::{AdminArgs, strict};
 use crate::commands::doctor::{one_line, print_lines};
-use crate::commands::output::{moment, print_json, print_table, printable, span};
+use crate::commands::output::{self, moment, print_json, print_table, printable, span};
 use crate::commands::quota::{self, Limit};
 use crate::commands::snapshot::schedule::parse_period;
 use crate::commands::wait::{self, Progress, Verdict};
@@ -314,6 +314,14 @@ async fn sync(
             body: SyncSite { overwrite },
         })
     };
+    if overwrite {
+        let revived = revivals(&request(false).await.map_err(strict)?);
+        output::print_warnings(&revived);
+        let must_ask = !revived.is_empty() && !admin.json && output::can_prompt();
+        if must_ask && output::prompt("Type yes to let them work again:")? != "yes" {
+            return Err(Failure::failed("nothing was overwritten"));
+        }
+    }
     let first = request(overwrite).await.map_err(strict)?;
     let status = wait::until(admin.json, Some(first), || request(false), assess).await?;
     let code = show(admin, &status)?;
@@ -323,6 +331,15 @@ async fn sync(
             "{count} buckets got no link: see `ringfort doctor`, then run `ringfort site sync`"
         ))),
     }
+}
+
+/// A warning for each key, user or role that was revoked only at the follower.
+fn revivals(status: &SiteStatus) -> Vec<String> {
+    let all = status.site.iter().flat_map(|it| &it.differences);
+    all.filter_map(|it| matches!(&*it.detail, "deleted" | "disabled").then_some(&it.name))
+        .filter(|it| it.starts_with("key/") || it.contains("/user/") || it.contains("/role/"))
+        .map(|it| format!("this revives {it} at the follower, unless you revoke it here too"))
+        .collect()
 }
 
 /// Each comparison links some buckets, so a count that stays means that they cannot be linked.
@@ -418,6 +435,24 @@ fn row(difference: &SiteDifference) -> Vec<String> {
 mod tests {
     use super::*;
     use ringfort_admin_api::message::Problem;
+
+    #[test]
+    fn an_overwrite_names_what_it_revives() {
+        for (name, detail, count) in [
+            ("key/AK", "deleted", 1),
+            ("identity/a/user/b", "disabled", 1),
+            ("identity/a/user/b", "edited", 0),
+            ("account/a", "deleted", 0),
+        ] {
+            let status = serde_json::json!({"cluster_id": "", "site": {
+                "role": "leading", "term": 1, "options": {}, "is_rolled_back": false, "compare_every_ms": 1,
+                "buckets": 0, "buckets_unlinked": 0, "identities": 1, "differences_omitted": 0,
+                "differences": [{"kind": "changed", "name": name, "detail": detail}],
+            }});
+            let found = serde_json::from_value(status).map(|it| revivals(&it).len());
+            assert_eq!(found.ok(), Some(count), "{name} {detail}");
+        }
+    }
 
     #[test]
     fn only_a_missing_schedule_leads_to_a_second_try() {

@@ -4,6 +4,8 @@ use ringfort_catalog::{CatalogError, DefinitionError};
 use ringfort_jobs::Interrupted;
 use ringfort_replication::ReplicationError;
 
+const ERROR_CHARS_MAX: usize = 500;
+
 /// A failure, as a sentence for an operator. It contains no secret.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum SiteError {
@@ -27,6 +29,11 @@ pub enum SiteError {
 impl SiteError {
     pub(crate) fn invalid(why: impl Into<String>) -> Self {
         Self::Invalid(why.into())
+    }
+
+    /// The message, short enough to be stored.
+    pub(crate) fn brief(&self) -> String {
+        self.to_string().chars().take(ERROR_CHARS_MAX).collect()
     }
 }
 

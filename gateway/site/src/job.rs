@@ -37,7 +37,6 @@ const YIELD_FOR: Duration = Duration::from_secs(3);
 const PAUSE_PER_REGISTER: Duration = Duration::from_millis(1);
 /// How many links one step adds.
 const LINKS_MAX: usize = 32;
-const ERROR_CHARS_MAX: usize = 500;
 
 /// What to do under the lease. Each includes those before it.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -218,12 +217,7 @@ impl Sites {
         };
         // If a lost lease cancels the work, the follower ends its offer all the same, and the next comparison starts afresh.
         let outcome = holder.hold(&mut held, work).await?;
-        let error = outcome.as_ref().err().map(|it| {
-            it.to_string()
-                .chars()
-                .take(ERROR_CHARS_MAX)
-                .collect::<String>()
-        });
+        let error = outcome.as_ref().err().map(SiteError::brief);
         let release = |pairing: &mut Pairing| {
             pairing.sending.lease = Lease::default();
             // A link that cannot be added keeps failing, whatever the gate's comparisons find.

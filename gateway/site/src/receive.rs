@@ -10,10 +10,10 @@
 use crate::inventory::SETTINGS;
 use crate::protocol::{self, Answer, Offer, Outcome, Purpose, Request, open_request, seal_answer};
 use crate::record::{Ledger, Pair, Pairing, Standing};
-use crate::work::{Change, Work};
+use crate::work::{Change, Work, difference};
 use crate::{SiteError, Sites, run_all};
 use futures_util::FutureExt as _;
-use ringfort_admin_api::site::{NEEDS_SCHEDULE, SiteOptions};
+use ringfort_admin_api::site::{NEEDS_SCHEDULE, SiteDifferenceKind::Refused, SiteOptions};
 use ringfort_catalog::skip::skip_damaged;
 use ringfort_wire::task::boxed;
 use std::collections::BTreeSet;
@@ -58,9 +58,22 @@ impl Sites {
         }
         self.fence(&pair.pairing).await?;
         match purpose {
-            Purpose::Offer(offer) => self.carry_out(pair, offer).await.map(Some),
+            Purpose::Offer(offer) => match self.carry_out(pair, offer).await {
+                Err(why) => self.note_failure(&pair.pairing, &why).await.and(Err(why)),
+                done => done.map(Some),
+            },
             Purpose::Greet | Purpose::GreetIfScheduled | Purpose::HandOver(_) => Ok(None),
         }
+    }
+
+    /// Lists a failed offer as a difference, so that this site's `doctor` reports it. The next complete comparison clears it.
+    async fn note_failure(&self, turn: &Pairing, error: &SiteError) -> Result<(), SiteError> {
+        let failure = difference(Refused, "the leader's latest changes", error.brief());
+        let note = |Pairing { report, .. }: &mut Pairing| {
+            report.differences.retain(|it| it.name != failure.name);
+            report.differences.insert(0, failure.clone());
+        };
+        self.in_turn(turn, note).await
     }
 
     /// Ends every write that an earlier offer has prepared, and puts those that have happened in force.

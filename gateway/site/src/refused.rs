@@ -143,10 +143,10 @@ impl Sites {
         let mut lacking = Vec::from_iter(offer.items.keys().filter_map(|it| it.strip_prefix(TIER)));
         lacking.retain(|it| !tiers.contains(*it));
         lacking.retain(|it| layout.home_for(ClassName::parse(it)) == layout.home_for(None));
-        // A setting may have been copied before the leader created its key. A key that cannot be listed here counts as missing.
-        let own_keys = self.catalog.kms().key_names().await.unwrap_or_default();
+        // A setting may have been copied before the leader created its key. Revocations must not wait for a damaged registry.
+        let own_keys = self.catalog.kms().key_names().await;
         let mut keys = offer.kms_keys().unwrap_or_default();
-        keys.retain(|name| own_keys.iter().all(|it| it.as_str() != *name));
+        keys.retain(|name| own_keys.iter().flatten().all(|it| it.as_str() != *name));
         if lacking.is_empty() && keys.is_empty() {
             return Ok(refusals);
         }
@@ -158,7 +158,10 @@ impl Sites {
                     .is_ok_and(|it| !it.is_master() && keys.contains(&it.as_str()))
                 && offer.inventory.contains_key(&item)
             {
-                let why = format!("encryption: there is no KMS key {id}");
+                let why = match &own_keys {
+                    Ok(_) => format!("encryption: there is no KMS key {id}"),
+                    Err(error) => format!("encryption: cannot look up the KMS key {id}: {error}"),
+                };
                 refusals.push(difference(Refused, &item, why));
             }
             let rules = bucket.lifecycle.iter().flat_map(|it| &it.rules);

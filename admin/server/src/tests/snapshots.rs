@@ -157,9 +157,9 @@ async fn no_tenant_changes_the_sites_schedule_or_deletes_its_snapshots() {
         .apply_site_schedule(&bucket().await.name)
         .await
         .unwrap();
-    for name in ["one", "two"] {
+    for name in ["one", "two", "manual"] {
         catalog
-            .create_snapshot(&*bucket().await, name, true, None)
+            .create_snapshot(&*bucket().await, name, name != "manual", None)
             .await
             .unwrap();
     }
@@ -168,6 +168,7 @@ async fn no_tenant_changes_the_sites_schedule_or_deletes_its_snapshots() {
     assert_eq!(status("PUT snapshot-schedule", short.clone()).await, 400);
     assert_eq!(status("DELETE snapshot-schedule", Value::Null).await, 400);
     assert_eq!(status("DELETE snapshot-hold", Value::Null).await, 403);
+    assert_eq!(status("DELETE snapshots/manual", Value::Null).await, 403);
 
     // Nor once the bucket no longer follows.
     catalog
@@ -175,6 +176,7 @@ async fn no_tenant_changes_the_sites_schedule_or_deletes_its_snapshots() {
         .await
         .unwrap();
     assert_eq!(status("DELETE snapshots/one", Value::Null).await, 403);
+    assert_eq!(status("DELETE snapshots/manual", Value::Null).await, 200);
     assert_eq!(status("PUT snapshot-schedule", short).await, 200);
     assert_eq!(
         catalog.prune_snapshot(&*bucket().await, false).await,

@@ -202,7 +202,7 @@ impl Replicator {
         let is_final = !link.info.is_mending() && !request.waives(&bucket.owner);
         let is_held = is_final && peer.remote == SITE_REMOTE && link.info.parked_keys > 0;
         if is_held && !self.has_parked_versions(&link.name).await? {
-            let obstacle = remedies::refused_by_locks(bucket);
+            let obstacle = remedies::refused_by_locks(bucket, self.can_unlock(&link).await?);
             return Ok(Some(Delay::Refused(vec![obstacle])));
         }
         let is_checked = link.info.has_sent(position);
@@ -492,6 +492,21 @@ impl Replicator {
             let entry = queue.get(&hash).await?;
             if entry.is_none_or(|it| !it.work.has_only_deletions()) {
                 return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether accepting the leader's locks at the follower may free any of the failing keys. Checks only the first few.
+    async fn can_unlock(&self, of: &SurveyedLink) -> Result<bool, ReplicationError> {
+        let link = self.open_link(&of.bucket, &of.name.destination).await?;
+        let queue = self.retry_queue(&of.name);
+        queue.load().await?;
+        let is_exact = link.can(Capability::Exact);
+        for (hash, _) in queue.after(None).into_iter().take(remedies::KEYS_SHOWN) {
+            match queue.get(&hash).await? {
+                Some(it) if is_exact && link.meets_compliance(&it.work).await? => {}
+                _ => return Ok(true),
             }
         }
         Ok(false)

@@ -105,6 +105,22 @@ impl Link {
         Ok(page)
     }
 
+    /// Whether a compliance retention at the follower forbids what the leader has left to send for a key.
+    #[boxed]
+    pub(crate) async fn meets_compliance(&self, work: &KeyWork) -> Result<bool, ReplicationError> {
+        let history = self.objects.history(&self.bucket, &work.key);
+        let versions = history.newest_versions(ORIGINS_MAX).await?;
+        let present = versions.iter().map(|it| it.id.as_str().to_owned());
+        let ids = work.removed.keys().cloned().chain(present);
+        let names = Vec::from_iter(ids.take(ORIGINS_MAX).map(|id| (work.key.clone(), id)));
+        let here = read_labels(&self.objects, &self.bucket, &names).await?;
+        let there: Labels = self.call("test", Message::ReadLabels(names), None).await?;
+        let lock =
+            |it: Option<LeaderLabels>| it.map_or(Lock::default(), |it| it.merge.labels.lock());
+        let mut locks = here.into_iter().map(lock).zip(there.into_iter().map(lock));
+        Ok(locks.any(|(sent, held)| held.change(sent.retention, self.now_ms(), true).is_err()))
+    }
+
     async fn compare_lock(
         &self,
         request: &UnsentRequest,

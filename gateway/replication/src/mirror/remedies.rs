@@ -9,7 +9,8 @@ use ringfort_catalog::Bucket;
 use ringfort_objects::history::Mismatch;
 use std::collections::BTreeSet;
 
-const KEYS_SHOWN: usize = 10;
+pub(crate) const KEYS_SHOWN: usize = 10;
+const MATCH_COMPLIANCE: &str = "Set the follower's compliance retentions on the same versions, or wait until they end: nobody can weaken them. `ringfort replication unsent --all --locks` lists them at the follower.";
 
 /// One obstacle for each cause, with some of its keys.
 pub(super) fn of_keys(bucket: &Bucket, differing: &Differing) -> Vec<Obstacle> {
@@ -53,9 +54,13 @@ pub(super) fn full_quota(bucket: &Bucket) -> Obstacle {
     obstacle(bucket, "a quota is exhausted only at the follower", steps)
 }
 
-pub(crate) fn refused_by_locks(bucket: &Bucket) -> Obstacle {
+pub(crate) fn refused_by_locks(bucket: &Bucket, can_unlock: bool) -> Obstacle {
     let why = "the follower refuses erasures or weaker locks";
-    obstacle(bucket, why, take_locks(bucket.name.as_str()))
+    let steps = match can_unlock {
+        true => lock_steps(bucket.name.as_str()),
+        false => vec![Leader.manual(MATCH_COMPLIANCE)],
+    };
+    obstacle(bucket, why, [steps, repair(bucket.name.as_str())].concat())
 }
 
 pub(super) fn obstacle(bucket: &Bucket, why: &str, steps: Vec<Step>) -> Obstacle {

@@ -501,3 +501,16 @@ fn a_lost_record_at_either_site_holds_up_no_other_item() {
         assert!(lost.iter().all(|it| problems.contains(it)), "{problems:?}");
     });
 }
+
+#[test]
+fn a_follower_reports_a_comparison_that_fails_there() {
+    on_pair(async |here, there| {
+        const LEDGER: &str = "replication/site/ledger";
+        lose_row(&there.cluster, BucketId::SYSTEM, LEDGER).await;
+        for _ in 0..2 {
+            here.gateway().sites().sync(false).await.unwrap_err();
+        }
+        assert_eq!(there.problems().await.len(), 1);
+        assert!(!ringfort_doctor::site::is_confirmed(&there.pairing().await));
+    });
+}

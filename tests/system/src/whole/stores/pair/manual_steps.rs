@@ -102,6 +102,8 @@ pub(super) async fn carry_out(
         delete_bucket(follower, bucket).await?;
     } else if step.contains("`ringfort site sync` reports") {
         type_in(cluster, leader, "ringfort site sync").await?;
+    } else if step.contains("or wait until they end") {
+        // The operator waits. If the retention outlasts the run, only a waiver is left.
     } else {
         return Err(format!(
             "the operator cannot follow \"{step}\", after: {why}"

@@ -211,9 +211,39 @@ fn an_erasure_lifts_no_lock_that_was_never_sent() {
         purge(&there, &keys).await;
         expect_refused(&there, 3).await;
         assert_eq!(unsent(&here, false).await.unwrap(), keys);
+        expect_refusal(&there, &["--locks --discard"]).await;
         assert_eq!(accept(&here, None).await, ["held", "soft"]);
         expect_refused(&there, 1).await;
         expect_lock(&here, "hard", HARD, 2080).await;
+        expect_refusal(&there, &["wait until they end"]).await;
+    });
+}
+
+#[test]
+fn an_unsent_compliance_retention_gets_a_step_that_works() {
+    on_sites(false, async |here, there| {
+        here.send("PUT /bucket/key", "x").await;
+        pair_with(&here, &there, true).await;
+        here.wire.cut();
+        retain(&here, "key", &retention(HARD, 2080)).await;
+        promote(&there).await;
+        here.wire.mend();
+        pass_seconds(20).await;
+        settle(&there).await;
+        let bucket = "bucket".to_owned();
+        let keep = ringfort_admin_api::failover::PostUnsentKept { bucket };
+        here.cluster.admin(0).call(keep).await.unwrap();
+        retain(&there, "key", &retention(SOFT, 2090)).await;
+        expect_refused(&there, 1).await;
+
+        let why = switch(&there, false).await.unwrap_err();
+        assert!(
+            why.contains("compliance retentions") && !why.contains("--discard"),
+            "{why}"
+        );
+        retain(&there, "key", &retention(HARD, 2080)).await;
+        there.act(LinkAction::Repair).await;
+        switch(&there, false).await.unwrap();
     });
 }
 
