@@ -3,6 +3,7 @@
 import base64
 import hashlib
 import os
+import re
 import shutil
 import signal
 import tempfile
@@ -13,7 +14,7 @@ from pathlib import Path
 import pytest
 from harness.cli import aws_binary
 from harness.cluster import Keys, http_status
-from harness.page import blocks
+from harness.page import DOCS, blocks
 from harness.ports import free_ports
 from harness.process import ManagedProcess, wait_until
 from harness.recipe import environment, run, script
@@ -57,6 +58,16 @@ def against(store, commands, scheme="http"):
     return AS_USER + script(commands, f"{scheme}://{store.endpoint}", store.keys())
 
 
+def limited(store, env, application, bucket="my-bucket"):
+    """Commands that switch to a key with only the actions that the guide lists for the application."""
+    (actions,) = re.findall(rf"^\| .*{application}.* \| `(.*)` \|$", (DOCS / "applications.md").read_text(), re.MULTILINE)
+    (block,) = blocks("Give it a limited key", "applications.md")
+    write, create = block.replace("my-bucket", bucket).split("\nringfort ")
+    run(["bash", "-euc", write], env | {"ACTIONS": actions})
+    key = store.ringfort(*create.replace("policy.json", f"{env['HOME']}/policy.json").split())
+    return f"export AWS_ACCESS_KEY_ID={key['access_key']} AWS_SECRET_ACCESS_KEY={key['secret_key']}\n"
+
+
 def sizes(store):
     return [it["Size"] for it in store.s3().list_objects_v2(Bucket="my-bucket")["Contents"]]
 
@@ -82,24 +93,27 @@ def call(method, url, body=None, **headers):
 
 
 def test_rclone(store, env):
-    run(against(store, recipe("rclone", "rclone", "connect.md")), env)
+    run(against(store, limited(store, env, "rclone") + recipe("rclone", "rclone", "connect.md")), env)
     assert store.s3().get_object(Bucket="my-bucket", Key="photos/a b.jpg")["Body"].read() == BODY
 
 
 def test_restic(store, env):
-    run(against(store, recipe("restic", "restic", "connect.md")), env | {"RESTIC_PASSWORD": "secret"})
+    store.s3().create_bucket(Bucket="backups")
+    commands = limited(store, env, "restic", "backups") + recipe("restic", "restic", "connect.md")
+    run(against(store, commands), env | {"RESTIC_PASSWORD": "secret"})
     assert Path(env["HOME"], "restored/photos/a b.jpg").read_bytes() == BODY
 
 
 def test_duckdb(store, env):
     # conda-forge builds the extension itself, so it lacks DuckDB's signature.
-    assert "499500" in run(against(store, recipe("DuckDB", "duckdb").replace("duckdb", "duckdb -unsigned")), env)
+    commands = limited(store, env, "DuckDB") + recipe("DuckDB", "duckdb").replace("duckdb", "duckdb -unsigned")
+    assert "499500" in run(against(store, commands), env)
     assert len(sizes(store)) == 1
 
 
 def test_mlflow(store, env):
     env |= {"MLFLOW_DISABLE_TELEMETRY": "true", "MLFLOW_TRACKING_URI": "./runs"}
-    assert run(against(store, recipe("MLflow", "mlflow")), env).endswith("hello\n")
+    assert run(against(store, limited(store, env, "MLflow") + recipe("MLflow", "mlflow")), env).endswith("hello\n")
     assert sizes(store) == [5]
 
 
@@ -110,7 +124,7 @@ def test_gitea(store, env):
         "[security]\nINSTALL_LOCK = true\n[cron.update_checker]\nENABLED = false\n"
     )
     api = f"http://127.0.0.1:{port}/api"
-    with serving(store, recipe("Gitea", "gitea"), env, f"{api}/v1/version"):
+    with serving(store, limited(store, env, "Gitea") + recipe("Gitea", "gitea"), env, f"{api}/v1/version"):
         run(against(store, "gitea --config ~/app.ini admin user create --username ci --password long-secret --email ci@example.com"), env)
         url, login = f"{api}/packages/ci/generic/tool/1.0/tool.bin", "Basic " + base64.b64encode(b"ci:long-secret").decode()
         call("PUT", url, BODY, Authorization=login)
@@ -121,7 +135,8 @@ def test_gitea(store, env):
 def test_registry(store, env):
     (port,) = free_ports(1)
     api, digest = f"http://127.0.0.1:{port}/v2/", "sha256:" + hashlib.sha256(BODY).hexdigest()
-    with serving(store, recipe("A container registry", "docker-registry").replace(":5000", f":{port}"), env, api):
+    commands = limited(store, env, "A container registry") + recipe("A container registry", "docker-registry")
+    with serving(store, commands.replace(":5000", f":{port}"), env, api):
         upload, _ = call("POST", f"{api}app/blobs/uploads/", b"")
         upload, _ = call("PATCH", upload["Location"], BODY)
         call("PUT", f"{upload['Location']}&digest={digest}", b"")
@@ -132,6 +147,7 @@ def test_registry(store, env):
 @pytest.mark.parametrize("store", [["--tls-self-signed"]], indirect=True)
 def test_pgbackrest(store, env):
     commands = f"""
+{limited(store, env, "pgBackRest")}
 export PGDATA=~/db PGHOST=~ PGDATABASE=postgres AWS_CA_BUNDLE={store.data}/tls/ca.crt
 export PGBACKREST_CONFIG=~/pgbackrest.conf PGBACKREST_LOG_PATH=~ PGBACKREST_LOCK_PATH=~ PGBACKREST_SPOOL_PATH=~
 initdb --no-sync

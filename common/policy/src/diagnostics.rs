@@ -8,6 +8,7 @@ use crate::pattern::{Part, Template, matches};
 use crate::permission::{KeyGroup, Permission};
 use crate::policy::{Effect, Patterns, Policy, Statement};
 use crate::principal::{Principal, Principals};
+use crate::read::ARN;
 
 /// Any repository on GitHub can get tokens from this provider, for any audience.
 const GITHUB: &str = "token.actions.githubusercontent.com";
@@ -80,26 +81,23 @@ fn is_same_set<T>(one: &[T], other: &[T], is_same: impl Fn(&T, &T) -> bool) -> b
     is_subset(one, other) && is_subset(other, one)
 }
 
-/// Explains why a statement denies an action on nothing, if it does. `bucket`: the ARN of the policy's bucket.
-pub(crate) fn ineffective_denial(statement: &Statement, bucket: &str) -> Option<String> {
+/// Explains why a statement denies an action on nothing, if it does. `bucket`: the ARN of the policy's bucket, or `None` for the
+/// policy of an identity.
+pub(crate) fn ineffective_denial(statement: &Statement, bucket: Option<&str>) -> Option<String> {
     let Statement {
         actions, resources, ..
     } = statement;
     if statement.effect != Effect::Deny || actions.is_negated || resources.is_negated {
         return None;
     }
-    let has_bucket = resources
-        .any_of
-        .iter()
-        .any(|it| may_match_bucket(it, bucket));
-    let has_objects = resources
-        .any_of
-        .iter()
-        .any(|it| may_match_object(it, bucket));
-    let is_covered = |kind| match kind {
-        ResourceType::Bucket => has_bucket,
-        ResourceType::Object => has_objects,
+    let is_covered = |kind| {
+        resources.any_of.iter().any(|it| match (bucket, kind) {
+            (Some(bucket), ResourceType::Bucket) => may_match_bucket(it, bucket),
+            (Some(bucket), ResourceType::Object) => may_match_object(it, bucket),
+            (None, _) => may_match_any(it, kind),
+        })
     };
+    let arn = bucket.unwrap_or("arn:aws:s3:::BUCKET");
     actions.any_of.iter().find_map(|action| {
         let mut kinds = resource_types(action.parts()).peekable();
         let suffix = match kinds.peek()? {
@@ -107,8 +105,9 @@ pub(crate) fn ineffective_denial(statement: &Statement, bucket: &str) -> Option<
             ResourceType::Object => "/*",
         };
         let name: String = action.parts().iter().filter_map(Part::as_char).collect();
-        (!kinds.any(is_covered)).then(|| {
-            format!("the action {name} does not apply to any resource in the statement: add {bucket}{suffix}")
+        // In an identity's policy, `*` also stands for the actions of other services.
+        (!kinds.any(is_covered) && (bucket.is_some() || name != "*")).then(|| {
+            format!("the action {name} does not apply to any resource in the statement: add {arn}{suffix}")
         })
     })
 }
@@ -139,6 +138,23 @@ pub(crate) fn inapplicable_conditions(
             && !condition.holds(&Context::default(), statement.effect);
         Some((why, never_matches))
     })
+}
+
+/// Whether a pattern can match some bucket, or an object in one.
+fn may_match_any(resource: &Template, kind: ResourceType) -> bool {
+    let widen = |part: &Part| part.as_char().unwrap_or('*');
+    let text: String = resource.parts().iter().map(widen).collect();
+    let fixed = text.split(['*', '?']).next().unwrap_or_default();
+    let Some(path) = fixed.strip_prefix(ARN) else {
+        return fixed != text && ARN.starts_with(fixed);
+    };
+    let (bucket, key) = path.split_once('/').unwrap_or((path, ""));
+    let has_shape = match kind {
+        ResourceType::Bucket => !text.contains('/'),
+        ResourceType::Object => fixed != text || !key.is_empty(),
+    };
+    let is_in_names = |it| matches!(it, 'a'..='z' | '0'..='9' | '.' | '-');
+    has_shape && !path.starts_with('/') && bucket.chars().all(is_in_names)
 }
 
 fn may_match_bucket(resource: &Template, bucket: &str) -> bool {

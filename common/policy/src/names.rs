@@ -275,6 +275,10 @@ const EXTENDED_KEYS: &[&str] = &[
     "ssm:sourceinstancearn",
 ];
 
+/// MinIO's action for deleting a bucket with its contents. It is in no list, because releases up to 0.5.0 could not read a
+/// bucket policy that names it. They accept any action in the policy of an identity.
+pub const FORCE_DELETE_BUCKET: &str = "s3:ForceDeleteBucket";
+
 /// The claims of an identity provider's token that a session keeps. Policies name them `PROVIDER:CLAIM`.
 pub const SESSION_CLAIMS: [&str; 3] = ["amr", "aud", "sub"];
 

@@ -19,7 +19,7 @@ pub const POLICY_BYTES_MAX: usize = 20 * 1024;
 const WARNINGS_MAX: usize = 16;
 
 /// What the resources of all buckets begin with.
-const ARN: &str = "arn:aws:s3:::";
+pub(crate) const ARN: &str = "arn:aws:s3:::";
 
 impl Policy {
     /// Reads the policy of a bucket.
@@ -146,7 +146,9 @@ impl Reader<'_> {
             conditions,
         };
         let danger = match self.holder {
-            Holder::Bucket(bucket) => ineffective_denial(&statement, &format!("{ARN}{bucket}")),
+            Holder::Bucket(bucket) => {
+                ineffective_denial(&statement, Some(&format!("{ARN}{bucket}")))
+            }
             Holder::Trust => open_trust(&statement),
             Holder::Identity => None,
         };
@@ -156,6 +158,12 @@ impl Reader<'_> {
         }
         if let Holder::Bucket(_) = self.holder {
             self.note_inapplicable_conditions(value.at, &statement);
+        } else if self.is_of_identity() && effect == Effect::Deny {
+            // IAM accepts a denial that cannot match, so it only gets a warning.
+            let dead = inapplicable_conditions(&statement).find(|(_, is_dead)| *is_dead);
+            if let Some(why) = ineffective_denial(&statement, None).or(dead.map(|it| it.0)) {
+                self.warn(value.at, why);
+            }
         }
         Ok(statement)
     }
@@ -257,6 +265,11 @@ impl Reader<'_> {
     }
 
     fn template(&self, at: usize, text: &str, has_wildcards: bool) -> Result<Template, Wrong> {
+        if ["*,", ",arn:", " arn:"].iter().any(|it| text.contains(it)) {
+            self.warn(at, format!("{text:?} is one value: write a list as [a, b]"));
+        } else if !self.has_variables && text.contains("${") {
+            self.warn(at, "variables need the Version 2012-10-17".to_owned());
+        }
         Template::parse(text, self.has_variables, has_wildcards)
             .map_err(|message| Wrong::new(at, message))
     }
@@ -290,7 +303,9 @@ impl Reader<'_> {
         if !self.is_of_identity() || !is_well_formed(&lower) {
             return Err(Wrong::new(at, message));
         }
-        self.warn(at, message);
+        if !text.eq_ignore_ascii_case(crate::FORCE_DELETE_BUCKET) {
+            self.warn(at, message);
+        }
         Ok(pattern)
     }
 

@@ -87,7 +87,7 @@ impl Catalog {
                         opened => opened?.secret == record.secret,
                     };
                 (record.created_ms, record.extensions) = (known.created_ms, known.extensions);
-                // No decision depends on the notes, so a set-up does not declare them.
+                // The notes only record what `mc` was given, so a set-up does not declare them.
                 let old = record.terms().unwrap_or_default();
                 let mut notes = old.notes;
                 if let Some(notes) = notes.as_mut().filter(|_| old.policy != terms.policy) {

@@ -19,7 +19,7 @@ use document::{Conditions, Effect, Statement};
 pub(crate) use resources::ARN;
 use resources::{Resources, is_literal};
 use ringfort_catalog::identity_rules::{INITIATOR_ACTIONS, INITIATOR_SID};
-use ringfort_policy::{POLICY_BYTES_MAX, Policy};
+use ringfort_policy::{FORCE_DELETE_BUCKET, POLICY_BYTES_MAX, Policy};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -244,9 +244,6 @@ impl Translation {
                 .filter(is_in_scope)
                 .map(|it| format!("s3:{}", it.name))
                 .collect();
-            if actions.is_empty() || patterns.is_empty() && !resources.is_negated {
-                return;
-            }
             let has_only_buckets = scope == Some(Scope::Bucket)
                 && !resources.is_negated
                 && patterns.iter().all(|it| is_literal(it));
@@ -254,6 +251,11 @@ impl Translation {
                 && actions.len() == permissions().filter(is_in_scope).count()
             {
                 actions = BTreeSet::from(["s3:*".to_owned()]);
+            }
+            // A bucket's policy cannot name this action, and anonymous requests cannot force anything.
+            actions.retain(|it| !resources.is_of_bucket_policy || it != FORCE_DELETE_BUCKET);
+            if actions.is_empty() || patterns.is_empty() && !resources.is_negated {
+                return;
             }
             let mut statement = json!({"Effect": source.effect, "Action": actions});
             if patterns.is_empty() {
@@ -326,6 +328,7 @@ pub(crate) fn initiator_denials(policies: &[&Translation]) -> Vec<Value> {
 }
 
 /// In MinIO, an upload with tags or a private ACL needs only `s3:PutObject`. These statements allow nothing without that.
+/// Only releases up to 0.5.0 need the second one.
 fn upload_headers() -> [Value; 2] {
     let is_upload = json!({"s3:ObjectCreationOperation": "true"});
     let is_private = json!({"s3:x-amz-acl": ["private", "bucket-owner-full-control"]});

@@ -162,3 +162,41 @@ fn trust_in_github_must_name_repositories() {
         assert_eq!(found.unsafe_statement.is_none(), is_safe, "{text}");
     }
 }
+
+#[test]
+fn an_identitys_denial_that_cannot_match_gets_a_warning() {
+    let warns = |version: &str, action: &str, resource: &str, more: &str| {
+        let text = format!(
+            r#"{{"Version": "{version}-10-17", "Statement": {{"Effect": "Deny", "Action": "{action}", "Resource": "{resource}" {more}}}}}"#
+        );
+        let diagnostics = Policy::parse_of_identity(&text).unwrap().diagnostics;
+        assert_eq!(diagnostics.unsafe_statement, None);
+        !diagnostics.warnings.is_empty()
+    };
+    for (action, resource, expected) in [
+        ("s3:DeleteObject", "s3:::a/*, arn:aws:s3:::b/*", true),
+        ("s3:DeleteObject", "s3:::a/k - arn:aws:s3:::b/k", true),
+        ("s3:DeleteObject", "s3:::app", true),
+        ("s3:DeleteObject", "s3:::app/", true),
+        ("s3:DeleteObject", "s3:::App/*", true),
+        ("s3:DeleteObject", "s3:::/app/*", true),
+        ("s3:DeleteObject", "s3::app/*", true),
+        ("s3:DeleteBucket", "s3:::app/*", true),
+        ("s3:DeleteObject", "s3:::app/Smith, Ann", false),
+        ("s3:DeleteObject", "s3:::app*", false),
+        ("s3:DeleteObject", "s3:*", false),
+        ("s3:DeleteBucket", "s3:::${aws:username}", false),
+        ("s3:ForceDeleteBucket", "s3:::app", false),
+        ("s3:*", "s3:::app", false),
+        ("*", "iam::*:user/ann", false),
+        ("iam:*", "iam::*:user/ann", false),
+    ] {
+        let arn = format!("arn:aws:{resource}");
+        assert_eq!(warns("2012", action, &arn, ""), expected, "{action} {arn}");
+    }
+    assert!(warns("2008", "*", "arn:aws:s3:::a/${aws:username}", ""));
+    let under = |prefix| format!(r#", "Condition": {{"StringLike": {{"s3:prefix": "{prefix}"}}}}"#);
+    assert!(warns("2012", "s3:GetObject", "*", &under("a/*")));
+    assert!(warns("2012", "s3:ListBucket", "*", &under("a/*, b/*")));
+    assert!(!warns("2012", "s3:ListBucket", "*", &under("a/*")));
+}

@@ -1,4 +1,5 @@
-//! What MinIO's users may do although no policy says so. It depends on how the user was created, never on the client.
+//! What MinIO's users may do although no policy says so. It depends on where the user or its policies came from, never
+//! on the client.
 
 use super::context::request_to;
 use super::identity::{IdentityDecision, ask, may_administer, principal_of};
@@ -23,6 +24,12 @@ pub fn is_from_minio(key: &AccessKey) -> bool {
         digest.is_some_and(|(digest, _)| hex::decode(digest).is_ok())
     };
     has_tag(key) || principal_of(key).is_some_and(|user| is_imported(&user.arn))
+}
+
+/// Whether a policy from MinIO governs the key: one of its user's, or its own as a service account.
+pub fn has_minio_policy(key: &AccessKey) -> bool {
+    let mut policies = principal_of(key).into_iter().flat_map(|it| &it.policies);
+    policies.any(|it| it.is_from_minio) || key.terms.policy.is_some() && is_from_minio(key)
 }
 
 /// Whether the key's user has [`SELF_SERVICE_TAG`], and nothing denies or limits this request. The caller checks that the request is

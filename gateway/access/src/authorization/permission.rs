@@ -97,6 +97,8 @@ const fn table(operation: Operation) -> OperationPermissions {
 }
 
 /// The permissions that an operation needs, for a version if one is named. All must be granted; an empty list allows nobody.
+///
+/// `s3:BypassGovernanceRetention` is never among them. Without it, a request goes on, but bypasses nothing.
 pub fn needed(
     operation: Operation,
     names_version: bool,
@@ -121,14 +123,11 @@ pub fn needed(
         let extras = [
             (!parameters.tags.is_empty(), PutObjectTagging),
             (parameters.lock.retention.is_some(), PutObjectRetention),
-            (parameters.lock.legal_hold.is_some(), PutObjectLegalHold),
+            (parameters.lock.legal_hold == Some(true), PutObjectLegalHold),
             (parameters.acl.is_some(), PutObjectAcl),
         ];
         let asked = extras.into_iter().filter(|(is_asked, _)| *is_asked);
         permissions.extend(asked.map(|(_, permission)| permission));
-    }
-    if parameters.bypasses_governance {
-        permissions.push(BypassGovernanceRetention);
     }
     permissions
 }
@@ -360,17 +359,11 @@ mod tests {
             names(Operation::PutObject, false, &headers),
             ["PutObject", "PutObjectTagging", "PutObjectRetention"]
         );
-        let bypass = |value| {
-            names(
-                Operation::DeleteObject,
-                true,
-                &[("x-amz-bypass-governance-retention", value)],
-            )
+        let hold = |value| {
+            let headers = [("x-amz-object-lock-legal-hold", value)];
+            names(Operation::PutObject, false, &headers)
         };
-        assert_eq!(
-            bypass("True"),
-            ["DeleteObjectVersion", "BypassGovernanceRetention"]
-        );
-        assert_eq!(bypass("false"), ["DeleteObjectVersion"]);
+        assert_eq!(hold("ON"), ["PutObject", "PutObjectLegalHold"]);
+        assert_eq!(hold("OFF"), ["PutObject"]);
     }
 }

@@ -204,15 +204,6 @@ impl RequestContext {
         }
     }
 
-    /// Whether the request creates an object whose ACL only gives the bucket's owner full control.
-    pub(super) fn grants_owner_full_control(&self, bucket: &Bucket) -> bool {
-        self.routed.operation.describes_object()
-            && match &self.parameters.acl {
-                Some(RequestedAcl::Canned(CannedAcl::Private)) | None => false,
-                Some(asked) => asked.is_owners_alone(&bucket.owner),
-            }
-    }
-
     /// Adds a new object's owner and ACL to its metadata, `labels`.
     pub(super) fn add_acl(&self, bucket: &Bucket, labels: &mut Extensions) -> Result<(), S3Error> {
         let asked = self.parameters.acl.as_ref();

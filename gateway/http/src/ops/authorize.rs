@@ -3,10 +3,11 @@
 //! Rare branches are boxed, to keep their state out of the future of every request.
 
 use super::RequestContext;
+use super::sharing::uses_object_acl;
 use ringfort_access::authorization::identity::IdentityDecision;
 use ringfort_access::authorization::{
     AccessList, AccessRequest, Decision, Permission, RequestFacts, add_condition, add_parameters,
-    add_request_tags, decide, identity, in_snapshot, needed, request_to,
+    add_request_tags, decide, granted, identity, in_snapshot, needed, request_to,
 };
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{AccessKey, Bucket, CatalogError, Role, iam_arn};
@@ -31,6 +32,7 @@ const EXISTING_TAG: &str = "s3:existingobjecttag/";
 static NO_PARAMETERS: LazyLock<Parameters> = LazyLock::new(Parameters::default);
 
 /// An action and its resource: a bucket, or an object if a key is named.
+#[derive(Clone)]
 pub(super) struct RequestedAccess<'a> {
     pub(super) operation: Operation,
     parameters: &'a Parameters,
@@ -109,8 +111,7 @@ impl RequestContext {
         RequestedAccess::new(operation, key, version, &NO_PARAMETERS)
     }
 
-    /// Describes the access for one deletion, such as an entry of DeleteObjects. If the request asks to bypass governance
-    /// retention, the access includes that too.
+    /// Describes the access for one deletion, such as an entry of DeleteObjects.
     pub(super) fn deletion<'a>(
         &'a self,
         key: &'a ObjectKey,
@@ -143,16 +144,21 @@ impl RequestContext {
         self.authorize(bucket, &list).await.is_ok()
     }
 
-    /// Turns `NoSuchKey` into `AccessDenied` unless the requester may list the bucket. Other failures pass unchanged.
+    /// Turns `NoSuchKey` into `AccessDenied` unless the requester may list the bucket. Under MinIO's policies, the right to read
+    /// the key is enough. Other failures pass unchanged.
     pub(super) async fn hide_if_missing(
         &self,
         bucket: &Bucket,
         key: &ObjectKey,
         failure: OperationError,
     ) -> OperationError {
-        match is_missing(&failure) && !self.may_list(bucket, key).await {
-            true => ErrorCode::AccessDenied.into(),
-            false => failure,
+        if !is_missing(&failure) || self.may_list(bucket, key).await {
+            return failure;
+        }
+        let read = self.access_for(Operation::GetObject, Some(key), None);
+        match self.follows_minio(bucket) && self.authorize(bucket, &read).await.is_ok() {
+            true => failure,
+            false => ErrorCode::AccessDenied.into(),
         }
     }
 
@@ -255,11 +261,12 @@ impl RequestContext {
     ) -> Result<(), S3Error> {
         let access_list = AccessList {
             owner: &list.owner,
-            granted: self.granted(bucket, access, list),
+            granted: granted(bucket, list, uses_object_acl(access), self.key.as_deref()),
         };
         let decide = |permission| self.decide(bucket, access, permission, &access_list, context);
         let is_allowed = |permission: &Permission| match bucket.as_of {
-            None => decide(*permission).is_allowed(),
+            None if decide(*permission).is_allowed() => true,
+            None => self.is_implied(bucket, access, *permission, &access_list, context),
             // A request to a snapshot may return a version that has since been replaced, even though it names no version id. So
             // it needs the permission for versions, such as `s3:GetObjectVersion`. In addition, the plain permission, such as
             // `s3:GetObject`, must not be explicitly denied.
@@ -292,18 +299,6 @@ impl RequestContext {
             let asked = asked.with(requester, context);
             let rules = bucket.policy.as_ref().map(|policy| &policy.rules);
             policy = rules.map_or(policy, |rules| rules.judge(&asked));
-
-            // If the bucket policy lets a user upload, the user may also give the bucket's owner full control of the new object.
-            if permission == Permission::PutObjectAcl
-                && matches!(policy, Verdict::Silent)
-                && self.grants_owner_full_control(bucket)
-            {
-                let upload = ringfort_policy::Request {
-                    action: "s3:PutObject",
-                    ..asked
-                };
-                policy = rules.map_or(policy, |rules| rules.judge(&upload));
-            }
             own = requester.map_or(own, |key| identity::ask(key, &asked));
         }
 

@@ -9,10 +9,8 @@ use ringfort_access::authorization::identity::{self, IdentityDecision};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{AccessKey, CreateOutcome, Role};
 use ringfort_minio::extension::Extension;
-use ringfort_s3::access_list::{CannedAcl, RequestedAcl};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::ownership::ObjectOwnership;
-use ringfort_s3::parameters::Parameters;
 use ringfort_s3::unsupported::check_namespace;
 use ringfort_s3::xml::read_create_bucket::check_location;
 use ringfort_types::locks::BucketLock;
@@ -22,15 +20,15 @@ const LENIENT_REGION: &str = "us-east-1";
 
 const SET_OWNERSHIP: &str = "s3:PutBucketOwnershipControls";
 
-/// Returns the permissions that a CreateBucket request with these parameters needs, besides `s3:CreateBucket`.
-fn asked_by(parameters: &Parameters) -> impl Iterator<Item = &'static str> {
-    let is_private = matches!(
-        parameters.acl,
-        None | Some(RequestedAcl::Canned(CannedAcl::Private))
-    );
+/// Returns the permissions that a CreateBucket request needs, besides `s3:CreateBucket`. Naming a default needs none.
+fn asked_by(request: &RequestContext) -> impl Iterator<Item = &'static str> {
+    let (parameters, owner) = (&request.parameters, request.account());
+    let is_private = parameters.acl.iter().all(|it| it.is_owners_alone(owner));
+    let default = request.gateway.config().default_object_ownership;
+    let is_default = parameters.ownership.is_none_or(|it| it == default);
     let actions = [
         (!is_private, "s3:PutBucketAcl"),
-        (parameters.ownership.is_some(), SET_OWNERSHIP),
+        (!is_default, SET_OWNERSHIP),
         (parameters.locks_bucket, "s3:PutBucketVersioning"),
         (
             parameters.locks_bucket,
@@ -43,22 +41,13 @@ fn asked_by(parameters: &Parameters) -> impl Iterator<Item = &'static str> {
         .filter_map(|(is_asked, action)| is_asked.then_some(action))
 }
 
-/// Whether the request enables ACLs although the gateway's default does not.
-fn enables_acls(request: &RequestContext) -> bool {
-    let disabled = ObjectOwnership::BucketOwnerEnforced;
-    request.gateway.config().default_object_ownership == disabled
-        && request
-            .parameters
-            .ownership
-            .is_some_and(|chosen| chosen != disabled)
-}
-
 fn may(request: &RequestContext, key: &AccessKey, action: &str, name: &str) -> bool {
+    // If ACLs are off by default, any other ownership enables them.
+    let default = request.gateway.config().default_object_ownership;
+    let enables_acls = action == SET_OWNERSHIP && default == ObjectOwnership::BucketOwnerEnforced;
     match request.decide_in_account(key, action, name) {
         IdentityDecision::Allowed(_) => true,
-        IdentityDecision::ByRole if action == SET_OWNERSHIP && enables_acls(request) => {
-            key.role == Role::Admin
-        }
+        IdentityDecision::ByRole if enables_acls => key.role == Role::Admin,
         IdentityDecision::ByRole => identity::may_create(key, name),
         IdentityDecision::Denied(_) | IdentityDecision::Silent | IdentityDecision::Outside(_) => {
             false
@@ -68,7 +57,7 @@ fn may(request: &RequestContext, key: &AccessKey, action: &str, name: &str) -> b
 
 fn may_create(request: &RequestContext, key: &AccessKey, name: &str) -> bool {
     let may = |action| may(request, key, action, name);
-    may("s3:CreateBucket") && asked_by(&request.parameters).all(may)
+    may("s3:CreateBucket") && asked_by(request).all(may)
 }
 
 /// Creates the bucket. If the requester already owns it, at most its ACL is updated. The request is refused if the existing

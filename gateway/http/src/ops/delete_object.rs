@@ -14,15 +14,10 @@ pub(super) async fn delete_object(
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
     let object = request.object(bucket)?;
-    let parameters = &request.parameters;
+    let condition = &request.parameters.condition;
     let version = request.routed.version.as_ref();
-    let deleted = object
-        .delete(
-            version,
-            &parameters.condition,
-            parameters.bypasses_governance,
-        )
-        .await?;
+    let may_bypass = request.may_bypass(bucket, &request.access()).await?;
+    let deleted = object.delete(version, condition, may_bypass).await?;
     request.audit_bypass(object, &deleted);
     let mut response = empty(StatusCode::NO_CONTENT);
     if let Some(version) = &deleted.version {

@@ -217,6 +217,7 @@ async fn delete_version_batch(
 
     let actor = BatchEntry(request);
     let object = request.gateway.objects().object(&actor, bucket, &key);
+    let bypasses = request.parameters.bypasses_governance;
     for entry in entries.iter().take(REMOVALS_MAX) {
         let (Ok(Some(version)), Ok(condition)) = (entry.version(), condition_of(entry)) else {
             break;
@@ -225,14 +226,14 @@ async fn delete_version_batch(
         if !object.is_plausible(&version) || request.authorize(bucket, &access).await.is_err() {
             break;
         }
+        if request.may_bypass(bucket, &access).await.ok() != Some(bypasses) {
+            break;
+        }
         removals.push(VersionRemoval { version, condition });
     }
 
     while let rest @ [_, ..] = &removals[results.len()..] {
-        match object
-            .delete_versions(rest, request.parameters.bypasses_governance)
-            .await
-        {
+        match object.delete_versions(rest, bypasses).await {
             Ok(outcomes) => {
                 for deleted in outcomes.iter().flatten() {
                     request.audit_bypass(object, deleted);
@@ -295,11 +296,8 @@ async fn delete_entry(
     for _ in 0..ATTEMPTS_MAX {
         let actor = BatchEntry(request);
         let object = request.gateway.objects().object(&actor, &bucket, &key);
-        let deleting = object.delete(
-            version.as_ref(),
-            &condition,
-            request.parameters.bypasses_governance,
-        );
+        let may_bypass = request.may_bypass(&bucket, &access).await?;
+        let deleting = object.delete(version.as_ref(), &condition, may_bypass);
         let failure = match deleting.await {
             Err(failure) => failure,
             Ok(deleted) => {

@@ -10,9 +10,12 @@ use super::delete_objects::delete_entries;
 use super::list_object_versions::after_versions_of;
 use crate::exchange::{Response, empty};
 use http::StatusCode;
-use ringfort_catalog::Bucket;
+use ringfort_access::authorization::{identity::IdentityDecision, minio_users::has_minio_policy};
 use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::{Bucket, IdentityError};
 use ringfort_coordinator::{AfterVersion, ListQuery, ListedVersion, VersionQuery};
+use ringfort_minio::admin::with_current_translations;
+use ringfort_policy::FORCE_DELETE_BUCKET;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::{VersionId, object_key};
@@ -44,6 +47,18 @@ pub(super) async fn bucket(
     request: &RequestContext,
     bucket: &Arc<Bucket>,
 ) -> Result<Response, OperationError> {
+    let key = match with_current_translations(request.gateway.catalog(), request.signer()?).await {
+        Ok(key) => key,
+        Err(IdentityError::Catalog(error)) => return Err(error.into()),
+        Err(error) => return Err(S3Error::access_denied(error.to_string()).into()),
+    };
+    // AWS has no such action, so only MinIO's policies must allow it. Any policy can deny it.
+    match request.decide_in_account(&key, FORCE_DELETE_BUCKET, bucket.name.as_str()) {
+        IdentityDecision::Allowed(_) | IdentityDecision::ByRole => {}
+        IdentityDecision::Silent | IdentityDecision::Outside(_) if !has_minio_policy(&key) => {}
+        _ => return Err(S3Error::access_denied("This needs s3:ForceDeleteBucket.").into()),
+    }
+
     match delete_bucket(request, bucket).await {
         Err(OperationError::Refused(error)) if error.code == ErrorCode::BucketNotEmpty => {}
         done => return done,

@@ -37,6 +37,7 @@ mod get_object;
 mod get_object_attributes;
 mod get_part;
 mod head_bucket;
+mod implied_rights;
 mod labels;
 mod leading_slash;
 mod list_buckets;

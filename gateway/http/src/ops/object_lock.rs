@@ -67,7 +67,7 @@ pub(super) async fn put_object_retention(
     if let Some(retention) = &retention {
         check_future(retention.until_ms, now_ms)?;
     }
-    let may_bypass = request.parameters.bypasses_governance;
+    let may_bypass = request.may_bypass(bucket, &request.access()).await?;
     let value = retention_text(retention.as_ref(), may_bypass);
     change(request, bucket, document, &value, |held| {
         held.change(retention, now_ms, may_bypass)

@@ -5,7 +5,6 @@
 
 use super::RequestContext;
 use super::authorize::RequestedAccess;
-use ringfort_access::authorization::granted;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::ObjectVersion;
@@ -113,26 +112,10 @@ impl RequestContext {
         let context = self.context(bucket, &look, None).await?;
         Ok(self.permit(bucket, &look, &bucket.sharing.list, &context)?)
     }
-
-    /// Returns the permissions that the resource's ACL gives the requester, as policy action names such as `GetObject`.
-    pub(super) fn granted(
-        &self,
-        bucket: &Bucket,
-        access: &RequestedAccess<'_>,
-        list: &AccessList,
-    ) -> Vec<&'static str> {
-        let mut names = granted(bucket, list, uses_object_acl(access), self.key.as_deref());
-        // Setting an ACL in an upload normally needs `s3:PutObjectAcl`. Waive that for `bucket-owner-full-control` if the bucket
-        // has a policy. As on AWS, a policy can then demand that ACL without also granting the permission.
-        if bucket.policy.is_some() && self.grants_owner_full_control(bucket) {
-            names.push("PutObjectAcl");
-        }
-        names
-    }
 }
 
 /// Whether the object's ACL governs this access, rather than the bucket's.
-fn uses_object_acl(access: &RequestedAccess<'_>) -> bool {
+pub(super) fn uses_object_acl(access: &RequestedAccess<'_>) -> bool {
     let mut names = access
         .permissions
         .iter()

@@ -31,6 +31,7 @@ pub(super) fn translate(
     holder: Holder,
     item: &str,
 ) -> Result<Translated, IdentityError> {
+    let policy = &document::with_usual_names(policy.clone());
     let source = policy.to_string();
     if source.len() > POLICY_BYTES_MAX {
         let why = format!("it has more than {POLICY_BYTES_MAX} bytes");

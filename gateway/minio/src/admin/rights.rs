@@ -2,18 +2,19 @@
 //! initiator.
 
 use super::call::Call;
-use super::policies::{linked, shown};
+use super::policies::{linked, read, shown};
 use super::{AdminError, AdminResult};
 use crate::identities::{BOUNDARY_POLICY, DISABLED_GROUP_SID, INLINE_POLICY};
 use crate::policy::{Listings, Translation, document, initiator_denials};
 use ringfort_catalog::identity_rules::INITIATOR_SID;
 use ringfort_catalog::{
-    Catalog, CatalogError, Identity, IdentityError, IdentityKind, IdentityRef, IdentityRights,
-    mark_disabled,
+    AccessKey, Catalog, CatalogError, Identity, IdentityError, IdentityKind, IdentityRef,
+    IdentityRights, mark_disabled,
 };
 use ringfort_wire::task::boxed;
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 const ROUNDS_MAX: usize = 8;
 
@@ -123,6 +124,39 @@ async fn correct_denials(
         }
     }
     Ok(changed)
+}
+
+/// The key for deciding `s3:ForceDeleteBucket`. Releases up to 0.5.0 dropped that action, so the policies that name it are
+/// translated again from what their authors wrote.
+///
+/// # Errors
+/// If the policies cannot be read.
+#[boxed]
+pub async fn with_current_translations(
+    catalog: &Catalog,
+    key: &AccessKey,
+) -> Result<AccessKey, IdentityError> {
+    let mut current = key.clone();
+    let Some(principal) = current.principal.as_mut().map(Arc::make_mut) else {
+        return Ok(current);
+    };
+    let parse = |it: &Translation| catalog.named(String::new(), &it.document());
+    let kind = IdentityKind::User;
+    if let Some(link) = &key.terms.user
+        && let Some(user) = catalog.identity_by(&key.owner, kind, link).await?
+    {
+        for policy in PolicyCache::default().of_user(catalog, &user).await? {
+            if policy.shown.to_string().contains("s3:Force") {
+                principal.policies.push(parse(&policy.translation)?);
+            }
+        }
+    }
+    // A key's own policy is its first limit.
+    let source = key.terms.notes.as_ref().and_then(|it| it.source.as_ref());
+    if let Some((source, limit)) = source.zip(principal.limits.first_mut()) {
+        *limit = parse(&Translation::of_stored(&read(source.as_bytes())?, true))?;
+    }
+    Ok(current)
 }
 
 /// One of a user's policies.

@@ -334,3 +334,51 @@ async fn a_repeated_removal_fails_until_every_gateway_can_know() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn elements_ignore_case_but_no_restriction_is_dropped() {
+    let store = Store::new().await;
+    let plain = json!({"effect": "Allow", "ACTION": "s3:GetObject", "resource": "*"});
+    for (name, value, status) in [
+        ("Comment", json!("for the app"), 200),
+        ("Effect", json!("Deny"), 400),
+        ("EFFECT", json!("Deny"), 400),
+        ("Conditions", json!({"Bool": {}}), 400),
+    ] {
+        let mut statement = plain.clone();
+        statement[name] = value;
+        let put = store.put_policy("p", json!([statement])).await;
+        assert_eq!(put, status, "{name}");
+    }
+    store.give_ann("p").await;
+    assert!(store.allows("ann", "s3:GetObject").await);
+}
+
+/// Release 0.5.0 stored the translation without the denial, but kept the source.
+#[tokio::test(start_paused = true)]
+async fn a_denial_that_an_older_translation_dropped_holds() {
+    let store = Store::new().await;
+    let all = json!({"Effect": "Allow", "Action": "s3:*", "Resource": "*"});
+    let denial = json!({"Effect": "Deny", "Action": "s3:ForceDeleteBucket", "Resource": "*"});
+    let source = json!({"Statement": [all, denial]}).to_string();
+    assert_eq!(store.put_policy("p", all).await, 200);
+    let catalog = &store.catalog;
+    let policy = catalog.managed_policy("root", "p").await.unwrap();
+    catalog.set_policy_source(&policy, &source).await.unwrap();
+    store.give_ann("p").await;
+
+    let request = Request {
+        caller: None,
+        action: "s3:ForceDeleteBucket",
+        resource: "arn:aws:s3:::docs",
+        context: &Context::default(),
+    };
+    let stored = catalog.access_key("app").await.unwrap().unwrap();
+    assert!(matches!(
+        ask(&stored, &request),
+        IdentityDecision::Allowed(_)
+    ));
+    let current = super::with_current_translations(catalog, &stored).await;
+    let decision = ask(&current.unwrap(), &request);
+    assert!(matches!(decision, IdentityDecision::Denied(_)));
+}

@@ -79,7 +79,7 @@ const fn counterpart(permission: ringfort_policy::Permission) -> Counterpart {
 }
 
 pub(super) fn permissions() -> impl Iterator<Item = Permission> {
-    ringfort_policy::Permission::ALL.iter().map(|&permission| {
+    let of_s3 = ringfort_policy::Permission::ALL.iter().map(|&permission| {
         let counterpart = counterpart(permission);
         let scope = match (counterpart, permission.resource()) {
             (Counterpart::BucketActions(_), _) => Scope::ObjectByBucket,
@@ -91,7 +91,12 @@ pub(super) fn permissions() -> impl Iterator<Item = Permission> {
             scope,
             counterpart,
         }
-    })
+    });
+    of_s3.chain([Permission {
+        name: "ForceDeleteBucket",
+        scope: Scope::Bucket,
+        counterpart: Counterpart::Same,
+    }])
 }
 
 impl Permission {

@@ -73,6 +73,30 @@ pub(crate) fn deny_all(sid: &str) -> Value {
     json!({"Sid": sid, "Effect": "Deny", "Action": "*", "Resource": "*"})
 }
 
+/// A policy with the usual names for its elements, whose case MinIO ignores. MinIO also ignores unknown elements. Those with
+/// plain text, such as a comment, are dropped. Others stay and are refused later, because they may be a misspelt restriction.
+/// So does an element that is given twice.
+pub(crate) fn with_usual_names(mut value: Value) -> Value {
+    const NAMES: &str = "Version ID Statement Sid Effect Principal NotPrincipal \
+        Action NotAction Resource NotResource Condition";
+    let members = match &mut value {
+        Value::Array(items) => return items.drain(..).map(with_usual_names).collect(),
+        Value::Object(members) => members,
+        _ => return value,
+    };
+    for (name, member) in members.clone() {
+        members.remove(&name);
+        match NAMES.split(' ').find(|it| it.eq_ignore_ascii_case(&name)) {
+            Some(usual) if members.contains_key(usual) => members.insert(name, member),
+            Some(usual @ "Statement") => members.insert(usual.into(), with_usual_names(member)),
+            Some(usual) => members.insert(usual.into(), member),
+            None if member.is_string() => None,
+            None => members.insert(name, member),
+        };
+    }
+    value
+}
+
 /// A policy as MinIO returns it: with a list wherever one may stand, and without an empty `Sid`.
 pub(crate) fn with_lists(mut policy: Value) -> Value {
     let listed = |value: &mut Value| *value = Value::from(items(value));

@@ -7,8 +7,7 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 /// MinIO's S3 actions that stand for nothing here.
-const OWN_ACTIONS: [&str; 5] = [
-    "s3:ForceDeleteBucket",
+const OWN_ACTIONS: [&str; 4] = [
     "s3:GetObjectVersionForReplication",
     "s3:ListenNotification",
     "s3:PutObjectFanOut",

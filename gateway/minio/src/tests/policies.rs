@@ -74,6 +74,9 @@ fn actions_cover_the_requests_that_minio_checks_them_for() {
         ("Deny s3:PutBucketPolicy b", "-PutBucketAcl b, -PutObjectAcl b/k, -PutBucketWebsite b, +PutObject b/k"),
         ("Allow s3:ListBucket b", "+ListBucketVersions b"),
         ("Allow s3:PutObject b/*", "+PutObjectTagging b/k s3:ObjectCreationOperation=true, -PutObjectTagging b/k"),
+        ("Deny s3:ForceDeleteBucket b/*", "-ForceDeleteBucket b, +DeleteBucket b, +ForceDeleteBucket c"),
+        ("Allow !s3:ForceDeleteBucket *", "-ForceDeleteBucket b, +DeleteBucket b"),
+        ("Allow s3:Delete* *", "-ForceDeleteBucket b, +DeleteBucket b"),
         ("Deny * b/*", "-GetObject other/k"),
     ];
     for (written, requests) in cases {
@@ -267,4 +270,15 @@ fn a_condition_on_the_clients_address_is_worth_a_note() {
     let local = when("Allow s3:* *", "IpAddress", "aws:SourceIp", "10.0.0.0/8");
     let requests = "+GetObject b/k aws:SourceIp=10.1.1.1, -GetObject b/k aws:SourceIp=11.1.1.1";
     assert_eq!(check(local, requests), 1);
+}
+
+#[test]
+fn a_buckets_policy_never_names_the_forced_deletion() {
+    for written in ["Allow s3:*Bucket b", "Deny s3:ForceDeleteBucket b"] {
+        let mut tested = statement(written);
+        tested["Principal"] = json!("*");
+        let policy = json!({"Statement": tested});
+        let text = Translation::new(&policy, Holder::Bucket, "p", &mut Vec::new()).document();
+        assert!(!text.contains("Force") && !text.contains("[]"), "{text}");
+    }
 }

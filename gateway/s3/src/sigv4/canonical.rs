@@ -48,7 +48,8 @@ pub(super) fn encode(out: &mut String, bytes: &[u8], keep_slash: bool) {
 }
 
 /// Builds the canonical request: the standardised text of a request from which its signature is computed. The result is bytes,
-/// because header values need not be UTF-8. A signed header that is [missing](is_missing) gets an empty value.
+/// because header values need not be UTF-8. A signed header that is [missing](is_missing) gets an empty value: curl does not send
+/// the empty headers that its caller has signed.
 pub(super) fn canonical_request(
     method: &http::Method,
     path: &[u8],

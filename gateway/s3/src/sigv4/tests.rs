@@ -379,9 +379,8 @@ fn a_tab_in_a_value_is_signed_as_a_tab_or_as_a_blank() {
 
 #[test]
 fn row_20_a_signed_header_that_is_absent_does_not_match() {
-    let mut client = get();
-    client.signed_headers = Some("host;range;x-amz-content-sha256;x-amz-date".to_owned());
-    check_refused(&client.sign(), ErrorCode::SignatureDoesNotMatch, 403);
+    let parts = without_header(get().header("range", "bytes=0-1").sign(), "range");
+    check_refused(&parts, ErrorCode::SignatureDoesNotMatch, 403);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Verifies a request's signature with the secret of its access key.
 
 use super::MAX_SKEW_S;
-use super::canonical::{canonical_request, decode, is_missing};
+use super::canonical::{canonical_request, decode};
 use super::chunk_signer::{ChunkSigner, is_signature};
 use super::form::FileSize;
 use super::mismatch::request_mismatch;
@@ -358,7 +358,6 @@ impl Verifier {
             let is_signed = |query: &Query, headers: &HeaderMap| {
                 let text = string_to_sign(claim, &to_canonical(query, headers));
                 text.is_some_and(|text| is_signature(&key.hmac, &text, &signature))
-                    && !names.iter().any(|name| is_missing(name, headers))
             };
             let is_signed_with_spaces =
                 || with_spaces_for_tabs(&headers).is_some_and(|it| is_signed(&query, &it));

@@ -67,6 +67,17 @@ const SIGNED: &[&str] = &[
     "website",
 ];
 
+/// The ways in which clients write the text to sign.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Spelling {
+    /// Parameters are signed as they are sent.
+    AsSent,
+    /// `?location=` is signed as `?location`.
+    Bare,
+    /// As `Bare`, but minio-go selects other parameters, and signs `Date` even beside `x-amz-date`.
+    MinioGo,
+}
+
 /// The fields of a Version 2 signature, not yet verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Version2Auth {
@@ -135,15 +146,19 @@ impl Version2Auth {
         let is_in_host = host.is_some_and(|host| bucket_label(host, base_domains).is_some());
         let has_key = is_in_host || parts.uri.path().trim_start_matches('/').contains('/');
         let ends: &[&str] = if has_key { &[""] } else { &["", "/"] };
-        let is_signed = ends.iter().any(|end| {
-            let text = self.string_to_sign(parts, base_domains, end);
-            text.is_ok_and(|text| is_signature(secret, &text, &self.signature))
-        });
-        if is_signed {
+        let is_signed = |spelling| {
+            ends.iter().any(|end| {
+                let text = self.string_to_sign(parts, base_domains, end, spelling);
+                text.is_ok_and(|text| is_signature(secret, &text, &self.signature))
+            })
+        };
+        // minio-go does not sign `?object-lock`, so the holder of a presigned URL could add that.
+        let is_by_minio_go = || !self.is_presigned() && is_signed(Spelling::MinioGo);
+        if is_signed(Spelling::AsSent) || is_signed(Spelling::Bare) || is_by_minio_go() {
             return Ok(signed_s);
         }
 
-        let text = self.string_to_sign(parts, base_domains, "")?;
+        let text = self.string_to_sign(parts, base_domains, "", Spelling::AsSent)?;
         Err(mismatch(&self.access_key_id, &text, &self.signature))
     }
 
@@ -152,6 +167,7 @@ impl Version2Auth {
         parts: &Parts,
         base_domains: &[String],
         end: &str,
+        spelling: Spelling,
     ) -> Result<Vec<u8>, S3Error> {
         let raw_query = parts.uri.query().unwrap_or_default();
         // A presigned URL carries headers as query parameters.
@@ -169,7 +185,7 @@ impl Version2Auth {
         let value = |name: &str| headers.get(name).map_or(&b""[..], |value| value.as_bytes());
         let date = match &self.expires {
             Some(expires) => expires.as_bytes(),
-            None if headers.contains_key("x-amz-date") => b"",
+            None if headers.contains_key("x-amz-date") && spelling != Spelling::MinioGo => b"",
             None => value(DATE.as_str()),
         };
         let mut text = Vec::new();
@@ -200,23 +216,29 @@ impl Version2Auth {
         }
         text.extend_from_slice(parts.uri.path().as_bytes());
         text.extend_from_slice(end.as_bytes());
-        text.extend_from_slice(&signed_parameters(raw_query)?);
+        text.extend_from_slice(&signed_parameters(raw_query, spelling)?);
         Ok(text)
     }
 }
 
 /// The parameters that the signature covers, sorted, their values decoded.
-fn signed_parameters(raw_query: &str) -> Result<Vec<u8>, S3Error> {
+fn signed_parameters(raw_query: &str, spelling: Spelling) -> Result<Vec<u8>, S3Error> {
     let decode = |text| percent_decode(text).map_err(|_| S3Error::new(ErrorCode::InvalidURI));
     let mut signed = Vec::new();
     for pair in raw_query.split('&') {
         let (name, value) = match pair.split_once('=') {
             None => (pair, None),
+            Some((name, "")) if spelling != Spelling::AsSent => (name, None),
             Some((name, value)) => (name, Some(value)),
         };
         // Decode the name first, because the handler does so too: `%61cl` means `acl`.
         let name = decode(name)?;
-        if SIGNED.iter().any(|known| known.as_bytes() == &name[..]) {
+        let is_signed = match &name[..] {
+            b"encryption" | b"legal-hold" | b"retention" => spelling == Spelling::MinioGo,
+            b"object-lock" => spelling != Spelling::MinioGo,
+            other => SIGNED.iter().any(|known| known.as_bytes() == other),
+        };
+        if is_signed {
             signed.push((name, value));
         }
     }

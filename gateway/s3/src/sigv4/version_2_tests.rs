@@ -141,3 +141,25 @@ fn row_12_it_has_to_be_allowed() {
     assert_eq!(refused.code, ErrorCode::InvalidRequest);
     assert!(refused.message.contains("--allow-signature-v2"));
 }
+
+#[test]
+fn parameters_may_be_signed_as_real_clients_spell_them() {
+    for (sent, signed, is_accepted) in [
+        ("location=", "?location", true),
+        ("location=", "?location=", true),
+        ("location=", "", false),
+        ("object-lock=", "?object-lock", true),
+        ("object-lock=", "", true),
+        ("encryption=", "?encryption", true),
+        ("retention=&versionId=1", "?retention&versionId=1", true),
+        ("legal-hold=", "?retention", false),
+        ("versionId=1", "?versionId", false),
+    ] {
+        let text = format!("GET\n\n\nTue, 27 Mar 2007 19:36:42 +0000\n/awsexamplebucket1/{signed}");
+        let refusal = code(&get(&format!("/?{sent}"), &sign(&text)), NOW_S);
+        assert_eq!(refusal.is_none(), is_accepted, "{sent} as {signed}");
+    }
+    let text = "PUT\n\n\n1175024300\n/bkt/";
+    let url = presigned("PUT", "/bkt/?object-lock", text, "1175024300");
+    assert_eq!(code(&url, NOW_S), Some(ErrorCode::SignatureDoesNotMatch));
+}

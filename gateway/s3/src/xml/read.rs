@@ -124,6 +124,18 @@ fn read_events(
     }
 }
 
+/// Some SDKs name the root after its type in AWS's model of the API, or after the request.
+fn is_root(name: &str, root: &str) -> bool {
+    root == match name {
+        _ if name == root => name,
+        "CompletedMultipartUpload" | "MultipartUpload" => "CompleteMultipartUpload",
+        "BucketLifecycleConfiguration" => "LifecycleConfiguration",
+        "ObjectLockLegalHold" => "LegalHold",
+        "ObjectLockRetention" => "Retention",
+        _ => name.strip_suffix("Request").unwrap_or(name),
+    }
+}
+
 fn stray_text() -> S3Error {
     malformed("there is text where only elements are allowed")
 }
@@ -174,7 +186,7 @@ impl DocumentReader<'_> {
         }
 
         match self.open.last_mut() {
-            None if name == self.root => {
+            None if is_root(name, self.root) => {
                 self.open.push(Default::default());
                 return Ok(());
             }
@@ -294,6 +306,20 @@ mod tests {
             leaves(body.as_bytes()).unwrap(),
             ["A=x&A\r<y>\n", "B=", "C/D= ", "C="]
         );
+    }
+
+    #[test]
+    fn a_root_may_have_the_name_that_an_sdk_gives_it() {
+        for (name, root, is_accepted) in [
+            ("CompletedMultipartUpload", "CompleteMultipartUpload", true),
+            ("ObjectLockLegalHold", "LegalHold", true),
+            ("DeleteRequest", "Delete", true),
+            ("RestoreRequest", "RestoreRequest", true),
+            ("ObjectLockLegalHold", "Retention", false),
+        ] {
+            let read = walk(format!("<{name}/>").as_bytes(), 99, root, |_| Ok(()));
+            assert_eq!(read.is_ok(), is_accepted, "{name} for {root}");
+        }
     }
 
     #[test]

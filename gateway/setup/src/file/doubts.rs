@@ -128,6 +128,9 @@ impl Doubts {
             _ if node.is_blank() => {
                 "a blank value counts as empty text: write \"\" if you mean that"
             }
+            _ if node.is_null() => {
+                "null removes nothing, and as text it is that word: leave it out, or put it in quotes"
+            }
             // Policies have variables of their own, such as `${aws:username}`.
             Content::Text(text, _)
                 if has_reference(text) || is_reference(text) && !text.starts_with("${") =>

@@ -128,6 +128,10 @@ fn what_a_file_no_longer_names_stays_and_is_listed() {
     );
     assert_eq!(parse(file).doubts.warnings.len(), 2);
     assert_eq!(parse("keys: {old: null}").doubts.warnings.len(), 1);
+    for (value, warnings) in [("null", 1), ("~", 1), ("'null'", 0)] {
+        let file = format!("buckets: {{one: {{tags: {{team: {value}}}}}}}");
+        assert_eq!(parse(&file).doubts.warnings.len(), warnings, "{value}");
+    }
 }
 
 #[test]

@@ -68,10 +68,19 @@ fn a_signed_length_still_limits_the_body() {
 }
 
 #[test]
+fn a_header_that_was_signed_as_empty_may_be_absent() {
+    for name in ["content-md5", "content-type", "x-amz-acl"] {
+        let lost = |value| without_header(put().header(name, value).sign(), name);
+        assert!(verify(&lost("")).is_ok(), "{name}");
+        check_refused(&lost("a"), ErrorCode::SignatureDoesNotMatch, 403);
+    }
+}
+
+#[test]
 fn the_error_names_every_missing_header() {
     let parts = put()
-        .header("if-match", "")
-        .header("x-amz-meta-a_b", "")
+        .header("if-match", "a")
+        .header("x-amz-meta-a_b", "c")
         .sign();
     let parts = without_header(without_header(parts, "if-match"), "x-amz-meta-a_b");
     let error = check_refused(&parts, ErrorCode::SignatureDoesNotMatch, 403);

@@ -6,6 +6,7 @@ mod client;
 mod encryption;
 mod events;
 mod examples;
+mod limited_keys;
 mod minio;
 mod notifications;
 mod replicas;
