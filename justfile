@@ -67,4 +67,4 @@ engine-model minutes='15':
 
 # Fuzz the parsers of untrusted input, with this many executions each.
 fuzz runs='100000' seed=`date +%s`:
-    RINGFORT_FUZZ_RUNS={{runs}} RINGFORT_FUZZ_SEED={{seed}} cargo test --profile checked -p ringfort-gateway -p ringfort-s3 -p ringfort-access -p ringfort-wire --lib fuzz_ -- --nocapture
+    RINGFORT_FUZZ_RUNS={{runs}} RINGFORT_FUZZ_SEED={{seed}} cargo test --profile checked -p ringfort-gateway -p ringfort-s3 -p ringfort-access -p ringfort-minio-volume -p ringfort-wire --lib fuzz_ -- --nocapture
