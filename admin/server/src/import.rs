@@ -109,7 +109,9 @@ impl From<ImportError> for ApiError {
             ImportError::NotFound(_) => (StatusCode::NOT_FOUND, "NoSuchImport"),
             ImportError::Invalid(_) => (StatusCode::BAD_REQUEST, "Invalid"),
             ImportError::Conflict(_) => (StatusCode::CONFLICT, "InvalidImportState"),
-            ImportError::Source(_) => (StatusCode::FAILED_DEPENDENCY, "SourceFailed"),
+            ImportError::Source(_) | ImportError::Interrupted(_) => {
+                (StatusCode::FAILED_DEPENDENCY, "SourceFailed")
+            }
         };
         Self::new(status, code, error.to_string())
     }

@@ -9,6 +9,7 @@ use crate::job::{Goal, Job};
 use crate::origin::Continuity;
 use crate::pass::Pass;
 use crate::progress::item;
+use crate::source::Source;
 use crate::survey::LossBudget;
 use crate::worker::Worker;
 use futures_util::FutureExt as _;
@@ -16,7 +17,7 @@ use futures_util::future::{join_all, try_join_all};
 use ringfort_admin_api::import::{ImportItem, ImportSeverity};
 use ringfort_catalog::{Bucket, BucketOrigin, Catalog, CatalogError, Sharing};
 use ringfort_minio::{BucketDocuments, BucketExport, BucketPlan, Dialect, SUBRESOURCES};
-use ringfort_remote::RemoteError;
+use ringfort_remote::{RemoteError, RemoteStore};
 use ringfort_s3::names::BucketName;
 use std::sync::Arc;
 
@@ -84,33 +85,10 @@ impl Pass {
         export: Option<&BucketExport>,
         items: &mut Vec<ImportItem>,
     ) -> Result<(BucketPlan, BucketFeatures), WorkError> {
-        let reads: Vec<_> = SUBRESOURCES
-            .iter()
-            .map(|it| self.remote.bucket_setting(name.as_str(), it).boxed())
-            .collect();
-        let mut documents = BucketDocuments::new();
-        for (answer, setting) in join_all(reads).await.into_iter().zip(SUBRESOURCES) {
-            match answer {
-                Ok(document) => {
-                    documents.extend(document.map(|it| ((*setting).to_owned(), it.to_vec())))
-                }
-                // Without its versioning, a bucket's history would be misread.
-                Err(error @ RemoteError::Refused { .. })
-                    if !error.is_not_found() && *setting != "versioning" =>
-                {
-                    let severity = if PROTECTIONS.contains(setting) {
-                        ImportSeverity::Failed
-                    } else {
-                        ImportSeverity::Skipped
-                    };
-                    items.push(item(
-                        severity,
-                        format!("cannot read its setting `{setting}`: {error}"),
-                    ));
-                }
-                Err(error) => return Err(error.into()),
-            }
-        }
+        let mut documents = match &self.source {
+            Source::Remote(remote) => read_settings(remote, name, items).await?,
+            Source::Volume(volume) => volume.documents(name.as_str(), items)?,
+        };
         if let Some(export) = export {
             export.add_to(name.as_str(), &mut documents);
         }
@@ -200,6 +178,41 @@ impl Pass {
         self.worker.confirm(&self.job).await?;
         bucket.ok_or(WorkError::Superseded)
     }
+}
+
+async fn read_settings(
+    remote: &RemoteStore,
+    name: &BucketName,
+    items: &mut Vec<ImportItem>,
+) -> Result<BucketDocuments, WorkError> {
+    let reads: Vec<_> = SUBRESOURCES
+        .iter()
+        .map(|it| remote.bucket_setting(name.as_str(), it).boxed())
+        .collect();
+    let mut documents = BucketDocuments::new();
+    for (answer, setting) in join_all(reads).await.into_iter().zip(SUBRESOURCES) {
+        match answer {
+            Ok(document) => {
+                documents.extend(document.map(|it| ((*setting).to_owned(), it.to_vec())))
+            }
+            // Without its versioning, a bucket's history would be misread.
+            Err(error @ RemoteError::Refused { .. })
+                if !error.is_not_found() && *setting != "versioning" =>
+            {
+                let severity = if PROTECTIONS.contains(setting) {
+                    ImportSeverity::Failed
+                } else {
+                    ImportSeverity::Skipped
+                };
+                items.push(item(
+                    severity,
+                    format!("cannot read its setting `{setting}`: {error}"),
+                ));
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(documents)
 }
 
 fn has_object_acls(documents: &BucketDocuments) -> bool {

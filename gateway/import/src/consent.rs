@@ -5,10 +5,12 @@
 
 use crate::ImportError;
 use crate::job::Job;
-use ringfort_admin_api::import::ImportConsent;
+use parking_lot::Mutex;
+use ringfort_admin_api::import::{ImportConsent, ImportItem, ImportSeverity};
 use ringfort_types::extensions::{Extension, Extensions, encode};
 use ringfort_types::form::ExtensionTag;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fmt;
 
 /// In the job's record: the revision of the pass's report, and its consent.
@@ -75,6 +77,27 @@ impl Consent {
     pub(crate) fn store(&self, job: &Job, extensions: &mut Extensions) {
         let stored = (*self != Self::default()).then(|| (job.pass.report, self.clone()));
         extensions.set(CONSENT, stored.as_ref());
+    }
+}
+
+/// The hashes of the items that a pass over a volume has reported, each with its severity.
+#[derive(Default)]
+pub(crate) struct Reported(Mutex<BTreeMap<u64, ImportSeverity>>);
+
+impl Reported {
+    /// Returns whether the item is new.
+    pub(crate) fn insert(&self, item: &ImportItem) -> bool {
+        let hash = ConsentCode::default().with(item).0;
+        self.0.lock().insert(hash, item.severity).is_none()
+    }
+
+    /// The `given` codes with the one for all skipped and failed items. `None` if there are no such items, or that code is given.
+    pub(crate) fn missing_consent(&self, source: &str, given: &str) -> Option<String> {
+        let items = self.0.lock();
+        let losses = Vec::from_iter(items.iter().filter(|it| *it.1 != ImportSeverity::Note));
+        let code = ConsentCode::default().with(&(source, &losses)).to_string();
+        let is_missing = !losses.is_empty() && !given.split(',').any(|it| it.trim() == code);
+        is_missing.then(|| format!("{given},{code}").trim_matches(',').to_owned())
     }
 }
 

@@ -38,6 +38,7 @@ impl Imports<'_> {
         validate(request)?;
         let consent = Consent::parse(consent)?;
         let known = self.find(name).await?;
+        known.iter().try_for_each(refuse_volume)?;
         let account = request.account.as_deref().unwrap_or(ROOT_ACCOUNT);
         if account == OPERATORS_ACCOUNT
             || (account != ROOT_ACCOUNT && !self.0.has_account(account).await?)
@@ -86,6 +87,7 @@ impl Imports<'_> {
     ) -> Result<ImportInfo, ImportError> {
         let consent = Consent::parse(consent)?;
         let job = self.get(name).await?;
+        refuse_volume(&job)?;
         if !job.is_over() {
             // Without its secrets, no gateway would find the job.
             source::load_request(&self.0.import_secrets(name), job.secrets).await?;
@@ -176,6 +178,16 @@ impl Imports<'_> {
     fn now_ms(self) -> u64 {
         self.0.coordinator().environment().now_ms()
     }
+}
+
+/// Only the process that has the folders changes such a job. Its record also keeps a finished takeover from running again.
+fn refuse_volume(job: &Job) -> Result<(), ImportError> {
+    if job.is_from_volume() {
+        return Err(ImportError::Conflict(
+            "this import is the takeover of MinIO's volume, which only the server's own start can change: choose another --name",
+        ));
+    }
+    Ok(())
 }
 
 fn validate(request: &StartImport) -> Result<(), ImportError> {

@@ -4,6 +4,9 @@ use crate::attributes::{self, NULL_ID};
 use crate::error::{WorkError, has_code};
 use crate::job::Goal;
 use crate::key::KeyTask;
+use crate::source::Source;
+use bytes::Bytes;
+use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http::HeaderMap;
 use http::header::CONTENT_TYPE;
@@ -12,7 +15,7 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_kms::{KeyName, KmsError};
 use ringfort_objects::history::{ForeignObject, ForeignPart, ForeignVersion, HistoryHandle};
 use ringfort_remote::{
-    ListedVersion, ObjectBody, ObjectHead, ObjectRef, RemoteError, is_implied_marker,
+    ListedVersion, ObjectBody, ObjectHead, ObjectRef, RemoteError, RemoteStore, is_implied_marker,
 };
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::encryption::SseAlgorithm;
@@ -45,6 +48,9 @@ impl KeyTask {
         } else {
             None
         };
+        if let Source::Volume(volume) = &self.walk.pass.source {
+            return self.copy_stored(volume, history, listed, version).await;
+        }
         if attributes::part_count(&listed.etag) > 0 {
             let has_gaps = AtomicBool::new(false);
             match self.copy_parts(history, listed, version, &has_gaps).await {
@@ -61,7 +67,7 @@ impl KeyTask {
         }
         let (head, body) = self.get(listed, None).await?;
         let object = self.describe(listed, &head, 0).await?;
-        let parts = stream::iter([Ok(self.meter(&head, body))]).boxed();
+        let parts = stream::iter([Ok(self.meter(head.length, body))]).boxed();
         let position = history.append_object(version, object, parts).await?;
         self.note_lost_parts(listed, 0);
         Ok(position)
@@ -86,7 +92,7 @@ impl KeyTask {
             if head.parts_count != Some(count.into()) {
                 return Ok(None);
             }
-            (first, progress) = (Some(self.meter(&head, body)), (number, head.length));
+            (first, progress) = (Some(self.meter(head.length, body)), (number, head.length));
         }
         let rest = stream::try_unfold(progress, move |(number, offset): (u32, u64)| async move {
             // MinIO and SeaweedFS accept an empty last part, but cannot serve it.
@@ -96,7 +102,7 @@ impl KeyTask {
             }
             let (number, head, body) = self.part_after(listed, number, has_gaps).await?;
             let progress = (number, offset.saturating_add(head.length));
-            Ok::<_, WorkError>(Some((self.meter(&head, body), progress)))
+            Ok::<_, WorkError>(Some((self.meter(head.length, body), progress)))
         });
         let parts = stream::iter(first.map(Ok::<_, WorkError>))
             .chain(rest)
@@ -127,7 +133,7 @@ impl KeyTask {
         }
     }
 
-    async fn describe(
+    pub(crate) async fn describe(
         &self,
         listed: &ListedVersion,
         head: &ObjectHead,
@@ -220,9 +226,7 @@ impl KeyTask {
         let mut tags = match &listed.details {
             Some(details) => details.tags.clone(),
             None => {
-                self.walk
-                    .pass
-                    .remote
+                self.remote()?
                     .object_tags(self.object(listed.version_id.as_deref()))
                     .await?
             }
@@ -235,7 +239,7 @@ impl KeyTask {
     /// Fails if an object is not private. The source's grantees mean nothing here.
     pub(crate) async fn check_acl(&self, listed: &ListedVersion) -> Result<(), WorkError> {
         let object = self.object(listed.version_id.as_deref());
-        let acl = self.walk.pass.remote.object_setting(object, "acl").await?;
+        let acl = self.remote()?.object_setting(object, "acl").await?;
         if acl.is_some_and(|it| attributes::is_shared(&String::from_utf8_lossy(&it))) {
             return Err(WorkError::Unsupported(
                 "its ACL is not copied, so it becomes private: share it with a bucket policy",
@@ -249,6 +253,9 @@ impl KeyTask {
         &self,
         listed: &ListedVersion,
     ) -> Result<(), WorkError> {
+        let Source::Remote(remote) = &self.walk.pass.source else {
+            return Ok(());
+        };
         let labels: &[&str] = if self.walk.features.has_lock {
             &["tagging", "retention", "legal-hold"]
         } else {
@@ -256,7 +263,7 @@ impl KeyTask {
         };
         for label in labels {
             let object = self.object(listed.version_id.as_deref());
-            let read = self.walk.pass.remote.object_setting(object, label);
+            let read = remote.object_setting(object, label);
             // The work on the version meets any other trouble, too.
             if let Err(error @ RemoteError::Refused { status: 403, .. }) = read.await {
                 return Err(WorkError::Rejected(format!(
@@ -269,9 +276,13 @@ impl KeyTask {
 
     /// A listing may leave something out. Only a GET has the error code that tells a missing version from a missing bucket.
     pub(crate) async fn confirm_deleted(&self, id: &str) -> Result<(), WorkError> {
-        let remote = &self.walk.pass.remote;
+        let bucket = self.walk.name.as_str();
+        let remote = match &self.walk.pass.source {
+            Source::Remote(remote) => remote,
+            Source::Volume(volume) => return volume.check_readable(bucket, &self.key).await,
+        };
         // Among generations, only the live object can be what a null version was copied from.
-        let is_unnamed = id == NULL_ID && remote.has_generations(self.walk.name.as_str());
+        let is_unnamed = id == NULL_ID && remote.has_generations(bucket);
         if is_implied_marker(id) || (is_unnamed && !self.source.is_empty()) {
             return Ok(());
         }
@@ -298,9 +309,7 @@ impl KeyTask {
 
     async fn head(&self, listed: &ListedVersion) -> Result<ObjectHead, WorkError> {
         match self
-            .walk
-            .pass
-            .remote
+            .remote()?
             .head_object(self.object(listed.version_id.as_deref()), None)
             .await
         {
@@ -316,13 +325,15 @@ impl KeyTask {
         part: Option<u32>,
     ) -> Result<(ObjectHead, ObjectBody), WorkError> {
         let answer = self
-            .walk
-            .pass
-            .remote
+            .remote()?
             .get_object(self.object(listed.version_id.as_deref()), part)
             .await;
         let (head, body) = answer.map_err(attributes::read_error)?;
         Ok((as_listed(head, listed)?, body))
+    }
+
+    fn remote(&self) -> Result<&RemoteStore, RemoteError> {
+        self.walk.pass.source.remote()
     }
 
     /// A store without versions may not know `versionId=null`.
@@ -335,10 +346,14 @@ impl KeyTask {
     }
 
     /// Limits the rate of a body, and counts it as progress.
-    fn meter(&self, head: &ObjectHead, body: ObjectBody) -> ForeignPart<WorkError> {
+    pub(crate) fn meter<E: Into<WorkError> + 'static>(
+        &self,
+        size: u64,
+        body: BoxStream<'static, Result<Bytes, E>>,
+    ) -> ForeignPart<WorkError> {
         let (pass, outcome) = (Arc::clone(&self.walk.pass), Arc::clone(&self.outcome));
         let read_bytes = counter!(crate::metrics::READ_BYTES);
-        let bytes = body.err_into().and_then(move |bytes| {
+        let bytes = body.err_into::<WorkError>().and_then(move |bytes| {
             let (pass, length) = (Arc::clone(&pass), bytes.len() as u64);
             read_bytes.increment(length);
             outcome.lock().bytes_read += length;
@@ -351,7 +366,7 @@ impl KeyTask {
             }
         });
         ForeignPart {
-            size: head.length,
+            size,
             bytes: bytes.boxed(),
         }
     }

@@ -5,6 +5,7 @@ use ringfort_catalog::failure::{OperationError, RetryScope};
 use ringfort_jobs::Interrupted;
 use ringfort_objects::history::AppendError;
 use ringfort_remote::RemoteError;
+use tokio::task::JoinError;
 
 /// Why an operator's request is refused.
 #[derive(Debug, thiserror::Error)]
@@ -21,6 +22,9 @@ pub enum ImportError {
     /// The source cannot be reached, or refuses the key.
     #[error("cannot read the source; check its URL and the key: {0}")]
     Source(String),
+    /// Work on a volume has stopped, and can be repeated.
+    #[error("{0}")]
+    Interrupted(String),
     /// The catalog failed.
     #[error(transparent)]
     Catalog(#[from] CatalogError),
@@ -58,6 +62,12 @@ impl From<OperationError> for WorkError {
                 Self::Cluster(error.describe())
             }
         }
+    }
+}
+
+impl From<JoinError> for WorkError {
+    fn from(error: JoinError) -> Self {
+        Self::Cluster(error.to_string())
     }
 }
 

@@ -5,6 +5,7 @@ use crate::job::Phase;
 use crate::origin::SourceIdentity;
 use crate::pass::Pass;
 use crate::progress::{item, item_of_omission};
+use crate::source::Source;
 use ringfort_admin_api::import::{EXPORT_BYTES_MAX, ImportItem, ImportSeverity};
 use ringfort_minio::{
     BUCKET_EXPORT_PATH, BucketExport, ExportError, IAM_EXPORT_PATH, IamDestination, IamExport,
@@ -27,7 +28,7 @@ pub(crate) fn decode<T>(text: &str, read: ExportReader<T>) -> Result<T, String> 
 
 impl Pass {
     pub(crate) fn is_minio(&self) -> bool {
-        self.remote.is_minio()
+        !matches!(&self.source, Source::Remote(remote) if !remote.is_minio())
             || self.request.iam_export.is_some()
             || self.request.bucket_export.is_some()
     }
@@ -58,7 +59,10 @@ impl Pass {
             self.request.iam_export.as_deref(),
             "identities need an administrator's key, --iam-export or --no-identities",
         );
-        let export = if self.request.no_identities {
+        let export = if let Source::Volume(volume) = &self.source {
+            items.extend_from_slice(&volume.items);
+            Some(volume.identities.clone())
+        } else if self.request.no_identities {
             None
         } else {
             self.export(given, IAM_EXPORT_PATH, IamExport::read, advice, items)
@@ -153,7 +157,10 @@ impl Pass {
 
     /// A document of MinIO's admin API; empty if MinIO does not serve it. Whoever asks must not take that for evidence.
     pub(crate) async fn admin_document<T: DeserializeOwned + Default>(&self, path: &str) -> T {
-        let document = self.remote.get_document(path).await;
+        let Source::Remote(remote) = &self.source else {
+            return T::default();
+        };
+        let document = remote.get_document(path).await;
         document
             .map_err(|why| why.to_string())
             .and_then(|json| serde_json::from_slice(&json).map_err(|why| why.to_string()))
@@ -176,7 +183,7 @@ impl Pass {
             // In another store the path names an object, in a bucket that anybody may own.
             None if !self.is_minio() => return None,
             None => {
-                let zip = self.remote.get_document(path).await;
+                let zip = self.source.remote().ok()?.get_document(path).await;
                 if matches!(zip, Err(RemoteError::Refused { .. })) {
                     severity = ImportSeverity::Skipped;
                 }

@@ -55,6 +55,8 @@ impl Pass {
     }
 
     fn may_hide_keys(&self) -> bool {
-        self.is_minio() && matches!(self.job.phase, Phase::Inspecting | Phase::Copying)
+        self.is_minio()
+            && !self.job.is_from_volume()
+            && matches!(self.job.phase, Phase::Inspecting | Phase::Copying)
     }
 }

@@ -4,6 +4,9 @@ use crate::ImportError;
 use ringfort_admin_api::import::{ImportAction, ImportAmount, ImportInfo, ImportState};
 use serde::{Deserialize, Serialize};
 
+/// The source of a volume's import is this, followed by the id of MinIO's deployment.
+pub(crate) const VOLUME_SCHEME: &str = "minio-volume:";
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Job {
     pub(crate) source: String,
@@ -95,6 +98,41 @@ impl Job {
         matches!(self.phase, Phase::Done | Phase::Cancelled)
     }
 
+    pub(crate) fn is_from_volume(&self) -> bool {
+        self.source.starts_with(VOLUME_SCHEME)
+    }
+
+    /// Whether clients may have changed its buckets.
+    pub(crate) fn has_opened(&self) -> bool {
+        matches!(self.phase, Phase::Opening | Phase::Done) && self.goal != Goal::DryRun
+    }
+
+    /// Starts this new job, or another pass of `known`. Once that has opened its buckets, it stays as it is.
+    pub(crate) fn start_on_volume(mut self, known: Option<Self>) -> Result<Self, ImportError> {
+        let (goal, now_ms) = (self.goal, self.started_ms);
+        match known {
+            None => {}
+            Some(known) if known.goal == Goal::DryRun => self.pass.report = known.pass.report,
+            Some(known) if known.source != self.source || goal == Goal::DryRun => {
+                return Err(ImportError::Conflict(
+                    "this store belongs to another takeover: give it the volume that it began with, or use a new store",
+                ));
+            }
+            Some(known) if known.has_opened() => return Ok(known),
+            Some(known) => (self.started_ms, self.pass) = (known.started_ms, known.pass),
+        }
+        self.begin_pass(goal, now_ms)
+    }
+
+    /// Begins to open the buckets of a volume.
+    pub(crate) fn open(mut self, now_ms: u64) -> Result<Self, ImportError> {
+        if self.is_from_volume() && self.phase == Phase::Ready && self.error.is_none() {
+            self.enter(Phase::Opening, now_ms);
+        }
+        let incomplete = ImportError::Conflict("the volume's copy is incomplete: start again");
+        Some(self).filter(Self::has_opened).ok_or(incomplete)
+    }
+
     /// Starts this new job. If `known` is unfinished, that continues with the new request instead.
     pub(crate) fn start(mut self, known: Option<Self>) -> Result<Self, ImportError> {
         let (goal, now_ms) = (self.goal, self.started_ms);
@@ -162,6 +200,7 @@ impl Job {
             Phase::Copying if self.goal == Goal::Sync => Phase::Ready,
             Phase::Copying => Phase::Comparing,
             Phase::Comparing => Phase::Configuring,
+            Phase::Configuring if self.is_from_volume() => Phase::Ready,
             Phase::Configuring => Phase::Opening,
             Phase::Inspecting | Phase::Opening => Phase::Done,
             Phase::Cancelling { .. } => Phase::Cancelled,
@@ -181,6 +220,8 @@ impl Job {
             Phase::Comparing if self.cursor.fingerprint != self.pass.fingerprint => Some(
                 "the source is still changing, so the buckets stay closed: stop its writers, and run `ringfort import finish` again",
             ),
+            // The import of a volume asks for consent instead.
+            _ if self.is_from_volume() => None,
             Phase::Copying | Phase::Comparing | Phase::Configuring if self.pass.failed > 0 => Some(
                 "some items failed, so the buckets stay closed: remove the causes that the report names, and run `ringfort import finish` again",
             ),

@@ -8,6 +8,8 @@ use crate::diff::VersionSummary;
 use crate::error::WorkError;
 use crate::job::{Goal, Phase};
 use crate::progress::{KeyOutcome, item, item_of_error};
+use crate::source::Source;
+use crate::volume::StoredKey;
 use crate::walk::{BucketWalk, KeyPair};
 use parking_lot::Mutex;
 use ringfort_admin_api::import::{ImportAmount, ImportItem, ImportSeverity};
@@ -27,6 +29,7 @@ pub(crate) struct KeyTask {
     pub(crate) walk: Arc<BucketWalk>,
     pub(crate) key: String,
     pub(crate) source: Vec<ListedVersion>,
+    pub(crate) stored: StoredKey,
     pub(crate) local: Vec<HistoryEntry>,
     pub(crate) outcome: Arc<Mutex<KeyOutcome>>,
     pub(crate) is_last_attempt: bool,
@@ -42,6 +45,7 @@ impl KeyTask {
             walk: Arc::clone(walk),
             key: pair.key,
             source: pair.source,
+            stored: pair.stored,
             local: pair.local,
             outcome: Arc::default(),
             is_last_attempt: false,
@@ -55,6 +59,8 @@ impl KeyTask {
         let is_unreachable = catalog.without_dropped_slash(&self.key).await?.is_some();
         match ObjectKey::parse(&self.key) {
             _ if self.walk.pass.job.phase == Phase::Counting => {}
+            // A volume lists what it cannot read, too.
+            _ if self.source.is_empty() && self.local.is_empty() => {}
             _ if is_unreachable => self.report(
                 None,
                 item(ImportSeverity::Skipped, LeadingSlash::UNREACHABLE),
@@ -64,6 +70,9 @@ impl KeyTask {
                 None,
                 item(ImportSeverity::Skipped, "it is not a valid key here"),
             ),
+        }
+        for item in &self.stored.items {
+            self.report(item.version_id.as_deref(), item.clone());
         }
         let mut outcome = std::mem::take(&mut *self.outcome.lock());
         for version in &self.source {
@@ -122,7 +131,11 @@ impl KeyTask {
     }
 
     async fn list_again(&self) -> Result<Vec<ListedVersion>, WorkError> {
-        let (remote, bucket) = (&self.walk.pass.remote, self.walk.name.as_str());
+        // A volume must not change. If it does, the comparison notices.
+        let Source::Remote(remote) = &self.walk.pass.source else {
+            return Ok(self.source.clone());
+        };
+        let bucket = self.walk.name.as_str();
         match remote.list_history(bucket, &self.key).await {
             // Not every key is a valid prefix.
             Err(RemoteError::Refused { status: 400, .. }) => Ok(self.source.clone()),

@@ -1,4 +1,4 @@
-//! Copies buckets, with their history, from another S3 store.
+//! Copies buckets, with their history, from another S3 store or from the volume of a stopped MinIO.
 //!
 //! [`Imports`] takes an operator's requests, and [`run_imports`] carries them out. A job goes through phases (`job`). Each phase
 //! visits the buckets (`pass`), walks both stores' listings (`walk`), and handles one key at a time (`key`).
@@ -6,6 +6,8 @@
 //! The source is only read. Only buckets that the import has created are written to. A version is deleted here only if the source,
 //! asked for it by name, says that it is gone, and only after a `survey` of its bucket has found the deletions ordinary, or the
 //! operator has consented to them.
+//!
+//! [`VolumeImport`] runs the same phases on a volume, within one process.
 
 mod attributes;
 mod buckets;
@@ -27,6 +29,7 @@ mod record;
 mod source;
 mod survey;
 mod sync;
+mod volume;
 mod walk;
 mod worker;
 
@@ -34,4 +37,5 @@ pub use control::Imports;
 pub use error::ImportError;
 pub use ringfort_remote::IMPORTING_HEADER;
 pub use source::SourceClient;
+pub use volume::{VOLUME_IMPORT, VolumeImport, VolumeOutcome};
 pub use worker::run_imports;

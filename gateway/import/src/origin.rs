@@ -116,7 +116,8 @@ impl Pass {
             return Ok(is_same_store(recorded, self.origin_of(source, name)));
         }
         // Release 0.3.0 recorded nothing. A version with the same key, id, date and contents shows it too.
-        let there = match self.remote.list_histories(name, "", None).next_page().await {
+        let remote = self.source.remote()?;
+        let there = match remote.list_histories(name, "", None).next_page().await {
             Err(RemoteError::Refused { .. }) => return Ok(false),
             page => page?.unwrap_or_default(),
         };

@@ -8,6 +8,7 @@ use crate::hidden_keys::DataUsage;
 use crate::job::{Goal, Job, Phase};
 use crate::origin::{Continuity, SourceIdentity};
 use crate::progress::{Progress, item, item_of_error, item_of_omission};
+use crate::source::Source;
 use crate::survey::LossBudget;
 use crate::walk::BucketWalk;
 use crate::worker::Worker;
@@ -17,7 +18,7 @@ use ringfort_admin_api::import::{ImportItem, ImportSeverity, StartImport};
 use ringfort_catalog::{Bucket, BucketOrigin};
 use ringfort_jobs::RateLimiter;
 use ringfort_minio::BucketExport;
-use ringfort_remote::{RemoteError, RemoteStore};
+use ringfort_remote::RemoteError;
 use ringfort_s3::names::BucketName;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,7 +33,7 @@ pub(crate) struct Pass {
     pub(crate) consent: Consent,
     pub(crate) progress: Arc<Mutex<Progress>>,
     pub(crate) request: StartImport,
-    pub(crate) remote: RemoteStore,
+    pub(crate) source: Source,
     pub(crate) parallel: usize,
     pub(crate) rate: Option<RateLimiter>,
     /// Fewer large bodies are copied at once: each holds several chunks in memory.
@@ -46,11 +47,18 @@ impl Pass {
         consent: Consent,
         progress: Arc<Mutex<Progress>>,
     ) -> Result<Self, ImportError> {
-        let request =
-            source::load_request(&worker.catalog.import_secrets(&worker.name), job.secrets).await?;
+        let mut request = StartImport::default();
+        let source = if let Some(volume) = &worker.volume {
+            request.access_key.clone_from(&volume.root_user);
+            Source::Volume(Arc::clone(volume))
+        } else {
+            let secrets = worker.catalog.import_secrets(&worker.name);
+            request = source::load_request(&secrets, job.secrets).await?;
+            Source::Remote(worker.client.connect(&worker.catalog, &request)?)
+        };
         let parallel = usize::from(request.parallel.unwrap_or(PARALLEL_DEFAULT));
         Ok(Self {
-            remote: worker.client.connect(&worker.catalog, &request)?,
+            source,
             rate: request.bytes_per_s.map(RateLimiter::new),
             large_bodies: Semaphore::new(parallel.div_ceil(8)),
             parallel,
@@ -103,7 +111,8 @@ impl Pass {
             progress.report(items);
             progress.job.cursor.after_bucket = progress.job.cursor.bucket.take().map(|it| it.0);
         }
-        if self.is_last_to_read() {
+        // The consent for a volume is asked before the last phase, and must cover the identities.
+        if self.is_last_to_read() || self.job.is_from_volume() && self.job.phase == Phase::Copying {
             self.identities(&source, &names, &mut last_items).await?;
             self.progress.lock().report(last_items);
         }
@@ -139,7 +148,10 @@ impl Pass {
 
     /// Any answer also tells whether the source is MinIO.
     async fn listed_buckets(&self) -> Result<BTreeMap<String, Option<u64>>, RemoteError> {
-        match self.remote.bucket_dates().await {
+        if let Source::Volume(volume) = &self.source {
+            return Ok(volume.bucket_dates());
+        }
+        match self.source.remote()?.bucket_dates().await {
             Err(RemoteError::Refused { .. }) if !self.request.buckets.is_empty() => {
                 Ok(BTreeMap::new())
             }
@@ -170,17 +182,18 @@ impl Pass {
         let name = BucketName::parse(name)
             .map_err(|_| WorkError::Unsupported("its name is not a valid bucket name here"))?;
         let existing = self.own_bucket(&name).await?;
-        // Only this request tells that a bucket is gone. Later on, the same answer is a failure.
-        match self
-            .remote
-            .bucket_setting(name.as_str(), "versioning")
-            .await
-        {
-            Err(error) if has_code(&error, &["NoSuchBucket"]) => {
-                return Err(missing_bucket(existing.is_some()));
+        match &self.source {
+            Source::Volume(volume) => volume.settings(name.as_str()).map(drop)?,
+            // Only this request tells that a bucket is gone. Later on, the same answer is a failure.
+            Source::Remote(remote) => {
+                match remote.bucket_setting(name.as_str(), "versioning").await {
+                    Err(error) if has_code(&error, &["NoSuchBucket"]) => {
+                        return Err(missing_bucket(existing.is_some()));
+                    }
+                    answer => drop(answer?),
+                }
             }
-            answer => answer?,
-        };
+        }
         let seen = self.origin_of(source, name.as_str());
         let walk =
             |local, features| BucketWalk::new(self, &name, local, features, LossBudget::default());
@@ -251,7 +264,10 @@ impl Pass {
         } else {
             ImportSeverity::Skipped
         };
-        let mut uploads = self.remote.list_uploads(bucket.as_str());
+        let Source::Remote(remote) = &self.source else {
+            return Ok(());
+        };
+        let mut uploads = remote.list_uploads(bucket.as_str());
         loop {
             match uploads.next_page().await {
                 Ok(Some(page)) => items.extend(page.into_iter().map(|upload| ImportItem {

@@ -1,11 +1,13 @@
 //! A job's progress in memory, and the items that are still to be written to its report.
 
+use crate::consent::Reported;
 use crate::error::WorkError;
 use crate::job::Job;
 use metrics::counter;
 use ringfort_admin_api::import::{ImportAmount, ImportItem, ImportSeverity};
 use ringfort_catalog::ImportPages;
 use ringfort_minio::Omission;
+use std::sync::Arc;
 
 /// The longest valid key. The source chooses most texts, and an item must fit into a page.
 const TEXT_BYTES_MAX: usize = 1024;
@@ -16,6 +18,8 @@ const BUFFERED_BYTES_MAX: u64 = 256 << 20;
 pub(crate) struct Progress {
     pub(crate) job: Job,
     pub(crate) items: Vec<ImportItem>,
+    /// For a volume, what all phases of the pass have reported.
+    pub(crate) reported: Option<Arc<Reported>>,
 }
 
 /// What came of one key.
@@ -59,6 +63,16 @@ impl Progress {
     pub(crate) fn report(&mut self, items: impl IntoIterator<Item = ImportItem>) {
         let Job { pass, cursor, .. } = &mut self.job;
         for item in items {
+            let item = ImportItem {
+                severity: item.severity,
+                bucket: cursor.bucket.as_ref().map(|it| shorten(it.0.clone())),
+                key: item.key.map(shorten),
+                version_id: item.version_id.map(shorten),
+                message: shorten(item.message),
+            };
+            if self.reported.as_ref().is_some_and(|it| !it.insert(&item)) {
+                continue;
+            }
             match item.severity {
                 ImportSeverity::Note => pass.notes += 1,
                 ImportSeverity::Skipped => pass.skipped += 1,
@@ -67,13 +81,7 @@ impl Progress {
                     counter!(crate::metrics::FAILED).increment(1);
                 }
             }
-            self.items.push(ImportItem {
-                severity: item.severity,
-                bucket: cursor.bucket.as_ref().map(|it| shorten(it.0.clone())),
-                key: item.key.map(shorten),
-                version_id: item.version_id.map(shorten),
-                message: shorten(item.message),
-            });
+            self.items.push(item);
         }
     }
 }
@@ -143,6 +151,7 @@ mod tests {
         let mut progress = Progress {
             job: Job::default(),
             items: Vec::new(),
+            reported: None,
         };
         progress
             .report((0..100).map(|count| item(ImportSeverity::Skipped, "€".repeat(count * 100))));

@@ -1,12 +1,29 @@
-//! The operator's request, which is kept sealed, and the client that it describes.
+//! The operator's request, which is kept sealed, and the client that it describes. A volume needs neither.
 
 use crate::ImportError;
+use crate::volume::VolumeSource;
 use ringfort_admin_api::import::StartImport;
 use ringfort_catalog::{Catalog, ImportPages};
 use ringfort_http_client::HttpClient;
-use ringfort_remote::{RemoteConfig, RemoteStore};
+use ringfort_remote::{RemoteConfig, RemoteError, RemoteStore};
 use std::fmt;
 use std::sync::Arc;
+
+/// What a pass reads.
+pub(crate) enum Source {
+    Remote(RemoteStore),
+    Volume(Arc<VolumeSource>),
+}
+
+impl Source {
+    /// The client for what a listing does not tell. A volume's listing tells everything.
+    pub(crate) fn remote(&self) -> Result<&RemoteStore, RemoteError> {
+        match self {
+            Self::Remote(remote) => Ok(remote),
+            Self::Volume(_) => Err(RemoteError::Config("a volume has no S3 API".to_owned())),
+        }
+    }
+}
 
 /// The HTTP client for sources. By default each import gets its own, with its certificate authorities.
 #[derive(Clone, Default)]

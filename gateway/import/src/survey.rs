@@ -73,6 +73,13 @@ impl Pass {
         continuity: Continuity,
         has_lock: bool,
     ) -> Result<LossBudget, WorkError> {
+        // The deployment's id proves that a volume is the same, and no client has seen the copy.
+        if self.job.is_from_volume() {
+            return Ok(LossBudget {
+                left: AtomicU64::new(u64::MAX),
+                ..LossBudget::default()
+            });
+        }
         let tally = LossTally::new(bucket.name.as_str());
         // A bucket cannot lose its object lock, but another one may have taken its place.
         let may_have_locks = bucket.versioning != Versioning::Unversioned

@@ -5,13 +5,15 @@ use crate::error::WorkError;
 use crate::key::KeyTask;
 use crate::pass::Pass;
 use crate::progress::KeyOutcome;
+use crate::source::Source;
 use crate::survey::LossBudget;
+use crate::volume::StoredKey;
 use crate::worker::SAVE_EVERY;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use ringfort_catalog::Bucket;
 use ringfort_objects::history::{self, HistoryEntry};
-use ringfort_remote::{KeyHistory, ListedVersion, RemoteError};
+use ringfort_remote::{ListedVersion, RemoteError};
 use ringfort_s3::names::BucketName;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -108,19 +110,25 @@ impl BucketWalk {
     async fn list_source(
         &self,
         after: Option<String>,
-        keys: Sender<ListedKeys<KeyHistory>>,
+        keys: Sender<ListedKeys<KeyPair>>,
     ) -> Option<()> {
-        let mut listing = self
-            .pass
-            .remote
-            .list_histories(self.name.as_str(), "", after.as_deref());
+        let (bucket, after) = (self.name.as_str(), after.as_deref());
+        let mut listing = match &self.pass.source {
+            Source::Remote(remote) => remote.list_histories(bucket, "", after),
+            Source::Volume(volume) => return volume.list(bucket, after, keys).await,
+        };
         loop {
             let page = match listing.next_page().await {
                 Ok(page) => page?,
                 Err(error) => return keys.send(Err(error.into())).await.ok(),
             };
-            for key in page {
-                keys.send(Ok(key)).await.ok()?;
+            for history in page {
+                let pair = KeyPair {
+                    key: history.key,
+                    source: history.versions,
+                    ..KeyPair::default()
+                };
+                keys.send(Ok(pair)).await.ok()?;
             }
         }
     }
@@ -176,15 +184,16 @@ impl BucketWalk {
 pub(crate) struct KeyPair {
     pub(crate) key: String,
     pub(crate) source: Vec<ListedVersion>,
+    pub(crate) stored: StoredKey,
     pub(crate) local: Vec<HistoryEntry>,
 }
 
 /// Merges both listings, in the order of their keys.
 pub(crate) struct KeyPairs {
-    source: Receiver<ListedKeys<KeyHistory>>,
+    source: Receiver<ListedKeys<KeyPair>>,
     local: Receiver<ListedKeys<history::KeyHistory>>,
     /// The next key of each.
-    there: Option<KeyHistory>,
+    there: Option<KeyPair>,
     here: Option<history::KeyHistory>,
     last_key: Option<String>,
 }
@@ -213,12 +222,9 @@ impl KeyPairs {
             (None, Some(_)) => Ordering::Greater,
             (Some(there), Some(here)) => there.key.as_str().cmp(here.key.as_str()),
         };
-        let mut pair = KeyPair::default();
+        let mut pair = self.there.take_if(|_| order.is_le()).unwrap_or_default();
         if let Some(here) = self.here.take_if(|_| order.is_ge()) {
             (pair.key, pair.local) = (here.key.as_str().to_owned(), here.versions);
-        }
-        if let Some(there) = self.there.take_if(|_| order.is_le()) {
-            (pair.key, pair.source) = (there.key, there.versions);
         }
         Ok(Some(pair))
     }
@@ -251,8 +257,7 @@ impl KeyTasks<'_> {
 
     async fn finish_one(&mut self) -> Result<(), WorkError> {
         if let Some(joined) = self.running.join_next().await {
-            let (number, outcome) =
-                joined.map_err(|error| WorkError::Cluster(error.to_string()))??;
+            let (number, outcome) = joined??;
             self.finished.insert(number, outcome);
         }
         while let Some(outcome) = self.finished.remove(&self.retired) {

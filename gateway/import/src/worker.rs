@@ -9,7 +9,8 @@ use crate::job::{Job, Phase};
 use crate::pass::Pass;
 use crate::progress::{self, Progress};
 use crate::record::{self, ImportRecord};
-use crate::{SourceClient, buckets, source};
+use crate::volume::VolumeSource;
+use crate::{ImportError, SourceClient, buckets, source};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use metrics::counter;
 use parking_lot::Mutex;
@@ -29,6 +30,10 @@ use tokio::time::sleep;
 /// How often gateways look for an operator's next request while an import is unfinished.
 const POLL_EVERY: Duration = Duration::from_secs(1);
 pub(crate) const SAVE_EVERY: Duration = Duration::from_secs(1);
+pub(crate) const LEASE: LeaseTerms = LeaseTerms {
+    length: Duration::from_secs(10),
+    renew_every: SAVE_EVERY,
+};
 /// Secrets that no record names after this time belong to a request that has failed.
 const ORPHAN_AGE_MS: u64 = 3_600_000;
 const PAGES_AT_ONCE: usize = 16;
@@ -70,10 +75,7 @@ impl SharedJob for ImportJob {
         Schedule {
             list_every: Some(Duration::from_secs(5)),
             at_once: usize::MAX,
-            lease: LeaseTerms {
-                length: Duration::from_secs(10),
-                renew_every: SAVE_EVERY,
-            },
+            lease: LEASE,
             recheck_after: POLL_EVERY,
             backoff: Backoff::seconds(1, 4),
         }
@@ -108,6 +110,7 @@ impl SharedJob for ImportJob {
             catalog: self.catalog.clone(),
             objects: self.objects.clone(),
             client: self.client.clone(),
+            volume: None,
             holder: holder.id(),
         };
         let worked = async {
@@ -148,7 +151,9 @@ pub(crate) struct Worker {
     pub(crate) catalog: Catalog,
     pub(crate) objects: Objects,
     pub(crate) client: SourceClient,
-    holder: [u8; 16],
+    /// The source, if this process was given its folders.
+    pub(crate) volume: Option<Arc<VolumeSource>>,
+    pub(crate) holder: [u8; 16],
 }
 
 /// Saves a phase's progress with each renewal.
@@ -201,6 +206,30 @@ impl Worker {
         Ok(())
     }
 
+    /// Runs one phase of a job that no gateway looks for. An earlier holder of the lease is dead or gets fenced, so this does not wait.
+    #[boxed]
+    pub(crate) async fn run_alone(
+        &self,
+        holder: &LeaseHolder,
+        job: &Job,
+    ) -> Result<Job, ImportError> {
+        const SUPERSEDED: ImportError = ImportError::Conflict("another process has taken over");
+        let mut register = record::read(&self.catalog, &self.name).await?;
+        let record = register.record.clone().filter(|it| it.job == *job);
+        let mut record = record.ok_or(SUPERSEDED)?;
+        record.lease = holder.renewal();
+        let run = async {
+            register.save(record.clone()).await?;
+            let mut claim = Claim { register, record };
+            let ran = self.run_phase(&mut claim, holder).await;
+            ran.map(|()| claim.record.job)
+        };
+        run.await.map_err(|interrupted| match interrupted {
+            Interrupted::Superseded => SUPERSEDED,
+            Interrupted::Failed(why) => ImportError::Interrupted(why),
+        })
+    }
+
     /// The next phase begins only once this one's end is saved, so a worker that has been superseded never starts it.
     async fn run_phase(&self, claim: &mut Claim, holder: &LeaseHolder) -> Result<(), Interrupted> {
         let mut job = claim.record.job.clone();
@@ -209,6 +238,7 @@ impl Worker {
         let progress = Arc::new(Mutex::new(Progress {
             job: job.clone(),
             items: Vec::new(),
+            reported: self.volume.as_ref().map(|it| Arc::clone(&it.reported)),
         }));
         let mut record = PhaseRecord {
             worker: self,
@@ -302,7 +332,7 @@ impl Worker {
     }
 
     /// Deletes earlier reports and secrets. A later revision may belong to a request that is about to be recorded.
-    async fn prune(&self, job: &Job) -> Result<(), CatalogError> {
+    pub(crate) async fn prune(&self, job: &Job) -> Result<(), CatalogError> {
         self.catalog
             .import_report(&self.name)
             .prune(|revision| revision < job.pass.report)

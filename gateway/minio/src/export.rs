@@ -28,7 +28,7 @@ pub struct ExportError {
 }
 
 /// MinIO's identities by name, with their secrets.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct IamExport {
     pub(crate) policies: BTreeMap<String, Value>,
     pub(crate) users: BTreeMap<String, User>,
@@ -57,6 +57,7 @@ pub(crate) struct Group {
 #[derive(Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ServiceAccount {
+    #[serde(alias = "parentUser")]
     pub(crate) parent: String,
     pub(crate) secret_key: String,
     pub(crate) status: Status,
@@ -78,7 +79,7 @@ impl ServiceAccount {
 }
 
 #[derive(Clone, Deserialize)]
-pub(crate) struct Status(String);
+pub(crate) struct Status(pub(crate) String);
 
 impl Status {
     pub(crate) fn is_enabled(&self) -> bool {

@@ -15,6 +15,7 @@ pub mod extension;
 mod identities;
 mod omission;
 mod policy;
+pub mod stored;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests;

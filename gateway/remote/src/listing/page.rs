@@ -134,21 +134,25 @@ impl Entry {
 
 fn parse_details(element: &Element) -> Option<ListedDetails> {
     let metadata = element.child("UserMetadata")?.children.iter();
-    let tags = element
-        .text_of("UserTags")
-        .unwrap_or_default()
-        .split('&')
-        .filter(|pair| !pair.is_empty());
-    let tags = tags.map(|pair| {
-        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        url_decode(name).zip(url_decode(value))
-    });
     Some(ListedDetails {
-        tags: tags.collect::<Option<_>>()?,
+        tags: ListedDetails::parse_tags(element.text_of("UserTags").unwrap_or_default())?,
         metadata: metadata
             .map(|it| (it.name.to_ascii_lowercase(), it.text.clone()))
             .collect(),
     })
+}
+
+impl ListedDetails {
+    /// Reads tags in the form of a query, as MinIO lists and stores them.
+    #[must_use]
+    pub fn parse_tags(query: &str) -> Option<Vec<(String, String)>> {
+        let pairs = query.split('&').filter(|pair| !pair.is_empty());
+        let tags = pairs.map(|pair| {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            url_decode(name).zip(url_decode(value))
+        });
+        tags.collect()
+    }
 }
 
 /// Some stores list versions and delete markers apart. Each list keeps its order, and the dates decide between the two.

@@ -1,0 +1,171 @@
+//! Reads the identities and server settings that MinIO stores on its volume. Pure.
+//!
+//! A document that cannot be read may have held a denial. So whoever it may concern arrives without rights.
+
+use crate::export::{ServiceAccount, Status};
+use crate::policy::built_in;
+use crate::{IamExport, Omission};
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// The contents of a stored document, or why it cannot be read.
+pub type Document = Result<Vec<u8>, String>;
+
+const PLUGIN: &str = "Ringfort asks no plugin, so the stored policies alone decide";
+const PROVIDER: &str = "the people and programs of this provider cannot sign in";
+const AUDIT: &str = "set up Ringfort's audit log instead";
+/// The server settings that matter here: subsystem, key, the default value, and what their loss means.
+#[rustfmt::skip]
+const SERVER_SETTINGS: [(&str, &str, &str, &str); 12] = [
+    ("api", "root_access", "on", "the root user and its service accounts can sign in again"),
+    ("api", "cors_allow_origin", "*", "set MINIO_API_CORS_ALLOW_ORIGIN instead"),
+    ("audit_kafka", "brokers", "", AUDIT),
+    ("audit_webhook", "endpoint", "", AUDIT),
+    ("etcd", "endpoints", "", "the identities that MinIO keeps in etcd are missing"),
+    ("identity_ldap", "server_addr", "", PROVIDER),
+    ("identity_openid", "config_url", "", PROVIDER),
+    ("identity_plugin", "url", "", PROVIDER),
+    ("lambda_webhook", "endpoint", "", "Ringfort does not transform objects"),
+    ("policy_opa", "url", "", PLUGIN),
+    ("policy_plugin", "url", "", PLUGIN),
+    ("site", "region", "", "set MINIO_SITE_REGION instead"),
+];
+
+/// Names the settings in `config/config.json` that Ringfort will not follow. Their values may be secret, and are left out.
+#[must_use]
+pub fn lost_settings(document: &Document) -> Vec<Omission> {
+    #[derive(Deserialize)]
+    struct Pair {
+        key: String,
+        value: String,
+    }
+    type Subsystems = BTreeMap<String, BTreeMap<String, Option<Vec<Pair>>>>;
+
+    let subsystems: Subsystems = match parse(document, "") {
+        Ok(subsystems) => subsystems,
+        Err(why) => {
+            let reason = format!("they may restrict rights, but cannot be read: {why}");
+            return vec![Omission::skipped("MinIO's settings", reason)];
+        }
+    };
+    let mut omissions = Vec::new();
+    for (subsystem, key, default, effect) in SERVER_SETTINGS {
+        let is_set = |it: &Pair| it.key == key && !it.value.is_empty() && it.value != default;
+        let is_off = |it: &Pair| it.key == "enable" && it.value == "off";
+        let targets = subsystems.get(subsystem).into_iter().flatten();
+        let mut targets = targets.filter_map(|(_, pairs)| pairs.as_ref());
+        if targets.any(|pairs| pairs.iter().any(is_set) && !pairs.iter().any(is_off)) {
+            let item = format!("MinIO's setting `{subsystem} {key}`");
+            omissions.push(Omission::skipped(&item, format!("not imported: {effect}")));
+        }
+    }
+    omissions
+}
+
+/// Collects the identities from the documents below `config/iam/`, by their path from there.
+pub fn identities(
+    documents: &BTreeMap<String, Document>,
+    omissions: &mut Vec<Omission>,
+) -> IamExport {
+    let mut export = IamExport::default();
+    // MinIO stores a built-in policy only if somebody has replaced it.
+    for name in built_in::NAMES {
+        let policy = built_in::source(name).and_then(|it| it.parse().ok());
+        let named = policy.map(|policy| (name.to_owned(), policy));
+        export.policies.extend(named);
+    }
+
+    let mut unreadable = Vec::new();
+    for (path, document) in documents {
+        if path.starts_with("sts/") {
+            let reason = "not imported: their holders must sign in again";
+            omissions.push(Omission::note("temporary credentials", reason));
+        } else if let Err(why) = add_document(&mut export, path, document) {
+            unreadable.push((path, why));
+        }
+    }
+
+    for (path, why) in unreadable {
+        let reason = format!("{}: {why}", withhold_rights(&mut export, path));
+        omissions.push(Omission::skipped(&format!("config/iam/{path}"), reason));
+    }
+    export
+}
+
+fn add_document(export: &mut IamExport, path: &str, document: &Document) -> Result<(), String> {
+    if let Some(name) = name_in(path, "users/", "/identity.json") {
+        export.users.insert(name, parse(document, "/credentials")?);
+    } else if let Some(name) = name_in(path, "service-accounts/", "/identity.json") {
+        let account = service_account(document)?;
+        export.service_accounts.insert(name, account);
+    } else if let Some(name) = name_in(path, "groups/", "/members.json") {
+        export.groups.insert(name, parse(document, "")?);
+    } else if let Some(name) = name_in(path, "policies/", "/policy.json") {
+        let stored: Value = parse(document, "")?;
+        let policy = stored.get("Policy").unwrap_or(&stored);
+        policy.get("Statement").ok_or("it is not a policy")?;
+        export.policies.insert(name, policy.clone());
+    } else if let Some(name) = name_in(path, "policydb/users/", ".json") {
+        export.user_policies.insert(name, parse(document, "")?);
+    } else if let Some(name) = name_in(path, "policydb/groups/", ".json") {
+        export.group_policies.insert(name, parse(document, "")?);
+    } else if let Some(name) = name_in(path, "policydb/sts-users/", ".json") {
+        export.external_policies.insert(name, parse(document, "")?);
+    } else if parse::<u64>(document, "/version")? != 1 || path != "format.json" {
+        return Err("Ringfort does not know this document".to_owned());
+    }
+    Ok(())
+}
+
+/// Only the claims in the token count. The copy beside it can be missing or outdated.
+fn service_account(document: &Document) -> Result<ServiceAccount, String> {
+    const MALFORMED: &str = "its token is malformed";
+    let token: String = parse(document, "/credentials/sessionToken")?;
+    let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1).ok_or(MALFORMED)?);
+    let mut account: ServiceAccount = parse(document, "/credentials")?;
+    account.claims = parse(&claims.map_err(|_| MALFORMED.to_owned()), "")?;
+    if account.claims["sa-policy"] != "inherited-policy" {
+        let policy = STANDARD.decode(account.claims["sessionPolicy"].as_str().ok_or(MALFORMED)?);
+        account.session_policy = parse(&policy.map_err(|_| MALFORMED.to_owned()), "")?;
+    }
+    Ok(account)
+}
+
+/// Takes away the rights that an unreadable document or folder may have denied, and says so.
+fn withhold_rights(export: &mut IamExport, path: &str) -> &'static str {
+    if let Some(name) = name_in(path, "policies/", "/policy.json") {
+        let denial = json!({"Effect": "Deny", "Action": ["s3:*"], "Resource": ["arn:aws:s3:::*"]});
+        let policy = json!({"Version": "2012-10-17", "Statement": [denial]});
+        export.policies.insert(name, policy);
+        return "this policy denies everything here";
+    }
+    let folder = path.split('/').next().unwrap_or_default();
+    if !["", "groups", "policies", "policydb"].contains(&folder) {
+        return "not imported";
+    }
+    let only = name_in(path, "policydb/users/", ".json");
+    for (name, user) in &mut export.users {
+        if only.as_ref().is_none_or(|only| only == name) {
+            user.status = Status("off".to_owned());
+        }
+    }
+    match only {
+        Some(_) => "it may hold a denial, so this user's keys arrive disabled",
+        None => "it may hold a denial, so all users' keys arrive disabled",
+    }
+}
+
+fn name_in(path: &str, prefix: &str, suffix: &str) -> Option<String> {
+    Some(path.strip_prefix(prefix)?.strip_suffix(suffix)?.to_owned())
+}
+
+/// Reads the value at a JSON pointer. The parser's own message may quote a secret.
+fn parse<T: DeserializeOwned>(document: &Document, pointer: &str) -> Result<T, String> {
+    let json = serde_json::from_slice::<Value>(document.as_ref()?).ok();
+    json.and_then(|json| T::deserialize(json.pointer(pointer)?).ok())
+        .ok_or_else(|| "it has an unknown form".to_owned())
+}
