@@ -4,6 +4,7 @@ mod buckets;
 mod exports;
 mod identities;
 mod policies;
+mod stored;
 
 use crate::Omission;
 use ringfort_catalog::{Bucket, Catalog, Sharing};

@@ -33,7 +33,7 @@ fn source() -> Value {
     tables
 }
 
-fn destination<'a>(origin: &'a str, buckets: &'a [String]) -> IamDestination<'a> {
+pub(super) fn destination<'a>(origin: &'a str, buckets: &'a [String]) -> IamDestination<'a> {
     IamDestination {
         account: "root",
         origin,
@@ -69,7 +69,7 @@ async fn decide(catalog: &Catalog, id: &str, request: &str) -> Option<IdentityDe
     Some(with_request(request, |request| ask(&key, request)))
 }
 
-async fn allowed(catalog: &Catalog, request: &str) -> Vec<String> {
+pub(super) async fn allowed(catalog: &Catalog, request: &str) -> Vec<String> {
     let mut ids = Vec::new();
     for key in catalog.list_keys().await.unwrap() {
         if let Some(IdentityDecision::Allowed(_)) = decide(catalog, &key.id, request).await {

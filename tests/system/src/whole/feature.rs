@@ -10,6 +10,8 @@ use std::collections::BTreeSet;
 
 /// Sets the draws about features apart from the others of a seed.
 const FEATURES: u64 = 0x6665_6174;
+/// Fresh seeds are times in microseconds. Those before this one never draw a takeover, so recorded seeds replay as they did.
+const FIRST_TAKEOVER_SEED: u64 = 1_799_000_000_000_000;
 
 /// A feature that the objects of a seed use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -46,6 +48,8 @@ pub enum Feature {
     Copies,
     /// The main bucket has a quota, which is sometimes reached.
     Quotas,
+    /// MinIO's volume is imported.
+    Takeover,
 }
 
 /// Some features.
@@ -70,6 +74,7 @@ impl Feature {
         Self::Snapshots,
         Self::Copies,
         Self::Quotas,
+        Self::Takeover,
     ];
 
     /// The feature of that name.
@@ -97,6 +102,7 @@ impl Feature {
             | Self::Feed
             | Self::Replication
             | Self::Import
+            | Self::Takeover
             | Self::Rewrites => 3,
             Self::TwoSites | Self::Snapshots => 4,
         })
@@ -124,6 +130,9 @@ pub(super) fn draw(seed: u64) -> Features {
     let permille = random.pick(&[120, 200, 300, 400, 800]);
     let all = Feature::ALL.iter().copied();
     let mut drawn: Features = all.filter(|_| random.chance(permille)).collect();
+    if seed < FIRST_TAKEOVER_SEED {
+        drawn.remove(&Feature::Takeover);
+    }
     Focus::of(seed).fit_features(&mut drawn);
     let needed: Vec<_> = drawn.iter().filter_map(|it| it.needs()).collect();
     drawn.extend(needed);

@@ -2,9 +2,9 @@
 //!
 //! - [`tier_store`], [`wire`], [`source`]: the stores, and the ways to them; `site`: the small cluster behind two of them;
 //! - `outside`: carries the gateways' requests there, and suffers the faults; [`denial`]: what a store can refuse;
-//! - `tiering`, `replication`, `pair`, `import`: one [part](super::part) each, with its checks of the data and of the report;
+//! - `tiering`, `replication`, `pair`, `import`, `takeover`: one [part](super::part) each, with its checks of the data and of the report;
 //! - `commands`: what an operator calls; `contents`: what a bucket really holds; `copy`: what a replica must hold;
-//! - `writer`: the clients of a source.
+//! - `writer`: the clients of a source; [`volume`]: MinIO's drives.
 
 mod commands;
 mod contents;
@@ -16,8 +16,10 @@ mod pair;
 mod replication;
 mod site;
 pub mod source;
+mod takeover;
 pub mod tier_store;
 mod tiering;
+pub mod volume;
 pub mod wire;
 mod writer;
 
@@ -34,6 +36,9 @@ use std::sync::Arc;
 /// The parts of a seed. The gateways reach other stores only through [`Outside`] from now on.
 pub(super) fn parts(cluster: &Cluster, settings: &Settings) -> Vec<Box<dyn Part>> {
     let mut parts: Vec<Box<dyn Part>> = Vec::new();
+    if settings.has(Feature::Takeover) {
+        parts.push(Box::new(takeover::Takeover::new(cluster.world.seed)));
+    }
     // The import's check may have to finish it. The others check its bucket too.
     if settings.has(Feature::Import) {
         parts.push(Box::new(import::Import::new(cluster, settings)));

@@ -5,6 +5,7 @@
 mod consent;
 mod faults;
 mod passes;
+mod volume;
 
 use bytes::Bytes;
 use http::Method;

@@ -1,0 +1,122 @@
+//! The documents have the forms that MinIO 2023-08 and 2025-01 write to their volumes.
+
+use super::identities::{allowed, destination};
+use super::policies::statement;
+use super::skipped;
+use crate::apply_identities;
+use crate::stored::{Document, identities, lost_settings};
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use ringfort_catalog::testing::OneNode;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+fn documents() -> BTreeMap<String, Document> {
+    let policy = |written| json!({"Version": "2012-10-17", "Statement": [statement(written)]});
+    let user = json!({"credentials": {"secretKey": "secret123", "status": "on"}});
+    let inherits = json!({"sa-policy": "inherited-policy"});
+    let service = |parent, claims: &Value| {
+        let token = format!("e30.{}.x", URL_SAFE_NO_PAD.encode(claims.to_string()));
+        json!({"credentials": {"secretKey": "secret123", "status": "on", "parentUser": parent, "sessionToken": token, "claims": inherits}})
+    };
+    let reads = STANDARD.encode(policy("Allow s3:GetObject *").to_string());
+    let documents = json!({
+        "format.json": {"version": 1},
+        "users/ann/identity.json": user,
+        "users/bob/identity.json": user,
+        "groups/staff/members.json": {"status": "enabled", "members": ["bob"]},
+        "policies/keep/policy.json": {"Version": 1, "Policy": policy("Deny s3:PutObject *")},
+        "policydb/users/ann.json": {"policy": "readwrite"},
+        "policydb/users/bob.json": {"policy": "readwrite"},
+        "policydb/groups/staff.json": {"policy": "keep"},
+        "policydb/sts-users/uid=eve.json": {"policy": "readwrite"},
+        "service-accounts/reader/identity.json": service("ann", &json!({"sa-policy": "embedded-policy", "sessionPolicy": reads})),
+        "service-accounts/unclear/identity.json": service("ann", &json!({})),
+        "service-accounts/of-root/identity.json": service("admin", &inherits),
+        "service-accounts/orphan/identity.json": service("former-admin", &inherits),
+        "service-accounts/of-ldap/identity.json": service("ann", &json!({"sa-policy": "inherited-policy", "ldapUser": "ann"})),
+        "sts/TEMPORARY/identity.json": user,
+        "unknown.json": {"version": 1},
+    });
+    let documents = documents.as_object().unwrap().iter();
+    documents
+        .map(|(path, json)| (path.clone(), Ok(json.to_string().into_bytes())))
+        .collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn stored_keys_keep_their_limits_and_the_rest_is_named() {
+    let catalog = OneNode::default().catalog();
+    let mut omissions = Vec::new();
+    let export = identities(&documents(), &mut omissions);
+    let report = apply_identities(&catalog, &export, &destination("one", &[])).await;
+    omissions.extend(report.unwrap().omissions);
+    assert_eq!(
+        skipped(&omissions),
+        [
+            "config/iam/service-accounts/unclear/identity.json",
+            "config/iam/unknown.json",
+            "service account of-ldap",
+            "service account orphan",
+            "user uid=eve"
+        ]
+    );
+    assert_eq!(
+        allowed(&catalog, "GetObject new/k").await,
+        ["ann", "bob", "of-root", "reader"]
+    );
+    assert_eq!(
+        allowed(&catalog, "PutObject new/k").await,
+        ["ann", "of-root"]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unreadable_document_lifts_no_denial() {
+    for (path, writers) in [
+        ("policies/keep/policy.json", "ann of-root"),
+        ("policydb/users/bob.json", "ann of-root"),
+        ("users/bob/", "ann of-root"),
+        ("policydb/groups/staff.json", "of-root"),
+        ("groups/staff/members.json", "of-root"),
+        ("policies/", "of-root"),
+    ] {
+        let mut documents = documents();
+        documents.retain(|it, _| !it.starts_with(path));
+        documents.insert(path.to_owned(), Err("damaged".to_owned()));
+        let mut omissions = Vec::new();
+        let export = identities(&documents, &mut omissions);
+        assert!(skipped(&omissions).iter().any(|it| it.ends_with(path)));
+
+        let catalog = OneNode::default().catalog();
+        apply_identities(&catalog, &export, &destination("one", &[]))
+            .await
+            .unwrap();
+        assert_eq!(
+            allowed(&catalog, "PutObject new/k").await.join(" "),
+            writers,
+            "{path}"
+        );
+    }
+}
+
+#[test]
+fn settings_that_restrict_rights_are_named() {
+    let lost = |subsystem: &str, pairs: &[(&str, &str)]| {
+        let pairs = Vec::from_iter(pairs.iter().map(|it| json!({"key": it.0, "value": it.1})));
+        let config = json!({subsystem: {"_": pairs}, "cache": {"_": null}});
+        lost_settings(&Ok(config.to_string().into_bytes())).len()
+    };
+    assert_eq!(lost("api", &[("root_access", "on")]), 0);
+    assert_eq!(lost("api", &[("root_access", "off")]), 1);
+    assert_eq!(lost("policy_plugin", &[("url", "")]), 0);
+    assert_eq!(lost("policy_plugin", &[("url", "http://opa.test")]), 1);
+    assert_eq!(
+        lost(
+            "identity_ldap",
+            &[("enable", "off"), ("server_addr", "ldap.test")]
+        ),
+        0
+    );
+    assert_eq!(lost_settings(&Ok(b"[".to_vec())).len(), 1);
+}
