@@ -5,10 +5,9 @@
 
 use super::VolumeSource;
 use crate::job::{Goal, Job, Phase, VOLUME_SCHEME};
-use crate::progress::item;
 use crate::worker::{LEASE, Worker};
 use crate::{ImportError, SourceClient, buckets, record};
-use ringfort_admin_api::import::{ImportAmount, ImportInfo, ImportSeverity};
+use ringfort_admin_api::import::{ImportAmount, ImportInfo};
 use ringfort_catalog::ROOT_ACCOUNT;
 use ringfort_jobs::LeaseHolder;
 use ringfort_minio_volume::Volume;
@@ -32,8 +31,6 @@ pub struct VolumeImport {
     pub total: ImportAmount,
     /// The operator's consent codes, separated by commas.
     pub consent: String,
-    /// Further losses that the report names, and that need consent.
-    pub omissions: Vec<String>,
 }
 
 /// How a pass over a volume has ended.
@@ -130,18 +127,10 @@ impl VolumeImport {
 
     async fn read_source(&self) -> Result<VolumeSource, ImportError> {
         let (volume, root_user) = (self.volume.clone(), self.root_user.clone());
-        let mut source = spawn_blocking(|| VolumeSource::read(volume, root_user))
+        spawn_blocking(|| VolumeSource::read(volume, root_user))
             .await
             .map_err(|error| ImportError::Interrupted(error.to_string()))?
-            .map_err(|error| ImportError::Invalid(error.to_string()))?;
-        let absent = self.volume.absent_drives();
-        let drives = (absent > 0).then(|| {
-            format!("{absent} of MinIO's drives are absent, so the newest writes and deletions may be missing")
-        });
-        for message in self.omissions.iter().chain(&drives) {
-            source.items.push(item(ImportSeverity::Skipped, message));
-        }
-        Ok(source)
+            .map_err(|error| ImportError::Invalid(error.to_string()))
     }
 
     /// Removes the copies of buckets that MinIO has deleted or created again since an earlier attempt. No client has seen them.

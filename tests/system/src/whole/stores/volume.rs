@@ -178,7 +178,6 @@ impl RecordedVolume {
             root_user: "root-user".to_owned(),
             total: ImportAmount::default(),
             consent: self.consent.clone(),
-            omissions: Vec::new(),
         })
     }
 

@@ -194,8 +194,6 @@ fn each_thing_that_cannot_be_read_needs_its_own_consent() {
             assert!(losses.contains(folder.trim_end_matches('/')), "{losses}");
         }
         forbid(&volume, None);
-        volume.drives[1].files.lock().clear();
-        volume.consent = stores.refuse(&volume).await;
         stores.complete(&volume).await;
     });
 }
