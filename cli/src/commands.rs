@@ -48,6 +48,7 @@ mod setup;
 mod site;
 mod snapshot;
 mod status;
+mod takeover;
 mod target;
 mod tier;
 mod trace;
@@ -124,6 +125,9 @@ pub(crate) enum Command {
     /// Move in from MinIO or another S3 store, with versions, locks and users
     #[command(subcommand)]
     Import(import::ImportCommand),
+    /// Take over MinIO's volume ahead of the first start; free its files afterwards
+    #[command(subcommand)]
+    Takeover(takeover::TakeoverCommand),
     /// Define the other S3 stores to which buckets can be replicated
     #[command(subcommand)]
     Remote(remote::RemoteCommand),
@@ -234,6 +238,7 @@ pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::Export(args) => setup::export(args).await?,
         Command::Backup(command) => return backup::run(command).await,
         Command::Import(command) => return import::run(command).await,
+        Command::Takeover(command) => return takeover::run(command).await,
         Command::Remote(command) => remote::run(command).await?,
         Command::Site(command) => return site::run(command).await,
         Command::Tier(command) => Box::pin(tier::run(command)).await?,

@@ -1,4 +1,4 @@
-//! Which user a command runs as, in the container image. `server` decides that itself, once it knows its folders.
+//! Which user a command runs as, in the container image. `server` and `takeover` decide that once they know their folders.
 
 use crate::failure::Failure;
 use crate::settings::whole_folders;
@@ -13,7 +13,7 @@ pub(crate) fn settle(mut matches: &ArgMatches) -> Result<(), Failure> {
         command.push(name);
         matches = inner;
     }
-    if !run_as::is_pending() || command == ["server"] {
+    if !run_as::is_pending() || matches!(command[..], ["server" | "takeover", ..]) {
         return Ok(());
     }
     let folders = |id: &str| {
@@ -23,9 +23,11 @@ pub(crate) fn settle(mut matches: &ArgMatches) -> Result<(), Failure> {
     };
     let is_check = matches!(matches.try_get_one::<bool>("check"), Ok(Some(true)));
     match command[..] {
-        ["node" | "gateway"] | ["cluster", "init" | "restore"] if !is_check => {
-            run_as::start_in(&[folders("data"), folders("disk")].concat(), &[])
-        }
+        ["node" | "gateway"] | ["cluster", "init" | "restore"] if !is_check => run_as::start_in(
+            &[server::store_folders(&folders("data")), folders("disk")].concat(),
+            &[],
+            &[],
+        ),
         _ => server::folder_for_commands(&folders("data")).map_or(Ok(()), |it| run_as::act_in(&it)),
     }
 }

@@ -116,6 +116,25 @@ pub(crate) fn holds_no_data(folder: &Path) -> bool {
     has_only(folder, |entry| is_placeholder(entry) || is_empty(entry))
 }
 
+/// Says that a new store does not serve the files that its folder already has.
+pub(crate) fn warn_of_other_files(folder: &Path) {
+    // Creating the store reports a folder that cannot be read.
+    let names = file::names_in(folder).ok().flatten().unwrap_or_default();
+    let names = names
+        .iter()
+        .filter(|it| *it != "lock" && *it != "lost+found");
+    if let Some(other) = names
+        .map(|it| folder.join(it))
+        .find(|it| !is_placeholder(it) && !is_empty(it))
+    {
+        tracing::warn!(
+            "the new store is empty: it does not serve the other files in its folder, such as {}. Upload plain files with `rclone \
+             copy`, or copy from a running store with `ringfort import`",
+            other.display()
+        );
+    }
+}
+
 fn has_only(folder: &Path, is_allowed: fn(&Path) -> bool) -> bool {
     folder.symlink_metadata().is_ok_and(|it| it.is_dir())
         && matches!(file::names_in(folder), Ok(Some(names)) if names.iter().all(|it| is_allowed(&folder.join(it))))

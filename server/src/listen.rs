@@ -156,6 +156,20 @@ impl ReservedListener {
         Self { turning_away, open }
     }
 
+    /// Answers with `routes` meanwhile. Each answer must end its connection.
+    fn answering(listener: TcpListener, routes: Router, tls: Option<Acceptor>) -> Self {
+        let (open, opens) = oneshot::channel();
+        let turning_away = spawn_boxed(async move {
+            let (_never, stops) = watch::channel(false);
+            tokio::select! {
+                _ = opens => {}
+                () = serve(&listener, tls, watch::channel(routes).1, stops) => {}
+            }
+            listener
+        });
+        Self { turning_away, open }
+    }
+
     /// The listener, with whoever comes from now on.
     pub(crate) async fn open(self) -> Result<TcpListener, Failure> {
         // The task ends by this alone, so it is there to hear it.
@@ -178,7 +192,7 @@ impl AdminListener {
         shutdown: watch::Receiver<bool>,
     ) -> Self {
         let (routes, shown) = watch::channel(starting(waits));
-        spawn_boxed(serve(listener, tls, shown, shutdown));
+        spawn_boxed(async move { serve(&listener, tls, shown, shutdown).await });
         Self { routes }
     }
 
@@ -249,7 +263,7 @@ pub(crate) fn routes(admin: Router, metrics: Metrics, ready: ReadinessCheck) -> 
 
 /// Serves until `shutdown` turns true; a connection by what is shown when it comes.
 async fn serve(
-    listener: TcpListener,
+    listener: &TcpListener,
     tls: Option<Acceptor>,
     routes: watch::Receiver<Router>,
     mut shutdown: watch::Receiver<bool>,

@@ -36,8 +36,12 @@ pub fn is_pending() -> bool {
 }
 
 /// For a process that keeps its data in `folders`. Returns only if it goes on as the same user. The new one gets `changes` to its
-/// environment; `None` removes a variable.
-pub fn start_in(folders: &[PathBuf], changes: &[(String, Option<String>)]) -> Result<(), Failure> {
+/// environment; `None` removes a variable. A new store gets a user who can read MinIO's `drives`.
+pub fn start_in(
+    folders: &[PathBuf],
+    drives: &[PathBuf],
+    changes: &[(String, Option<String>)],
+) -> Result<(), Failure> {
     let Some(default) = wanted_user()? else {
         return Ok(());
     };
@@ -52,7 +56,11 @@ pub fn start_in(folders: &[PathBuf], changes: &[(String, Option<String>)]) -> Re
             .flatten()
             .find(|it| it.uid != 0)
     };
-    let user = of_store.or_else(of_folder).unwrap_or(default);
+    let of_minio = || user_of_minio(drives.first()?);
+    let user = of_store
+        .or_else(of_minio)
+        .or_else(of_folder)
+        .unwrap_or(default);
     if user.uid == 0 {
         tracing::warn!(
             "staying root, because the store's files belong to root: to change that, stop it, and run `chown -R {}:{}` on its volumes",
@@ -123,6 +131,13 @@ fn user_of_store(folder: &Path) -> Option<User> {
         Err(_) => None,
     };
     MARKERS.iter().find_map(user_of)
+}
+
+/// The owner of MinIO's files, unless that is root, and everybody may read them.
+fn user_of_minio(drive: &Path) -> Option<User> {
+    let format = drive.join(".minio.sys/format.json");
+    let mut levels = format.ancestors().take(3).flat_map(Path::metadata);
+    levels.find_map(|it| (it.uid() != 0 || it.mode() & 0o004 == 0).then(|| owner(&it)))
 }
 
 fn owner(found: &std::fs::Metadata) -> User {

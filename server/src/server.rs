@@ -10,18 +10,24 @@ mod home;
 mod keys;
 mod manifest;
 mod minio;
+mod minio_key;
 mod network;
 pub(crate) mod nodes;
 mod promotion;
 pub(crate) mod restored;
+mod scratch;
 mod settings;
 mod spare;
 mod store;
+mod takeover;
 mod welcome;
 
+pub use folders::{NESTED, store_folders};
 pub use home::{all_homes, for_commands as folder_for_commands};
 pub use manifest::disks_of;
+pub use minio_key::minio_keys;
 pub use settings::ServerArgs;
+pub use takeover::Task;
 
 use crate::drain::Signals;
 use crate::failure::Failure;
@@ -48,12 +54,14 @@ use ringfort_control::layout_store::LayoutStore;
 use ringfort_gateway::Gateway;
 use ringfort_storage_node::node::Node;
 use ringfort_wire::task::{boxed, spawn_boxed};
+use scratch::Scratch;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use store::Store;
+use takeover::Takeover;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use welcome::{StartupSummary, print_welcome};
@@ -78,7 +86,12 @@ struct ServerProcess {
     /// Whether the command line is MinIO's.
     is_minio: bool,
     /// Those of `--data`.
+    named: Vec<PathBuf>,
+    /// The store's: the named ones, or a subfolder of each.
     folders: Vec<PathBuf>,
+    takeover: Takeover,
+    /// Holds the store of a dry run.
+    scratch: Option<Scratch>,
     home: ServerHome,
     buckets: Vec<FirstBucket>,
     /// The first access key, unless the operator has taken its file away.
@@ -102,43 +115,72 @@ impl ProcessKind for ServerProcess {
 
     fn plan(flags: ServerArgs) -> Result<(Self, Plan), Failure> {
         let is_check = flags.check;
+        let task = flags.task;
         let minio = flags.minio.clone();
         let mut args = match &flags.config {
             Some(path) => layered(&[&flags, &read_file(path)?])?,
             None => flags,
         };
+        args.task = task;
         let mut variables = MinioVariables::of_process();
         let minio_mode = minio.apply(&mut args, &mut variables)?;
         let is_minio = minio_mode.is_some();
         let storage = StorageSettings::from(&args);
         storage.check()?;
-        let folders = data_folders(&args)?;
+        let named = data_folders(&args)?;
         let listen = or_loopback(args.listen, 9000);
         let admin_listen = or_loopback(args.admin_listen, 9001);
-        let first = folders[0].clone();
+        let first = named[0].clone();
         let s3 = Some(("--listen", listen));
         let flags = GatewayFlags::from(&args);
         let mut plan = Plan::new(first, s3, admin_listen, flags, storage.drain())?;
         if is_minio {
             plan.add_webhooks(&mut variables);
         }
+        let takeover = Takeover::plan(&named, &args, &variables, is_minio)?;
+        plan.has_takeover = takeover.is_active();
+        let scratch = (task == Task::DryRun).then(|| Scratch::create(&plan.environment));
+        let scratch = scratch.transpose()?;
+        let folders = match &scratch {
+            Some(scratch) => {
+                // The real store's shape, addresses and index folder are not for this one.
+                args = ServerArgs {
+                    task,
+                    ..ServerArgs::default()
+                };
+                vec![scratch.0.clone()]
+            }
+            None => takeover.folders.clone(),
+        };
         if is_check {
             run_as::act_in(&folders[0])?;
-        } else if run_as::is_pending() {
-            run_as::start_in(&folders, &found_by_root(&args, &variables))?;
+        } else if run_as::is_pending() && matches!(task, Task::Serve | Task::TakeOver) {
+            run_as::start_in(
+                &folders,
+                &takeover.drives,
+                &found_by_root(&args, &variables),
+            )?;
         }
         let home = ServerHome::find(&folders, is_check)?;
         home.path().clone_into(&mut plan.data);
-        let kept_defaults = manifest::has_minio_defaults(home.folders());
-        if kept_defaults.is_none() && !is_check {
-            manifest::refuse_minio_data(&folders)?;
-            folders
-                .iter()
-                .try_for_each(|it| folder::check_permitted(it))?;
+        let made = manifest::find(home.folders());
+        let kept_defaults = made.as_ref().map(|it| it.has_minio_defaults);
+        for folder in folders.iter().filter(|_| made.is_none() && !is_check) {
+            folder::warn_of_other_files(folder);
+            folder::check_permitted(folder)?;
+        }
+        // A takeover that was refused before its disks opened has used no key yet.
+        let made = made.filter(|_| !takeover.is_new(home.path()));
+        if is_minio || made.is_some() {
+            args.minio_key =
+                minio_key::apply(&mut plan.gateway.kms, made.as_ref(), &mut variables)?;
         }
         if let Some(mode) = minio_mode.filter(|_| kept_defaults.unwrap_or(true)) {
             args.has_minio_defaults = true;
             mode.apply_open_defaults(&mut plan);
+        }
+        if task != Task::Serve {
+            plan.make_one_off();
         }
         if is_minio || variables.has(DEFAULT_BUCKETS) && !first_key::is_made(&plan.data)? {
             args.bucket.extend(variables.take_list(DEFAULT_BUCKETS));
@@ -153,10 +195,13 @@ impl ProcessKind for ServerProcess {
             ("--website-listen", args.website_listen),
         ])?;
         let server = Self {
+            storage: StorageSettings::from(&args),
             args,
-            storage,
             variables,
             is_minio,
+            named,
+            takeover,
+            scratch,
             folders,
             home,
             buckets,
@@ -191,6 +236,7 @@ impl ProcessKind for ServerProcess {
         spare::recover_files(self.home.folders())?;
         self.home.catch_up().map_err(Failure::start)?;
         network::check_unclaimed(data, self.args.node_listen).await?;
+        self.takeover.begin()?;
         let made = manifest::load_or_create(self.home.folders(), &self.args, environment)?;
         self.owes_slash_rule = made.drops_leading_slash && !first_key::is_made(data)?;
         // With an external master key, secrets from the environment stay off the disks.
@@ -211,15 +257,27 @@ impl ProcessKind for ServerProcess {
 
     async fn assemble(
         &mut self,
-        (made, token_hash): Self::Folder,
+        (mut made, token_hash): Self::Folder,
         process: &Process,
-        _: &mut Signals,
+        signals: &mut Signals,
     ) -> Result<Option<Parts>, Failure> {
         let data = &process.plan.data;
-        let made = &made;
-        if self.is_minio {
-            minio::record_folders(&self.folders);
+        if self.is_minio && self.args.task == Task::Serve {
+            minio::record_folders(&self.named);
         }
+        if self.takeover.is_active() {
+            process.admin.waits("reading MinIO's volume");
+            tokio::select! {
+                examined = self.takeover.examine(data) => examined?,
+                _ = signals.next() => return Ok(None),
+            }
+            if self.takeover.is_new(data) && self.scratch.is_none() {
+                self.args.code.clone_from(&self.takeover.args.code);
+                made =
+                    manifest::load_or_create(&self.folders, &self.args, &process.plan.environment)?;
+            }
+        }
+        let made = &made;
         let cluster = made.cluster_id(data)?;
         let layouts = Arc::new(LayoutStore::open(data, cluster).map_err(Failure::start)?);
         let ids = manifest::node_ids(data, made)?;
@@ -288,7 +346,10 @@ impl ProcessKind for ServerProcess {
         admin_routes: &Router,
     ) -> Result<(), Failure> {
         // The key may wait for a quorum or for the master key, and an operator needs the admin API to find out why.
-        process.admin.show(admin_routes.clone());
+        // But it would call an incomplete store ready, and let operators change it.
+        if !self.takeover.is_incomplete() {
+            process.admin.show(admin_routes.clone());
+        }
         let gateway = &parts.gateway;
         if self.owes_slash_rule {
             leading_slash::propose(gateway.catalog(), false).await;
@@ -307,9 +368,17 @@ impl ProcessKind for ServerProcess {
         };
         secret.start(gateway, &process.stops).await;
         self.is_prepared.send_replace(true);
+        Box::pin(self.takeover.run(process, gateway)).await?;
+        if self.args.task != Task::Serve {
+            return Ok(());
+        }
         first_bucket::create(gateway, std::mem::take(&mut self.buckets), &process.stops).await;
         if self.args.has_minio_defaults || self.is_minio && run_as::is_set() {
-            bucket_folders::create(gateway, self.home.folders(), &process.stops).await;
+            let folders = match self.named == self.folders {
+                true => self.home.folders(),
+                false => &self.named,
+            };
+            bucket_folders::create(gateway, folders, &process.stops).await;
         }
         Ok(())
     }

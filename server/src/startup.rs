@@ -14,7 +14,7 @@ pub(crate) use plan::Plan;
 pub(crate) use process::{Parts, Process};
 
 use crate::drain::{Signals, drain};
-use crate::failure::Failure;
+use crate::failure::{CUT_SHORT, Failure};
 use crate::folder::copies;
 use crate::machine::MACHINE;
 use axum::Router;
@@ -48,10 +48,12 @@ async fn serve<K: ProcessKind>(mut kind: K, mut plan: Plan) -> Result<ExitCode, 
     ringfort_wire::buffers::scale_spares(|usual| MACHINE.spare_bytes(usual, body_memory_bytes));
     let mut signals = Signals::install()?;
     let (lock, folder) = kind.open_folder(&mut plan).await?;
+    // A script must not mistake an interrupted one-off for a finished one.
+    let interrupted = ExitCode::from(if plan.is_one_off { CUT_SHORT } else { 0 });
     // From here on the admin port says what the process waits for, and the other ports turn clients away.
     let mut process = Process::listen(plan, K::FIRST_WAIT).await?;
     let Some(mut parts) = kind.assemble(folder, &process, &mut signals).await? else {
-        return Ok(ExitCode::SUCCESS);
+        return Ok(interrupted);
     };
     // The start may have written files.
     copies::mend(&process.plan.data);
@@ -71,8 +73,13 @@ async fn serve<K: ProcessKind>(mut kind: K, mut plan: Plan) -> Result<ExitCode, 
         name = signals.next() => {
             tracing::info!(signal = name, "stopped while starting");
             starts.forget();
-            return Ok(ExitCode::SUCCESS);
+            return Ok(interrupted);
         }
+    }
+    if process.plan.is_one_off {
+        starts.forget();
+        process.stop(&mut parts, None).await;
+        return Ok(ExitCode::SUCCESS);
     }
     let s3 = process.serve_s3(&parts).await?;
     process.admin.show(admin_routes);

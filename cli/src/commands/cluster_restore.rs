@@ -50,7 +50,7 @@ pub(crate) fn parse_pin(text: &str) -> Result<PinChoice, String> {
 }
 
 pub(crate) fn run(args: &RestoreArgs) -> Result<ExitCode, Failure> {
-    let mut disks = whole_folders(&args.data);
+    let mut disks = ringfort_server::server::store_folders(&args.data);
     let data = data_folder(disks.first())?;
     match disks.len() {
         1 => disks.clear(),

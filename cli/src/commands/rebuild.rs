@@ -6,12 +6,13 @@
 use crate::commands::output::{Column, print_columns, print_json};
 use crate::failure::Failure;
 use crate::folder;
-use crate::settings::{data_folder, whole_folders};
+use crate::settings::data_folder;
 use clap::Args;
 use ringfort_control::{disk_layout, layout_store};
 use ringfort_engine::disk::os::OsDisk;
 use ringfort_engine::{Engine, EngineOptions, RecoveryReport};
 use ringfort_server::node;
+use ringfort_server::server::store_folders;
 use ringfort_wire::blocking::spawn_blocking;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
@@ -46,7 +47,7 @@ struct RebuiltDisk {
 /// Runs the command.
 pub(crate) async fn run(args: RebuildArgs) -> Result<ExitCode, Failure> {
     // The first folder of a store remembers the others.
-    let data = data_folder(whole_folders(&args.data).first())?;
+    let data = data_folder(store_folders(&args.data).first())?;
     if !data.is_dir() {
         let no = format!("the folder {} does not exist", data.display());
         return Err(Failure::usage(no));

@@ -44,7 +44,7 @@ const GROUPS: &[Group] = &[
     },
     Group {
         heading: "Move in, and keep the set-up in a file",
-        commands: &["import", "apply", "export"],
+        commands: &["import", "takeover", "apply", "export"],
         examples: &["import start http://minio:9000 --source-access-key KEY --source-secret-key-file minio.secret --dry-run"],
     },
     Group {

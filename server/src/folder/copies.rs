@@ -15,6 +15,7 @@ const FILES: &[(&str, Secrecy)] = &[
     ("settings.json", Secrecy::Plain),
     ("membership.json", Secrecy::Secret),
     ("server.json", Secrecy::Plain),
+    ("takeover.json", Secrecy::Plain),
     ("authority.key", Secrecy::Secret),
     ("authority.crt", Secrecy::Secret),
     ("node.key", Secrecy::Secret),

@@ -3,6 +3,8 @@
 use crate::failure::Failure;
 use crate::listen::{self, ReadinessCheck, ReservedListener};
 use crate::settings::check_domains;
+use axum::Router;
+use axum::http::{HeaderMap, StatusCode, Uri};
 use ringfort_gateway::Gateway;
 use ringfort_tls::Acceptor;
 use std::net::SocketAddr;
@@ -51,6 +53,32 @@ impl S3Listeners {
             s3: ReservedListener::new(s3),
             websites,
         })
+    }
+
+    /// Answers 503 until S3 is served, but passes liveness checks: a takeover can take hours.
+    pub(crate) async fn announce_takeover(
+        mut self,
+        tls: Option<Acceptor>,
+    ) -> Result<Self, Failure> {
+        const ERROR: &str = "<Error><Code>ServiceUnavailable</Code><Message>The server is reading MinIO's volume. Its log shows the progress.</Message></Error>";
+        let answer = async |uri: Uri, headers: HeaderMap| {
+            // A signed request for such a path means an object.
+            let is_check = uri.query().is_none() && !headers.contains_key("authorization");
+            let (status, kind, body) = match uri.path() {
+                "/health/live" | "/minio/health/live" if is_check => {
+                    (StatusCode::OK, "text/plain", "alive\n")
+                }
+                _ => (StatusCode::SERVICE_UNAVAILABLE, "application/xml", ERROR),
+            };
+            (
+                status,
+                [("connection", "close"), ("content-type", kind)],
+                body,
+            )
+        };
+        let routes = Router::new().fallback(answer);
+        self.s3 = ReservedListener::answering(self.s3.open().await?, routes, tls);
+        Ok(self)
     }
 
     /// Where S3 is served.

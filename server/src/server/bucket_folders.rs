@@ -76,6 +76,8 @@ fn names_in(folders: &[PathBuf]) -> Vec<String> {
     let names = names.ok().flatten().unwrap_or_default().into_iter();
     names
         .filter_map(|name| name.into_string().ok())
+        // The takeover has dealt with MinIO's buckets. One that was deleted since must not return.
+        .filter(|name| !first.join(".minio.sys/buckets").join(name).exists())
         // After a colon, `--bucket` would read who may use the bucket.
         .filter(|name| !is_ours(name) && !name.contains(':') && folder::is_empty(&first.join(name)))
         .collect()

@@ -1,6 +1,8 @@
 //! Tells from their files what the folders of `--data` are, and refuses those that do not fit together.
 
 use crate::failure::Failure;
+use crate::folder::probe;
+use crate::settings::whole_folders;
 use crate::start_advice::lost_server_files;
 use ringfort_engine::disk::os::NEW_DISK;
 use std::path::{Path, PathBuf};
@@ -9,6 +11,48 @@ use std::path::{Path, PathBuf};
 pub(super) const FOLDER: &str = "store";
 /// Each disk has this file.
 pub(super) const ANCHOR: &str = "anchor";
+
+/// A store that has taken over MinIO's volume is in this subfolder of each named folder. No bucket can have its name.
+pub const NESTED: &str = ".ringfort";
+
+/// The store's folders, for a command that is given these as `--data`. Blocks.
+pub fn store_folders(listed: &[PathBuf]) -> Vec<PathBuf> {
+    let named = whole_folders(listed);
+    locate_store(&named).unwrap_or(named)
+}
+
+/// The folders of the store that the `named` ones contain, if they contain one. Blocks.
+pub(super) fn locate_store(named: &[PathBuf]) -> Option<Vec<PathBuf>> {
+    let has_store = |folder: &Path| {
+        let files = [
+            "server.json",
+            "store/server.json",
+            "membership.json",
+            ANCHOR,
+            "disk1/anchor",
+        ];
+        // MinIO's buckets may have such names, but they are folders.
+        files.iter().any(|it| folder.join(it).is_file())
+    };
+    let is_nested = move |folder: &Path| match has_store(folder) {
+        true => Some(false),
+        false => has_store(&folder.join(NESTED)).then_some(true),
+    };
+    match named.iter().find_map(|it| probe::one(it, is_nested)?)? {
+        true => Some(nested(named)),
+        false => Some(named.to_vec()),
+    }
+}
+
+pub(super) fn nested(named: &[PathBuf]) -> Vec<PathBuf> {
+    named.iter().map(|it| around(it).join(NESTED)).collect()
+}
+
+/// The folder that contains a nested store, or else the store's own.
+pub(super) fn around(store: &Path) -> PathBuf {
+    let parent = store.parent().filter(|_| store.ends_with(NESTED));
+    parent.unwrap_or(store).to_owned()
+}
 
 /// Refuses folders in the wrong order: a further disk cannot be the first folder, nor the other way round.
 pub(super) fn check_order(folders: &[PathBuf]) -> Result<(), Failure> {

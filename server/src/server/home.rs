@@ -1,7 +1,7 @@
 //! The folder that a server runs from: the first of `--data`, or a further disk's copy of its files while the first is missing,
 //! unreadable, read-only or hung.
 
-use super::folders::{ANCHOR, FOLDER, check_order};
+use super::folders::{ANCHOR, FOLDER, NESTED, check_order};
 use super::{promotion, spare};
 use crate::failure::Failure;
 use crate::folder::probe;
@@ -213,8 +213,9 @@ impl ServerHome {
 /// The folder in which a command finds the admin token: the first of `--data`, or else a further disk's copy.
 pub fn for_commands(named: &[PathBuf]) -> Option<PathBuf> {
     let own_or_copy = |folder: &Path| {
-        let mut places = [folder.to_owned(), folder.join(FOLDER)].into_iter();
-        places.find(|it| remembered_path(it).exists() || folder::admin_token_path(it).exists())
+        let stores = [folder.to_owned(), folder.join(NESTED)].into_iter();
+        let mut places = stores.flat_map(|it| [it.clone(), it.join(FOLDER)]);
+        places.find(|it| remembered_path(it).is_file() || folder::admin_token_path(it).is_file())
     };
     let find = |folders: &[PathBuf]| {
         folders

@@ -20,7 +20,7 @@ const HOW_TO_GROW: &str = "Several nodes in one folder, which earlier releases c
     copy the objects with an S3 client";
 
 /// The content of `server.json`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ServerManifest {
     pub(super) cluster: String,
     pub(super) nodes: Vec<String>,
@@ -40,6 +40,9 @@ pub(super) struct ServerManifest {
     /// Whether it drops leading slashes. The catalog has the rule that counts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) drops_leading_slash: bool,
+    /// The fingerprint of the `MINIO_KMS_SECRET_KEY` that became its master key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) minio_key: Option<String>,
 }
 
 #[cfg(test)]
@@ -93,34 +96,24 @@ pub(super) fn load_or_create(
         drops_leading_slash: args
             .leading_slash
             .map_or(args.has_minio_defaults, |it| it == LeadingSlash::Drop),
+        minio_key: args.minio_key.clone(),
     };
     folder::write_json(&folders[0].join("server.json"), &made, Secrecy::Plain)?;
     Ok(made)
 }
 
-/// Whether the store in `folders` has [MinIO's defaults](ServerManifest::has_minio_defaults); `None` if there is no store yet.
-pub(super) fn has_minio_defaults(folders: &[PathBuf]) -> Option<bool> {
+/// The manifest of the store in `folders`; `None` if there is no store yet.
+pub(super) fn find(folders: &[PathBuf]) -> Option<ServerManifest> {
     let copies = folders[1..].iter().map(|it| it.join(FOLDER));
     let mut homes = folders[..1].iter().cloned().chain(copies);
-    homes.find_map(
-        |home| match folder::read_json::<ServerManifest>(&home.join("server.json")) {
-            Ok(made) => made.map(|made| made.has_minio_defaults),
-            // The start reports or repairs that.
-            Err(_) => Some(false),
-        },
-    )
+    // The start reports or repairs a damaged one.
+    let read = |home: PathBuf| folder::read_json(&home.join("server.json")).transpose();
+    homes.find_map(read).map(Result::unwrap_or_default)
 }
 
-/// A user who swaps the image and keeps the volume would otherwise get an empty store, and think the objects are lost.
-pub(super) fn refuse_minio_data(folders: &[PathBuf]) -> Result<(), Failure> {
-    match folders.iter().find(|it| it.join(".minio.sys").exists()) {
-        None => Ok(()),
-        Some(folder) => Err(Failure::usage(format!(
-            "{} contains MinIO's data, which Ringfort cannot read: choose another --data folder, then copy everything from the \
-             running MinIO with `ringfort import`",
-            folder.display()
-        ))),
-    }
+/// With two replicas, neither disk could be lost: a majority of two is both.
+pub(super) fn default_replicas(disks: usize) -> u8 {
+    if disks < 3 { 1 } else { 3 }
 }
 
 /// Refuses settings that a start would refuse, by what is in the folder or would be made there. Returns whether it is a store.
@@ -182,7 +175,6 @@ fn read(folders: &[PathBuf], args: &ServerArgs) -> Result<FolderState, Failure> 
             data.display()
         )));
     }
-    refuse_minio_data(folders)?;
     check_new(folders)?;
     Ok(FolderState::Nothing)
 }
@@ -213,7 +205,7 @@ fn same_replicas(data: &Path, wanted: Option<u8>, first: u8, now: u8) -> Result<
     Ok(())
 }
 
-fn wanted_code(args: &ServerArgs) -> Result<Option<Code>, Failure> {
+pub(super) fn wanted_code(args: &ServerArgs) -> Result<Option<Code>, Failure> {
     let code = args.code.as_deref().map(str::parse::<Code>);
     code.transpose()
         .map_err(|why| Failure::usage(format!("--code: {why}")))
@@ -277,8 +269,7 @@ impl ClusterShape {
                 folders[twice].display()
             )));
         }
-        // With two replicas, neither disk could be lost: a majority of two is both.
-        let replicas = args.replicas.unwrap_or(if disks < 3 { 1 } else { 3 });
+        let replicas = args.replicas.unwrap_or(default_replicas(disks));
         let is_store = args.nodes.is_none_or(|nodes| nodes == 1);
         let partitions = args.partitions.unwrap_or(256);
         if is_store && usize::from(replicas) <= disks {

@@ -58,8 +58,7 @@ pub(crate) fn rebuild(
         code: layout.standard_code(),
         partitions: layout.standard_partitions(),
         is_store: true,
-        has_minio_defaults: false,
-        drops_leading_slash: false,
+        ..ServerManifest::default()
     };
     folder::write_json(&data.join(MADE), &made, Secrecy::Plain).map(|()| true)
 }

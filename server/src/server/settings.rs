@@ -1,6 +1,7 @@
 //! How the all-in-one server is run.
 
 use super::minio::MinioArgs;
+use super::takeover::Task;
 use crate::settings::gateway::with_gateway_settings;
 use crate::settings::storage::with_storage_settings;
 use crate::settings::{listen_at, read_folders, read_listen_at, read_names};
@@ -73,6 +74,22 @@ with_gateway_settings! { with_storage_settings! {
         #[arg(long, env = "RINGFORT_BUCKET", value_delimiter = ',')]
         #[serde(deserialize_with = "read_names")]
         pub(super) bucket: Vec<String>,
+        /// MinIO's folders, to take them over from another volume than the store's (repeatable); stored in the data folder
+        #[arg(long, env = "RINGFORT_TAKEOVER_FROM", value_delimiter = ',', value_name = "FOLDER")]
+        #[serde(deserialize_with = "read_folders")]
+        pub(super) takeover_from: Vec<PathBuf>,
+        /// Go on with a takeover despite what its refusal has named; the refusal gives the code (repeatable)
+        #[arg(long, env = "RINGFORT_TAKEOVER_CONSENT", value_delimiter = ',', value_name = "CODE")]
+        #[serde(deserialize_with = "read_names")]
+        pub(super) takeover_consent: Vec<String>,
+        /// What the process is for.
+        #[arg(skip)]
+        #[serde(skip)]
+        pub task: Task,
+        /// The fingerprint of `MINIO_KMS_SECRET_KEY`, if that is to be a new store's master key.
+        #[arg(skip)]
+        #[serde(skip)]
+        pub(super) minio_key: Option<String>,
         #[command(flatten)]
         #[serde(skip)]
         pub(super) minio: MinioArgs,

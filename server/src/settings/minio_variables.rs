@@ -10,6 +10,7 @@ use std::path::Path;
 const PREFIX: &str = "MINIO_";
 /// The variables of encryption and its keys: skipping one could leave data unprotected.
 const KMS_PREFIX: &str = "MINIO_KMS";
+const KMS_KEY: &str = "MINIO_KMS_SECRET_KEY";
 const COMMENT_MARKS: [&str; 3] = ["#", ";", "//"];
 /// MinIO looks for relative `_FILE` paths where Docker mounts secrets.
 const DOCKER_SECRETS: &str = "/run/secrets";
@@ -166,10 +167,16 @@ impl MinioVariables {
         Ok(None)
     }
 
-    /// The changes to the environment that give the root user's key to a process that may not be able to read its files.
+    /// MinIO's one encryption key, as `NAME:KEY`.
+    pub(crate) fn take_kms_key(&mut self) -> Result<Option<String>, Failure> {
+        self.take_secret(KMS_KEY)
+    }
+
+    /// The changes to the environment that give MinIO's keys to a process that may not be able to read their files.
     pub(crate) fn key_without_files(&self) -> Vec<(String, Option<String>)> {
         let mut changes = Vec::new();
-        for name in ROOT_KEYS.into_iter().flat_map(<[&str; 2]>::from) {
+        let of_root = ROOT_KEYS.into_iter().flat_map(<[&str; 2]>::from);
+        for name in of_root.chain([KMS_KEY]) {
             let from_file = format!("{name}_FILE");
             // If the file cannot be read, that process says so.
             if self.0.contains_key(&from_file)

@@ -10,6 +10,7 @@ use clap::Args;
 use ringfort_control::conductor::ConductorSettings;
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_engine::EngineError;
+use ringfort_engine::EngineOptions;
 use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_ring::layout::Layout;
 use ringfort_storage_node::assembly::{OpenError, OpenNode};
@@ -134,17 +135,9 @@ impl StorageSettings {
         self.garbage().map(drop)
     }
 
-    /// A node with these settings.
-    pub(crate) fn node(
-        &self,
-        id: NodeId,
-        name: String,
-        cluster: ClusterId,
-        disks: Vec<PathBuf>,
-    ) -> Result<NodeConfig, Failure> {
-        let mut engine = MACHINE.engine(disks.len());
-        let mut join = self.join()?;
-        join.window_bytes = MACHINE.window_bytes(disks.len());
+    /// The options for each of so many disks.
+    pub(crate) fn engine(&self, disks: usize) -> EngineOptions {
+        let mut engine = MACHINE.engine(disks);
         match self.disk_reserve_mib {
             Some(mib) => engine.reserve_bytes = mib.saturating_mul(1 << 20),
             None => engine.fits_reserve = true,
@@ -153,6 +146,20 @@ impl StorageSettings {
             engine.index_cache_bytes = usize::from(mib).saturating_mul(1 << 20);
         }
         engine.rests_after = self.spin_down_after.map(|it| it.0);
+        engine
+    }
+
+    /// A node with these settings.
+    pub(crate) fn node(
+        &self,
+        id: NodeId,
+        name: String,
+        cluster: ClusterId,
+        disks: Vec<PathBuf>,
+    ) -> Result<NodeConfig, Failure> {
+        let engine = self.engine(disks.len());
+        let mut join = self.join()?;
+        join.window_bytes = MACHINE.window_bytes(disks.len());
         Ok(NodeConfig {
             id,
             name,

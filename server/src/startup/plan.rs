@@ -25,6 +25,10 @@ pub(crate) struct Plan {
     pub(crate) environment: Environment,
     pub(crate) gateway: GatewayConfig,
     pub(crate) coordinator: CoordinatorOptions,
+    /// Whether the start reads MinIO's volume.
+    pub(crate) has_takeover: bool,
+    /// Whether the process ends instead of serving.
+    pub(super) is_one_off: bool,
     /// The file of `--setup`.
     pub(super) setup: Option<Arc<LoadedSetup>>,
     pub(super) admin: AdminApi,
@@ -55,9 +59,19 @@ impl Plan {
             admin: AdminApi::new(&flags)?,
             coordinator: flags.coordinator_options()?,
             tls: flags.tls()?,
+            has_takeover: false,
+            is_one_off: false,
             flags,
             drain,
         })
+    }
+
+    /// Makes the process end once it has started. It takes none of the server's HTTP ports, and runs no jobs on objects.
+    pub(crate) fn make_one_off(&mut self) {
+        self.is_one_off = true;
+        self.s3_listen = None;
+        self.admin_listen = crate::listen::or_loopback(None, 0);
+        self.setup = None;
     }
 
     /// Lowers the limit on connections, so that this many disks still have the open files that they need.

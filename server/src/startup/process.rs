@@ -76,7 +76,10 @@ impl Process {
         let tls = open_tls(&plan)?;
         let acceptor = tls.as_ref().map(Tls::acceptor);
         let certificates = tls.as_ref().map(|it| Arc::clone(&it.served));
-        let s3 = bind_s3(&mut plan).await?;
+        let s3 = match bind_s3(&mut plan).await? {
+            Some(s3) if plan.has_takeover => Some(s3.announce_takeover(acceptor.clone()).await?),
+            s3 => s3,
+        };
         let admin = listen::bind("--admin-listen", plan.admin_listen).await?;
         admin_endpoint::record(&plan.data, &admin, tls.as_ref());
         let admin_address = admin.local_addr().map_err(Failure::failed)?;

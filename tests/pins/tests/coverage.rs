@@ -35,6 +35,9 @@ const UNPINNED: &[&str] = &[
     "admin/extract/src/index.rs",
     // Some fields of `StoredId` and `ServerManifest`, which are pinned.
     "server/src/restore/backup.rs NodeIds",
+    // Fields of `TakeoverRecord`, which is pinned.
+    "server/src/server/takeover/record.rs Stage",
+    "server/src/server/takeover/record.rs VolumeFingerprint",
     // It has no values.
     "ring/src/change.rs Never",
 ];

@@ -6,6 +6,7 @@ use ringfort_control::{disk_layout, file};
 use ringfort_engine::disk::read_only::ReadOnlyDisk;
 use ringfort_extract::Source;
 use ringfort_ring::layout::Layout;
+use ringfort_server::server::{NESTED, store_folders};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -96,6 +97,14 @@ impl Found {
     }
 
     fn visit(&mut self, folder: PathBuf, depth: usize) -> Result<(), Failure> {
+        // Beside a nested store lie MinIO's buckets, whose keys may have any name.
+        let nested = folder.join(NESTED);
+        if nested.is_dir()
+            && !nested.is_symlink()
+            && store_folders(std::slice::from_ref(&folder)).contains(&nested)
+        {
+            return self.visit(nested, depth);
+        }
         let names = match file::names_in(&folder) {
             Ok(names) => names.unwrap_or_default(),
             Err(error) if depth == 0 => return Err(Failure::failed(error)),

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 #[derive(clap::Args)]
 pub(super) struct KeyArgs {
-    /// The store's key file, or one from `ringfort kms export` (repeatable)
+    /// The store's key file, or one from `ringfort kms export` (repeatable). MINIO_KMS_SECRET_KEY is read too
     #[arg(long, env = "RINGFORT_KMS_KEY_FILE", value_name = "FILE")]
     kms_key_file: Vec<PathBuf>,
     /// The file `keyring` from a node's --data folder (repeatable). Those inside a --disk are found without it
@@ -57,6 +57,8 @@ impl KeyArgs {
         }
         let mut generations = keys_in(&self.kms_key_file)?;
         generations.extend(entries.iter().map(|it| SecretKey::new(it.material)));
+        let of_minio = ringfort_server::server::minio_keys()?.unwrap_or_default();
+        generations.extend(of_minio.0.into_iter().map(|(_, key)| key));
         let vault = vault(&GatewayFlags {
             vault_address: self.vault_address,
             vault_token_file: self.vault_token_file,

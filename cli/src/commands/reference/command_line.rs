@@ -2,6 +2,7 @@
 
 use crate::commands::admin_args::AdminArgs;
 use clap::{Arg, Args, Command};
+use ringfort_server::server::ServerArgs;
 use std::collections::BTreeMap;
 
 const PROCESSES: [&str; 3] = ["server", "node", "gateway"];
@@ -21,7 +22,7 @@ const COMMANDS: &str = "# Commands
 | 1 | failed, or found a problem |
 | 2 | the command line, a setting or a folder is invalid; nothing was started |
 | 3 | stopped without waiting for every request |
-| 4 | an [import](import.md#the-report) has left something out, or a [restore](backups.md#restoring-files) may have |
+| 4 | an [import](import.md#the-report) or a takeover has left something out or needs consent, or a [restore](backups.md#restoring-files) may be incomplete |
 
 The verbs are `create`, `list`, `show`, `set`, `enable`, `disable` and `delete`. `add`, `ls`, `status`, `info`, `on`, `off`, `remove` and `rm`
 work too, as do all spellings of earlier releases.
@@ -60,6 +61,7 @@ pub(super) fn commands(root: &Command) -> String {
     let mut page = CommandsPage {
         text,
         admin,
+        server: rows(&ServerArgs::augment_args(Command::new("server"))),
         previous: (String::new(), Vec::new()),
     };
     for command in root.get_subcommands().filter(|it| !it.is_hide_set()) {
@@ -72,6 +74,7 @@ pub(super) fn commands(root: &Command) -> String {
 struct CommandsPage {
     text: String,
     admin: Vec<String>,
+    server: Vec<String>,
     /// The last command that has a table, and its rows.
     previous: (String, Vec<String>),
 }
@@ -96,6 +99,9 @@ impl CommandsPage {
                 } else if arg.is_positional() {
                     usage += &format!(" [{}]", spelling(arg));
                 }
+            }
+            if remove_all(&mut rows, &self.server) {
+                usage += " [SERVER SETTINGS]";
             }
             if remove_all(&mut rows, &self.admin) {
                 usage += " [ADMIN]";

@@ -1,0 +1,121 @@
+//! `takeover.json`: how far a store's takeover has got. Every disk has a copy, and the furthest one counts.
+
+use crate::failure::Failure;
+use crate::folder::{self, probe};
+use crate::server::folders::{FOLDER, NESTED};
+use ringfort_control::file::Secrecy;
+use serde::{Deserialize, Serialize};
+use std::path::PathBuf;
+
+pub(in crate::server) const FILE: &str = "takeover.json";
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct TakeoverRecord {
+    pub(super) stage: Stage,
+    /// The folders of `--takeover-from`.
+    pub(super) from: Vec<PathBuf>,
+    pub(super) fingerprint: VolumeFingerprint,
+}
+
+#[cfg(test)]
+ringfort_pins::pin_json!(TakeoverRecord);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum Stage {
+    #[default]
+    Copying,
+    /// Buckets may be open. A further pass would not change them.
+    Opening,
+    Complete,
+    /// Some of MinIO's files may be gone.
+    CleaningUp,
+}
+
+/// Hashes of what MinIO's clients and administrators can change.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct VolumeFingerprint {
+    pub(super) objects: u64,
+    /// With the identities.
+    pub(super) settings: u64,
+}
+
+impl TakeoverRecord {
+    /// Fails if there are only damaged copies. Blocks.
+    pub(super) fn read(folders: &[PathBuf]) -> Result<Option<Self>, Failure> {
+        let copies = probe::each(&homes(folders), |it| {
+            folder::read_json::<Self>(&it.join(FILE))
+        });
+        let copies = copies.into_iter().flatten().filter_map(Result::transpose);
+        copies
+            .max_by_key(|it| it.as_ref().ok().map(|it| it.stage))
+            .transpose()
+    }
+
+    /// Writes to every disk that is present. Blocks.
+    pub(super) fn write(&self, folders: &[PathBuf]) -> Result<(), Failure> {
+        let mut present = homes(folders).into_iter().filter(|it| it.is_dir());
+        present.try_for_each(|it| folder::write_json(&it.join(FILE), self, Secrecy::Plain))
+    }
+
+    /// Whether the volume has changed in a way that the store can no longer follow.
+    pub(super) fn is_outdated_by(&self, now: VolumeFingerprint) -> bool {
+        match self.stage {
+            Stage::Copying => false,
+            Stage::CleaningUp => self.fingerprint.settings != now.settings,
+            Stage::Opening | Stage::Complete => self.fingerprint != now,
+        }
+    }
+}
+
+/// Where the disks of a nested store keep the server's own files.
+fn homes(folders: &[PathBuf]) -> Vec<PathBuf> {
+    let nested = folders.iter().filter(|it| it.ends_with(NESTED));
+    let copies = nested.clone().map(|it| it.join(FOLDER));
+    nested.take(1).cloned().chain(copies).collect()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "test code")]
+mod tests {
+    use super::*;
+
+    fn at(stage: Stage) -> TakeoverRecord {
+        TakeoverRecord {
+            stage,
+            ..TakeoverRecord::default()
+        }
+    }
+
+    #[test]
+    fn completion_outlasts_a_stale_or_damaged_disk() {
+        let top = tempfile::tempdir().unwrap();
+        let folders = ["a", "b"].map(|it| top.path().join(it).join(NESTED));
+        std::fs::create_dir_all(&folders[0]).unwrap();
+        std::fs::create_dir_all(folders[1].join(FOLDER)).unwrap();
+        let stage = || TakeoverRecord::read(&folders).unwrap().unwrap().stage;
+        at(Stage::Complete).write(&folders).unwrap();
+        at(Stage::Copying).write(&folders[..1]).unwrap();
+        assert_eq!(stage(), Stage::Complete);
+        std::fs::write(folders[0].join(FILE), "rot").unwrap();
+        assert_eq!(stage(), Stage::Complete);
+        assert!(TakeoverRecord::read(&folders[..1]).is_err());
+    }
+
+    #[test]
+    fn a_change_matters_once_no_pass_can_follow_it() {
+        let changes = [(0, 0), (1, 0), (0, 1)]
+            .map(|(objects, settings)| VolumeFingerprint { objects, settings });
+        for (stage, expected) in [
+            (Stage::Copying, [false, false, false]),
+            (Stage::Opening, [false, true, true]),
+            (Stage::Complete, [false, true, true]),
+            (Stage::CleaningUp, [false, false, true]),
+        ] {
+            assert_eq!(
+                changes.map(|it| at(stage).is_outdated_by(it)),
+                expected,
+                "{stage:?}"
+            );
+        }
+    }
+}
