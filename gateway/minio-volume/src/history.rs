@@ -157,7 +157,7 @@ impl Version {
     }
 }
 
-/// MinIO does not always record a part's plain size, so it is computed wherever that is possible.
+/// Only a compressed part needs its recorded plain size. For any other, the stored size determines it.
 fn parts(entry: &Entry) -> Option<Vec<Part>> {
     let layout = &entry.layout;
     let parts = layout.part_nums.iter().enumerate().map(|(index, &number)| {

@@ -61,7 +61,7 @@ pub(crate) struct Layout {
     pub(crate) part_nums: Vec<u32>,
     /// After compression and encryption.
     pub(crate) part_sizes: Vec<u64>,
-    /// Before them, or negative if MinIO did not know.
+    /// Before them.
     pub(crate) part_a_sizes: Option<Vec<i64>>,
 }
 

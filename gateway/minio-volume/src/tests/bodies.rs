@@ -130,3 +130,16 @@ fn a_missing_or_wrong_kms_key_is_named() {
         assert_fails(KmsKey::parse(text), InvalidInput, "NAME:KEY");
     }
 }
+
+/// CopyObject leaves the context of an SSE-KMS object on its copy, however that is encrypted.
+#[test]
+fn an_inherited_context_is_ignored() {
+    let volume = Fixture::load("set").volume();
+    let name = "server-side-encryption-context";
+    let context = &current(&volume, "sealed", "context").internal[name];
+    for bucket in ["bodies", "sealed"] {
+        let mut version = current(&volume, bucket, "small");
+        version.internal.insert(name.to_owned(), context.clone());
+        assert_eq!(body(&volume, &version).unwrap(), b"hello");
+    }
+}
