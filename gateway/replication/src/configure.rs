@@ -4,7 +4,7 @@ use crate::link::Link;
 use crate::protocol::message::{Message, VersionEntry};
 use crate::state::check_record::CheckRecord;
 use crate::state::record::{LinkIncarnation, LinkName, LinkRecord};
-use crate::{ReplicationError, Replicator};
+use crate::{ReplicationError, Replicator, SITE_REMOTE};
 use ringfort_admin_api::replication::{AddReplication, LinkAction};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
@@ -379,6 +379,39 @@ pub(crate) fn deletes_versions(rules: &Replication, destination: &ReplicationDes
         .any(|it| it.version_deletes == Some(true))
 }
 
+/// The wanted rules, and those of the stored ones that `ringfort site` keeps. A link that ended, however briefly, would lose its
+/// erasures: no later comparison may repeat them.
+#[must_use]
+pub fn with_site_rules(
+    wanted: Option<&Replication>,
+    stored: Option<&Replication>,
+) -> Option<Replication> {
+    let mut all = wanted.or(stored)?.clone();
+    all.rules
+        .retain(|rule| wanted.is_some() && rule.destination.remote != SITE_REMOTE);
+    let rules = stored.into_iter().flat_map(|it| &it.rules);
+    for rule in rules.filter(|rule| rule.destination.remote == SITE_REMOTE) {
+        use_filters(&mut all);
+        let mut rule = rule.clone();
+        if all.rules.iter().any(|it| it.priority == rule.priority) {
+            let highest = all.rules.iter().filter_map(|it| it.priority).max();
+            rule.priority = highest.map(|it| it.saturating_add(1));
+        }
+        all.rules.push(rule);
+    }
+    Some(all).filter(|it| !it.rules.is_empty())
+}
+
+/// Converts rules to the second version of the document, because the two versions cannot be mixed.
+fn use_filters(rules: &mut Replication) {
+    for (rule, priority) in rules.rules.iter_mut().zip(1..) {
+        if rule.filter.place == FilterPlace::Rule {
+            (rule.filter.place, rule.priority) = (FilterPlace::Filter, Some(priority));
+            rule.delete_markers = Some(true);
+        }
+    }
+}
+
 /// The bucket's rules with one more, validated like a client's document.
 pub(crate) fn with_rule(
     bucket: &Bucket,
@@ -392,13 +425,7 @@ pub(crate) fn with_rule(
             rules: Vec::new(),
         },
     };
-    // The two versions of the document cannot be mixed.
-    for (rule, priority) in rules.rules.iter_mut().zip(1..) {
-        if rule.filter.place == FilterPlace::Rule {
-            (rule.filter.place, rule.priority) = (FilterPlace::Filter, Some(priority));
-            rule.delete_markers = Some(true);
-        }
-    }
+    use_filters(&mut rules);
     let prefix = Some(request.prefix.clone()).filter(|it| !it.is_empty());
     let is_joined = request.tags.len() + usize::from(prefix.is_some()) > 1;
     let filter = Filter {

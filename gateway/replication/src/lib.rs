@@ -26,6 +26,7 @@ mod state;
 mod status;
 mod tasks;
 
+pub use configure::with_site_rules;
 pub use error::ReplicationError;
 pub use failover::refusal::{Obstacle, refusal};
 pub use link::remotes::StoredRemote;

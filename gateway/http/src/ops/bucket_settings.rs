@@ -6,6 +6,7 @@ use crate::exchange::{Response, empty, xml};
 use http::StatusCode;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
+use ringfort_replication::with_site_rules;
 use ringfort_s3::settings::{BucketSettings, Setting};
 use ringfort_s3::xml::encryption::{read_encryption_rule, summarize};
 use std::sync::Arc;
@@ -80,11 +81,13 @@ pub(super) async fn delete(
         let replicator = request.gateway.replicator();
         replicator.keep_copies(bucket).await?;
     }
-    request
-        .gateway
-        .catalog()
-        .set_setting(bucket, spec.tag, None)
-        .await?;
+    let catalog = request.gateway.catalog();
+    if setting == Setting::Replication && bucket.has_site_rule() {
+        let kept = with_site_rules(None, bucket.settings.replication.as_deref());
+        catalog.set_replication(bucket, kept.as_ref()).await?;
+    } else {
+        catalog.set_setting(bucket, spec.tag, None).await?;
+    }
     if spec.controls_access {
         request.audit_change(bucket, "none");
     }

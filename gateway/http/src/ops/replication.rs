@@ -8,11 +8,11 @@ use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_minio::documents::tidy_replication;
 use ringfort_objects::BodySource as _;
-use ringfort_replication::{SITE_REVISION, receive};
+use ringfort_replication::{SITE_REVISION, receive, with_site_rules};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::replication::ReplicaOperation;
 use ringfort_s3::sigv4::PayloadMode;
-use ringfort_s3::xml::replication::{read_replication, summarize};
+use ringfort_s3::xml::replication::{check_replication, read_replication, summarize};
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
@@ -24,13 +24,17 @@ pub(super) async fn put_bucket_replication(
     document: &[u8],
 ) -> Result<Response, OperationError> {
     let tidied = tidy_replication(request.dialect, document);
-    let rules = read_replication(tidied.as_ref().map_or(document, String::as_bytes))?;
+    let mut rules = read_replication(tidied.as_ref().map_or(document, String::as_bytes))?;
     request.require_form(ExtensionTag::REPLICATION, "replication")?;
     // Each new or changed rule that is enabled needs `iam:PassRole`, the permission to use the operator's credentials for its
     // destination. Those credentials may also give access to the data that other buckets have replicated there.
     let before = bucket.settings.replication.clone().unwrap_or_default();
     for destination in rules.changed_destinations(&before) {
         request.require_pass_role(bucket, &format!("remote/{destination}"))?;
+    }
+    if bucket.has_site_rule() {
+        rules = with_site_rules(Some(&rules), Some(&*before)).unwrap_or(rules);
+        check_replication(&rules)?;
     }
     let summary = summarize(&rules);
     let replicator = request.gateway.replicator();

@@ -9,9 +9,8 @@ use ringfort_catalog::{
 use ringfort_kms::KeyName;
 use ringfort_notify::StoredTarget;
 use ringfort_objects::tier_store::TierDefinition;
-use ringfort_replication::{Replicator, SITE_REMOTE};
+use ringfort_replication::{Replicator, with_site_rules};
 use ringfort_s3::names::BucketName;
-use ringfort_s3::replication::Replication;
 use ringfort_s3::settings::Setting;
 use ringfort_s3::switched_off::{ACCELERATION, MFA_DELETE};
 use ringfort_s3::xml::replication::check_replication;
@@ -280,26 +279,6 @@ async fn set_replication(
             Ok(catalog.set_replication(&bucket, None).await?)
         }
     }
-}
-
-/// The wanted rules, and those of the stored ones that `ringfort site` keeps.
-fn with_site_rules(
-    wanted: Option<&Replication>,
-    stored: Option<&Replication>,
-) -> Option<Replication> {
-    let mut all = wanted.or(stored)?.clone();
-    all.rules
-        .retain(|rule| wanted.is_some() && rule.destination.remote != SITE_REMOTE);
-    let rules = stored.into_iter().flat_map(|it| &it.rules);
-    for rule in rules.filter(|rule| rule.destination.remote == SITE_REMOTE) {
-        let mut rule = rule.clone();
-        if all.rules.iter().any(|it| it.priority == rule.priority) {
-            let highest = all.rules.iter().filter_map(|it| it.priority).max();
-            rule.priority = highest.map(|it| it.saturating_add(1));
-        }
-        all.rules.push(rule);
-    }
-    Some(all).filter(|it| !it.rules.is_empty())
 }
 
 /// The wanted policy with its principals bound.

@@ -274,7 +274,7 @@ fn writes_to_an_old_leaders_buckets_without_a_link_are_reported() {
     on_pair(async |here, there| {
         here.sync().await;
         here.wire.cut();
-        here.send("DELETE /bucket?replication", "").await;
+        here.act(LinkAction::Remove).await;
         here.send("PUT /bucket/lost", "unsent").await;
         here.send("PUT /later", "").await;
         there.gateway().sites().promote().await.unwrap();

@@ -350,3 +350,28 @@ fn a_stolen_key_takes_nothing_from_the_followers_snapshots_and_compliance_locks(
         assert_eq!(there.read("vault?retention").await, vault);
     });
 }
+
+/// The pair would add its rule again, but the new link would know nothing of the erasure.
+#[test]
+fn no_client_ends_the_link_that_owes_an_erasure() {
+    on_sites(false, async |here, there| {
+        pair_with(&here, &there, true).await;
+        let rules = here.ask("GET /bucket?replication", &[], "").await.body;
+        let disabled = String::from_utf8_lossy(&rules).replace("Enabled", "Disabled");
+        for (method, document) in [("DELETE", ""), ("PUT", disabled.as_str())] {
+            let id = here.send("PUT /bucket/key", "x").await;
+            here.catch_up().await;
+            here.wire.cut();
+            here.send(&format!("{method} /bucket?replication"), document)
+                .await;
+            assert_eq!(
+                here.ask("GET /bucket?replication", &[], "").await.body,
+                rules
+            );
+            erase(&here, "key", &id).await;
+            here.wire.mend();
+            expect_refused(&here, 0).await;
+            assert_eq!(here.history().await, there.history().await);
+        }
+    });
+}
