@@ -141,7 +141,10 @@ impl VolumeImport {
             let origin = catalog.bucket_origin(&bucket).await?;
             let before = origin.and_then(|it| it.created_ms);
             let differs = |now: &Option<u64>| before.is_some() && now.is_some() && before != *now;
-            if dates.get(bucket.name.as_str()).is_none_or(differs) {
+            // Nor may a copy open without its policy. One that is locked has it already.
+            let name = bucket.name.as_str();
+            let lacks_policy = source.settings(name).is_err() && bucket.lock.is_none();
+            if lacks_policy || dates.get(name).is_none_or(differs) {
                 if bucket.lock.is_some() {
                     return Err(ImportError::Conflict(
                         "MinIO has deleted a bucket whose copy is locked by now: remove the unfinished store, and start again",

@@ -193,6 +193,7 @@ fn each_thing_that_cannot_be_read_needs_its_own_consent() {
             let losses = stores.losses().await;
             assert!(losses.contains(folder.trim_end_matches('/')), "{losses}");
         }
+        assert_eq!(stores.ask("GET /history", "").await.status(), 404);
         forbid(&volume, None);
         stores.complete(&volume).await;
     });
