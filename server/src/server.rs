@@ -121,7 +121,7 @@ impl ProcessKind for ServerProcess {
             Some(path) => layered(&[&flags, &read_file(path)?])?,
             None => flags,
         };
-        args.task = task;
+        (args.check, args.task) = (is_check, task);
         let mut variables = MinioVariables::of_process();
         let minio_mode = minio.apply(&mut args, &mut variables)?;
         let is_minio = minio_mode.is_some();
@@ -137,37 +137,29 @@ impl ProcessKind for ServerProcess {
         if is_minio {
             plan.add_webhooks(&mut variables);
         }
+
         let takeover = Takeover::plan(&named, &args, &variables, is_minio)?;
         plan.has_takeover = takeover.is_active();
         let scratch = (task == Task::DryRun).then(|| Scratch::create(&plan.environment));
         let scratch = scratch.transpose()?;
-        let folders = match &scratch {
-            Some(scratch) => {
-                // The real store's shape, addresses and index folder are not for this one.
-                args = ServerArgs {
-                    task,
-                    ..ServerArgs::default()
-                };
-                vec![scratch.0.clone()]
-            }
-            None => takeover.folders.clone(),
-        };
-        if is_check {
-            run_as::act_in(&folders[0])?;
-        } else if run_as::is_pending() && matches!(task, Task::Serve | Task::TakeOver) {
-            run_as::start_in(
-                &folders,
-                &takeover.drives,
-                &found_by_root(&args, &variables),
-            )?;
+        let mut folders = takeover.folders.clone();
+        if let Some(scratch) = &scratch {
+            // The real store's shape, addresses and index folder are not for this one.
+            args = ServerArgs::default();
+            args.task = task;
+            folders = vec![scratch.0.clone()];
         }
+
+        settle_user(&args, &folders, &takeover.drives, &variables)?;
         let home = ServerHome::find(&folders, is_check)?;
         home.path().clone_into(&mut plan.data);
         let made = manifest::find(home.folders());
         let kept_defaults = made.as_ref().map(|it| it.has_minio_defaults);
-        for folder in folders.iter().filter(|_| made.is_none() && !is_check) {
+        for folder in folders.iter().filter(|_| made.is_none()) {
             folder::warn_of_other_files(folder);
-            folder::check_permitted(folder)?;
+            if !is_check {
+                folder::check_permitted(folder)?;
+            }
         }
         // A takeover that was refused before its disks opened has used no key yet.
         let made = made.filter(|_| !takeover.is_new(home.path()));
@@ -434,6 +426,22 @@ impl ServerProcess {
                 )
             }));
         }
+    }
+}
+
+/// Returns only if the process goes on as the same user. A clean-up stays root, because MinIO's files are usually root's.
+fn settle_user(
+    args: &ServerArgs,
+    folders: &[PathBuf],
+    drives: &[PathBuf],
+    variables: &MinioVariables,
+) -> Result<(), Failure> {
+    match args.task {
+        _ if args.check => run_as::act_in(&folders[0]),
+        Task::Serve | Task::TakeOver if run_as::is_pending() => {
+            run_as::start_in(folders, drives, &found_by_root(args, variables))
+        }
+        _ => Ok(()),
     }
 }
 

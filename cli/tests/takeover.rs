@@ -1,0 +1,211 @@
+//! The takeover's commands, on small volumes that MinIO wrote. compat-tests compare the store's answers with MinIO's.
+
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "test code")]
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+const KMS: &str = "MINIO_KMS_SECRET_KEY";
+const KEY: &str = "test:AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=";
+const CONSENT: &str = "RINGFORT_TAKEOVER_CONSENT";
+
+/// A folder with MinIO's drives, which are named by numbers from 0.
+struct Machine {
+    top: tempfile::TempDir,
+    variables: Vec<(&'static str, String)>,
+}
+
+impl Machine {
+    fn with(fixture: &str) -> Self {
+        let top = tempfile::tempdir().unwrap();
+        let archive = format!(
+            "{}/../gateway/minio-volume/fixtures/{fixture}.tar.gz",
+            env!("CARGO_MANIFEST_DIR")
+        );
+        let unpacked = Command::new("tar")
+            .args(["xzf", &archive])
+            .current_dir(&top)
+            .status();
+        assert!(unpacked.unwrap().success());
+        Self {
+            top,
+            variables: Vec::new(),
+        }
+    }
+
+    fn at(&self, path: &str) -> PathBuf {
+        self.top.path().join(path)
+    }
+
+    fn set(&mut self, name: &'static str, value: &str) {
+        self.variables.push((name, value.to_owned()));
+    }
+
+    /// Checks the exit code and a part of the output, and returns the consent code in it.
+    #[track_caller]
+    fn run(&self, line: &str, code: i32, says: &str) -> String {
+        let output = Command::new(env!("CARGO_BIN_EXE_ringfort"))
+            .args(line.split(' '))
+            .current_dir(&self.top)
+            .env("MINIO_ROOT_USER", "root-user")
+            .env("MINIO_ROOT_PASSWORD", "root-secret")
+            .env("RINGFORT_PARTITIONS", "4")
+            .env("RINGFORT_DISK_RESERVE_MIB", "1")
+            .envs(self.variables.clone())
+            .output()
+            .unwrap();
+        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(
+            output.status.code() == Some(code) && said.contains(says),
+            "{}: {said}",
+            output.status
+        );
+        let (_, rest) = said.rsplit_once(&format!("{CONSENT}=")).unwrap_or_default();
+        rest.lines().next().unwrap_or_default().to_owned()
+    }
+
+    /// Writes as MinIO would: the key gets the body of another one of the same size.
+    fn overwrite(&self, key: &str, metadata: &[u8]) {
+        fs::create_dir_all(self.at(key)).unwrap();
+        fs::write(self.at(key).join("xl.meta"), metadata).unwrap();
+    }
+}
+
+#[test]
+fn the_clean_up_leaves_the_store_and_a_marker() {
+    let machine = Machine::with("single");
+    machine.run("takeover run --dry-run 0", 0, "no obstacle");
+    machine.run("takeover clean-up 0", 2, "no complete takeover");
+    assert!(!machine.at("0/.ringfort").exists());
+    for line in ["takeover run 0", "takeover clean-up 0"] {
+        machine.run(line, 0, "");
+        machine.run(line, 0, "");
+    }
+    let count = |path| machine.at(path).read_dir().unwrap().count();
+    assert_eq!([count("0"), count("0/.minio.sys")], [2, 0]);
+    machine.run("node rebuild-index --data 0", 0, "");
+    machine.run("extract --disk 0 --to out --list", 0, "parts.txt");
+}
+
+#[test]
+fn a_volume_that_has_changed_needs_consent_and_is_not_cleaned_up() {
+    let mut machine = Machine::with("single");
+    machine.run("takeover run new --takeover-from 0", 0, "is complete");
+    assert!(!machine.at("0/.ringfort").exists());
+    machine.overwrite(
+        "0/names/a_",
+        &fs::read(machine.at("0/names/a0/xl.meta")).unwrap(),
+    );
+    machine.set(CONSENT, &machine.run("takeover run new", 4, "have changed"));
+    machine.run("takeover run new", 0, "is complete");
+    machine.run("takeover clean-up new", 1, "have changed");
+
+    fs::remove_dir_all(machine.at("0/.minio.sys/config/iam/users")).unwrap();
+    machine.run("takeover run new", 4, "have changed");
+    fs::remove_dir_all(machine.at("0")).unwrap();
+    machine.run("takeover run new", 0, "");
+}
+
+/// A later release must take the same fingerprint, or its first start would ask for consent.
+#[test]
+fn the_fingerprint_is_stable() {
+    let machine = Machine::with("single");
+    machine.run("takeover run 0", 0, "");
+    let record = fs::read_to_string(machine.at("0/.ringfort/takeover.json")).unwrap();
+    for hash in ["HASH1", "HASH2"] {
+        assert!(record.contains(hash), "{record}");
+    }
+}
+
+#[test]
+fn the_clean_up_keeps_what_the_store_lacks() {
+    let mut machine = Machine::with("single");
+    let other = fs::read(machine.at("0/names/a0/xl.meta")).unwrap();
+    fs::write(machine.at("0/bodies/large/stray"), "theirs").unwrap();
+    let code = machine.run("takeover run 0", 4, "large/stray");
+    machine.run("server --check --data 0", 2, "contains MinIO's data");
+    machine.run("takeover clean-up 0", 2, "no complete takeover");
+    machine.set(CONSENT, &code);
+    machine.run("takeover run 0", 0, "is complete");
+    machine.run("takeover clean-up 0", 4, "large/stray");
+    assert!(!machine.at("0/bodies/large/xl.meta").exists());
+
+    machine.overwrite("0/names/a_", &other);
+    machine.run("takeover clean-up 0", 4, "a_");
+    for kept in [
+        "0/bodies/large/stray",
+        "0/names/a_/xl.meta",
+        "0/.minio.sys/format.json",
+    ] {
+        assert!(machine.at(kept).exists(), "{kept}");
+    }
+}
+
+#[test]
+fn a_damaged_store_prevents_the_clean_up() {
+    use std::os::unix::fs::FileExt as _;
+
+    let machine = Machine::with("single");
+    machine.run("takeover run 0", 0, "");
+    for entry in machine.at("0/.ringfort/disk1").read_dir().unwrap() {
+        let path = entry.unwrap().path();
+        let bytes = fs::read(&path).unwrap_or_default();
+        if let Some(at) = bytes.windows(9).position(|it| it == b".0000100.") {
+            let file = fs::OpenOptions::new().write(true).open(path).unwrap();
+            file.write_all_at(b"rot", at as u64).unwrap();
+        }
+    }
+    machine.run("takeover clean-up 0", 1, "cannot read all its objects");
+    assert!(machine.at("0/bodies/large/xl.meta").exists());
+}
+
+#[test]
+fn a_set_keeps_its_code_and_its_key() {
+    let mut machine = Machine::with("set");
+    machine.run("takeover run {0...3}", 2, KMS);
+    machine.set(KMS, KEY);
+    machine.run("takeover run {0...3}", 0, "must stay set");
+    let made = fs::read_to_string(machine.at("0/.ringfort/server.json")).unwrap();
+    assert!(
+        made.replace(char::is_whitespace, "")
+            .contains(r#""code":[2,2]"#),
+        "{made}"
+    );
+    machine.run("extract --disk {0...3} --to with --bucket sealed", 0, "");
+
+    machine.set(KMS, "");
+    machine.run("server --check {0...3}", 2, "missing or has changed");
+    machine.run("extract --disk {0...3} --to without --bucket sealed", 1, "");
+}
+
+#[test]
+fn a_key_that_comes_later_is_no_master_key() {
+    let mut machine = Machine::with("single");
+    machine.run("takeover run 0", 0, "");
+    machine.set(KMS, KEY);
+    machine.run("server --check 0", 0, "ignoring MINIO_KMS_SECRET_KEY");
+}
+
+#[test]
+fn absent_drives_and_wider_rights_need_consent_before_a_store_exists() {
+    let mut machine = Machine::with("set");
+    machine.set(KMS, KEY);
+    machine.run("takeover run 0 1 2 unmounted", 4, "drives are absent");
+    machine.set("MINIO_API_ROOT_ACCESS", "off");
+    machine.run("takeover run {0...3}", 4, "the root key will work");
+    assert!(!machine.at("0/.ringfort").exists());
+}
+
+#[test]
+fn no_new_store_is_silently_empty() {
+    let machine = Machine::with("single");
+    machine.run("server --check 0/names", 0, "the new store is empty");
+    machine.run(
+        "server --check new --takeover-from typo",
+        2,
+        "mount the right volume",
+    );
+    fs::create_dir(machine.at("0/.rustfs.sys")).unwrap();
+    machine.run("server --check 0", 2, "RustFS");
+}
