@@ -149,7 +149,7 @@ async fn is_stored(
     bucket: &str,
     history: &History,
 ) -> Outcome<bool> {
-    let (Ok(name), Ok(key), Ok(versions)) = (
+    let (Ok(name), Some(key), Ok(versions)) = (
         BucketName::parse(bucket),
         ObjectKey::parse(&history.key),
         &history.versions,
@@ -159,7 +159,8 @@ async fn is_stored(
     let Some(bucket) = gateway.catalog().bucket_fresh(&name).await? else {
         return Ok(false);
     };
-    let stored = gateway.objects().history(&bucket, &key).versions().await?;
+    let stored = gateway.objects().history(&bucket, &key).versions().await;
+    let stored = stored.map_err(|why| format!("cannot look up {:?}: {why:?}", history.key))?;
     let stored = stored
         .iter()
         .filter_map(|it| Some((it.id.as_str(), it.object.as_ref()?)));
