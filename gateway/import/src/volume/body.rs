@@ -6,6 +6,7 @@ use crate::error::WorkError;
 use crate::key::KeyTask;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
+use http::HeaderValue;
 use ringfort_objects::history::{AppendError, ForeignVersion, HistoryHandle};
 use ringfort_remote::{ListedVersion, ObjectHead};
 use ringfort_ring::ballot::Ballot;
@@ -32,8 +33,19 @@ impl KeyTask {
             .filter(|count| usize::from(*count) == stored.parts.len())
             .filter(|count| *count > 1 || stored.internal.contains_key("actual-size"))
             .unwrap_or(0);
+        // A listing holds text, but a header may have bytes that are not UTF-8.
+        let mut headers = self.headers(listed).await?;
+        for (name, value) in &mut headers {
+            let raw = stored.raw_metadata.get(name.as_str());
+            if let Some(Ok(raw)) = raw
+                .filter(|it| !it.is_ascii())
+                .map(|it| HeaderValue::from_bytes(it))
+            {
+                *value = raw;
+            }
+        }
         let head = ObjectHead {
-            headers: self.headers(listed).await?,
+            headers,
             etag: listed.etag.clone(),
             length: listed.size,
             parts_count: None,
