@@ -99,10 +99,19 @@ pub(super) struct Fixture {
     answers: Vec<Value>,
 }
 
+/// Decompresses each archive once, because that takes longer than most tests.
 #[expect(clippy::disallowed_methods, reason = "a test reads its fixture")]
-pub(super) fn archive(name: &str) -> tar::Archive<impl Read + use<>> {
-    let file = std::fs::File::open(Path::new("fixtures").join(format!("{name}.tar.gz")));
-    tar::Archive::new(flate2::read::GzDecoder::new(file.unwrap()))
+pub(super) fn archive(name: &str) -> tar::Archive<&'static [u8]> {
+    static ARCHIVES: Mutex<BTreeMap<String, &'static [u8]>> = Mutex::new(BTreeMap::new());
+    let mut archives = ARCHIVES.lock().unwrap();
+    let bytes = archives.entry(name.to_owned()).or_insert_with(|| {
+        let file = std::fs::File::open(Path::new("fixtures").join(format!("{name}.tar.gz")));
+        let mut decoder = flate2::read::GzDecoder::new(file.unwrap());
+        let mut bytes = Vec::new();
+        decoder.read_to_end(&mut bytes).unwrap();
+        &*bytes.leak()
+    });
+    tar::Archive::new(*bytes)
 }
 
 impl Fixture {
