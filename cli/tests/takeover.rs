@@ -113,7 +113,7 @@ fn the_fingerprint_is_stable() {
     let machine = Machine::with("single");
     machine.run("takeover run 0", 0, "");
     let record = fs::read_to_string(machine.at("0/.ringfort/takeover.json")).unwrap();
-    for hash in ["HASH1", "HASH2"] {
+    for hash in ["12890322109770770554", "14703570155850827422"] {
         assert!(record.contains(hash), "{record}");
     }
 }

@@ -224,11 +224,10 @@ impl ProcessKind for ServerProcess {
     ) -> Result<(FolderLock, Self::Folder), Failure> {
         let data = &plan.data;
         let environment = &plan.environment;
-        let lock = folder::open(data)?;
+        let lock = self.takeover.open_folder(data)?;
         spare::recover_files(self.home.folders())?;
         self.home.catch_up().map_err(Failure::start)?;
         network::check_unclaimed(data, self.args.node_listen).await?;
-        self.takeover.begin()?;
         let made = manifest::load_or_create(self.home.folders(), &self.args, environment)?;
         self.owes_slash_rule = made.drops_leading_slash && !first_key::is_made(data)?;
         // With an external master key, secrets from the environment stay off the disks.

@@ -14,14 +14,15 @@ pub(super) use record::FILE as RECORD_FILE;
 
 use super::ServerArgs;
 use super::folders::{around, locate_store, nested};
-use crate::failure::{Failure, INCOMPLETE};
-use crate::folder::{probe, remembered_path};
+use crate::failure::{FAILED, Failure, INCOMPLETE};
+use crate::folder::{self, first_key, probe, remembered_path};
 use crate::input::text::boolean;
 use crate::settings::minio_variables::MinioVariables;
 use crate::settings::{absolute, whole_folders};
 use crate::startup::Process;
 use decision::{Action, Facts, Found, decide};
 use record::{Stage, TakeoverRecord};
+use ringfort_control::file::FolderLock;
 use ringfort_gateway::Gateway;
 use ringfort_minio_volume::{Drive, KmsKey, LocalDrive, Volume};
 use ringfort_wire::blocking::spawn_blocking;
@@ -106,6 +107,10 @@ impl Takeover {
             takeover.kms_key = variables.clone().take_kms_key()?;
         } else if facts.found == Found::Minio {
             tracing::warn!("ignoring MinIO's files, because there already is a store");
+        } else if stage == Some(Stage::Complete) {
+            tracing::info!(
+                "MinIO's volume is absent, so this start cannot check it for newer writes"
+            );
         }
         if action == Action::Copy {
             takeover.check_source(variables.clone())?;
@@ -128,12 +133,17 @@ impl Takeover {
         self.is_incomplete() && !remembered_path(home).exists()
     }
 
-    /// Marks the locked store as incomplete. This must precede `server.json`.
-    pub(super) fn begin(&self) -> Result<(), Failure> {
-        match self.is_incomplete() && self.args.task != Task::DryRun {
-            true => self.record.write(&self.folders),
-            false => Ok(()),
+    /// Locks the store's `home`, and marks the store as incomplete. This must precede `server.json`.
+    pub(super) fn open_folder(&self, home: &Path) -> Result<FolderLock, Failure> {
+        let lock = folder::open(home);
+        if !self.is_incomplete() || self.args.task == Task::DryRun {
+            return lock;
         }
+        let marked = lock.and_then(|lock| self.record.write(&self.folders).map(|()| lock));
+        marked.map_err(|why| match why.code {
+            FAILED => Failure::failed(format!("{why}. {}", room::ADVICE)),
+            _ => why,
+        })
     }
 
     /// Walks the volume before any disk opens. Refuses one that has changed or does not fit, and gives a new store its code.
@@ -153,13 +163,24 @@ impl Takeover {
             let question = format!("{CHANGED}. To serve the store as it is");
             self.require_consent(&format!("{} {}", now.objects, now.settings), &question)?;
         }
-        if self.is_new(home) {
+        // Creating the first key would wait for room for ever.
+        if self.is_incomplete() && !first_key::is_made(home)? {
             if let Some(why) = self.survey.key_error.take() {
                 let question =
                     format!("{why}. Set MINIO_KMS_SECRET_KEY as MinIO had it. If that key is lost");
                 self.require_consent(&why.to_string(), &question)?;
             }
             room::plan(&self.survey, &self.folders, &mut self.args)?;
+        }
+        if self.args.task == Task::DryRun {
+            let room = room::plan(
+                &Survey::default(),
+                &[home.into()],
+                &mut ServerArgs::default(),
+            );
+            room.map_err(|_| {
+                Failure::failed("the dry run's store has no room: set TMPDIR to a larger volume")
+            })?;
         }
         Ok(())
     }

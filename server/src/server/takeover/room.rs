@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
+pub(super) const ADVICE: &str = "MinIO's files are unchanged. Make room, or mount a new volume in this one's place, and name \
+    MinIO's with --takeover-from";
 /// A version's records in the log and the index.
 const ROW_BYTES: u64 = 1024;
 
@@ -53,10 +55,7 @@ pub(super) fn plan(
             bytes(free)
         );
         if needed > free {
-            return Err(Failure::failed(format!(
-                "{room}. MinIO's files are unchanged: enlarge the volume, or give the server a folder on another one, and name \
-                 MinIO's with --takeover-from"
-            )));
+            return Err(Failure::failed(format!("{room}. {ADVICE}")));
         }
         tracing::info!("{room}");
     }
