@@ -14,6 +14,7 @@ use ringfort_minio_volume::{DirEntry, Drive, KmsKey, Volume};
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
+use std::fmt;
 use std::io::{self, Cursor, ErrorKind, Read};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -23,12 +24,19 @@ const ARCHIVE: &[u8] = include_bytes!("../../../../../gateway/minio-volume/fixtu
 const KMS_KEY: &str = "test:AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=";
 
 /// One drive.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct MemoryDrive {
     /// Its files by path.
     pub files: Mutex<BTreeMap<String, Vec<u8>>>,
     /// Paths that begin with this cannot be read.
     pub forbidden: Mutex<Option<&'static str>>,
+}
+
+/// Errors name a drive this way.
+impl fmt::Debug for MemoryDrive {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("drive")
+    }
 }
 
 impl MemoryDrive {
