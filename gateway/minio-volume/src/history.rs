@@ -58,6 +58,8 @@ pub struct Part {
 
 struct Vote<'a> {
     drive: &'a Arc<dyn Drive>,
+    /// The drive's position in the set.
+    slot: usize,
     /// The entry's place in its file, which orders versions of the same time.
     rank: usize,
     entry: Entry,
@@ -88,12 +90,17 @@ impl Volume {
         let folder = file.strip_suffix("/xl.meta").unwrap_or(file);
         let mut failures = Vec::new();
         let mut writes = BTreeMap::<_, Vec<Vote<'_>>>::new();
-        for drive in &self.drives {
+        for (&slot, drive) in &self.drives {
             match drive.open(file, 0).and_then(xl_meta::parse) {
                 Ok(entries) => {
                     for (rank, entry) in entries.into_iter().enumerate() {
                         let write = writes.entry((entry.id.clone(), entry.layout.clone()));
-                        write.or_default().push(Vote { drive, rank, entry });
+                        write.or_default().push(Vote {
+                            drive,
+                            slot,
+                            rank,
+                            entry,
+                        });
                     }
                 }
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
@@ -132,11 +139,6 @@ impl Version {
         let entry = entry.ok_or_else(|| damaged("the drives disagree on a version's metadata"))?;
 
         let parts = parts(entry).ok_or_else(|| damaged("a part's size is not recorded"))?;
-        let shards = votes.iter().map(|vote| {
-            let drive = Arc::clone(vote.drive);
-            let inline = vote.entry.inline.clone();
-            (vote.entry.shard_index, Shard { drive, inline })
-        });
         let metadata = entry.metadata.iter();
         let metadata = metadata.map(|it| (it.0.clone(), String::from_utf8_lossy(it.1).into()));
         Ok(Self {
@@ -152,9 +154,27 @@ impl Version {
             parity_shards: entry.layout.ec_n.into(),
             folder: folder.to_owned(),
             layout: entry.layout.clone(),
-            shards: shards.collect(),
+            shards: shards(votes, quorum),
         })
     }
+}
+
+/// Decides which shard each drive holds. No hash would notice shards in the wrong order.
+///
+/// The layout assigns the shards, and each drive repeats its own number. A drive that claims another number has another drive's
+/// files, and is not used. But when MinIO copies an object onto itself, it overwrites each claim with the drive's position.
+fn shards(votes: &[Vote<'_>], quorum: usize) -> BTreeMap<u8, Shard> {
+    let assigned = |vote: &Vote<'_>| vote.entry.layout.ec_dist.get(vote.slot).copied();
+    let confirms = |vote: &Vote<'_>| assigned(vote) == Some(vote.entry.shard_number);
+    let is_renumbered = votes.iter().filter(|it| confirms(it)).count() < quorum;
+    let shards = votes.iter().filter_map(|vote| {
+        let claims_position = usize::from(vote.entry.shard_number) == vote.slot + 1;
+        let is_in_place = confirms(vote) || (is_renumbered && claims_position);
+        let drive = Arc::clone(vote.drive);
+        let inline = vote.entry.inline.clone();
+        is_in_place.then_some((assigned(vote)?.checked_sub(1)?, Shard { drive, inline }))
+    });
+    shards.collect()
 }
 
 /// Only a compressed part needs its recorded plain size. For any other, the stored size determines it.

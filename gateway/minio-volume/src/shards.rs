@@ -60,7 +60,7 @@ pub(crate) fn read_part(version: Arc<Version>, part: Part) -> Stream {
         // Only the files that served the previous block stand at this one.
         let mut in_position = std::mem::take(&mut open_files);
         let mut intact = BTreeMap::new();
-        let mut failure = damaged("several drives hold the same shard");
+        let mut failure = damaged("a drive holds another drive's files");
         for (&index, shard) in &version.shards {
             let inline = shard.inline.as_ref();
             let (path, start) = match inline {

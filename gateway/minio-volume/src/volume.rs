@@ -17,7 +17,8 @@ pub struct Volume {
     pub deployment: String,
     /// How many drives the set has, absent ones included.
     pub width: usize,
-    pub(crate) drives: Vec<Arc<dyn Drive>>,
+    /// By their position in the set.
+    pub(crate) drives: BTreeMap<usize, Arc<dyn Drive>>,
     pub(crate) kms: Option<KmsKey>,
 }
 
@@ -55,7 +56,7 @@ impl Volume {
         let volume = Self {
             deployment: set.deployment,
             width,
-            drives: present.into_values().collect(),
+            drives: present,
             kms,
         };
         // One pool's drives look complete, but hold only some of the keys.
@@ -74,7 +75,7 @@ impl Volume {
     /// The buckets' names, in order. A folder that only stale drives hold is a deleted bucket.
     pub fn buckets(&self) -> Result<Vec<String>> {
         let mut votes = BTreeMap::<String, usize>::new();
-        for drive in &self.drives {
+        for drive in self.drives.values() {
             for entry in drive.list("").map_err(|it| at(format!("{drive:?}"), it))? {
                 if entry.is_folder && !entry.name.starts_with('.') && entry.name != "lost+found" {
                     *votes.entry(entry.name).or_default() += 1;

@@ -81,7 +81,7 @@ impl Walk {
         }
         let path = format!("{}/{folder}", self.bucket);
         let mut failure = None;
-        for drive in self.volume.drives.clone() {
+        for drive in self.volume.drives.clone().values() {
             match drive.list(path.trim_end_matches('/')) {
                 Ok(entries) => entries.iter().for_each(|entry| self.add(&folder, entry)),
                 Err(error) if error.kind() == ErrorKind::NotFound => {}

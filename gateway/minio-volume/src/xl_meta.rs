@@ -31,7 +31,8 @@ pub(crate) struct Entry {
     pub(crate) layout: Layout,
     pub(crate) metadata: BTreeMap<String, Vec<u8>>,
     pub(crate) internal: BTreeMap<String, Vec<u8>>,
-    pub(crate) shard_index: u8,
+    /// The shard that the drive claims to hold, counted from 1.
+    pub(crate) shard_number: u8,
     pub(crate) inline: Option<InlineShard>,
 }
 
@@ -58,6 +59,8 @@ pub(crate) struct Layout {
     pub(crate) ec_n: u8,
     /// The size of a block, before it is cut into shards.
     pub(crate) ec_b_size: u32,
+    /// The number of each drive's shard, by the drive's position in the set.
+    pub(crate) ec_dist: Vec<u8>,
     pub(crate) part_nums: Vec<u32>,
     /// After compression and encryption.
     pub(crate) part_sizes: Vec<u64>,
@@ -74,7 +77,6 @@ struct Envelope {
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Fields {
-    /// Counted from 1.
     ec_index: u8,
     meta_usr: Option<BTreeMap<String, Bytes>>,
     meta_sys: Option<BTreeMap<String, Bytes>>,
@@ -85,7 +87,7 @@ struct Fields {
 }
 
 /// These repeat other fields, or only speed up ranges.
-const UNUSED_FIELDS: [&str; 5] = ["ID", "Size", "EcDist", "PartETags", "PartIdx"];
+const UNUSED_FIELDS: [&str; 4] = ["ID", "Size", "PartETags", "PartIdx"];
 
 /// The file's versions, newest first.
 pub(crate) fn parse(file: impl Read) -> Result<Vec<Entry>> {
@@ -111,8 +113,8 @@ pub(crate) fn parse(file: impl Read) -> Result<Vec<Entry>> {
     let mut entries = Vec::new();
     for _ in 0..unpack::<u32>(block)? {
         if let Some(mut entry) = parse_entry(&unpack::<Bytes>(block)?, &unpack::<Bytes>(block)?)? {
-            let is_inline = entry.internal.contains_key("inline-data");
-            entry.inline = inline.remove(entry.id.as_bytes()).filter(|_| is_inline);
+            // The entry has a flag for this, but older releases lose it when they copy an object onto itself.
+            entry.inline = inline.remove(entry.id.as_bytes());
             entries.push(entry);
         }
     }
@@ -168,7 +170,7 @@ fn parse_entry(mut header: &[u8], mut entry: &[u8]) -> Result<Option<Entry>> {
         layout: fields.layout,
         metadata: with_plain_names(fields.meta_usr),
         internal,
-        shard_index: fields.ec_index.wrapping_sub(1),
+        shard_number: fields.ec_index,
         inline: None,
     }))
 }

@@ -99,3 +99,15 @@ fn of_two_writes_with_half_the_drives_each_the_later_counts() {
     let sizes = Vec::from_iter(history.versions.unwrap().iter().map(|it| it.size));
     assert_eq!((sizes, history.leftovers), (vec![5], 1));
 }
+
+#[test]
+fn files_from_another_drive_are_not_taken_for_this_drives_shard() {
+    for (from, to) in (0..16_usize).map(|it| (it / 4, it % 4)) {
+        let set = Fixture::load("set");
+        let path = "locked/key/xl.meta";
+        set.drives[to].put(path, &set.drives[from].get(path));
+        let volume = set.volume();
+        let version = current(&volume, "locked", "key");
+        assert_eq!(body(&volume, &version).unwrap(), b"kept");
+    }
+}

@@ -23,7 +23,7 @@ fn unknown_forms_of_a_version_are_refused_by_name() {
         (b"XL2 \x01\0\x03", b"XL2 \x01\0\x04", "format 1.4"),
         (b"\x02\x02\x01\xc4", b"\x02\x04\x01\xc4", "formats [2, 4]"),
         (b"\x01\x06\xc5", b"\x03\x06\xc5", "type 3"),
-        (b"EcDist", b"Future", "field Future"),
+        (b"PartETags", b"NewerName", "field NewerName"),
         (b"CSumAlgo\x01", b"CSumAlgo\x02", "hash"),
         (b"\x01\x81\xa4null", b"\x02\x81\xa4null", "inline bodies"),
         (b"compress/s2", b"compress/s3", "compress/s3"),

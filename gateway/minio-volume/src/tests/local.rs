@@ -47,7 +47,7 @@ fn no_link_or_name_leads_out_of_the_drive() {
     }
     let absolute = folder.path().join("answers.json");
     assert!(
-        volume.drives[0]
+        volume.drives[&0]
             .open(absolute.to_str().unwrap(), 0)
             .is_err()
     );
@@ -68,5 +68,5 @@ fn a_fifo_and_a_name_that_is_not_utf_8_are_reported() {
     let failed = failed_keys(volume.walk("names", "", None));
     assert_eq!(failed, ["d", "pipe", "\u{fffd}"]);
     assert!(volume.history("names", "pipe/key").versions.is_err());
-    assert!(volume.drives[0].list("names/pipe").is_err());
+    assert!(volume.drives[&0].list("names/pipe").is_err());
 }
