@@ -107,13 +107,13 @@ fn a_volume_that_has_changed_needs_consent_and_is_not_cleaned_up() {
     machine.run("takeover run new", 0, "");
 }
 
-/// A later release must take the same fingerprint, or its first start would ask for consent.
+/// A later release must take the same fingerprint, or its first start would ask for consent. Only a new fixture changes these.
 #[test]
 fn the_fingerprint_is_stable() {
     let machine = Machine::with("single");
     machine.run("takeover run 0", 0, "");
     let record = fs::read_to_string(machine.at("0/.ringfort/takeover.json")).unwrap();
-    for hash in ["12890322109770770554", "14703570155850827422"] {
+    for hash in ["2199343759870840542", "10340693937320934822"] {
         assert!(record.contains(hash), "{record}");
     }
 }
@@ -122,6 +122,9 @@ fn the_fingerprint_is_stable() {
 fn the_clean_up_keeps_what_the_store_lacks() {
     let mut machine = Machine::with("single");
     let other = fs::read(machine.at("0/names/a0/xl.meta")).unwrap();
+    // The fixture's last write, which MinIO makes only after the takeover here.
+    let newer = fs::read(machine.at("0/locked/key/xl.meta")).unwrap();
+    fs::remove_dir_all(machine.at("0/locked/key")).unwrap();
     fs::write(machine.at("0/bodies/large/stray"), "theirs").unwrap();
     let code = machine.run("takeover run 0", 4, "large/stray");
     machine.run("server --check --data 0", 2, "contains MinIO's data");
@@ -132,10 +135,17 @@ fn the_clean_up_keeps_what_the_store_lacks() {
     assert!(!machine.at("0/bodies/large/xl.meta").exists());
 
     machine.overwrite("0/names/a_", &other);
-    machine.run("takeover clean-up 0", 4, "a_");
+    machine.overwrite("0/locked/key", &newer);
+    machine.set(
+        CONSENT,
+        &machine.run("takeover clean-up 0", 4, ": 1 of MinIO's files"),
+    );
+    assert!(machine.at("0/names/a_/xl.meta").exists());
+    machine.run("takeover clean-up 0", 4, "never had");
+    assert!(!machine.at("0/names").exists());
     for kept in [
         "0/bodies/large/stray",
-        "0/names/a_/xl.meta",
+        "0/locked/key/xl.meta",
         "0/.minio.sys/format.json",
     ] {
         assert!(machine.at(kept).exists(), "{kept}");
@@ -148,12 +158,16 @@ fn a_damaged_store_prevents_the_clean_up() {
 
     let machine = Machine::with("single");
     machine.run("takeover run 0", 0, "");
-    for entry in machine.at("0/.ringfort/disk1").read_dir().unwrap() {
-        let path = entry.unwrap().path();
-        let bytes = fs::read(&path).unwrap_or_default();
-        if let Some(at) = bytes.windows(9).position(|it| it == b".0000100.") {
-            let file = fs::OpenOptions::new().write(true).open(path).unwrap();
-            file.write_all_at(b"rot", at as u64).unwrap();
+    let files = machine
+        .at("0/.ringfort/disk1")
+        .read_dir()
+        .unwrap()
+        .flatten();
+    for segment in files.filter(|it| it.file_name().to_string_lossy().starts_with("segment-")) {
+        // Large bodies fill nearly all of a segment's first megabyte.
+        if segment.metadata().unwrap().len() > 1 << 20 {
+            let file = fs::OpenOptions::new().write(true).open(segment.path());
+            file.unwrap().write_all_at(b"rot", 700_000).unwrap();
         }
     }
     machine.run("takeover clean-up 0", 1, "cannot read all its objects");

@@ -5,6 +5,7 @@
 mod clean_up;
 mod copy;
 mod decision;
+mod files;
 mod record;
 mod room;
 mod survey;

@@ -1,16 +1,14 @@
-//! Deletes MinIO's copies of what the store has. Everything else stays, together with what MinIO needs to serve it.
+//! Deletes MinIO's copies of what the store has. What has arrived, but has left the store since, needs consent. Everything else
+//! stays, together with what MinIO needs to serve it.
 //!
 //! It blocks the main thread, which has nothing else to do in a process without S3.
 
-#![allow(
-    clippy::disallowed_methods,
-    reason = "MinIO's files need no sync for each deletion"
-)]
-
-use super::copy::each_item;
+use super::copy::{each_item, log_item};
+use super::files::{prune, remove_inside};
 use super::record::Stage;
 use super::{CHANGED, Takeover, incomplete};
 use crate::failure::Failure;
+use ringfort_admin_api::figures::bytes;
 use ringfort_admin_api::import::{ImportItem, ImportSeverity};
 use ringfort_admin_api::verify::VerifyRequest;
 use ringfort_gateway::Gateway;
@@ -19,12 +17,22 @@ use ringfort_objects::verify::verify_page;
 use ringfort_s3::names::BucketName;
 use ringfort_types::id::ObjectKey;
 use std::collections::BTreeSet;
-use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::fs::Metadata;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Every error ends the clean-up with the same advice.
 type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
+
+/// What the takeover has left out.
+#[derive(Default)]
+struct Spared {
+    /// Files and folders, relative to a drive. No consent covers them, or anything below them.
+    paths: BTreeSet<PathBuf>,
+    /// Whether the report names a loss, which may also be an identity or a setting.
+    has_omissions: bool,
+}
 
 impl Takeover {
     pub(super) async fn clean_up(&mut self, gateway: &Gateway) -> Result<(), Failure> {
@@ -50,10 +58,37 @@ impl Takeover {
             })?;
         }
 
-        self.enter(Stage::CleaningUp)?;
-        if !self.delete(gateway, &volume).await.map_err(stopped)? {
+        if self.record.stage != Stage::CleaningUp {
+            self.enter(Stage::CleaningUp)?;
+        }
+        let mut folders = volume.buckets().map_err(Failure::failed)?;
+        let mut spared = omitted(gateway).await.map_err(stopped)?;
+        for bucket in &folders {
+            tracing::info!(bucket, "deleting MinIO's files");
+            let deleted = self.delete_stored(gateway, &volume, bucket, &mut spared);
+            deleted.await.map_err(stopped)?;
+        }
+
+        folders.push(".minio.sys/multipart".to_owned());
+        let (mut files, mut size, mut dates) = (0_u64, 0, 0_i64);
+        let count = |it: &Metadata| {
+            files += 1;
+            size += it.len();
+            dates = dates.wrapping_add(it.mtime() ^ it.mtime_nsec());
+            false
+        };
+        self.sweep(&folders, &spared, count).map_err(stopped)?;
+        if files > 0 {
+            let question = format!(
+                "{files} of MinIO's files ({}) hold what the store no longer has: objects that were deleted or replaced since the \
+                 takeover, which the log names, or unfinished writes. To delete them too",
+                bytes(size)
+            );
+            self.require_consent(&format!("{files} {size} {dates}"), &question)?;
+        }
+        if !self.sweep(&folders, &spared, |_| true).map_err(stopped)? {
             return Err(incomplete(
-                "the store lacks what the log names, so those files stay, and `.minio.sys` too. MinIO can still serve them. If \
+                "the store has never had what the log names, so those files stay, and `.minio.sys` too. MinIO can still serve them. If \
                  you do not need them, delete the buckets' folders and the contents of `.minio.sys`, but never `.ringfort`".to_owned(),
             ));
         }
@@ -61,69 +96,96 @@ impl Takeover {
         Ok(())
     }
 
-    /// Returns whether everything is gone.
-    async fn delete(&self, gateway: &Gateway, volume: &Volume) -> Outcome<bool> {
-        let mut omitted = BTreeSet::new();
-        let spare = |it: ImportItem| {
-            if it.severity != ImportSeverity::Note {
-                tracing::warn!(
-                    bucket = it.bucket,
-                    key = it.key,
-                    why = it.message,
-                    "not taken over"
-                );
-                omitted.insert(it.bucket.zip(it.key));
-            }
-        };
-        each_item(gateway, spare).await?;
-
-        let buckets = volume.buckets()?;
-        for bucket in &buckets {
-            tracing::info!(bucket, "deleting MinIO's files");
-            for history in volume.walk(bucket, "", None) {
-                let key = &history.key;
-                if omitted.contains(&Some((bucket.clone(), key.clone())))
-                    || !is_stored(gateway, volume, bucket, &history).await?
-                {
-                    tracing::warn!(
-                        bucket,
-                        key,
-                        "kept: a version was left out, or has been deleted or replaced since"
-                    );
-                    continue;
+    /// Deletes the keys that the store has, and spares those that it never had.
+    async fn delete_stored(
+        &self,
+        gateway: &Gateway,
+        volume: &Volume,
+        bucket: &str,
+        spared: &mut Spared,
+    ) -> Outcome<()> {
+        // MinIO may have run since an earlier clean-up.
+        let is_newer = |it: &Version| it.modified_ns > self.record.fingerprint.newest_ns;
+        for history in volume.walk(bucket, "", None) {
+            let key = &history.key;
+            let folder = folder_of(bucket, key);
+            let has_arrived = ObjectKey::parse(key).is_some() && !spared.paths.contains(&folder);
+            match &history.versions {
+                Ok(versions) if has_arrived && !versions.iter().any(is_newer) => {
+                    if !is_stored(gateway, volume, bucket, &history).await? {
+                        tracing::info!(bucket, key, "the store does not have all its versions");
+                        continue;
+                    }
+                    // The metadata goes last, so that a repeated run finds the rest.
+                    let parts = versions.iter().flat_map(Version::files);
+                    for file in parts.chain([meta_path(bucket, key)]) {
+                        for drive in &self.drives {
+                            remove_inside(drive, &file)?;
+                        }
+                    }
                 }
-                // The metadata goes last, so that a repeated run finds the rest.
-                let parts = history.versions.iter().flatten().flat_map(Version::files);
-                for file in parts.chain([meta_path(bucket, key)]) {
-                    self.drives
-                        .iter()
-                        .try_for_each(|it| remove_inside(it, &file))?;
+                _ => {
+                    tracing::warn!(bucket, key, "kept, because it was not taken over");
+                    // The key may stand for a folder that cannot be listed.
+                    spared.paths.extend([folder, Path::new(bucket).join(key)]);
                 }
             }
         }
+        Ok(())
+    }
 
-        let mut is_all = omitted.is_empty();
-        for name in buckets
-            .iter()
-            .map(String::as_str)
-            .chain([".minio.sys/multipart"])
-        {
-            for folder in self.drives.iter().map(|it| it.join(name)) {
-                if folder.try_exists()? && !prune(&folder)? {
-                    tracing::warn!(folder = %folder.display(), "kept: it has files that the store lacks");
-                    is_all = false;
-                }
+    /// Offers each remaining file that is not spared to `may_go`. Returns whether all of MinIO's files are gone.
+    fn sweep(
+        &self,
+        folders: &[String],
+        spared: &Spared,
+        mut may_go: impl FnMut(&Metadata) -> bool,
+    ) -> Outcome<bool> {
+        let mut is_all = !spared.has_omissions;
+        for drive in &self.drives {
+            let mut judge = |path: &Path, found: &Metadata| {
+                let mut around = path.ancestors().flat_map(|it| it.strip_prefix(drive));
+                !around.any(|it| spared.paths.contains(it)) && may_go(found)
+            };
+            for folder in folders {
+                is_all &= prune(&drive.join(folder), &mut judge)?;
             }
         }
         // The empty folder stays, so that older releases do not start an empty store here.
         for drive in self.drives.iter().filter(|_| is_all) {
             for entry in drive.join(SYSTEM_BUCKET).read_dir()? {
-                let path = entry?.path();
-                std::fs::remove_file(&path).or_else(|_| std::fs::remove_dir_all(&path))?;
+                prune(&entry?.path(), &mut |_, _| true)?;
             }
         }
         Ok(is_all)
     }
+}
+
+/// Reads what the takeover's report names.
+async fn omitted(gateway: &Gateway) -> Outcome<Spared> {
+    let mut imported = gateway.catalog().list_buckets().await?;
+    imported.retain(|it| it.import.is_some());
+    let mut spared = Spared::default();
+    let spare = |item: ImportItem| {
+        let is_imported = |name: &str| imported.iter().any(|it| it.name.as_str() == name);
+        let path = match (&item.bucket, &item.key, item.severity) {
+            (_, _, ImportSeverity::Note) => return,
+            (None, ..) => None,
+            (Some(bucket), Some(key), _) => Some(folder_of(bucket, key)),
+            // Only a setting is missing.
+            (Some(bucket), None, ImportSeverity::Skipped) if is_imported(bucket) => None,
+            (Some(bucket), None, _) => Some(bucket.into()),
+        };
+        spared.paths.extend(path);
+        spared.has_omissions = true;
+        log_item(item);
+    };
+    each_item(gateway, spare).await?;
+    Ok(spared)
+}
+
+fn folder_of(bucket: &str, key: &str) -> PathBuf {
+    Path::new(&meta_path(bucket, key)).with_file_name("")
 }
 
 /// Reads back every version in the store.
@@ -173,57 +235,4 @@ async fn is_stored(
             .is_ok_and(|plain| stored.contains(&(it.id.as_str(), it.size, plain.etag.as_str())))
     };
     Ok(history.leftovers == 0 && versions.iter().all(|it| it.is_marker || has(it)))
-}
-
-/// Deletes a file of a drive, unless its path has a link.
-fn remove_inside(drive: &Path, file: &str) -> Outcome<()> {
-    let path = drive.canonicalize()?.join(file);
-    let removed = path.canonicalize().and_then(|real| match real == path {
-        true => std::fs::remove_file(real),
-        false => Ok(()),
-    });
-    match removed {
-        Err(why) if why.kind() != ErrorKind::NotFound => {
-            Err(format!("cannot delete {}: {why}", path.display()).into())
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Deletes the folders without files, and returns whether this was one.
-fn prune(path: &Path) -> io::Result<bool> {
-    if !path.symlink_metadata()?.is_dir() {
-        return Ok(false);
-    }
-    let mut is_empty = true;
-    for entry in path.read_dir()? {
-        is_empty &= prune(&entry?.path())?;
-    }
-    if is_empty {
-        std::fs::remove_dir(path)?;
-    }
-    Ok(is_empty)
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "test code")]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn nothing_is_deleted_through_a_link() {
-        let top = tempfile::tempdir().unwrap();
-        let at = |name: &str| top.path().join(name);
-        for folder in ["drive/bucket/key", "outside"] {
-            std::fs::create_dir_all(at(folder).join("empty")).unwrap();
-            std::fs::write(at(folder).join("xl.meta"), "").unwrap();
-        }
-        std::os::unix::fs::symlink(at("outside"), at("drive/bucket/link")).unwrap();
-        for key in ["key", "link", "absent", "../../outside"] {
-            remove_inside(&at("drive"), &format!("bucket/{key}/xl.meta")).unwrap();
-        }
-        assert!(!prune(&at("drive/bucket")).unwrap());
-        assert!(!at("drive/bucket/key").exists());
-        assert!(at("outside/xl.meta").exists() && at("outside/empty").exists());
-    }
 }

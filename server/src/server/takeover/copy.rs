@@ -108,7 +108,7 @@ pub(super) async fn each_item(
     Ok(())
 }
 
-fn log_item(item: ImportItem) {
+pub(super) fn log_item(item: ImportItem) {
     let (bucket, key, version, why) = (item.bucket, item.key, item.version_id, item.message);
     match item.severity {
         ImportSeverity::Note => tracing::info!(bucket, key, version, why, "differs from MinIO"),

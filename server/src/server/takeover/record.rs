@@ -37,6 +37,8 @@ pub(super) struct VolumeFingerprint {
     pub(super) objects: u64,
     /// With the identities.
     pub(super) settings: u64,
+    /// The date of the newest version.
+    pub(super) newest_ns: i64,
 }
 
 impl TakeoverRecord {
@@ -103,8 +105,11 @@ mod tests {
 
     #[test]
     fn a_change_matters_once_no_pass_can_follow_it() {
-        let changes = [(0, 0), (1, 0), (0, 1)]
-            .map(|(objects, settings)| VolumeFingerprint { objects, settings });
+        let changes = [(0, 0), (1, 0), (0, 1)].map(|(objects, settings)| VolumeFingerprint {
+            objects,
+            settings,
+            newest_ns: 0,
+        });
         for (stage, expected) in [
             (Stage::Copying, [false, false, false]),
             (Stage::Opening, [false, true, true]),

@@ -74,6 +74,7 @@ impl Survey {
     }
 
     fn count(&mut self, version: &Version) {
+        self.fingerprint.newest_ns = self.fingerprint.newest_ns.max(version.modified_ns);
         let bytes = version.size;
         self.total += ImportAmount { versions: 1, bytes };
         if bytes < CODED_MIN_BYTES as u64 {
