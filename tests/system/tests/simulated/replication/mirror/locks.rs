@@ -90,6 +90,12 @@ async fn accept(follower: &Site, key: Option<&str>) -> Vec<String> {
     accepted.map(|it| it.key).collect()
 }
 
+async fn keep_unsent(follower: &Site) {
+    let bucket = "bucket".to_owned();
+    let keep = ringfort_admin_api::failover::PostUnsentKept { bucket };
+    follower.cluster.admin(0).call(keep).await.unwrap();
+}
+
 async fn raise_level(site: &Site) {
     let raise = LayoutChange::SetLevel(Level(6));
     site.cluster.operator.change(raise).await.unwrap();
@@ -211,6 +217,7 @@ fn an_erasure_lifts_no_lock_that_was_never_sent() {
         purge(&there, &keys).await;
         expect_refused(&there, 3).await;
         assert_eq!(unsent(&here, false).await.unwrap(), keys);
+        keep_unsent(&here).await;
         expect_refusal(&there, &["--locks --discard"]).await;
         assert_eq!(accept(&here, None).await, ["held", "soft"]);
         expect_refused(&there, 1).await;
@@ -230,9 +237,7 @@ fn an_unsent_compliance_retention_gets_a_step_that_works() {
         here.wire.mend();
         pass_seconds(20).await;
         settle(&there).await;
-        let bucket = "bucket".to_owned();
-        let keep = ringfort_admin_api::failover::PostUnsentKept { bucket };
-        here.cluster.admin(0).call(keep).await.unwrap();
+        keep_unsent(&here).await;
         retain(&there, "key", &retention(SOFT, 2090)).await;
         expect_refused(&there, 1).await;
 
