@@ -153,6 +153,32 @@ fn the_clean_up_keeps_what_the_store_lacks() {
 }
 
 #[test]
+fn the_clean_up_keeps_a_stray_file_whose_name_is_not_utf8() {
+    use std::os::unix::ffi::OsStrExt as _;
+
+    let mut machine = Machine::with("single");
+    let stray = machine
+        .at("0/names")
+        .join(std::ffi::OsStr::from_bytes(b"caf\xe9"));
+    fs::write(&stray, "theirs").unwrap();
+    machine.set(CONSENT, &machine.run("takeover run 0", 4, "plain file"));
+    machine.run("takeover run 0", 0, "");
+    machine.run("takeover clean-up 0", 4, "never had");
+    assert!(stray.exists());
+}
+
+#[test]
+fn harmless_variables_do_not_stop_a_takeover() {
+    let mut machine = Machine::with("single");
+    machine.set("MINIO_POLICY_NAME", "for-a-script");
+    machine.set("MINIO_CONFIG_ENV_FILE", "config.env");
+    machine.set("MINIO_KMS_SECRET_KEY_FILE", "kms_master_key");
+    machine.run("server --check 0", 0, "ignoring MINIO_KMS_SECRET_KEY_FILE");
+    machine.set("MINIO_KMS_SECRET_KEY_FILE", "typo");
+    machine.run("server --check 0", 2, "does not exist");
+}
+
+#[test]
 fn a_damaged_store_prevents_the_clean_up() {
     use std::os::unix::fs::FileExt as _;
 

@@ -77,7 +77,7 @@ impl Volume {
         let mut votes = BTreeMap::<String, usize>::new();
         for drive in self.drives.values() {
             for entry in drive.list("").map_err(|it| at(format!("{drive:?}"), it))? {
-                if entry.is_folder && !entry.name.starts_with('.') && entry.name != "lost+found" {
+                if entry.is_folder && !is_system_folder(&entry.name) {
                     *votes.entry(entry.name).or_default() += 1;
                 }
             }
@@ -90,6 +90,12 @@ impl Volume {
     pub(crate) fn may_be_majority(&self, drives: usize) -> bool {
         2 * (drives + self.absent_drives()) > self.width
     }
+}
+
+/// File systems and NAS systems keep folders such as `@eaDir`, `#recycle` and `$RECYCLE.BIN`. No bucket can have these names.
+fn is_system_folder(name: &str) -> bool {
+    name.starts_with(['.', '@', '#', '$'])
+        || matches!(name, "lost+found" | "System Volume Information")
 }
 
 /// A drive's set, and its position in it.

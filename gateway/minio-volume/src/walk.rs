@@ -69,6 +69,8 @@ impl Iterator for Walk {
     }
 }
 
+/// A file manager writes these when somebody looks at a folder. An object of such a name is a folder, and is read as usual.
+const FILE_MANAGER_FILES: [&str; 4] = [".DS_Store", "._.DS_Store", "Thumbs.db", "desktop.ini"];
 const STRAY: &str = "it is a plain file, or in a format that MinIO no longer writes";
 
 impl Walk {
@@ -96,7 +98,8 @@ impl Walk {
     fn add(&mut self, folder: &str, entry: &DirEntry) {
         let key = [folder, &entry.name].concat();
         if !entry.is_folder {
-            if folder.is_empty() || !belongs_to_a_key(&entry.name) {
+            let is_minios = !folder.is_empty() && belongs_to_a_key(&entry.name);
+            if !is_minios && !FILE_MANAGER_FILES.contains(&entry.name.as_str()) {
                 self.steps.insert((key, Step::ReportStray));
             }
         } else if let Some(stem) = key.strip_suffix(FINAL_SLASH) {

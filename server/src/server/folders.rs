@@ -38,7 +38,9 @@ pub(super) fn locate_store(named: &[PathBuf]) -> Option<Vec<PathBuf>> {
         true => Some(false),
         false => has_store(&folder.join(NESTED)).then_some(true),
     };
-    match named.iter().find_map(|it| probe::one(it, is_nested)?)? {
+    // A disk that is still spinning up may hold the store, so "there is none" needs every disk's answer.
+    let prompt = named.iter().find_map(|it| probe::one(it, is_nested)?);
+    match prompt.or_else(|| named.iter().find_map(|it| is_nested(it)))? {
         true => Some(nested(named)),
         false => Some(named.to_vec()),
     }

@@ -77,7 +77,11 @@ impl Takeover {
             Some(store) if stage.is_some() => store.iter().map(|it| around(it)).collect(),
             _ => named.to_vec(),
         };
-        let found = probe::each(&sources, look_into);
+        // Only an existing store may start without a slow disk. A new one would hide MinIO's objects.
+        let found = match &store {
+            Some(_) => probe::each(&sources, look_into),
+            None => sources.iter().map(|it| Some(look_into(it))).collect(),
+        };
         let facts = Facts {
             task: args.task,
             is_minio,
@@ -228,7 +232,7 @@ impl Takeover {
                 "MINIO_API_ROOT_ACCESS has no effect here, so the root key will work",
             ),
             (
-                variables.has("MINIO_POLICY_"),
+                variables.has("MINIO_POLICY_PLUGIN_") || variables.has("MINIO_POLICY_OPA_"),
                 "the plugin in MINIO_POLICY_… is not asked here, so users get all that their policies allow",
             ),
         ];

@@ -65,6 +65,9 @@ impl MinioVariables {
 
     /// Adds the lines of `MINIO_CONFIG_ENV_FILE`. As in MinIO, they win.
     pub(crate) fn read_env_file(&mut self) -> Result<(), Failure> {
+        if self.is_image_default("MINIO_CONFIG_ENV_FILE", "config.env") {
+            return Ok(());
+        }
         let Some(path) = self.take("MINIO_CONFIG_ENV_FILE") else {
             return Ok(());
         };
@@ -169,7 +172,19 @@ impl MinioVariables {
 
     /// MinIO's one encryption key, as `NAME:KEY`.
     pub(crate) fn take_kms_key(&mut self) -> Result<Option<String>, Failure> {
+        if self.is_image_default("MINIO_KMS_SECRET_KEY_FILE", "kms_master_key") {
+            return Ok(self.take(KMS_KEY));
+        }
         self.take_secret(KMS_KEY)
+    }
+
+    /// MinIO's image names files that need not exist. A container that is recreated with another image may keep those variables.
+    fn is_image_default(&self, name: &str, file: &str) -> bool {
+        let is_missing =
+            |folder: &str| matches!(Path::new(folder).join(file).try_exists(), Ok(false));
+        self.0.get(name).is_some_and(|it| it == file)
+            && is_missing(".")
+            && is_missing(DOCKER_SECRETS)
     }
 
     /// The changes to the environment that give MinIO's keys to a process that may not be able to read their files.

@@ -75,3 +75,20 @@ fn files_that_are_no_objects_are_reported() {
     }
     assert_eq!(failed_keys(single.volume().walk("names", "", None)), strays);
 }
+
+#[test]
+fn what_the_host_leaves_behind_is_ignored() {
+    let single = with_keys(&BTreeSet::from(["a/.DS_Store".to_owned()]));
+    let buckets = single.volume().buckets().unwrap();
+    for path in [
+        "keys/.DS_Store",
+        "keys/a/Thumbs.db",
+        "@eaDir/x",
+        "#recycle/x",
+    ] {
+        single.drives[0].put(path, b"");
+    }
+    assert_eq!(single.volume().buckets().unwrap(), buckets);
+    let keys = single.volume().walk("keys", "", None).map(|it| it.key);
+    assert_eq!(Vec::from_iter(keys), ["a/.DS_Store"]);
+}

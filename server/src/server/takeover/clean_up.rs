@@ -144,6 +144,13 @@ impl Takeover {
         let mut is_all = !spared.has_omissions;
         for drive in &self.drives {
             let mut judge = |path: &Path, found: &Metadata| {
+                // The report cannot spell a name that is not UTF-8, and no object has one.
+                if path
+                    .strip_prefix(drive)
+                    .is_ok_and(|it| it.to_str().is_none())
+                {
+                    return false;
+                }
                 let mut around = path.ancestors().flat_map(|it| it.strip_prefix(drive));
                 !around.any(|it| spared.paths.contains(it)) && may_go(found)
             };

@@ -5,7 +5,7 @@ use crate::folder::{self, probe};
 use crate::server::folders::{FOLDER, NESTED};
 use ringfort_control::file::Secrecy;
 use serde::{Deserialize, Serialize};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 pub(in crate::server) const FILE: &str = "takeover.json";
 
@@ -44,12 +44,13 @@ pub(super) struct VolumeFingerprint {
 impl TakeoverRecord {
     /// Fails if there are only damaged copies. Blocks.
     pub(super) fn read(folders: &[PathBuf]) -> Result<Option<Self>, Failure> {
-        let copies = probe::each(&homes(folders), |it| {
-            folder::read_json::<Self>(&it.join(FILE))
-        });
-        let copies = copies.into_iter().flatten().filter_map(Result::transpose);
+        let homes = homes(folders);
+        let read = |home: &Path| folder::read_json::<Self>(&home.join(FILE)).transpose();
+        let copies = probe::each(&homes, read).into_iter().flatten().flatten();
         copies
             .max_by_key(|it| it.as_ref().ok().map(|it| it.stage))
+            // Wait for a slow disk: without its record, an incomplete store would be served.
+            .or_else(|| homes.iter().find_map(|it| read(it)))
             .transpose()
     }
 
