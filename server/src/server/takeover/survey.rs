@@ -33,7 +33,8 @@ impl Survey {
         for bucket in volume.buckets()? {
             for history in volume.walk(&bucket, "", None) {
                 let name = (&bucket, &history.key);
-                if history.versions.is_err() {
+                // Stray files are not MinIO's writes. A key that has become damaged counts by its missing versions.
+if matches!(&history.versions, Err(why) if why.kind() != ErrorKind::InvalidData) {
                     mix(&mut survey.fingerprint.objects, &name);
                 }
                 for it in history.versions.iter().flatten() {
