@@ -32,6 +32,16 @@ pub fn has_minio_policy(key: &AccessKey) -> bool {
     policies.any(|it| it.is_from_minio) || key.terms.policy.is_some() && is_from_minio(key)
 }
 
+/// Whether one of the key's policies that did not come from MinIO denies the request.
+pub fn has_native_denial(key: &AccessKey, request: &Request<'_>) -> bool {
+    // A service account's own policy is its first limit.
+    let translated = usize::from(key.terms.policy.is_some() && is_from_minio(key));
+    principal_of(key).is_some_and(|own| {
+        let mut all = own.limits.iter().skip(translated).chain(&own.policies);
+        all.any(|it| !it.is_from_minio && matches!(it.rules.judge(request), Verdict::Denied(_)))
+    })
+}
+
 /// Whether the key's user has [`SELF_SERVICE_TAG`], and nothing denies or limits this request. The caller checks that the request is
 /// about that user.
 pub fn serves_itself(key: &AccessKey, request: &Request<'_>) -> bool {

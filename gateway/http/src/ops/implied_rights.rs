@@ -4,11 +4,12 @@
 
 use super::RequestContext;
 use super::authorize::RequestedAccess;
-use ringfort_access::authorization::minio_users::has_minio_policy;
-use ringfort_access::authorization::{AccessList, Decision, Permission};
+use ringfort_access::authorization::minio_users::{has_minio_policy, has_native_denial};
+use ringfort_access::authorization::{AccessList, Decision, Permission, request_to};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_policy::Context;
+use ringfort_types::id::ObjectKey;
 
 impl RequestContext {
     /// Whether an upload or a copy may do without this permission.
@@ -27,9 +28,13 @@ impl RequestContext {
             // This ACL shows the object to nobody but its writer and the bucket's owner. MinIO has no `s3:PutObjectAcl`: in a
             // translated policy, its denial stands for one of `s3:PutBucketPolicy`, which never stopped an upload.
             (Permission::PutObjectAcl, Some(acl)) if acl.is_owners_alone(&bucket.owner) => {
-                match decide(permission, context) {
-                    Decision::DeniedByOwn(_) => self.follows_minio(bucket),
-                    other => !other.is_explicit_denial(),
+                match (decide(permission, context), self.key.as_deref()) {
+                    (Decision::DeniedByOwn(_), Some(key)) if self.follows_minio(bucket) => {
+                        let asked =
+                            request_to(permission, bucket, access.key.map(ObjectKey::as_str));
+                        !has_native_denial(key, &asked.with(Some(key), context))
+                    }
+                    (other, _) => !other.is_explicit_denial(),
                 }
             }
             // A translated policy allows tags in PutObject. MinIO asks no more of a multipart upload, or of a copy with tags.

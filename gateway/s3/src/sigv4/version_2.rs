@@ -216,13 +216,19 @@ impl Version2Auth {
         }
         text.extend_from_slice(parts.uri.path().as_bytes());
         text.extend_from_slice(end.as_bytes());
-        text.extend_from_slice(&signed_parameters(raw_query, spelling)?);
+        // If neither `?object-lock` nor the body were signed, a recorded CreateBucket could set any default retention.
+        let is_body_fixed = parts.method == http::Method::GET || !value("content-md5").is_empty();
+        text.extend_from_slice(&signed_parameters(raw_query, spelling, is_body_fixed)?);
         Ok(text)
     }
 }
 
 /// The parameters that the signature covers, sorted, their values decoded.
-fn signed_parameters(raw_query: &str, spelling: Spelling) -> Result<Vec<u8>, S3Error> {
+fn signed_parameters(
+    raw_query: &str,
+    spelling: Spelling,
+    is_body_fixed: bool,
+) -> Result<Vec<u8>, S3Error> {
     let decode = |text| percent_decode(text).map_err(|_| S3Error::new(ErrorCode::InvalidURI));
     let mut signed = Vec::new();
     for pair in raw_query.split('&') {
@@ -235,7 +241,7 @@ fn signed_parameters(raw_query: &str, spelling: Spelling) -> Result<Vec<u8>, S3E
         let name = decode(name)?;
         let is_signed = match &name[..] {
             b"encryption" | b"legal-hold" | b"retention" => spelling == Spelling::MinioGo,
-            b"object-lock" => spelling != Spelling::MinioGo,
+            b"object-lock" => spelling != Spelling::MinioGo || !is_body_fixed,
             other => SIGNED.iter().any(|known| known.as_bytes() == other),
         };
         if is_signed {

@@ -159,7 +159,26 @@ fn parameters_may_be_signed_as_real_clients_spell_them() {
         let refusal = code(&get(&format!("/?{sent}"), &sign(&text)), NOW_S);
         assert_eq!(refusal.is_none(), is_accepted, "{sent} as {signed}");
     }
-    let text = "PUT\n\n\n1175024300\n/bkt/";
-    let url = presigned("PUT", "/bkt/?object-lock", text, "1175024300");
+    let text = "GET\n\n\n1175024300\n/bkt/";
+    let url = presigned("GET", "/bkt/?object-lock", text, "1175024300");
     assert_eq!(code(&url, NOW_S), Some(ErrorCode::SignatureDoesNotMatch));
+}
+
+#[test]
+fn a_lock_configuration_needs_its_parameter_or_its_body_signed() {
+    let date = "Tue, 27 Mar 2007 19:36:42 +0000";
+    for (md5, refusal) in [
+        ("", Some(ErrorCode::SignatureDoesNotMatch)),
+        ("1B2M2Y8AsgTpgAmY7PhCfg==", None),
+    ] {
+        let signature = sign(&format!("PUT\n{md5}\n\n{date}\n/bkt/"));
+        let authorization = format!("AWS AKIAIOSFODNN7EXAMPLE:{signature}");
+        let headers = [
+            ("date", date),
+            ("content-md5", md5),
+            ("authorization", authorization.as_str()),
+        ];
+        let sent = request("PUT", "/bkt/?object-lock=", &headers);
+        assert_eq!(code(&sent, NOW_S), refusal);
+    }
 }

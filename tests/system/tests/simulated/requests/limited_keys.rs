@@ -49,7 +49,10 @@ fn a_header_that_names_the_default_needs_no_right() {
         let app = plain_user(&root, "app", "GetObject PutObject CreateBucket").await;
         let denied = plain_user(&root, "denied", "* -PutObjectAcl").await;
         let moved = minio_user(&root, "moved", "* -PutBucketPolicy").await;
+        let mixed = minio_user(&root, "mixed", "* -PutBucketPolicy").await;
+        root.set_policy(&mixed, &rights("-PutObjectAcl")).await;
         for (user, name, value, status) in [
+            (&mixed, "x-amz-acl", "private", 403),
             (&app, "x-amz-acl", "private", 200),
             (&app, "x-amz-acl", "bucket-owner-full-control", 200),
             (&app, "x-amz-grant-full-control", "id=root", 200),
