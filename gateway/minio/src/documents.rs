@@ -62,6 +62,14 @@ pub fn tidy_lifecycle(dialect: Dialect, document: &[u8]) -> Result<Option<String
     Ok(Some(root.to_xml()))
 }
 
+/// The bucket policy of a request with the usual names for its elements; `None`: read the document as it is.
+#[must_use]
+pub fn tidy_policy(dialect: Dialect, document: &[u8]) -> Option<String> {
+    let written: serde_json::Value = serde_json::from_slice(document).ok()?;
+    let usual = crate::policy::document::with_usual_names(written.clone());
+    (dialect == Dialect::Minio && usual != written).then(|| usual.to_string())
+}
+
 /// The replication rules of a request in S3's form; `None`: read the document as it is. MinIO's clients write whatever is not set
 /// as an empty element, and some leave out the role.
 #[must_use]

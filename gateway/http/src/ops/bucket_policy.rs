@@ -33,6 +33,8 @@ pub(super) async fn put(
     let malformed = |why: String| S3Error::with_message(ErrorCode::MalformedPolicy, why);
     let text = std::str::from_utf8(document)
         .map_err(|error| malformed(format!("The policy is not UTF-8: {error}")))?;
+    let tidied = ringfort_minio::documents::tidy_policy(request.dialect, document);
+    let text = tidied.as_deref().unwrap_or(text);
     let policy = Policy::parse(text, bucket.name.as_str())
         .map_err(|error| malformed(format!("The policy is not valid. {error}")))?;
 

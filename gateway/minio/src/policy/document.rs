@@ -77,7 +77,7 @@ pub(crate) fn deny_all(sid: &str) -> Value {
 /// plain text, such as a comment, are dropped. Others stay and are refused later, because they may be a misspelt restriction.
 /// So does an element that is given twice.
 pub(crate) fn with_usual_names(mut value: Value) -> Value {
-    const NAMES: &str = "Version ID Statement Sid Effect Principal NotPrincipal \
+    const NAMES: &str = "Version Id Statement Sid Effect Principal NotPrincipal \
         Action NotAction Resource NotResource Condition";
     let members = match &mut value {
         Value::Array(items) => return items.drain(..).map(with_usual_names).collect(),

@@ -20,7 +20,7 @@ pub(super) fn check(policy: &Value) -> Result<(), String> {
     if policy["Version"] != "2012-10-17" {
         return Err("its Version must be 2012-10-17".to_owned());
     }
-    let is_known = |name: &&String| ["Version", "Statement", "ID", "Id"].contains(&name.as_str());
+    let is_known = |name: &&String| ["Version", "Statement", "Id"].contains(&name.as_str());
     let mut names = policy.as_object().into_iter().flat_map(|it| it.keys());
     if let Some(name) = names.find(|name| !is_known(name)) {
         return Err(format!("it has the unknown element {name:?}"));

@@ -17,6 +17,8 @@ use ringfort_policy::{PrincipalName, account_id};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
+const INLINE: &str = "inline_policies";
+
 /// The items that an item refers to, each with the field that names it. A storage class counts, although it need not be a tier.
 pub(super) fn links(item: &Item, fields: &Fields) -> Vec<(&'static str, Item)> {
     let own = |kind, name: &str| Item::new(kind, &item.account, name);
@@ -268,7 +270,20 @@ impl Draft<'_> {
         lookups: &Lookups<'_>,
     ) -> (Vec<Remark>, Vec<Remark>) {
         let (mut mistakes, mut warnings) = (Vec::new(), Vec::new());
+        let inline = fields
+            .get(INLINE)
+            .filter(|_| self.has_changed(item, INLINE));
+        for (name, document) in inline.and_then(Value::as_object).into_iter().flatten() {
+            let document = Document(document.clone());
+            // A policy that does not parse is already a mistake.
+            if let Ok(parsed) = policy::parse(&document, Holder::Identity) {
+                let locate = |it| under(INLINE, under(name, policy::locate(&document, it)));
+                warnings.extend(parsed.rules.diagnostics.warnings.iter().map(locate));
+            }
+        }
+
         let (field, holder) = match item.kind {
+            Kind::Key => ("policy", Holder::Identity),
             Kind::Bucket => ("policy", Holder::Bucket(&item.name)),
             Kind::Role => ("trust", Holder::Trust),
             Kind::Policy => ("document", Holder::Identity),

@@ -195,3 +195,21 @@ fn sizes_and_spans_have_short_forms() {
             .contains("bytes, objects")
     );
 }
+
+#[test]
+fn a_denial_that_cannot_match_gets_a_warning_wherever_it_stands() {
+    for place in [
+        "policies: {p: {document: @}}",
+        "groups: {g: {inline_policies: {p: @}}}",
+        "keys: {key: {role: read-only, secret: 12345678, policy: @}}",
+    ] {
+        for (resource, expected) in [("app", true), ("app/*", false)] {
+            let policy = format!(
+                "{{Statement: {{Effect: Deny, Action: 's3:GetObject', Resource: 'arn:aws:s3:::{resource}'}}}}"
+            );
+            let warnings = report("groups: {}", &place.replace('@', &policy)).notes;
+            let text = messages(&warnings).concat();
+            assert_eq!(text.contains("does not apply"), expected, "{place}");
+        }
+    }
+}

@@ -25,7 +25,9 @@ async fn plain_user(root: &Client, name: &str, actions: &str) -> Client {
 /// A user whose policy is set as `mc` does.
 async fn minio_user(root: &Client, name: &str, actions: &str) -> Client {
     let user = root.user(name).await;
-    let call = |path: &str| request(&format!("PUT /minio/admin/v3/{path}"));
+    let call = |path: &str| {
+        request(&format!("PUT /minio/admin/v3/{path}")).header("user-agent", "madmin-go/3")
+    };
     let policy = json!({"Version": "2012-10-17", "Statement": rights(actions)});
     let create = call("add-canned-policy").parameter("name", name);
     root.must(create.body(&policy.to_string())).await;
@@ -160,6 +162,23 @@ fn any_policy_can_deny_a_forced_removal_and_minios_must_allow_it() {
             root.must(request("PUT /bucket")).await;
             root.must(request("PUT /bucket/key")).await;
             assert_eq!(user.status(forced.clone()).await, status);
+        }
+    });
+}
+
+#[test]
+fn a_bucket_policy_in_minios_spelling_shows_missing_keys_where_it_allows_reads() {
+    as_root(async |root| {
+        root.must(request("PUT /bucket")).await;
+        let policy = json!({"statement": {
+            "effect": "Allow", "principal": "*", "action": "s3:GetObject", "resource": "arn:aws:s3:::bucket/open/*",
+            "condition": {"StringEquals": {"aws:PrincipalType": "Anonymous"}},
+        }});
+        let put = request("PUT /bucket?policy").body(&policy.to_string());
+        assert_eq!(root.status(put.clone()).await, 400);
+        root.must(put.header("user-agent", "MinIO (linux)")).await;
+        for (line, status) in [("GET /bucket/open/a", 404), ("GET /bucket/a", 403)] {
+            assert_eq!(root.anonymous().status(request(line)).await, status);
         }
     });
 }
