@@ -82,6 +82,9 @@ fn the_clean_up_leaves_the_store_and_a_marker() {
         machine.run(line, 0, "");
         machine.run(line, 0, "");
     }
+    // A kill can leave this.
+    fs::write(machine.at("0/.minio.sys/pool.bin"), "").unwrap();
+    machine.run("takeover clean-up 0", 0, "are deleted");
     let count = |path| machine.at(path).read_dir().unwrap().count();
     assert_eq!([count("0"), count("0/.minio.sys")], [2, 0]);
     machine.run("node rebuild-index --data 0", 0, "");
@@ -131,6 +134,7 @@ fn the_clean_up_keeps_what_the_store_lacks() {
     machine.run("takeover clean-up 0", 2, "no complete takeover");
     machine.set(CONSENT, &code);
     machine.run("takeover run 0", 0, "is complete");
+    fs::write(machine.at("0/bodies/later.log"), "no write of MinIO").unwrap();
     machine.run("takeover clean-up 0", 4, "large/stray");
     assert!(!machine.at("0/bodies/large/xl.meta").exists());
 

@@ -67,19 +67,21 @@ async fn serve<K: ProcessKind>(mut kind: K, mut plan: Plan) -> Result<ExitCode, 
             None => Ok(()),
         }
     };
-    tokio::select! {
+    let early_end = tokio::select! {
         biased;
-        done = prepare => done.inspect_err(|_| starts.forget())?,
+        done = prepare => (done.is_err() || process.plan.is_one_off).then(|| done.map(|()| ExitCode::SUCCESS)),
         name = signals.next() => {
             tracing::info!(signal = name, "stopped while starting");
-            starts.forget();
-            return Ok(interrupted);
+            Some(Ok(interrupted))
         }
-    }
-    if process.plan.is_one_off {
+    };
+    if let Some(ended) = early_end {
         starts.forget();
-        process.stop(&mut parts, None).await;
-        return Ok(ExitCode::SUCCESS);
+        // A dry run can delete its store only once the disks are closed.
+        if process.plan.is_one_off {
+            process.stop(&mut parts, None).await;
+        }
+        return ended;
     }
     let s3 = process.serve_s3(&parts).await?;
     process.admin.show(admin_routes);

@@ -1,8 +1,8 @@
 //! A server's part in a restore: its own files, and the recovery that a lone server needs no operator for.
 
-use super::folders::{FOLDER, has_copy};
+use super::folders::{FOLDER, NESTED, has_copy};
 use super::manifest::ServerManifest;
-use super::{nodes, spare};
+use super::{minio_keys, nodes, spare};
 use crate::failure::Failure;
 use crate::folder::{self, probe};
 use ringfort_admin_api::recovery::RecoveryRequest;
@@ -51,7 +51,10 @@ pub(crate) fn rebuild(
     // The catalog has the first key, or an operator has deleted it.
     let mark = data.join("root-key.made");
     file::write_durably(&mark, b"", Secrecy::Plain).map_err(Failure::start)?;
+    // Nothing on the disks says whether the key was in use. An ordinary store may only share MinIO's environment.
+    let keys = data.ends_with(NESTED).then(minio_keys).transpose()?;
     let made = ServerManifest {
+        minio_key: keys.flatten().map(|it| it.0[0].1.fingerprint().to_string()),
         cluster: layout.cluster.to_string(),
         nodes: vec![node.id.to_string()],
         replicas: layout.replicas,

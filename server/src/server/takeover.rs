@@ -77,10 +77,10 @@ impl Takeover {
             Some(store) if stage.is_some() => store.iter().map(|it| around(it)).collect(),
             _ => named.to_vec(),
         };
-        // Only an existing store may start without a slow disk. A new one would hide MinIO's objects.
-        let found = match &store {
-            Some(_) => probe::each(&sources, look_into),
-            None => sources.iter().map(|it| Some(look_into(it))).collect(),
+        // Only an existing store may start without one of its own disks. Any other slow folder may hide MinIO's objects.
+        let found = match store.is_some() && record.from.is_empty() && sources.len() > 1 {
+            true => probe::each(&sources, look_into),
+            false => sources.iter().map(|it| Some(look_into(it))).collect(),
         };
         let facts = Facts {
             task: args.task,
@@ -94,7 +94,7 @@ impl Takeover {
         let action = decide(facts).map_err(refusal)?;
 
         let drives = sources.into_iter().zip(found);
-        let drives = drives.filter_map(|(it, found)| (found >= Some(Found::Minio)).then_some(it));
+        let drives = drives.filter_map(|(it, found)| (found > Some(Found::Nothing)).then_some(it));
         let mut takeover = Self {
             args: args.clone(),
             action,
@@ -153,6 +153,9 @@ impl Takeover {
 
     /// Walks the volume before any disk opens. Refuses one that has changed or does not fit, and gives a new store its code.
     pub(super) async fn examine(&mut self, home: &Path) -> Result<(), Failure> {
+        if self.record.stage == Stage::Emptying {
+            return Ok(());
+        }
         tracing::info!(phase = "scanning", "reading MinIO's volume");
         match self.survey().await {
             Ok(survey) => self.survey = survey,
@@ -198,6 +201,9 @@ impl Takeover {
     ) -> Result<(), Failure> {
         match self.action {
             Action::Copy => return self.copy(process, gateway).await,
+            Action::CleanUp if self.record.stage == Stage::Emptying => {
+                return self.empty_system_folder();
+            }
             Action::CleanUp => return self.clean_up(gateway).await,
             Action::Compare => tracing::info!(
                 "the takeover is complete: `ringfort takeover clean-up` frees MinIO's files"
@@ -271,7 +277,10 @@ impl Takeover {
     fn enter(&mut self, stage: Stage) -> Result<(), Failure> {
         self.record.stage = stage;
         self.record.fingerprint = self.survey.fingerprint;
-        self.record.write(&self.folders)
+        let written = self.record.write(&self.folders);
+        written.map_err(|why| {
+            Failure::failed(format!("{why}. Make room, and start again to continue"))
+        })
     }
 }
 

@@ -4,9 +4,9 @@
 //! It blocks the main thread, which has nothing else to do in a process without S3.
 
 use super::copy::{each_item, log_item};
-use super::files::{prune, remove_inside};
+use super::files::{empty, prune, remove_inside};
 use super::record::Stage;
-use super::{CHANGED, Takeover, incomplete};
+use super::{CHANGED, FORMAT_FILE, Takeover, incomplete};
 use crate::failure::Failure;
 use ringfort_admin_api::figures::bytes;
 use ringfort_admin_api::import::{ImportItem, ImportSeverity};
@@ -92,6 +92,30 @@ impl Takeover {
                  you do not need them, delete the buckets' folders and the contents of `.minio.sys`, but never `.ringfort`".to_owned(),
             ));
         }
+        if spared.has_omissions {
+            tracing::warn!(
+                "MinIO's objects are deleted. `.minio.sys` stays, with its secrets, because it has settings that were not taken over: empty it when you no longer need them"
+            );
+            return Ok(());
+        }
+        self.enter(Stage::Emptying)?;
+        self.empty_system_folder()
+    }
+
+    /// The empty folder stays, so that older releases do not start an empty store here.
+    pub(super) fn empty_system_folder(&self) -> Result<(), Failure> {
+        // MinIO may have run since an earlier clean-up. It would then have formatted the drives again.
+        if self.drives.iter().all(|it| it.join(FORMAT_FILE).exists())
+            && !self.open()?.buckets().map_err(Failure::failed)?.is_empty()
+        {
+            return Err(Failure::failed(CHANGED));
+        }
+        for drive in &self.drives {
+            let folder = drive.join(SYSTEM_BUCKET);
+            empty(&folder).map_err(|why| {
+                Failure::failed(format!("cannot empty {}: {why}", folder.display()))
+            })?;
+        }
         tracing::info!("MinIO's files are deleted");
         Ok(())
     }
@@ -134,14 +158,14 @@ impl Takeover {
         Ok(())
     }
 
-    /// Offers each remaining file that is not spared to `may_go`. Returns whether all of MinIO's files are gone.
+    /// Offers each remaining file that is not spared to `may_go`. Returns whether all `folders` are gone.
     fn sweep(
         &self,
         folders: &[String],
         spared: &Spared,
         mut may_go: impl FnMut(&Metadata) -> bool,
     ) -> Outcome<bool> {
-        let mut is_all = !spared.has_omissions;
+        let mut is_all = true;
         for drive in &self.drives {
             let mut judge = |path: &Path, found: &Metadata| {
                 // The report cannot spell a name that is not UTF-8, and no object has one.
@@ -156,12 +180,6 @@ impl Takeover {
             };
             for folder in folders {
                 is_all &= prune(&drive.join(folder), &mut judge)?;
-            }
-        }
-        // The empty folder stays, so that older releases do not start an empty store here.
-        for drive in self.drives.iter().filter(|_| is_all) {
-            for entry in drive.join(SYSTEM_BUCKET).read_dir()? {
-                prune(&entry?.path(), &mut |_, _| true)?;
             }
         }
         Ok(is_all)

@@ -5,7 +5,7 @@ use super::{Takeover, Task, ask};
 use crate::failure::Failure;
 use crate::startup::Process;
 use ringfort_admin_api::figures::{bytes, span};
-use ringfort_admin_api::import::{ImportItem, ImportSeverity};
+use ringfort_admin_api::import::{ImportItem, ImportSeverity, ImportState};
 use ringfort_gateway::Gateway;
 use ringfort_import::{ImportError, Imports, VOLUME_IMPORT, VolumeImport};
 use std::convert::Infallible;
@@ -75,9 +75,12 @@ async fn show_progress(process: &Process, gateway: &Gateway) -> Infallible {
     loop {
         sleep(POLL_EVERY).await;
         // The import itself reports a store that cannot be read.
-        let Ok(info) = Imports(gateway.catalog()).info(VOLUME_IMPORT).await else {
+        let Ok(mut info) = Imports(gateway.catalog()).info(VOLUME_IMPORT).await else {
             continue;
         };
+        if info.state == ImportState::Opening {
+            info.checked = info.total;
+        }
         let phase = format!("{:?}", info.state).to_lowercase();
         let versions = format!("{}/{}", info.checked.versions, info.total.versions);
         let bytes = format!("{}/{}", bytes(info.checked.bytes), bytes(info.total.bytes));
@@ -111,7 +114,7 @@ pub(super) async fn each_item(
 pub(super) fn log_item(item: ImportItem) {
     let (bucket, key, version, why) = (item.bucket, item.key, item.version_id, item.message);
     match item.severity {
-        ImportSeverity::Note => tracing::info!(bucket, key, version, why, "differs from MinIO"),
+        ImportSeverity::Note => tracing::info!(bucket, key, version, why, "a note on the takeover"),
         _ => tracing::warn!(bucket, key, version, why, "not taken over"),
     }
 }

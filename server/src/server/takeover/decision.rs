@@ -60,6 +60,9 @@ pub(super) fn decide(facts: Facts) -> Result<Action, &'static str> {
             "has no complete takeover, so nothing is deleted: run `ringfort takeover run` first",
         ),
         (Task::CleanUp, Found::Minio | Found::RustFs) => Ok(Action::CleanUp),
+        (Task::CleanUp, Found::Remains) if facts.stage == Some(Stage::Emptying) => {
+            Ok(Action::CleanUp)
+        }
         (Task::CleanUp, Found::Nothing) => Err("has none of MinIO's files: mount its volume"),
         (_, Found::Minio | Found::RustFs) if facts.stage == Some(Stage::Complete) => {
             Ok(Action::Compare)
@@ -95,6 +98,7 @@ mod tests {
             Stage::Opening,
             Stage::Complete,
             Stage::CleaningUp,
+            Stage::Emptying,
         ];
         let mut all = Vec::new();
         for task in [Task::Serve, Task::TakeOver, Task::DryRun, Task::CleanUp] {
@@ -138,7 +142,7 @@ mod tests {
             let is_right = match it.stage {
                 None => !it.names_source && (it.has_store || it.found == Found::Nothing),
                 Some(Stage::Complete) => it.found < Found::Minio,
-                Some(stage) => stage == Stage::CleaningUp,
+                Some(stage) => stage >= Stage::CleaningUp,
             };
             assert!(is_right, "{it:?}");
         }

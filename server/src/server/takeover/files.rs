@@ -25,6 +25,12 @@ pub(super) fn remove_inside(drive: &Path, file: &str) -> io::Result<()> {
     }
 }
 
+/// Deletes everything in a folder but links.
+pub(super) fn empty(folder: &Path) -> io::Result<()> {
+    let mut entries = folder.read_dir()?.filter(|_| !folder.is_symlink());
+    entries.try_for_each(|it| prune(&it?.path(), &mut |_, _| true).map(drop))
+}
+
 /// Deletes the files below `path` that `may_go` accepts, and the folders without files. Returns whether `path` is gone.
 pub(super) fn prune(
     path: &Path,

@@ -29,6 +29,8 @@ pub(super) enum Stage {
     Complete,
     /// Some of MinIO's files may be gone.
     CleaningUp,
+    /// MinIO's buckets are gone, and parts of `.minio.sys` may be too.
+    Emptying,
 }
 
 /// Hashes of what MinIO's clients and administrators can change.
@@ -63,7 +65,7 @@ impl TakeoverRecord {
     /// Whether the volume has changed in a way that the store can no longer follow.
     pub(super) fn is_outdated_by(&self, now: VolumeFingerprint) -> bool {
         match self.stage {
-            Stage::Copying => false,
+            Stage::Copying | Stage::Emptying => false,
             Stage::CleaningUp => self.fingerprint.settings != now.settings,
             Stage::Opening | Stage::Complete => self.fingerprint != now,
         }

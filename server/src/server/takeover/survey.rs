@@ -34,7 +34,7 @@ impl Survey {
             for history in volume.walk(&bucket, "", None) {
                 let name = (&bucket, &history.key);
                 // Stray files are not MinIO's writes. A key that has become damaged counts by its missing versions.
-if matches!(&history.versions, Err(why) if why.kind() != ErrorKind::InvalidData) {
+                if matches!(&history.versions, Err(why) if why.kind() != ErrorKind::InvalidData) {
                     mix(&mut survey.fingerprint.objects, &name);
                 }
                 for it in history.versions.iter().flatten() {
