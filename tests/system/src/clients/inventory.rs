@@ -4,6 +4,7 @@ use super::body;
 use super::client::{Answer, Client, Request};
 use super::cluster::Cluster;
 use super::document::Element;
+use crate::whole::stores::volume::minio_has_served;
 use bytes::Bytes;
 use http::Method;
 use std::collections::BTreeMap;
@@ -62,7 +63,8 @@ impl Inventory {
             let is_intact = body::etag(&read.body) == etag
                 || may_be_opaque
                     && read.etag() == etag
-                    && body::torn(&body::id_of(&read.body), &read.body).is_none();
+                    && (body::torn(&body::id_of(&read.body), &read.body).is_none()
+                        || minio_has_served(etag, &read.body));
             if !is_intact || read.body.len().to_string() != entry.text_of("Size") {
                 return Err(format!("version {id} of {path} differs from its entry"));
             }

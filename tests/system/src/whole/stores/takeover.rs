@@ -6,6 +6,7 @@ use crate::whole::feature::Feature;
 use crate::whole::part::{Part, Run, Step};
 use crate::whole::promise::Promise;
 use crate::whole::run::Report;
+use crate::whole::theme::Theme;
 use ringfort_import::{Imports, VOLUME_IMPORT};
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -21,6 +22,8 @@ impl Takeover {
             drive.files.lock().remove(&format!("names/{key}/xl.meta"));
         }
         volume.expect_missing("names/a-b/");
+        // Its retention would outlast the closing, which deletes everything.
+        volume.delete("locked/");
         Self(volume)
     }
 
@@ -37,7 +40,16 @@ impl Takeover {
 
 impl Part for Takeover {
     fn prepare<'a>(&'a self, run: Run<'a>) -> Step<'a> {
-        Box::pin(RecordedVolume::create_key(run.cluster))
+        Box::pin(async move {
+            RecordedVolume::create_key(run.cluster).await?;
+            // Only a new store takes a volume over: one that has no paired site yet, and that no recovery has set back.
+            if run.settings.has(Feature::TwoSites)
+                || matches!(run.settings.theme, Theme::Recovery | Theme::Codes)
+            {
+                repeat(async || self.attempt(run).await).await?;
+            }
+            Ok(())
+        })
     }
 
     fn work<'a>(&'a self, run: Run<'a>, mut stop: watch::Receiver<bool>) -> Step<'a> {

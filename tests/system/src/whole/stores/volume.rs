@@ -16,7 +16,7 @@ use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, Cursor, ErrorKind, Read};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::sync::oneshot;
 
@@ -146,7 +146,7 @@ impl RecordedVolume {
         Ok(volume)
     }
 
-    /// MinIO deletes a bucket or a key. `folder` ends with a slash.
+    /// MinIO deletes the buckets or keys whose folders begin with this path.
     pub fn delete(&mut self, folder: &str) {
         for drive in &self.drives {
             drive
@@ -220,6 +220,16 @@ impl RecordedVolume {
         }
         Ok(())
     }
+}
+
+/// Whether MinIO has served exactly these bytes with this ETag. Unlike the clients' bodies, the volume's do not name themselves.
+pub(crate) fn minio_has_served(etag: &str, body: &[u8]) -> bool {
+    static ANSWERS: LazyLock<Vec<RecordedVersion>> =
+        LazyLock::new(|| RecordedVolume::whole().answers);
+    let sha256 = hex::encode(Sha256::digest(body));
+    ANSWERS
+        .iter()
+        .any(|it| it.etag == etag.trim_matches('"') && it.sha256 == sha256)
 }
 
 async fn read_bucket(client: &mut Client, bucket: &str) -> Result<Vec<RecordedVersion>, String> {

@@ -144,6 +144,7 @@ fn a_full_disk_is_an_error_that_no_consent_covers() {
 #[test]
 fn a_finished_takeover_never_runs_again() {
     on_volume(async |stores, mut volume| {
+        volume.delete("bodies/relabelled");
         stores.complete(&volume).await;
         for key in ["empty", "small", "small.txt", ""] {
             stores.send(&format!("DELETE /bodies/{key}"), "").await;
