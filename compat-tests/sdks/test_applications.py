@@ -2,6 +2,7 @@
 
 import base64
 import hashlib
+import json
 import os
 import re
 import shutil
@@ -62,9 +63,8 @@ def limited(store, env, application, bucket="my-bucket"):
     """Commands that switch to a key with only the actions that the guide lists for the application."""
     (actions,) = re.findall(rf"^\| .*{application}.* \| `(.*)` \|$", (DOCS / "applications.md").read_text(), re.MULTILINE)
     (block,) = blocks("Give it a limited key", "applications.md")
-    write, create = block.replace("my-bucket", bucket).split("\nringfort ")
-    run(["bash", "-euc", write], env | {"ACTIONS": actions})
-    key = store.ringfort(*create.replace("policy.json", f"{env['HOME']}/policy.json").split())
+    commands = f'ringfort() {{ {store.binary} "$@" --data {store.data} --json; }}\n{block.replace("my-bucket", bucket)}'
+    key = json.loads(run(["bash", "-euc", commands], env | {"ACTIONS": actions}))
     return f"export AWS_ACCESS_KEY_ID={key['access_key']} AWS_SECRET_ACCESS_KEY={key['secret_key']}\n"
 
 
