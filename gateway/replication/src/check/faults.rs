@@ -181,13 +181,7 @@ impl KeyTask<'_> {
             let is_newest = index + 1 == source.len();
             let kind = if version.object.is_some() {
                 let head = self.owed_head(version, is_newest).await?;
-                head.map(|head| match self.delivery(&head) {
-                    Some(_) => FaultKind::Lost,
-                    None if ReplicationState::of(&head.extensions).received.is_some() => {
-                        FaultKind::Unforwarded
-                    }
-                    None => FaultKind::Unsent,
-                })
+                head.map(|head| self.kind_of_absence(&head))
             } else {
                 let is_owed =
                     is_newest && shows_object && self.rule(version.position, None).is_some();
@@ -218,6 +212,18 @@ impl KeyTask<'_> {
             faults.extend(self.cover(&history.versions[index], current, page).await?);
         }
         Ok(faults)
+    }
+
+    /// Judges an object that another Ringfort lacks.
+    fn kind_of_absence(&self, head: &ObjectHead) -> FaultKind {
+        let is_replica = ReplicationState::of(&head.extensions).received.is_some();
+        let may_be_kept = is_replica && self.link.is_pair();
+        match self.delivery(head) {
+            // New labels of a kept copy leave a record too. It names no incarnation, because the object was not there.
+            Some(delivery) if delivery.version_id.is_some() || !may_be_kept => FaultKind::Lost,
+            _ if is_replica => FaultKind::Unforwarded,
+            _ => FaultKind::Unsent,
+        }
     }
 
     /// Judges another Ringfort's current version, which lies on top of ours. It is no fault if it came from here and was deleted

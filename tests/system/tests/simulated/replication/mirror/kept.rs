@@ -62,6 +62,26 @@ fn a_version_that_the_follower_has_erased_returns_only_by_a_repair() {
 }
 
 #[test]
+fn new_tags_on_a_kept_copy_do_not_make_it_a_lost_version() {
+    on_sites(false, async |here, there| {
+        let id = here.send("PUT /bucket/key", "old").await;
+        here.send("PUT /bucket/key", "new").await;
+        pair(&here, &there).await;
+        erase(&here, "key", &id).await;
+        switch(&here, false).await.unwrap();
+        settle(&there).await;
+        let tags = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>";
+        let line = format!("PUT /bucket/key?tagging&versionId={id}");
+        there.send(&line, tags).await;
+        settle(&there).await;
+        let checked = there.replicator().check_copies("bucket", None).await;
+        assert!(checked.unwrap().is_checked);
+        let faults = there.link().await.evidence.unwrap().faults;
+        assert!(faults.is_empty(), "{faults:?}");
+    });
+}
+
+#[test]
 fn an_erasure_after_the_comparison_blocks_the_switch() {
     on_sites(false, async |here, there| {
         let id = here.send("PUT /bucket/key", "x").await;
