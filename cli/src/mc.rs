@@ -106,6 +106,11 @@ async fn set_access(line: &Line<'_>, access: &str, target: &str) -> Outcome {
     };
     store.send(method, bucket, &[("policy", "")], body).await?;
     outln!("The anonymous rule for {target} is `{access}`. Other rules of the bucket still apply.");
+    if is_old_grant {
+        errln!(
+            "mc: {target} is now OPEN TO EVERYBODY, without a key. Older releases of mc did the same, but current ones ignore `mc policy`. To close it, remove this command, and run `mc anonymous set none {target}`"
+        );
+    }
     Ok(())
 }
 

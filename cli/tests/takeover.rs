@@ -193,13 +193,22 @@ fn a_damaged_store_prevents_the_clean_up() {
         .read_dir()
         .unwrap()
         .flatten();
+    // Damaging every large chunk hits the live ones too. docs/reference/formats.md describes a record's head.
+    let is_large_chunk = |head: &[u8]| {
+        head.starts_with(b"RFr1\x03") && u32::from_le_bytes(head[20..24].try_into().unwrap()) > 8192
+    };
+    let mut damaged = 0;
     for segment in files.filter(|it| it.file_name().to_string_lossy().starts_with("segment-")) {
-        // Large bodies fill nearly all of a segment's first megabyte.
-        if segment.metadata().unwrap().len() > 1 << 20 {
+        let bytes = fs::read(segment.path()).unwrap();
+        for (_, index) in bytes.chunks(64).zip(0..).filter(|it| is_large_chunk(it.0)) {
             let file = fs::OpenOptions::new().write(true).open(segment.path());
-            file.unwrap().write_all_at(b"rot", 700_000).unwrap();
+            file.unwrap()
+                .write_all_at(&[0; 16], index * 64 + 4096)
+                .unwrap();
+            damaged += 1;
         }
     }
+    assert!(damaged > 0);
     machine.run("takeover clean-up 0", 1, "cannot read all its objects");
     assert!(machine.at("0/bodies/large/xl.meta").exists());
 }
@@ -221,6 +230,12 @@ fn a_set_keeps_its_code_and_its_key() {
     machine.set(KMS, "");
     machine.run("server --check {0...3}", 2, "missing or has changed");
     machine.run("extract --disk {0...3} --to without --bucket sealed", 1, "");
+    fs::write(machine.at("kit"), "# no keys\n").unwrap();
+    machine.run(
+        "extract --disk {0...3} --to none --kms-key-file kit",
+        2,
+        KMS,
+    );
 }
 
 #[test]
@@ -229,6 +244,8 @@ fn a_key_that_comes_later_is_no_master_key() {
     machine.run("takeover run 0", 0, "");
     machine.set(KMS, KEY);
     machine.run("server --check 0", 0, "ignoring MINIO_KMS_SECRET_KEY");
+    machine.set("MINIO_ROOT_USER", "another");
+    machine.run("server --check 0", 2, "set it to `root-user`");
 }
 
 #[test]

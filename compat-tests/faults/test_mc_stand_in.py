@@ -116,6 +116,7 @@ def run(server, script, **env):
             print(line, "->", done.stdout, done.stderr)
             assert done.returncode == int(first), line
             assert SECRET not in done.stdout + done.stderr
+            assert ("OPEN TO EVERYBODY" in done.stderr) == ("policy set download" in line)
         else:
             assert list(allowed(server, first, words[0])) == words[1:], line
 

@@ -140,6 +140,7 @@ impl ProcessKind for ServerProcess {
 
         let takeover = Takeover::plan(&named, &args, &variables, is_minio)?;
         plan.has_takeover = takeover.is_active();
+        plan.gateway.allow_anonymous_kms = takeover.replaces_minio;
         let scratch = (task == Task::DryRun).then(|| Scratch::create(&plan.environment));
         let scratch = scratch.transpose()?;
         let mut folders = takeover.folders.clone();

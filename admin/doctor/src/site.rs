@@ -231,6 +231,6 @@ const DIFFERENCES: [(SiteDifferenceKind, FindingCode, &str, &str); 4] = [
         SiteDifferenceKind::Closed,
         FindingCode::SiteBucketsClosed,
         "These buckets are kept closed, because they no longer follow but still hold objects or snapshots",
-        "They are at the follower, unless the name says otherwise. To free the space, delete each one's bucket policy there, with an admin key of the account that `ringfort bucket list` shows. Then save or delete its objects and snapshots, and delete it.",
+        "They stay at their site after a switch: `ringfort bucket list` shows those that are here. To free the space, delete each one's bucket policy at its site, with an admin key of the listed account. Then save or delete its objects and snapshots, and delete it.",
     ),
 ];

@@ -132,9 +132,9 @@ fn warning(bucket: &Bucket) -> Option<&'static str> {
         None => Some(
             "the bucket has no default encryption, so new objects may be unencrypted: set one with PutBucketEncryption",
         ),
-        Some(SseAlgorithm::Kms) => {
-            Some("with SSE-KMS, anonymous clients and websites cannot read the objects")
-        }
+        Some(SseAlgorithm::Kms) => Some(
+            "with SSE-KMS, anonymous clients and websites cannot read the objects, except after a takeover",
+        ),
         Some(SseAlgorithm::Aes256) => None,
     }
 }

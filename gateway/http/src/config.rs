@@ -35,6 +35,8 @@ pub struct GatewayConfig {
     pub allow_signature_v2: bool,
     /// Whether SSE-C keys are accepted from clients without TLS.
     pub allow_sse_c_over_http: bool,
+    /// Whether anonymous clients may read public SSE-KMS objects, as on MinIO.
+    pub allow_anonymous_kms: bool,
     /// The encryption that new objects get if neither the request nor the bucket specifies any.
     pub default_encryption: Option<ManagedEncryption>,
     /// Proxies that are trusted to report a client's address and scheme.
@@ -98,6 +100,7 @@ impl Default for GatewayConfig {
             console_address: None,
             allow_signature_v2: false,
             allow_sse_c_over_http: false,
+            allow_anonymous_kms: false,
             default_encryption: None,
             trusted_proxies: Vec::new(),
             default_object_ownership: ObjectOwnership::default(),

@@ -83,7 +83,9 @@ fn is_public(statement: &Value) -> bool {
     let mut keys = operators.filter_map(|(_, keys)| keys.as_object()).flatten();
     statement["Effect"] == "Allow"
         && is_everyone(&statement["Principal"])
-        && statement.pointer(CALLER).is_none_or(|it| it == "Anonymous")
+        && statement
+            .pointer(CALLER)
+            .is_none_or(|it| items(it).contains(&json!("Anonymous")))
         && keys.all(|(key, _)| key == "s3:prefix" || key == "aws:PrincipalType")
 }
 
@@ -117,6 +119,21 @@ mod tests {
                 assert_eq!(set_anonymous(before, "b", prefix, None), None);
             }
         }
+    }
+
+    #[test]
+    fn an_imported_grant_can_be_revoked_after_mc_has_rewritten_it() {
+        let mut statements = [
+            allow("s3:GetBucketLocation", "b"),
+            allow("s3:ListBucket", "b"),
+            allow("s3:GetObject", "b/p/*"),
+        ];
+        for it in &mut statements {
+            it["Sid"] = json!("");
+            it["Condition"] = json!({"StringEquals": {"aws:PrincipalType": ["Anonymous"]}});
+        }
+        statements[1]["Condition"]["StringEquals"]["s3:prefix"] = json!(["p/"]);
+        assert_eq!(set_anonymous(policy(&statements), "b", "p/", None), None);
     }
 
     #[test]

@@ -49,10 +49,12 @@ pub(super) fn given(
             *variables = remaining;
             Ok(Some(given))
         }
-        Ok(Some(_)) if is_minio => Err(Failure::usage(
-            "MINIO_ROOT_USER is not the first access key of this folder, whose name cannot change: set it as before, and create \
-             another key with `ringfort key create --role admin`",
-        )),
+        Ok(Some(_)) if is_minio => Err(Failure::usage(format!(
+            "MINIO_ROOT_USER is not the first access key of this folder, whose name cannot change: set it to `{}`, start the \
+             server, and add the other name with `ringfort key create --role admin --access-key NAME`. If a takeover ran with the \
+             wrong name, see \"The wrong root user\" in the takeover's reference",
+            kept.as_ref().map_or("", |it| it.access_key.as_str())
+        ))),
         Err(failure) if is_minio || is_new => Err(failure),
         _ => {
             if is_minio && is_new && other.is_none() {

@@ -2,6 +2,7 @@
 //!
 //! Only the clean-up changes MinIO's files. docs/internals/design/takeover.md has the rules.
 
+mod changed;
 mod clean_up;
 mod copy;
 mod decision;
@@ -34,15 +35,14 @@ use survey::Survey;
 use twox_hash::XxHash64;
 
 const FORMAT_FILE: &str = ".minio.sys/format.json";
-const CHANGED: &str = "MinIO's files have changed since the takeover, or cannot be read, so the store may lack newer writes. \
-    Nothing is lost. To continue from MinIO's state, rename `.ringfort` to `.ringfort-old` in each folder, and start again: the \
-    renamed store keeps what clients wrote to Ringfort";
 
 /// What this start does about MinIO's files.
 pub(super) struct Takeover {
     /// The settings of the store, with MinIO's code once that is known.
     pub(super) args: ServerArgs,
     action: Action,
+    /// Whether a takeover has created the store, or is about to.
+    pub(super) replaces_minio: bool,
     /// The store's folders.
     pub(super) folders: Vec<PathBuf>,
     /// MinIO's drives, as far as they are present.
@@ -98,6 +98,7 @@ impl Takeover {
         let mut takeover = Self {
             args: args.clone(),
             action,
+            replaces_minio: stage.is_some() || action == Action::Copy,
             folders: store.unwrap_or_else(|| match action {
                 Action::Copy => nested(named),
                 _ => named.to_vec(),
@@ -165,10 +166,12 @@ impl Takeover {
         }
         let now = self.survey.fingerprint;
         if self.record.is_outdated_by(now) {
+            let spare = changed::unused_name(&self.folders);
+            let why = changed::explain(&self.record, &self.survey, &spare);
             if self.action != Action::Compare {
-                return Err(Failure::failed(CHANGED));
+                return Err(Failure::failed(why));
             }
-            let question = format!("{CHANGED}. To serve the store as it is");
+            let question = format!("{why}. To serve the store as it is");
             self.require_consent(&format!("{} {}", now.objects, now.settings), &question)?;
         }
         // Creating the first key would wait for room for ever.
@@ -309,5 +312,25 @@ fn incomplete(message: String) -> Failure {
     Failure {
         code: INCOMPLETE,
         ..Failure::failed(message)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "test code")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_its_record_shows_that_a_store_replaces_minio() {
+        let top = tempfile::tempdir().unwrap();
+        let named = [top.path().to_owned()];
+        let folders = nested(&named);
+        let (args, variables) = (ServerArgs::default(), MinioVariables::of_process());
+        let plan = || Takeover::plan(&named, &args, &variables, true).unwrap();
+        std::fs::create_dir(&folders[0]).unwrap();
+        std::fs::write(folders[0].join("server.json"), "").unwrap();
+        assert!(!plan().replaces_minio);
+        plan().enter(Stage::Emptying).unwrap();
+        assert!(plan().replaces_minio);
     }
 }

@@ -55,7 +55,7 @@ impl KeyArgs {
                 }
             }
         }
-        let mut generations = keys_in(&self.kms_key_file)?;
+        let mut generations = keys_in(&self.kms_key_file).map_err(advise_old_key)?;
         generations.extend(entries.iter().map(|it| SecretKey::new(it.material)));
         let of_minio = ringfort_server::server::minio_keys()?.unwrap_or_default();
         generations.extend(of_minio.0.into_iter().map(|(_, key)| key));
@@ -72,6 +72,16 @@ impl KeyArgs {
             keys_in(&self.sse_c_key_file)?,
             vault,
         ))
+    }
+}
+
+/// The usual advice for a file without keys is to create one, but a new key decrypts nothing.
+fn advise_old_key(failure: Failure) -> Failure {
+    match failure.message.split_once(": create one") {
+        Some((why, _)) => Failure::usage(format!(
+            "{why}. A kit holds no external master key. In its place, give the store's own key file, its Vault, or MINIO_KMS_SECRET_KEY"
+        )),
+        None => failure,
     }
 }
 

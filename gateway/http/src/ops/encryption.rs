@@ -18,6 +18,7 @@ impl RequestContext {
     ) -> Result<(), OperationError> {
         // As on AWS, anonymous requests cannot read SSE-KMS objects, even in a public bucket or on a website.
         if self.key.is_none()
+            && !self.gateway.config().allow_anonymous_kms
             && object_encryption(&version.head).is_some_and(|it| it.algorithm == SseAlgorithm::Kms)
         {
             return Err(S3Error::invalid_argument(

@@ -31,8 +31,8 @@ pub(super) async fn policy(
         Dialect::Minio => {
             let statements = Translation::new(&source, Holder::Bucket, &item, omissions).statements;
             if statements.iter().any(|it| it["Effect"] == "Allow") {
-                let reason = "rewritten to serve only anonymous requests, as in MinIO. `mc anonymous set` cannot revoke it: \
-                    to make the bucket private, delete its policy";
+                let reason = "rewritten to serve only anonymous requests, as in MinIO. To revoke it, delete the policy, or run \
+                    `mc anonymous set none` with the mc of Ringfort's image: MinIO's own mc leaves it in force";
                 omissions.push(Omission::note(&item, reason));
             }
             (!statements.is_empty()).then(|| write(&statements))

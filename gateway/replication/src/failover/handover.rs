@@ -52,7 +52,10 @@ impl Replicator {
         let (buckets, others): (Vec<_>, Vec<_>) = chosen
             .into_iter()
             .partition(|it| !request.all || applies(it));
-        let staying = others.iter().filter(|it| it.accepts_writes());
+        // A kept copy has no clients to switch.
+        let staying = others
+            .iter()
+            .filter(|it| it.accepts_writes() && it.kept.is_none());
         let staying = staying.map(|it| it.name.as_str().to_owned()).collect();
         let (mut fenced_at, mut delay, mut warnings) = (None, None, Vec::new());
         if request.all {

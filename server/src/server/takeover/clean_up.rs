@@ -3,10 +3,11 @@
 //!
 //! It blocks the main thread, which has nothing else to do in a process without S3.
 
+use super::changed::AFTER_CLEAN_UP;
 use super::copy::{each_item, log_item};
 use super::files::{empty, prune, remove_inside};
 use super::record::Stage;
-use super::{CHANGED, FORMAT_FILE, Takeover, incomplete};
+use super::{FORMAT_FILE, Takeover, incomplete};
 use crate::failure::Failure;
 use ringfort_admin_api::figures::bytes;
 use ringfort_admin_api::import::{ImportItem, ImportSeverity};
@@ -44,7 +45,9 @@ impl Takeover {
         verify(gateway).await.map_err(stopped)?;
         // Verifying may have taken hours.
         if self.survey().await?.fingerprint != self.survey.fingerprint {
-            return Err(Failure::failed(CHANGED));
+            return Err(Failure::failed(
+                "MinIO's files have changed just now, so nothing is deleted: stop MinIO",
+            ));
         }
         let volume = self.open()?;
         for drive in &self.drives {
@@ -108,7 +111,7 @@ impl Takeover {
         if self.drives.iter().all(|it| it.join(FORMAT_FILE).exists())
             && !self.open()?.buckets().map_err(Failure::failed)?.is_empty()
         {
-            return Err(Failure::failed(CHANGED));
+            return Err(Failure::failed(AFTER_CLEAN_UP));
         }
         for drive in &self.drives {
             let folder = drive.join(SYSTEM_BUCKET);

@@ -21,6 +21,8 @@ pub(super) struct Survey {
     /// How many versions have each number of data and parity shards.
     pub(super) codes: BTreeMap<(usize, usize), u64>,
     pub(super) fingerprint: VolumeFingerprint,
+    /// The date of the oldest version.
+    pub(super) oldest_ns: Option<i64>,
     /// Set if the key is missing or wrong for some object.
     pub(super) key_error: Option<io::Error>,
 }
@@ -76,6 +78,7 @@ impl Survey {
 
     fn count(&mut self, version: &Version) {
         self.fingerprint.newest_ns = self.fingerprint.newest_ns.max(version.modified_ns);
+        self.oldest_ns = Some(version.modified_ns.min(self.oldest_ns.unwrap_or(i64::MAX)));
         let bytes = version.size;
         self.total += ImportAmount { versions: 1, bytes };
         if bytes < CODED_MIN_BYTES as u64 {

@@ -476,5 +476,11 @@ fn a_public_bucket_does_not_publish_objects_under_a_kms_key() {
                 status
             );
         }
+        // After a takeover, the policy alone decides.
+        root.reconfigure(|config| config.allow_anonymous_kms = true)
+            .await;
+        assert_eq!(root.anonymous().status(request("GET /bucket/k")).await, 200);
+        root.must(request("DELETE /bucket?policy")).await;
+        assert_eq!(root.anonymous().status(request("GET /bucket/k")).await, 403);
     });
 }

@@ -88,6 +88,16 @@ fn a_bucket_that_is_recreated_after_a_switch_is_new_and_has_a_copy() {
         let plan = there.cluster.admin(0).call(PostSetup { body }).await;
         let plan = serde_json::to_string(&plan.unwrap()).unwrap();
         assert!(!plan.contains("-kept-"), "{plan}");
+
+        let all = RoleChange {
+            all: true,
+            ..RoleChange::default()
+        };
+        let back = there.replicator().fail_over(&all).await.unwrap();
+        assert!(
+            !back.roles.is_empty() && back.staying.is_empty(),
+            "{back:?}"
+        );
     });
 }
 
