@@ -107,6 +107,17 @@ need_peers() {
   fi
 }
 
+# need_older_minios FOLDER: earlier releases of MinIO, whose volumes the tests take over. They go beside the peers, as minio-DATE.
+need_older_minios() {
+  local release
+  command -v micromamba >/dev/null || return 0
+  for release in 2023.08.23 2024.02.06 2024.12.18; do
+    [ -x "$1/bin/minio-$release" ] && continue
+    micromamba create -q -y -p "$1-$release" -c conda-forge "minio-server=$release" || return 1
+    ln -sf "$1-$release/bin/minio" "$1/bin/minio-$release"
+  done
+}
+
 # need_applications FOLDER: the programs of the guide's recipes. Without them, their tests are skipped.
 need_applications() {
   [ -x "$1/usr/bin/pgbackrest" ] && return 0

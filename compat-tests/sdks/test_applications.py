@@ -9,12 +9,17 @@ import shutil
 import signal
 import tempfile
 import urllib.request
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
+from harness import peers
 from harness.cli import aws_binary
+from harness.clients import error_of
 from harness.cluster import Keys, http_status
+from harness.minio_volume import Volume
+from harness.minio_workload import policy, statement
 from harness.page import DOCS, blocks
 from harness.ports import free_ports
 from harness.process import ManagedProcess, wait_until
@@ -59,12 +64,16 @@ def against(store, commands, scheme="http"):
     return AS_USER + script(commands, f"{scheme}://{store.endpoint}", store.keys())
 
 
+def actions_of(application):
+    (actions,) = re.findall(rf"^\| .*{application}.* \| `(.*)` \|$", (DOCS / "applications.md").read_text(), re.MULTILINE)
+    return actions
+
+
 def limited(store, env, application, bucket="my-bucket"):
     """Commands that switch to a key with only the actions that the guide lists for the application."""
-    (actions,) = re.findall(rf"^\| .*{application}.* \| `(.*)` \|$", (DOCS / "applications.md").read_text(), re.MULTILINE)
     (block,) = blocks("Give it a limited key", "applications.md")
     commands = f'ringfort() {{ {store.binary} "$@" --data {store.data} --json; }}\n{block.replace("my-bucket", bucket)}'
-    key = json.loads(run(["bash", "-euc", commands], env | {"ACTIONS": actions}))
+    key = json.loads(run(["bash", "-euc", commands], env | {"ACTIONS": actions_of(application)}))
     return f"export AWS_ACCESS_KEY_ID={key['access_key']} AWS_SECRET_ACCESS_KEY={key['secret_key']}\n"
 
 
@@ -117,31 +126,83 @@ def test_mlflow(store, env):
     assert sizes(store) == [5]
 
 
-def test_gitea(store, env):
+@contextmanager
+def gitea(store, env, key):
+    """Yields a function that uploads a package, and returns one that downloads it."""
     (port,), home = free_ports(1), env["HOME"]
     Path(home, "app.ini").write_text(
         f"WORK_PATH = {home}\n[server]\nHTTP_ADDR = 127.0.0.1\nHTTP_PORT = {port}\nDISABLE_SSH = true\n[database]\nDB_TYPE = sqlite3\n"
         "[security]\nINSTALL_LOCK = true\n[cron.update_checker]\nENABLED = false\n"
     )
-    api = f"http://127.0.0.1:{port}/api"
-    with serving(store, limited(store, env, "Gitea") + recipe("Gitea", "gitea"), env, f"{api}/v1/version"):
+    api, login = f"http://127.0.0.1:{port}/api", "Basic " + base64.b64encode(b"ci:long-secret").decode()
+
+    def push(body):
+        url = f"{api}/packages/ci/generic/tool/1.{len(body)}/tool.bin"
+        call("PUT", url, body, Authorization=login)
+        return lambda: call("GET", url, Authorization=login)[1]
+
+    with serving(store, key + recipe("Gitea", "gitea"), env, f"{api}/v1/version"):
         run(against(store, "gitea --config ~/app.ini admin user create --username ci --password long-secret --email ci@example.com"), env)
-        url, login = f"{api}/packages/ci/generic/tool/1.0/tool.bin", "Basic " + base64.b64encode(b"ci:long-secret").decode()
-        call("PUT", url, BODY, Authorization=login)
-        assert call("GET", url, Authorization=login)[1] == BODY
-    assert len(BODY) in sizes(store)
+        yield push
 
 
-def test_registry(store, env):
+@contextmanager
+def registry(store, env, key):
+    """Yields a function that pushes a tagged image with one layer, and returns one that pulls it."""
     (port,) = free_ports(1)
-    api, digest = f"http://127.0.0.1:{port}/v2/", "sha256:" + hashlib.sha256(BODY).hexdigest()
-    commands = limited(store, env, "A container registry") + recipe("A container registry", "docker-registry")
-    with serving(store, commands.replace(":5000", f":{port}"), env, api):
+    api, kind = f"http://127.0.0.1:{port}/v2/", "application/vnd.oci.image.manifest.v1+json"
+
+    def push_blob(body, media_type):
+        digest = "sha256:" + hashlib.sha256(body).hexdigest()
         upload, _ = call("POST", f"{api}app/blobs/uploads/", b"")
-        upload, _ = call("PATCH", upload["Location"], BODY)
+        upload, _ = call("PATCH", upload["Location"], body)
         call("PUT", f"{upload['Location']}&digest={digest}", b"")
-        assert call("GET", f"{api}app/blobs/{digest}")[1] == BODY
+        return {"mediaType": f"application/vnd.oci.image.{media_type}", "digest": digest, "size": len(body)}
+
+    def push(body):
+        tag, config, layer = f"v{len(body)}", push_blob(b"{}", "config.v1+json"), push_blob(body, "layer.v1.tar")
+        manifest = {"schemaVersion": 2, "mediaType": kind, "config": config, "layers": [layer]}
+        call("PUT", f"{api}app/manifests/{tag}", json.dumps(manifest).encode(), **{"Content-Type": kind})
+        return lambda: pull(tag)
+
+    def pull(tag):
+        assert tag in json.loads(call("GET", f"{api}app/tags/list")[1])["tags"]
+        (layer,) = json.loads(call("GET", f"{api}app/manifests/{tag}", Accept=kind)[1])["layers"]
+        return call("GET", f"{api}app/blobs/{layer['digest']}")[1]
+
+    with serving(store, key + recipe("A container registry", "docker-registry").replace(":5000", f":{port}"), env, api):
+        yield push
+
+
+each_service = pytest.mark.parametrize(
+    ("name", "service"), [("Gitea", gitea), ("A container registry", registry)], ids=["gitea", "registry"]
+)
+
+
+@each_service
+def test_service(store, env, name, service):
+    with service(store, env, limited(store, env, name)) as push:
+        assert push(BODY)() == BODY
     assert len(BODY) in sizes(store)
+
+
+@each_service
+def test_service_keeps_running_while_ringfort_replaces_minio(tmp_path, env, name, service):
+    volume, keys = Volume(tmp_path, has_kms=False), Keys("app", "app-password")
+    store = SimpleNamespace(endpoint=volume.address, folder=tmp_path, keys=lambda: keys)
+    with ExitStack() as running:
+        with volume.on_minio(peers.program("minio")):
+            volume.s3.create_bucket(Bucket="my-bucket")
+            admin = volume.administrator()
+            admin.policy_add("app", policy=policy(statement("Allow", actions_of(name), "my-bucket my-bucket/*")))
+            admin.user_add(keys.access_key, keys.secret_key)
+            admin.policy_set("app", user=keys.access_key)
+            push = running.enter_context(service(store, env, ""))
+            pull = push(BODY)
+        with volume.serving():
+            assert pull() == BODY
+            assert push(BODY * 3)() == BODY * 3
+            assert error_of(volume.client(keys.access_key, keys.secret_key).create_bucket, Bucket="other") == (403, "AccessDenied")
 
 
 @pytest.mark.parametrize("store", [["--tls-self-signed"]], indirect=True)
