@@ -99,6 +99,14 @@ def test_a_killed_clean_up_can_be_repeated(volume):
     assert_complete(volume)
 
 
+def test_the_clean_up_finds_what_only_one_drive_has(volume):
+    """The run that asked for consent once removed the bucket's folder from the other drives, so the next one overlooked it."""
+    shutil.copytree(volume.drives[3] / "plain/large", volume.drives[3] / "plain/deleted")
+    volume.takeover("run")
+    volume.takeover("clean-up", **consent(volume.takeover("clean-up", code=4)))
+    assert sorted(volume.minios_files()) == [f"{drive.name}/.minio.sys" for drive in volume.drives]
+
+
 def test_rotten_shards_are_rebuilt_or_named(volume):
     for pattern in "plain/**/part.*", "**/xl.meta":
         for path in volume.drives[0].glob(pattern):

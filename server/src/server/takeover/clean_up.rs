@@ -5,7 +5,7 @@
 
 use super::changed::AFTER_CLEAN_UP;
 use super::copy::{each_item, log_item};
-use super::files::{empty, prune, remove_inside};
+use super::files::{empty, prune, prune_inside, remove_inside};
 use super::record::Stage;
 use super::{FORMAT_FILE, Takeover, incomplete};
 use crate::failure::Failure;
@@ -169,21 +169,27 @@ impl Takeover {
         mut may_go: impl FnMut(&Metadata) -> bool,
     ) -> Outcome<bool> {
         let mut is_all = true;
-        for drive in &self.drives {
-            let mut judge = |path: &Path, found: &Metadata| {
-                // The report cannot spell a name that is not UTF-8, and no object has one.
-                if path
-                    .strip_prefix(drive)
-                    .is_ok_and(|it| it.to_str().is_none())
-                {
-                    return false;
-                }
-                let mut around = path.ancestors().flat_map(|it| it.strip_prefix(drive));
-                !around.any(|it| spared.paths.contains(it)) && may_go(found)
-            };
-            for folder in folders {
-                is_all &= prune(&drive.join(folder), &mut judge)?;
+        for folder in folders {
+            let mut is_empty = true;
+            for drive in &self.drives {
+                let mut judge = |path: &Path, found: &Metadata| {
+                    // The report cannot spell a name that is not UTF-8, and no object has one.
+                    if path
+                        .strip_prefix(drive)
+                        .is_ok_and(|it| it.to_str().is_none())
+                    {
+                        return false;
+                    }
+                    let mut around = path.ancestors().flat_map(|it| it.strip_prefix(drive));
+                    !around.any(|it| spared.paths.contains(it)) && may_go(found)
+                };
+                is_empty &= prune_inside(&drive.join(folder), &mut judge)?;
             }
+            // A later run finds a bucket only if half of the drives have its folder.
+            for drive in self.drives.iter().filter(|_| is_empty) {
+                is_all &= prune(&drive.join(folder), &mut |_, _| false)?;
+            }
+            is_all &= is_empty;
         }
         Ok(is_all)
     }

@@ -45,12 +45,23 @@ pub(super) fn prune(
     } else if !found.is_dir() {
         return Ok(false);
     }
-    let mut is_empty = true;
-    for entry in path.read_dir()? {
-        is_empty &= prune(&entry?.path(), may_go)?;
-    }
+    let is_empty = prune_inside(path, may_go)?;
     if is_empty {
         fs::remove_dir(path)?;
+    }
+    Ok(is_empty)
+}
+
+/// Prunes the entries of `path`, if it is a folder. Returns whether none is left.
+pub(super) fn prune_inside(
+    path: &Path,
+    may_go: &mut dyn FnMut(&Path, &Metadata) -> bool,
+) -> io::Result<bool> {
+    let mut is_empty = true;
+    if path.is_dir() && !path.is_symlink() {
+        for entry in path.read_dir()? {
+            is_empty &= prune(&entry?.path(), may_go)?;
+        }
     }
     Ok(is_empty)
 }
