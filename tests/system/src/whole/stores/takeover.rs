@@ -55,6 +55,8 @@ impl Part for Takeover {
     fn work<'a>(&'a self, run: Run<'a>, mut stop: watch::Receiver<bool>) -> Step<'a> {
         Box::pin(async move {
             let attempts = async {
+                // It takes about two seconds, and would otherwise end before the first fault.
+                sleep(run.settings.lasts / 3).await;
                 while let Err(why) = self.attempt(run).await {
                     run.cluster
                         .world
