@@ -11,6 +11,7 @@ use crate::whole::promise::Promise;
 use ringfort_admin_api::failover::Handover;
 use ringfort_admin_api::site::SITE_REMOTE;
 use ringfort_wire::task::boxed;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -26,11 +27,14 @@ impl Sites<'_> {
         self.ends[0].sync_site(false).await?;
         let here = self.read(0).await?;
         let mut seen = Vec::new();
+        let mut repaired = BTreeSet::new();
         for pause_s in PAUSES_S {
             sleep(Duration::from_secs(pause_s)).await;
             let mut failing = Vec::new();
+            let mut unconfirmed = Vec::new();
             for bucket in here.buckets.keys() {
                 let waited = self.ends[0].admins.wait_for_link(bucket, SITE_REMOTE).await;
+                unconfirmed.extend(waited.is_err().then_some(bucket));
                 failing.extend(
                     waited
                         .err()
@@ -42,10 +46,23 @@ impl Sites<'_> {
             let is_held = verdicts
                 .iter()
                 .any(|it| it.cause == Some(Exemption::RetentionKept));
-            if failing.is_empty() || (is_held && verdicts.iter().all(|it| it.cause.is_some())) {
+            let is_explained = verdicts.iter().all(|it| it.cause.is_some());
+            if failing.is_empty() || (is_held && is_explained) {
                 self.guard(&there)?;
                 self.workload.past.note_shared([&here, &there]);
                 return self.judge(Promise::CopyEqual, verdicts);
+            }
+            // A link reports a kept copy that its own site wrote. One repair must end that.
+            for bucket in unconfirmed {
+                let (leader, past) = (&self.ends[0], self.workload.past.of(bucket));
+                let copy = there.buckets.get(bucket);
+                let is_kept = copy.is_some_and(|it| {
+                    past.has_own_kept_copy(leader.side, &here.buckets[bucket], it)
+                });
+                if is_explained && is_kept && repaired.insert(bucket) {
+                    let command = format!("ringfort replication repair {bucket}");
+                    type_in(self.cluster, leader, &command).await?;
+                }
             }
             seen = failing;
             seen.extend(verdicts.iter().map(|it| format!("{it:?}")));

@@ -57,6 +57,8 @@ pub(super) struct Past {
 pub(super) struct BucketPast {
     /// Each version that a client has written, with every retention that it had right after a client's request.
     pub(super) written: BTreeMap<VersionName, BTreeSet<Retention>>,
+    /// The side at which each version was written.
+    pub(super) writers: BTreeMap<VersionName, usize>,
     pub(super) erased: BTreeSet<VersionName>,
     /// The erased versions whose erasure was not owed to the other site.
     pub(super) kept: BTreeSet<VersionName>,
@@ -157,6 +159,12 @@ impl Past {
 }
 
 impl BucketPast {
+    /// Whether the leader, at `side`, has kept a version that it wrote itself, and that a client erased at the other site.
+    pub(super) fn has_own_kept_copy(&self, side: usize, here: &View, there: &View) -> bool {
+        let mut kept = self.kept.iter();
+        kept.any(|it| self.writers.get(it) == Some(&side) && here.has(it) && !there.has(it))
+    }
+
     /// The retentions that no request has set.
     pub(super) fn invented(&self, view: &View) -> Vec<String> {
         let shown = view.retentions.iter();

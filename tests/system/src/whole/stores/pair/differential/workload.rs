@@ -214,6 +214,9 @@ impl Workload {
             let head = client(end, owner_of(bucket), bucket)
                 .ask(Method::HEAD, &name.0, &query, customer_key(&name.0), "")
                 .await?;
+            if !before.contains_key(name) {
+                past.writers.insert(name.clone(), end.side);
+            }
             past.written
                 .entry(name.clone())
                 .or_default()
