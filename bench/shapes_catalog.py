@@ -75,7 +75,7 @@ def buckets(bench: Bench) -> Iterator[Figure]:
         tenant.create_bucket(Bucket="own")
         for done, size in itertools.pairwise((0, *bench.sizes(400 if bench.is_minio else 4_000))):
             list(pool.map(lambda i: root.create_bucket(Bucket=f"other-{i}"), range(done, size)))
-            yield Figure("CPU ms per ListBuckets, by buckets", size, cpu_ms(server, tenant.list_buckets))
+            yield Figure("CPU ms per ListBuckets, by buckets", size, cpu_ms(server, tenant.list_buckets, times=400))
         assert bench.is_minio or len(tenant.list_buckets()["Buckets"]) == 1
 
 

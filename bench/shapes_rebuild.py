@@ -23,6 +23,8 @@ WINDOW_SECONDS = 2
 # Ringfort takes this long to notice that its clients have changed.
 NOTICE_SECONDS = 7
 WAIT_SECONDS = 900
+# Reading the metrics more often would itself delay requests.
+POLL_SECONDS = 0.25
 
 
 class Window(NamedTuple):
@@ -65,7 +67,7 @@ def rebuilt_mib(server: Any) -> float:
     node = server.nodes[-1]
     if server.is_peer:
         return len(list((server.folder / node.name).glob("large-*/**/part.1"))) * OBJECT_MIB / CODE[0]
-    return float(server.cluster.metric(node, "ringfort_rebuild_read_bytes_total") / CODE[0] / (1 << 20))
+    return float(server.cluster.metric(node, "ringfort_disk_live_bytes") / (1 << 20))
 
 
 def rebuild(server: Any, objects: int) -> Rebuild:
@@ -81,9 +83,9 @@ def rebuild(server: Any, objects: int) -> Rebuild:
         server.cluster.restart(node)
 
     total_mib = objects * OBJECT_MIB / CODE[0]
-    wait_until(lambda: rebuilt_mib(server), "the start of the rebuild", WAIT_SECONDS, 0.05)
+    wait_until(lambda: rebuilt_mib(server), "the start of the rebuild", WAIT_SECONDS, POLL_SECONDS)
     began, first_mib = time.monotonic(), rebuilt_mib(server)
-    wait_until(lambda: rebuilt_mib(server) >= total_mib, "the rebuild", WAIT_SECONDS, 0.05)
+    wait_until(lambda: rebuilt_mib(server) >= total_mib, "the rebuild", WAIT_SECONDS, POLL_SECONDS)
     ended = time.monotonic()
     return Rebuild(began, ended, max(0, total_mib - first_mib) / (ended - began))
 
@@ -119,7 +121,9 @@ def rebuilds(bench: Bench) -> Iterator[Figure]:
             load = Load(argparse.Namespace(load=bench.load, objects=objects, rates=None), server)
             load.prepare()
             for name, value in measure(load, objects):
-                yield Figure(name, objects, value)
+                # A rebuild that ends between two polls has no rate.
+                if value:
+                    yield Figure(name, objects, value)
 
 
 SHAPES: dict[str, Shape] = {"rebuild": rebuilds}
