@@ -1,7 +1,7 @@
 //! Findings about the whole cluster: replicas, moves, zones, releases, what the process sees.
 
 use super::{note, problem};
-use crate::advice::{change, inspect, planned, planned_or, reconnect, wait};
+use crate::advice::{change, inspect, manual, planned, planned_or, reconnect, wait};
 use crate::planner::{applied, has_damaged_index, needs_operator};
 use ringfort_admin_api::change::WantedChange;
 use ringfort_admin_api::claim::{Claim, ClaimKind};
@@ -9,6 +9,7 @@ use ringfort_admin_api::figures::quoted;
 use ringfort_admin_api::finding::FindingCode;
 use ringfort_admin_api::health::Finding;
 use ringfort_admin_api::message::{ClusterStatus, DiskState, NodeState};
+use ringfort_admin_api::step::{Step, StepAction};
 use ringfort_wire::message::DiskFault;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -358,11 +359,32 @@ fn zones(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 zones.len(),
                 status.replicas
             ),
-            "Add nodes in other zones, or correct the names: `ringfort layout apply --zone NODE=ZONE`.",
+            planned_or(
+                status,
+                further_zones(usize::from(status.replicas) - zones.len()),
+            ),
         );
         findings
             .push(finding.risking("If a zone fails, some partitions lose more than one replica."));
     }
+}
+
+fn further_zones(count: usize) -> [Step; 2] {
+    let action = StepAction::AddHardware {
+        count: count as u64,
+        node: None,
+        zone: None,
+        replaces: None,
+    };
+    let add = format!(
+        "Add nodes in new zones ({count} at least): get a token for each with `ringfort cluster token --role node`, and start it \
+         with --join and --zone. `doctor` then prints the command that gives them data."
+    );
+    let rename = manual("Correct them with `ringfort layout apply --zone NODE=ZONE`.");
+    [
+        Step::new(action, add),
+        rename.only_if("only the names are wrong"),
+    ]
 }
 
 fn releases(status: &ClusterStatus, findings: &mut Vec<Finding>) {

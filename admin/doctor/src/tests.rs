@@ -595,7 +595,7 @@ fn zones_releases_layouts_and_pauses_are_looked_at() {
             status.nodes[2].zone = "b".to_owned();
         },
         &["too-few-zones"],
-        &["2 zones for 3 replicas"],
+        &["2 zones for 3 replicas", "new zones (1 at least)"],
     );
     check(
         |status| status.nodes[1].release = Some("1.1.0".to_owned()),
