@@ -11,6 +11,7 @@ use ringfort_catalog::{AccessKey, CreateOutcome, Role};
 use ringfort_minio::extension::Extension;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::ownership::ObjectOwnership;
+use ringfort_s3::parameters::Parameters;
 use ringfort_s3::unsupported::check_namespace;
 use ringfort_s3::xml::read_create_bucket::check_location;
 use ringfort_types::locks::BucketLock;
@@ -21,10 +22,12 @@ const LENIENT_REGION: &str = "us-east-1";
 const SET_OWNERSHIP: &str = "s3:PutBucketOwnershipControls";
 
 /// Returns the permissions that a CreateBucket request needs, besides `s3:CreateBucket`. Naming a default needs none.
-fn asked_by(request: &RequestContext) -> impl Iterator<Item = &'static str> {
-    let (parameters, owner) = (&request.parameters, request.account());
+fn asked_by(
+    parameters: &Parameters,
+    owner: &str,
+    default: ObjectOwnership,
+) -> impl Iterator<Item = &'static str> {
     let is_private = parameters.acl.iter().all(|it| it.is_owners_alone(owner));
-    let default = request.gateway.config().default_object_ownership;
     let is_default = parameters.ownership.is_none_or(|it| it == default);
     let actions = [
         (!is_private, "s3:PutBucketAcl"),
@@ -57,7 +60,8 @@ fn may(request: &RequestContext, key: &AccessKey, action: &str, name: &str) -> b
 
 fn may_create(request: &RequestContext, key: &AccessKey, name: &str) -> bool {
     let may = |action| may(request, key, action, name);
-    may("s3:CreateBucket") && asked_by(request).all(may)
+    let default = request.gateway.config().default_object_ownership;
+    may("s3:CreateBucket") && asked_by(&request.parameters, request.account(), default).all(may)
 }
 
 /// Creates the bucket. If the requester already owns it, at most its ACL is updated. The request is refused if the existing
@@ -150,7 +154,7 @@ mod tests {
             headers.insert(name, value.parse().unwrap());
             let routed = route(&Method::PUT, "/bkt", None, &headers, None, &[]).unwrap();
             let parameters = Parameters::parse(&routed, &headers, 0).unwrap();
-            asked_by(&parameters).collect::<Vec<_>>()
+            asked_by(&parameters, "owner", ObjectOwnership::BucketOwnerEnforced).collect::<Vec<_>>()
         };
         assert!(asked("x-amz-acl", "private").is_empty());
         assert!(asked(BUCKET_LOCK, "False").is_empty());
@@ -158,6 +162,8 @@ mod tests {
         assert_eq!(asked("x-amz-grant-read", "id=a"), ["s3:PutBucketAcl"]);
         assert_eq!(asked(BUCKET_LOCK, "true").len(), 2);
         let enforced = asked("x-amz-object-ownership", "BucketOwnerEnforced");
-        assert_eq!(enforced, ["s3:PutBucketOwnershipControls"]);
+        assert!(enforced.is_empty());
+        let writer = asked("x-amz-object-ownership", "ObjectWriter");
+        assert_eq!(writer, ["s3:PutBucketOwnershipControls"]);
     }
 }
