@@ -4,8 +4,12 @@ use super::exemption::Exemption;
 use super::fault::Fault;
 use super::promise::Promise;
 use super::run::Report;
+use super::theme::Theme;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+
+/// Only [`Theme::Pair`] checks these, and no seed draws that theme by itself.
+const ONLY_IN_PAIR: [Promise; 2] = [Promise::CopyEqual, Promise::NoInventedLock];
 
 /// The counts. A seed that is excused in one case may still check the promise in others.
 #[derive(Default)]
@@ -43,11 +47,13 @@ impl PromiseCoverage {
         }
     }
 
-    /// The promises that no seed has checked.
+    /// The promises that no seed has checked, among those that a run with this `--theme` answers for.
     #[must_use]
-    pub fn never_checked(&self) -> Vec<Promise> {
+    pub fn never_checked(&self, theme: Option<Theme>) -> Vec<Promise> {
+        let is_pair = theme == Some(Theme::Pair);
         let all = Promise::ALL.iter().copied();
-        all.filter(|it| !self.checked.contains_key(it)).collect()
+        let due = all.filter(|it| ONLY_IN_PAIR.contains(it) == is_pair);
+        due.filter(|it| !self.checked.contains_key(it)).collect()
     }
 }
 
@@ -134,6 +140,17 @@ mod tests {
     }
 
     #[test]
+    fn each_promise_is_due_in_either_a_plain_run_or_a_run_of_pairs() {
+        let coverage = PromiseCoverage::default();
+        let plain = coverage.never_checked(None);
+        let pair = coverage.never_checked(Some(Theme::Pair));
+        assert_eq!(pair, [Promise::CopyEqual, Promise::NoInventedLock]);
+        for promise in Promise::ALL {
+            assert_ne!(plain.contains(promise), pair.contains(promise), "{promise}");
+        }
+    }
+
+    #[test]
     fn an_excuse_is_no_check_and_one_that_is_off_excuses_nothing() {
         let (exemption, mut coverage) = (Exemption::SkewedRequests, PromiseCoverage::default());
         for (place, without) in [(5, BTreeSet::new()), (2, BTreeSet::from([exemption]))] {
@@ -150,7 +167,7 @@ mod tests {
         assert_eq!(coverage.excused, BTreeMap::from([(exemption.promise(), 1)]));
         let uses = &coverage.needed[&exemption];
         assert_eq!((uses.seeds, uses.first.0), (2, 2));
-        let never = coverage.never_checked();
+        let never = coverage.never_checked(None);
         assert!(never.contains(&exemption.promise()) && !never.contains(&Promise::Heals));
     }
 }

@@ -48,7 +48,8 @@ simulate --whole [FLAGS]
   --hash-messages      make the hash of a trace cover the contents of messages, as in seeds that run twice
   --mutation NAME      tell one lie that the checks must notice; --mutations tries each
 With --fault, --theme or --mutation, seeds have only the features that --features names, and one disk in each machine.
-A run of 5 minutes or more that no flag narrows also fails if it has never checked some promise.";
+A run of 5 minutes or more that no flag narrows also fails if it has never checked some promise.
+The promises that only --theme Pair checks are required of such a run with that flag instead.";
 
 /// The first of every so many seeds runs twice: its trace must be the same. Later in a run, fewer do.
 const TWICE_EVERY: usize = 8;
@@ -316,10 +317,11 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         && arguments.having.is_empty()
         && *bias
             == Bias {
+                theme: bias.theme.filter(|it| *it == Theme::Pair),
                 without: bias.without.clone(),
                 ..Bias::default()
             };
-    let unchecked = all.promises.never_checked();
+    let unchecked = all.promises.never_checked(bias.theme);
     println!("{} promises never checked: {unchecked:?}", unchecked.len());
     match all.broken.is_empty() && (unchecked.is_empty() || !must_check_all) {
         true => ExitCode::SUCCESS,
