@@ -38,6 +38,8 @@ const UNPINNED: &[&str] = &[
     // Fields of `TakeoverRecord`, which is pinned.
     "server/src/server/takeover/record.rs Stage",
     "server/src/server/takeover/record.rs VolumeFingerprint",
+    // MinIO writes it, and the fixtures of that crate stand in for a pin.
+    "gateway/minio-volume/src/xl_meta.rs Envelope",
     // It has no values.
     "ring/src/change.rs Never",
 ];
