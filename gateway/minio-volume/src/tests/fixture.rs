@@ -105,7 +105,8 @@ pub(super) fn archive(name: &str) -> tar::Archive<&'static [u8]> {
     static ARCHIVES: Mutex<BTreeMap<String, &'static [u8]>> = Mutex::new(BTreeMap::new());
     let mut archives = ARCHIVES.lock().unwrap();
     let bytes = archives.entry(name.to_owned()).or_insert_with(|| {
-        let file = std::fs::File::open(Path::new("fixtures").join(format!("{name}.tar.gz")));
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fixtures/{name}.tar.gz"));
+        let file = std::fs::File::open(path);
         let mut decoder = flate2::read::GzDecoder::new(file.unwrap());
         let mut bytes = Vec::new();
         decoder.read_to_end(&mut bytes).unwrap();
