@@ -114,10 +114,6 @@ impl Actor for RequestContext {
         stale: &'a Bucket,
     ) -> BoxFuture<'a, Result<Arc<Bucket>, OperationError>> {
         Box::pin(async {
-            // The write already carries its right to bypass retention, which the change may have revoked. So it starts over.
-            if self.parameters.bypasses_governance {
-                return Err(OperationError::BucketChanged);
-            }
             let current = self.reauthorize_bucket(stale, &self.access()).await?;
             // A replica got its default retention and encryption from the stale settings. On this error, its sender starts over.
             let is_outdated = current.lock != stale.lock
