@@ -9,6 +9,7 @@ use super::rest::look;
 use crate::random::Random;
 use ringfort_engine::disk::Disk as _;
 use ringfort_engine::disk::simulated::SimulatedDisk;
+use ringfort_ring::layout::Member;
 use std::fmt;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -63,6 +64,30 @@ impl Damage {
     pub(super) fn failing(&self) -> Option<Bay> {
         self.struck.filter(|_| self.failures > 0)
     }
+}
+
+/// Whether another loss on this machine could cost a partition a second replica.
+///
+/// A new disk usually takes the place of the lost one. But if too few nodes have a weight, it can join a partition beside it.
+pub(super) fn risks_second_replica(cluster: &Cluster, machine: usize) -> bool {
+    let Some(layout) = cluster.layout() else {
+        return false;
+    };
+    let node = cluster.machines[machine].lock().id;
+    let bays = cluster.machines[machine].lock().disks().count();
+    let is_own = |disk| layout.node_of(disk).is_some_and(|it| it.id == node);
+    let holding = (layout.disks.iter()).filter(|it| is_own(it.id) && layout.has_partitions(it.id));
+    let misses_a_holder = holding.count() > bays;
+
+    let has_two = |members: &[Member]| {
+        let replicas = layout.replicas_of(members);
+        replicas.iter().filter(|it| is_own(it.disk)).count() > 1
+    };
+    misses_a_holder
+        && layout.rows.iter().any(|row| {
+            let (old, new) = row.members.sets();
+            has_two(old) || has_two(new)
+        })
 }
 
 /// A disk that hangs gives no answer.

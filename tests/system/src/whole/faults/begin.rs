@@ -2,6 +2,7 @@
 
 use super::{End, Faults};
 use crate::whole::cluster::Bay;
+use crate::whole::damage::risks_second_replica;
 use crate::whole::fault::Fault;
 use crate::whole::mutation::Mutation;
 use crate::whole::network::{Weather, short};
@@ -43,6 +44,9 @@ impl Faults<'_> {
         }
         let bay = self.choose_bay(fault).await;
         let machine = bay.machine;
+        if fault.destroys() && risks_second_replica(self.cluster, machine) {
+            return;
+        }
         let short_ms = self.random.between(20, 1_500);
         let long_ms = self.random.between(200, 9_000);
         let node = self.cluster.machines[machine].lock().id;
