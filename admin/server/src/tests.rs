@@ -52,7 +52,7 @@ impl Process {
                 Default::default(),
             ),
             feeds: ringfort_feed::Feeds::new(catalog.clone()),
-            identities: IdentityService::new(catalog.clone(), &[], &[]),
+            identities: IdentityService::new(catalog.clone()),
             notifier: ringfort_notify::Notifier::new(catalog.clone(), Default::default()),
             sites: ringfort_site::Sites::new(
                 catalog.clone(),

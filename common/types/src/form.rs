@@ -118,6 +118,10 @@ extension_tags! {
     KEY_TERMS = 1 / 90, Copied;
     /// Who may assume a role, and for how long.
     ROLE_TERMS = 1 / 91, Copied;
+    /// The provider that vouches for a user, and what it last said.
+    PERSON = 6 / 90, Copied;
+    /// The provider's groups whose members are in a group.
+    GROUP_LINKS = 6 / 91, Copied;
     /// Changes to a key's older versions that their rows may not show yet.
     OVERRIDES = 3 / 1, Local;
     /// The id that a version had in another store.

@@ -1,6 +1,7 @@
 //! The state that authentication, IAM and STS share.
 
-use crate::oidc::{Issuer, Providers};
+use crate::oidc::Providers;
+use crate::people::People;
 use quick_cache::sync::Cache;
 use ringfort_catalog::{AccessKey, CacheGeneration, Catalog};
 use std::sync::Arc;
@@ -15,16 +16,30 @@ pub struct IdentityService {
     pub(crate) sessions: Cache<[u8; 32], (CacheGeneration, Arc<AccessKey>)>,
     /// Verifies web identity tokens.
     pub oidc_providers: Providers,
+    /// Signs people in as users.
+    pub people: Arc<People>,
 }
 
 impl IdentityService {
-    /// A service that accepts web identity tokens from these issuers, for these audiences.
+    /// A service that knows no provider.
     #[must_use]
-    pub fn new(catalog: Catalog, issuers: &[Issuer], audiences: &[String]) -> Arc<Self> {
+    pub fn new(catalog: Catalog) -> Arc<Self> {
+        let people = People::off(catalog.clone());
+        Self::with_providers(catalog, Providers::new(&[], &[]), people)
+    }
+
+    /// A service that accepts the web identity tokens of these providers, and signs these people in.
+    #[must_use]
+    pub fn with_providers(
+        catalog: Catalog,
+        oidc_providers: Providers,
+        people: People,
+    ) -> Arc<Self> {
         Arc::new(Self {
             catalog,
             sessions: Cache::new(SESSIONS_CACHED),
-            oidc_providers: Providers::new(issuers, audiences),
+            oidc_providers,
+            people: Arc::new(people),
         })
     }
 

@@ -38,7 +38,7 @@ impl Catalog {
     pub async fn access_key(&self, id: &str) -> Result<Option<Arc<AccessKey>>, CatalogError> {
         let key = self.known_key(id).await?;
         let now_ms = self.coordinator.environment().now_ms();
-        Ok(key.filter(|key| key.terms.hold_at(now_ms)))
+        Ok(key.filter(|key| key.works_at(now_ms)))
     }
 
     /// The access key with this id. Uses the cache only while the last check of the keys' epoch is valid.
@@ -46,10 +46,16 @@ impl Catalog {
     /// # Errors
     /// If the register could not be read; `Busy` if too many unknown keys are being looked up.
     async fn known_key(&self, id: &str) -> Result<Option<Arc<AccessKey>>, CatalogError> {
-        match self.keys.get(id, self.moment()) {
+        match self.cached_key(id) {
             Some(key) => Ok(Some(key)),
             None => self.read_key(id).await,
         }
+    }
+
+    fn cached_key(&self, id: &str) -> Option<Arc<AccessKey>> {
+        let now = self.moment();
+        let key = self.keys.get(id, now);
+        key.filter(|key| !key.is_stale_at(now.wall_ms))
     }
 
     /// Reads an access key after a cache miss.
@@ -67,7 +73,7 @@ impl Catalog {
             self.look_at_keys().await?;
         }
         // An earlier request may have cached the same key meanwhile.
-        if let Some(key) = self.keys.get(id, self.moment()) {
+        if let Some(key) = self.cached_key(id) {
             return Ok(Some(key));
         }
         let turn = self.keys.turn();

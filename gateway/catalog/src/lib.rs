@@ -20,6 +20,7 @@ mod closed_buckets;
 mod credentials;
 mod declared;
 mod definitions;
+mod directory_check;
 mod emptiness;
 mod error;
 pub mod failure;
@@ -80,14 +81,15 @@ pub use definitions::{
     AllowedAccounts, ClientCache, DEFINITIONS_PREFIX, Definition, DefinitionBackup,
     DefinitionError, DefinitionHead, DefinitionKind, Definitions, NewDefinition,
 };
+pub use directory_check::{DIRECTORY_JOB_REGISTER, DirectoryCheck};
 pub use error::CatalogError;
 pub use feed_log::{Batch, FeedLog, Progress, StuckEvent};
 pub use feed_state::FeedOwner;
 pub use identities::{
     DeclaredRole, Identity, IdentityError, IdentityKind, IdentityRights, KEYS_MAX, KnownIds,
-    LINKS_MAX, ManagedPolicy, NewIdentity, POLICIES_MAX, PolicyVersion, PrincipalResolver, QUOTAS,
-    RoleTerms, SessionSeed, aws_policies, count_max, is_name_char, mark_disabled, name_bytes_max,
-    read_role_arn, rules as identity_rules,
+    LINKS_MAX, LinkedGroups, ManagedPolicy, NewIdentity, POLICIES_MAX, PolicyVersion,
+    PrincipalResolver, QUOTAS, RoleTerms, SessionSeed, aws_policies, count_max, is_name_char,
+    mark_disabled, name_bytes_max, read_role_arn, rules as identity_rules,
 };
 pub use import_jobs::ImportPages;
 pub use key_rules::{check_id as check_key_id, check_secret as check_key_secret};
@@ -97,6 +99,7 @@ pub use model::bucket::{
     Bucket, BucketImport, BucketPairing, BucketPolicy, BucketRole, KeptCopy, RoleState, Sharing,
     Term,
 };
+pub use model::dn::{dn_key, dn_name};
 pub use model::feed::{FeedState, LogPosition, Subscription};
 pub use model::key::{
     AccessKey, IdentityRef, KeyNotes, KeyTerms, NamedPolicy, NewKey, Principal, ROOT_ACCOUNT,
@@ -104,6 +107,9 @@ pub use model::key::{
 };
 pub use model::leading_slash::LeadingSlash;
 pub use model::limits::{Quota, RateLimit, SharedLimit};
+pub use model::person::{
+    Confirmation, GroupLink, PERSON_GROUPS_MAX, PERSON_TEXT_BYTES_MAX, Person, Provider, Suspension,
+};
 pub use model::snapshots::{
     RecoveryHold, SNAPSHOT_NAME_BYTES_MAX, SNAPSHOTS_MAX, Snapshot, SnapshotError, SnapshotNotes,
     SnapshotSchedule, Snapshots, check_snapshot_name,
@@ -142,6 +148,9 @@ const ACCOUNTS_CACHED: usize = 10_000;
 /// How many parsed policies of users and groups a gateway caches. Each is shared by many keys.
 const DOCUMENTS_CACHED: usize = 1_000;
 
+/// For how many accounts the linked groups are cached. Only one account gets new people.
+const LINKED_ACCOUNTS_CACHED: usize = 16;
+
 /// For how many bucket removals a gateway remembers its scan position. A forgotten scan starts over.
 const REMOVALS_REMEMBERED: usize = 1_000;
 
@@ -172,6 +181,8 @@ pub struct Catalog {
     last_digest: Arc<state::LastDigest>,
     accounts: Arc<Cache<String, ()>>,
     documents: Arc<Cache<String, Arc<Policy>>>,
+    /// By account.
+    linked: Arc<Cache<String, (CacheGeneration, Arc<LinkedGroups>)>>,
     strangers: Arc<UnknownKeyLimiter>,
     import_updates: tokio::sync::watch::Sender<()>,
     clone_started: Arc<tokio::sync::Notify>,
@@ -217,6 +228,7 @@ impl Catalog {
             last_digest: Arc::default(),
             accounts: Arc::new(Cache::new(ACCOUNTS_CACHED)),
             documents: Arc::new(Cache::new(DOCUMENTS_CACHED)),
+            linked: Arc::new(Cache::new(LINKED_ACCOUNTS_CACHED)),
             strangers: Arc::default(),
             clone_started: Arc::default(),
             import_updates: Default::default(),

@@ -8,9 +8,11 @@ use crate::buckets::to_bucket;
 use crate::identities::Entity;
 use crate::identities::bindings::BINDINGS;
 use crate::paired_bucket::INCARNATION;
-use crate::record::{self, BucketRecord, KeyRecord, RecordError, read_extension};
+use crate::record::{self, BucketRecord, KeyRecord, RecordError, Stored, read_extension};
 use crate::registers::PreparedWrite;
-use crate::{Bucket, Catalog, CatalogError, SHARDS_MAX, access_keys, quota};
+use crate::{
+    Bucket, Catalog, CatalogError, DirectoryCheck, SHARDS_MAX, access_keys, directory_check, quota,
+};
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::level;
@@ -24,7 +26,12 @@ use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-const IDENTITY_PREFIXES: [&str; 3] = ["account/", "identity/", access_keys::PREFIX];
+const IDENTITY_PREFIXES: [&str; 4] = [
+    "account/",
+    directory_check::PREFIX,
+    "identity/",
+    access_keys::PREFIX,
+];
 /// The id of the bucket that this one follows, and whether it is closed.
 pub(crate) const LINEAGE: Extension<(BucketId, bool)> = Extension::new(ExtensionTag::optional(140));
 /// The paired site's settings that this one has refused, as `ringfort-site` writes them.
@@ -33,7 +40,7 @@ pub(crate) const REFUSED: ExtensionTag = ExtensionTag::optional(142);
 #[cfg(test)]
 ringfort_pins::pin!("catalog-mirror", types: [BucketAccess], extensions: [LINEAGE]);
 
-/// A key with its secret, a user, a group, a role, a managed policy, or the quota of an account.
+/// A key with its secret, a user, a group, a role, a managed policy, the quota of an account, or the last check of its people.
 pub struct IdentityRecord {
     /// The account that it belongs to.
     pub account: String,
@@ -86,6 +93,9 @@ impl IdentityRecord {
             let (account, ..) = quota::read_saved(&bytes).map_err(corrupt)?;
             let is_in_place = register.strip_prefix("account/") == Some(account.as_str());
             (account, is_in_place)
+        } else if let Some(account) = register.strip_prefix(directory_check::PREFIX) {
+            record::decode::<Stored<DirectoryCheck>>(&bytes).map_err(corrupt)?;
+            (account.to_owned(), true)
         } else if let Some(entity) = Entity::read(register, &bytes) {
             let entity = entity.map_err(corrupt)?;
             is_disabled = matches!(&entity, Entity::Identity(_, it) if it.is_disabled());

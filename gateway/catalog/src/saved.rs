@@ -174,6 +174,9 @@ impl Catalog {
         names.retain(|name| !name.starts_with(ringfort_types::catalog::UNCONFIRMED_PREFIX));
         // A restored site must not speak for the one that was paired.
         names.retain(|name| name != crate::site_key::REGISTER);
+        // Restored people wait for a new check: some may have left since.
+        names.retain(|name| !name.starts_with(crate::directory_check::PREFIX));
+        names.retain(|name| name != crate::DIRECTORY_JOB_REGISTER);
         names.retain(|name| !name.starts_with(crate::clones::PREFIX));
         names.retain(|name| !crate::import_jobs::is_page(name));
         names.retain(|name| !name.starts_with(ringfort_types::catalog::FEED_PREFIX));

@@ -1,6 +1,7 @@
 //! The gateway's settings: plain values, each with its unit and effect.
 
 use ringfort_access::oidc::Issuer;
+use ringfort_access::people::PeopleConfig;
 
 use ringfort_import::SourceClient;
 use ringfort_kms::KmsConfig;
@@ -47,6 +48,8 @@ pub struct GatewayConfig {
     pub oidc_issuers: Vec<Issuer>,
     /// An OpenID Connect token must name one of these audiences.
     pub oidc_audiences: Vec<String>,
+    /// The providers whose people become users.
+    pub people: PeopleConfig,
     /// Where encryption keys come from.
     pub kms: KmsConfig,
     /// The HTTP client with which imports and replication reach other stores.
@@ -106,6 +109,7 @@ impl Default for GatewayConfig {
             default_object_ownership: ObjectOwnership::default(),
             oidc_issuers: Vec::new(),
             oidc_audiences: Vec::new(),
+            people: PeopleConfig::default(),
             kms: KmsConfig::default(),
             source_client: SourceClient::default(),
             webhook_client: WebhookClient::default(),

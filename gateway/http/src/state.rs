@@ -5,8 +5,11 @@ use crate::config::GatewayConfig;
 use crate::exchange::TaskRegistry;
 use crate::occupancy::Occupancy;
 use crate::outcomes::Outcomes;
+use crate::people_hooks::GatewayHooks;
 use crate::rate_limits::RateLimits;
 use ringfort_access::IdentityService;
+use ringfort_access::oidc::Providers;
+use ringfort_access::people::People;
 use ringfort_catalog::{Catalog, failure::refusal};
 use ringfort_coordinator::Coordinator;
 use ringfort_minio::admin::MinioAdmin;
@@ -89,6 +92,12 @@ impl Gateway {
             config.replication_check_every,
         );
 
+        let hooks = Arc::new(GatewayHooks {
+            catalog: catalog.clone(),
+            sites: sites.clone(),
+        });
+        let people = People::new(catalog.clone(), config.people.clone(), hooks);
+
         Arc::new(Self {
             damage: DamageLog::new(objects.clone(), config.verification),
             tiers: Tiers::new(objects.clone()),
@@ -97,10 +106,10 @@ impl Gateway {
             replicator: replicator.with_gate(Arc::new(sites.clone())),
             sites,
             rate_limits: Arc::new(RateLimits::new(config.requests_max)),
-            identities: IdentityService::new(
+            identities: IdentityService::with_providers(
                 catalog.clone(),
-                &config.oidc_issuers,
-                &config.oidc_audiences,
+                Providers::new(&config.oidc_issuers, &config.oidc_audiences),
+                people,
             ),
             minio_admin: MinioAdmin::new(catalog.clone()),
             catalog,

@@ -28,6 +28,16 @@ const CLOCK_ERROR_MS: u64 = 60_000;
 const PAIRED: &str = "the site that is to follow is paired already: check that it is the right one, and run `ringfort site delete` there";
 
 impl Sites {
+    /// Whether this site follows another, and so leaves changes of identities to that one.
+    ///
+    /// # Errors
+    /// If the pairing could not be read.
+    #[boxed]
+    pub async fn is_following(&self) -> Result<bool, CatalogError> {
+        let pairing = self.pairing().await?;
+        Ok(pairing.is_some_and(|it| !it.is_leading && it.peer.is_some()))
+    }
+
     /// This site's part in a pair.
     ///
     /// # Errors

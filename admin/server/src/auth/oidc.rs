@@ -113,10 +113,10 @@ pub(super) async fn finish(
     )
     .await?
     {
-        WebSignIn::Assumed {
+        WebSignIn::Assumed(sts::Credentials {
             access_key_id,
             token,
-        } => {
+        }) => {
             let key = find_key(state, &access_key_id, Some(&token))
                 .await?
                 .ok_or_else(stale)?;

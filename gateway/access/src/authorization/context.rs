@@ -3,7 +3,7 @@
 
 use super::identity::{caller, principal_of};
 use http::{HeaderMap, HeaderValue};
-use ringfort_catalog::{AccessKey, Bucket};
+use ringfort_catalog::{AccessKey, Bucket, Provider};
 use ringfort_policy::{Context, Permission, Request};
 use ringfort_s3::sigv4::SignatureInfo;
 use ringfort_s3::time::iso8601;
@@ -103,6 +103,14 @@ impl RequestFacts<'_> {
                 && let Some(provider) = &role.provider
             {
                 context.add_claims(provider, &role.claims);
+            }
+        }
+        let person = principal.and_then(|principal| principal.person.as_deref());
+        if let Some(person) = person.filter(|person| person.provider == Provider::Ldap) {
+            context.add("ldap:username", person.login.as_str());
+            context.add("ldap:user", person.dn.as_str());
+            for group in &person.groups {
+                context.add("ldap:groups", group.as_str());
             }
         }
         for (name, value) in principal.map_or(&[][..], |principal| &principal.tags) {

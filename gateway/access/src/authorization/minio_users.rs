@@ -3,12 +3,9 @@
 
 use super::context::request_to;
 use super::identity::{IdentityDecision, ask, may_administer, principal_of};
-use ringfort_catalog::identity_rules::IMPORT_PATH_PREFIX;
+use ringfort_catalog::identity_rules::{IMPORT_PATH_PREFIX, SELF_SERVICE_TAG};
 use ringfort_catalog::{AccessKey, Bucket};
 use ringfort_policy::{Context, Permission, Request, Verdict};
-
-/// Marks the users that MinIO's admin API has created. They manage their own keys, unless a policy denies that.
-pub const SELF_SERVICE_TAG: &str = "minio:self-service";
 
 /// Whether the key belongs to a user from `mc` or from an import, or is a service account of a standalone key.
 pub fn is_from_minio(key: &AccessKey) -> bool {

@@ -30,7 +30,7 @@ pub(super) async fn create(call: &QueryRequest) -> IamResult {
 /// The group and its users.
 pub(super) async fn get(call: &QueryRequest) -> IamResult {
     let (group, _) = subject(call, KIND).await?;
-    let is_member = |user: &Identity| user.groups.iter().any(|link| link.id == group.id);
+    let is_member = |user: &Identity| group.has_member(user);
     let users = identity_page(call, IdentityKind::User, is_member).await?;
     let mut reply = Reply::default();
     reply.within("Group", |reply| write::identity(reply, KIND, &group));
@@ -51,10 +51,7 @@ pub(super) async fn list(call: &QueryRequest) -> IamResult {
 
 pub(super) async fn list_of_user(call: &QueryRequest) -> IamResult {
     let (user, catalog) = subject(call, IdentityKind::User).await?;
-    let mut groups = Vec::new();
-    for link in &user.groups {
-        groups.extend(catalog.identity_by(&user.account, KIND, link).await?);
-    }
+    let groups = catalog.groups_of(&user).await?;
     let page = page(&call.form, groups, |group| &group.name)?;
     Ok(page.into_reply("Groups", |reply, group| {
         write::identity(reply, KIND, &group);

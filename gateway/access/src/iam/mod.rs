@@ -126,7 +126,7 @@ pub async fn run(action: &str, call: &QueryRequest) -> IamResult {
     let answered = match key.is_some_and(AccessKey::is_of_session_token) {
         // Otherwise the session could create an access key that outlasts it.
         true => Err(QueryError::denied(
-            "Cannot call IAM with credentials of GetSessionToken",
+            "Cannot call IAM with credentials of GetSessionToken, or of a sign-in with a session policy",
         )),
         false => match resolved {
             Ok(()) => run(call).await,

@@ -16,7 +16,7 @@ fn document(statement: &str) -> String {
 
 pub(super) fn service() -> Arc<IdentityService> {
     let catalog = ringfort_catalog::Catalog::new(OneNode::default().coordinator(), "us-east-1");
-    IdentityService::new(catalog, &[], &[])
+    IdentityService::new(catalog)
 }
 
 /// The key of a new user with a policy of this statement.
@@ -367,7 +367,7 @@ async fn no_change_reaches_the_successor_of_what_it_was_authorized_for() {
             _ => continue,
         };
         let node = OneNode::default();
-        let [one, other] = [(); 2].map(|()| IdentityService::new(node.catalog(), &[], &[]));
+        let [one, other] = [(); 2].map(|()| IdentityService::new(node.catalog()));
         let admin = one.catalog().create_key(NewKey::drawn(Role::Admin));
         let admin = admin.await.unwrap();
         for create in ["CreateUser", "CreateGroup", "CreateRole", "CreatePolicy"] {
@@ -398,7 +398,7 @@ async fn no_change_reaches_the_successor_of_what_it_was_authorized_for() {
 #[tokio::test(start_paused = true)]
 async fn a_repeated_deletion_fails_until_every_gateway_can_know() {
     let node = OneNode::default();
-    let service = IdentityService::new(node.catalog(), &[], &[]);
+    let service = IdentityService::new(node.catalog());
     let admin = key_of(&service, "admin", ALL, KeyTerms::default()).await;
     for form in [
         "Action=DeleteRole&RoleName=gone",
@@ -419,7 +419,7 @@ async fn a_repeated_deletion_fails_until_every_gateway_can_know() {
 async fn the_marker_of_an_older_gateway_skips_no_user() {
     let coordinator = OneNode::default().coordinator_at(Level(5));
     let catalog = ringfort_catalog::Catalog::new(coordinator, "us-east-1");
-    let service = IdentityService::new(catalog, &[], &[]);
+    let service = IdentityService::new(catalog);
     key_of(&service, "Zoe", ALL, KeyTerms::default()).await;
     let key = key_of(&service, "ann", ALL, KeyTerms::default()).await;
     let form = format!("Action=ListUsers&Marker={}", hex::encode("Zoe"));

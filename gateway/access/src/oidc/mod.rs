@@ -33,12 +33,21 @@ pub struct WebIdentity {
     /// The provider's URL without the scheme.
     pub provider: String,
     /// Those of the token's audiences that the gateway accepts; at least one.
-    pub(crate) audiences: Vec<String>,
+    pub audiences: Vec<String>,
     /// The other claims by name; a list has an entry for each value.
     pub claims: Vec<(String, String)>,
+    /// The claims that are empty lists, which `claims` cannot tell from omitted ones.
+    pub empty_claims: Vec<String>,
 }
 
 impl WebIdentity {
+    /// All values of a claim; `None` if the token omits it.
+    pub(crate) fn values(&self, name: &str) -> Option<Vec<String>> {
+        let named = self.claims.iter().filter(|(known, _)| known == name);
+        let values = Vec::from_iter(named.map(|(_, value)| value.clone()));
+        (!values.is_empty() || self.empty_claims.iter().any(|it| it == name)).then_some(values)
+    }
+
     /// The first value of a claim.
     pub(crate) fn claim(&self, name: &str) -> Option<&str> {
         let found = self.claims.iter().find(|(known, _)| known == name);
@@ -115,6 +124,9 @@ impl Providers {
         ))?;
         let claims = jwt::verify(token, &key)?;
         jwt::judge(&claims, &provider.issuer, &self.audiences, now_ms / 1_000)?;
+        let is_empty = |value: &serde_json::Value| value.as_array().is_some_and(Vec::is_empty);
+        let empty = claims.iter().filter(|(_, value)| is_empty(value));
+        let empty_claims = empty.map(|(name, _)| name.clone()).collect();
         let (named, claims): (Vec<_>, Vec<_>) = jwt::texts(&claims)
             .into_iter()
             .partition(|(name, _)| name == "aud");
@@ -124,6 +136,7 @@ impl Providers {
             provider: provider.issuer.name().to_owned(),
             audiences,
             claims,
+            empty_claims,
         })
     }
 }

@@ -1,8 +1,8 @@
 //! AssumeRole (<https://docs.aws.amazon.com/STS/latest/APIReference/API_AssumeRole.html>) and GetSessionToken.
 
-use super::session_arn;
 use super::session_policies::{POLICY_CHARS_MAX, SessionPolicies};
 use super::token::{Claims, RoleSource, SessionSource, Trailer, fingerprint, sign};
+use super::{Credentials, session_arn};
 use crate::authorization::identity::{IdentityDecision, ask, caller, principal_of};
 use crate::query_api::{QueryError, QueryParameters, QueryRequest, Reply};
 use ringfort_catalog::audit::{AuditEvent, excerpt};
@@ -10,12 +10,12 @@ use ringfort_catalog::{AccessKey, Identity, IdentityKind, Role, read_role_arn};
 use ringfort_policy::{Grant, Request, SESSION_CLAIMS, Verdict, account_id};
 use std::ops::RangeInclusive;
 
-const DEFAULT_S: u64 = 3_600;
-const LEAST_S: u64 = 900;
+pub(super) const DEFAULT_S: u64 = 3_600;
+pub(super) const LEAST_S: u64 = 900;
 /// A role that is assumed from another role's session has a shorter maximum duration.
 const CHAINED_MAX_S: u64 = 3_600;
 const PLAIN_DEFAULT_S: u64 = 43_200;
-const PLAIN_MAX_S: u64 = 129_600;
+pub(super) const PLAIN_MAX_S: u64 = 129_600;
 
 /// Parameters that would change a session's rights but are not implemented, so they are refused.
 const NOT_SUPPORTED: [&str; 5] = [
@@ -42,8 +42,7 @@ pub(super) enum Requester<'a> {
 /// New temporary credentials, and the reply that carries them.
 pub(super) struct Issued {
     pub(super) reply: Reply,
-    pub(super) access_key_id: String,
-    pub(super) token: String,
+    pub(super) credentials: Credentials,
 }
 
 /// The parameters that all ways of assuming a role share.
@@ -150,7 +149,7 @@ pub(super) fn is_session_name(name: &str) -> bool {
 }
 
 /// How long the credentials should last.
-fn duration(
+pub(super) fn duration(
     form: &QueryParameters,
     default_s: u64,
     allowed: RangeInclusive<u64>,
@@ -167,8 +166,8 @@ fn duration(
     }
 }
 
-/// `secret`: the secret of the access key or the role that the session comes from.
-async fn issue(
+/// `secret`: the secret of the access key, the role or the person that the session comes from.
+pub(super) async fn issue(
     call: &QueryRequest,
     requester: Requester<'_>,
     source: SessionSource,
@@ -216,11 +215,11 @@ async fn issue(
         credentials.text("SessionToken", &token);
         credentials.time("Expiration", claims.expires_ms);
     });
-    Ok(Issued {
-        reply,
+    let credentials = Credentials {
         access_key_id: claims.access_key_id,
         token,
-    })
+    };
+    Ok(Issued { reply, credentials })
 }
 
 /// The latest expiry for credentials that this key obtains. Nothing outlasts an expiring access key, even through several roles.
@@ -247,6 +246,9 @@ fn note(call: &QueryRequest, requester: Requester<'_>, claims: &Claims) {
         SessionSource::Role(role) => {
             let arn = session_arn(&account_id(&role.account), &role.name, &role.session);
             (role.account.as_str(), arn)
+        }
+        SessionSource::Person { account, user } => {
+            (account.as_str(), format!("user/{}", user.name))
         }
     };
     AuditEvent {
@@ -280,6 +282,12 @@ pub(super) async fn assume_role(call: &QueryRequest, key: &AccessKey) -> Result<
     if key.terms.policy.is_some() || key.is_of_session_token() && has_limits {
         return Err(QueryError::denied(
             "sts:AssumeRole needs an access key without a policy of its own",
+        ));
+    }
+    // A role's session ends with the key that started it. Without one, it would outlast the person's departure.
+    if key.is_of_sign_in() {
+        return Err(QueryError::denied(
+            "sts:AssumeRole needs an access key: create one for your user, and use that",
         ));
     }
     let role = wanted.role(call).await?.ok_or_else(denied)?;

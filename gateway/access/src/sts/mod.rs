@@ -3,9 +3,11 @@
 //! A session token carries everything that a gateway needs to know about a session, signed with a cluster key: nothing is stored,
 //! and every gateway accepts it at once (`token`). What can change (the role or the access key behind it) is looked up and
 //! cached like access keys (`requester`). A role's trust policy says who may assume it (`assume`), including people and
-//! programs that an OpenID Connect provider knows (`web_identity`, [`crate::oidc`]).
+//! programs that an OpenID Connect provider knows (`web_identity`, [`crate::oidc`]). People can also sign in as users of their own
+//! (`people`).
 
 mod assume;
+mod people;
 mod requester;
 mod session_policies;
 mod sign_in;
@@ -13,7 +15,7 @@ mod token;
 mod web_identity;
 
 pub use requester::signer;
-pub use sign_in::{WebSignIn, sign_in};
+pub use sign_in::{Credentials, WebSignIn, sign_in, sign_in_with_password};
 
 use crate::query_api::{Action, QueryError, QueryRequest, Reply};
 use futures_util::FutureExt as _;
@@ -26,6 +28,8 @@ pub const ACTIONS: &[Action] = &[
     ("AssumeRole", &["RoleArn", "RoleSessionName", "DurationSeconds", "Policy", "PolicyArns", "ExternalId",
         "ProvidedContexts", "SerialNumber", "SourceIdentity", "Tags", "TokenCode"],
         |call| async { assume::assume_role(call, signed(call)?).await }.boxed()),
+    ("AssumeRoleWithLDAPIdentity", &["LDAPUsername", "LDAPPassword", "DurationSeconds", "Policy", "PolicyArns"],
+        |call| people::assume_with_password(call).boxed()),
     ("AssumeRoleWithWebIdentity", &["RoleArn", "RoleSessionName", "DurationSeconds", "Policy", "PolicyArns",
         "WebIdentityToken", "ProviderId"],
         |call| web_identity::assume_role(call).boxed()),

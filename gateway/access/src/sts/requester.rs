@@ -4,8 +4,8 @@ use super::token::{self, Claims, RoleSource, SessionSource, VerifiedToken};
 use crate::IdentityService;
 use ringfort_catalog::failure::refusal;
 use ringfort_catalog::{
-    AccessKey, Catalog, IdentityRef, KeyTerms, Principal, Role, Session, SessionRole, SessionSeed,
-    SharedLimit,
+    AccessKey, Catalog, CatalogError, IdentityKind, IdentityRef, KeyTerms, Principal, RateLimit,
+    Role, Session, SessionRole, SessionSeed, SharedLimit,
 };
 use ringfort_s3::error::{ErrorCode, S3Error};
 use std::sync::Arc;
@@ -31,6 +31,7 @@ pub async fn signer(
     let hash = *blake3::hash(token.as_bytes()).as_bytes();
     if let Some((turn, key)) = sessions.get(&hash)
         && catalog.still_holds(turn)
+        && !key.is_stale_at(now_ms)
     {
         check(&key, key_id, now_ms)?;
         return Ok(key);
@@ -41,6 +42,7 @@ pub async fn signer(
     let turn = catalog.turn();
     let key = Arc::new(Box::pin(session(catalog, &signing_key, opened, key_id, now_ms)).await?);
     sessions.insert(hash, (turn, Arc::clone(&key)));
+    check(&key, key_id, now_ms)?;
     Ok(key)
 }
 
@@ -48,8 +50,8 @@ pub async fn signer(
 fn check(key: &AccessKey, key_id: &str, now_ms: u64) -> Result<(), S3Error> {
     let expires_ms = key.session.as_ref().map_or(0, |session| session.expires_ms);
     check_claims(&key.id, expires_ms, key_id, now_ms)?;
-    // The underlying access key may expire sooner.
-    match key.terms.hold_at(now_ms) {
+    // The underlying access key may expire or pause sooner.
+    match key.works_at(now_ms) {
         true => Ok(()),
         false => Err(no_such_key(key_id)),
     }
@@ -100,6 +102,11 @@ async fn session(
                 &source.limit,
             )
         }
+        SessionSource::Person { account, user } => {
+            let (parent, seed) = of_person(catalog, account, user, key_id).await?;
+            let secret = opened.secret(signing_key, &seed);
+            (parent, None, secret, None, &trailer.inline_policy)
+        }
     };
     if starter
         .as_ref()
@@ -108,6 +115,8 @@ async fn session(
         // The id exists, but these credentials belong to its earlier secret.
         return Err(ErrorCode::SignatureDoesNotMatch.into());
     }
+    let is_narrowed = inline.is_some() || !trailer.managed_policies.is_empty();
+    let is_full_sign_in = matches!(claims.source, SessionSource::Person { .. }) && !is_narrowed;
     let limit = catalog.session_limit(&parent.owner, inline.as_deref(), &trailer.managed_policies);
     if let Some(limit) = limit.await.map_err(|error| refusal(&error.into()))? {
         let principal = parent
@@ -126,6 +135,7 @@ async fn session(
             key: starter.as_ref().map(|key| key.id.clone()),
             key_fingerprint: starter.map(|key| token::fingerprint(signing_key, &key)),
             role,
+            is_full_sign_in,
         })),
         ..parent
     })
@@ -150,6 +160,8 @@ fn of_key(parent: &AccessKey) -> AccessKey {
         limits: Vec::new(),
         is_disabled: false,
         withheld_from_initiator: Vec::new(),
+        person: None,
+        confirmation: None,
     };
     let principal = parent.principal.clone();
     AccessKey {
@@ -173,7 +185,9 @@ async fn of_role(
     let session = source.session;
     let found = catalog.principal_of_session(&source.account, &link, &session);
     let principal = found.await.map_err(|error| refusal(&error.into()))?;
-    let (principal, seed, of_role) = principal.ok_or_else(|| no_such_key(&claims.access_key_id))?;
+    let (mut principal, seed, of_role) =
+        principal.ok_or_else(|| no_such_key(&claims.access_key_id))?;
+    principal.confirmation = starter.and_then(AccessKey::confirmation);
     // The session shares the rate limit of the access key that started it, and ends with that key.
     let (shared, expires_ms) = match starter {
         Some(starter) => (starter.shared_limit(), starter.terms.expires_ms),
@@ -184,20 +198,10 @@ async fn of_role(
         ..KeyTerms::default()
     };
     let (terms, rate_limit) = SharedLimit::apply(shared, terms);
-    let account_limit = catalog.account_rate_limit(&source.account).await;
     let key = AccessKey {
-        id: String::new(),
-        secret: String::new(),
-        name: link.name.clone(),
-        owner: source.account,
-        role: Role::ByPolicy,
-        buckets: None,
-        created_ms: 0,
         rate_limit,
-        account_limit: account_limit.map_err(|error| refusal(&error.into()))?,
         terms,
-        principal: Some(Arc::new(principal)),
-        session: None,
+        ..keyless(catalog, &source.account, &link.name, principal).await?
     };
     let role = SessionRole {
         name: link.name,
@@ -210,6 +214,56 @@ async fn of_role(
     Ok((key, role, seed))
 }
 
+/// A key with the rights of a person's user, and the seed for its secret key. `shown`: the id in the request, for the error.
+async fn of_person(
+    catalog: &Catalog,
+    account: &str,
+    link: &IdentityRef,
+    shown: &str,
+) -> Result<(AccessKey, SessionSeed), S3Error> {
+    let failed = |error: CatalogError| refusal(&error.into());
+    let user = catalog.identity_by(account, IdentityKind::User, link).await;
+    let user = user.map_err(failed)?.ok_or_else(|| no_such_key(shown))?;
+    let person = user.person_with_seed().map_err(failed)?;
+    let (person, seed) = person.ok_or_else(|| no_such_key(shown))?;
+    let link = user.link();
+    let mut principal = catalog.principal_of_user(user).await.map_err(failed)?;
+    // The sign-in has confirmed the person, and its session expires before a key would pause. Only a suspension ends it sooner.
+    if let Some(confirmation) = &mut principal.confirmation
+        && person.suspension.is_none()
+    {
+        confirmation.until_ms = u64::MAX;
+    }
+    let mut key = keyless(catalog, account, &link.name, principal).await?;
+    key.terms.user = Some(link);
+    refuse_disabled(&key)?;
+    Ok((key, seed))
+}
+
+/// What a session acts as, if its rights come from no access key.
+async fn keyless(
+    catalog: &Catalog,
+    account: &str,
+    name: &str,
+    principal: Principal,
+) -> Result<AccessKey, S3Error> {
+    let account_limit = catalog.account_rate_limit(account).await;
+    Ok(AccessKey {
+        id: String::new(),
+        secret: String::new(),
+        name: name.to_owned(),
+        owner: account.to_owned(),
+        role: Role::ByPolicy,
+        buckets: None,
+        created_ms: 0,
+        rate_limit: RateLimit::default(),
+        account_limit: account_limit.map_err(|error| refusal(&error.into()))?,
+        terms: KeyTerms::default(),
+        principal: Some(Arc::new(principal)),
+        session: None,
+    })
+}
+
 /// Looks up an access key. `shown`: the id in the request, for the error.
 async fn access_key(
     catalog: &Catalog,
@@ -219,12 +273,17 @@ async fn access_key(
     let found = catalog.access_key(key_id).await;
     let key = found.map_err(|error| refusal(&error.into()))?;
     let key = key.ok_or_else(|| no_such_key(shown))?;
-    // A disabled user's policies deny everything, but they do not govern the roles that it has assumed.
+    refuse_disabled(&key)?;
+    Ok(key)
+}
+
+/// A disabled user's policies deny everything, but they do not govern the roles that it has assumed.
+fn refuse_disabled(key: &AccessKey) -> Result<(), S3Error> {
     if key.principal.as_ref().is_some_and(|it| it.is_disabled) {
         let why = "The user of these credentials is disabled.";
         return Err(S3Error::access_denied(why));
     }
-    Ok(key)
+    Ok(())
 }
 
 fn no_such_key(key_id: &str) -> S3Error {
@@ -236,7 +295,6 @@ fn no_such_key(key_id: &str) -> S3Error {
 mod tests {
     use super::*;
     use crate::authorization::identity::caller;
-    use ringfort_catalog::RateLimit;
 
     #[test]
     fn a_token_is_good_for_its_key_until_it_expires() {
@@ -309,6 +367,7 @@ mod tests {
                 key: None,
                 key_fingerprint: None,
                 role: None,
+                is_full_sign_in: false,
             })),
             ..access_key("ASIA1", "")
         };

@@ -1,29 +1,55 @@
-//! AssumeRoleWithWebIdentity for a person who signs in to the console, and need not know a role's ARN.
+//! Signs a person in to the console: as their own user, or with a role whose ARN they need not know.
 
 use super::assume::{AssumeRoleParameters, is_session_name};
+use super::people;
 use super::web_identity::{admitted_claims, issue};
 use crate::IdentityService;
 use crate::oidc::{WebIdentity, encode_form};
+use crate::people::SignInError;
 use crate::query_api::{QueryError, QueryParameters, QueryRequest};
 use http::HeaderMap;
 use ringfort_catalog::IdentityKind;
 use ringfort_s3::origin::Origin;
 use std::sync::Arc;
 
+/// How long a person's own session in the console lasts.
+const CONSOLE_SESSION_S: u64 = 12 * 3_600;
+
+/// Temporary credentials, which [`super::signer`] resolves.
+pub struct Credentials {
+    /// Their id.
+    pub access_key_id: String,
+    /// Their session token.
+    pub token: String,
+}
+
 /// The result of [`sign_in`].
 pub enum WebSignIn {
-    /// Temporary credentials, which [`super::signer`] resolves.
-    Assumed {
-        /// Their id.
-        access_key_id: String,
-        /// Their session token.
-        token: String,
-    },
+    /// The person has signed in.
+    Assumed(Credentials),
     /// The ARNs of several roles that trust the person.
     Ambiguous(Vec<String>),
 }
 
-/// Assumes the given role, or else the only one that trusts the person, for as long as that role allows.
+/// Signs a person in with their name and password at the directory.
+///
+/// # Errors
+/// As AssumeRoleWithLDAPIdentity.
+pub async fn sign_in_with_password(
+    service: &Arc<IdentityService>,
+    (login, password): (&str, &str),
+    origin: Origin,
+    headers: &HeaderMap,
+) -> Result<Credentials, QueryError> {
+    let people = &service.people;
+    let signed_in = people.sign_in_with_password(login, password, origin.address);
+    let call = request(service, "AssumeRoleWithLDAPIdentity", origin, headers)?;
+    let issued = people::issue_for(&call, &signed_in.await?, CONSOLE_SESSION_S).await?;
+    Ok(issued.credentials)
+}
+
+/// Assumes the given role. Without one, signs the person in as their own user if that is possible, and otherwise assumes the only
+/// role that trusts them. A role's session lasts as long as the role allows.
 ///
 /// # Errors
 /// `AccessDenied` if there is no such role; or if the catalog could not be read.
@@ -35,14 +61,18 @@ pub async fn sign_in(
     headers: &HeaderMap,
 ) -> Result<WebSignIn, QueryError> {
     let name: &str = &session_name(person);
-    let mut call = QueryRequest {
-        service: Arc::clone(service),
-        form: QueryParameters::parse(b"")?,
-        key: None,
-        headers: headers.clone(),
-        origin,
-        request_id: String::new(),
-    };
+    let mut call = request(service, "AssumeRoleWithWebIdentity", origin, headers)?;
+    let mut refusal = None;
+    if role_arn.is_none() && service.people.is_for_people(person) {
+        match service.people.sign_in_with_token(person).await {
+            Ok(signed_in) => {
+                let issued = people::issue_for(&call, &signed_in, CONSOLE_SESSION_S).await?;
+                return Ok(WebSignIn::Assumed(issued.credentials));
+            }
+            Err(denied @ SignInError::Denied(_)) => refusal = Some(denied.into()),
+            Err(error) => return Err(error.into()),
+        }
+    }
     let mut trusting = Vec::new();
     for account in service.catalog().accounts_with_identities().await? {
         for role in service
@@ -59,9 +89,9 @@ pub async fn sign_in(
     }
     let (role, claims) = match &trusting[..] {
         [] => {
-            return Err(QueryError::denied(format!(
+            return Err(refusal.unwrap_or_else(|| QueryError::denied(format!(
                 "no role trusts {name}: an administrator can add one with `ringfort role create`"
-            )));
+            ))));
         }
         [only] => only,
         several => {
@@ -91,9 +121,23 @@ pub async fn sign_in(
         claims,
     )
     .await?;
-    Ok(WebSignIn::Assumed {
-        access_key_id: issued.access_key_id,
-        token: issued.token,
+    Ok(WebSignIn::Assumed(issued.credentials))
+}
+
+/// The STS request that the console makes on a browser's behalf.
+fn request(
+    service: &Arc<IdentityService>,
+    action: &str,
+    origin: Origin,
+    headers: &HeaderMap,
+) -> Result<QueryRequest, QueryError> {
+    Ok(QueryRequest {
+        service: Arc::clone(service),
+        form: QueryParameters::parse(format!("Action={action}").as_bytes())?,
+        key: None,
+        headers: headers.clone(),
+        origin,
+        request_id: String::new(),
     })
 }
 

@@ -1,8 +1,8 @@
 //! Session tokens: claims, signed so that only this cluster can have issued them.
 //!
 //! The payload is authenticated, not encrypted: the token's holder may read it. The secret key is derived from it with two keys
-//! that never leave the cluster: a permanent one shared by all sessions, and one that belongs to the session's access key or
-//! role. So somebody who has learned the first cannot forge sessions for an access key or a role that was created later.
+//! that never leave the cluster: a permanent one shared by all sessions, and one that belongs to the session's access key,
+//! role or person. So somebody who has learned the first cannot forge sessions for an access key or a role that was created later.
 //!
 //! ```text
 //! url-safe base64, no padding, of:  version (1) | tag (32) | payload
@@ -63,6 +63,8 @@ pub(super) enum SessionSource {
     Key(String),
     /// From a role.
     Role(RoleSource),
+    /// From the user of a person who has signed in. It needs feature level 6.
+    Person { account: String, user: IdentityRef },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

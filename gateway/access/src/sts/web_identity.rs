@@ -2,9 +2,10 @@
 //! with a token from an OpenID Connect provider needs no access key.
 
 use super::assume::{AssumeRoleParameters, Issued, Requester};
+use super::people;
 use crate::oidc::{TokenError, WebIdentity};
 use crate::query_api::{QueryError, QueryRequest, Reply};
-use ringfort_catalog::{Identity as Role, IdentityKind};
+use ringfort_catalog::{Identity as Role, IdentityKind, read_role_arn};
 use ringfort_policy::{Caller, Grant, Request, Verdict, Who};
 
 impl From<TokenError> for QueryError {
@@ -20,6 +21,11 @@ impl From<TokenError> for QueryError {
 
 /// Issues credentials for a role to a caller that a provider vouches for, if the role trusts that caller.
 pub(super) async fn assume_role(call: &QueryRequest) -> Result<Reply, QueryError> {
+    // AWS's SDKs insist on the parameter, so MinIO's users pass an ARN that is no role's.
+    let names_role = call.form.get("RoleArn").and_then(read_role_arn).is_some();
+    if !names_role && call.service.people.openid().is_some() {
+        return people::assume_with_token(call).await;
+    }
     let wanted = AssumeRoleParameters::read(&call.form)?;
     if call.form.get("ProviderId").is_some() {
         return Err(QueryError::invalid(
@@ -51,6 +57,7 @@ pub(super) fn admitted_claims(
         provider,
         audiences,
         claims,
+        ..
     } = person;
     let (trust, mut admitted) = (role.trust()?, None);
     // Conditions see one audience at a time. One must be allowed, and none denied.

@@ -22,6 +22,7 @@ mod managed;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod parallel_tests;
+mod people;
 mod pin;
 mod policies;
 mod principal;
@@ -42,6 +43,7 @@ pub use error::IdentityError;
 pub use imported::IdentityRights;
 pub use load::KnownIds;
 pub use managed::aws_policies;
+pub use people::LinkedGroups;
 pub use record::{Identity, IdentityKind, ManagedPolicy, PolicyVersion};
 pub use role::RoleTerms;
 pub use role::{SessionSeed, read_role_arn};

@@ -2,14 +2,16 @@
 
 use super::error::IdentityError;
 use super::record::{Identity, IdentityKind, ManagedPolicy};
+use super::rules::check_policy_name;
 use super::{initiator, managed};
 use crate::model::key::{IdentityRef, NamedPolicy, Principal};
+use crate::model::person::{Confirmation, Person};
 use crate::record::RecordError;
 use crate::registers::READS_AT_ONCE;
 use crate::{AccessKey, Catalog, CatalogError, Role};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use ringfort_policy::Policy;
+use ringfort_policy::{Effect, Policy};
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
@@ -37,6 +39,8 @@ impl Catalog {
                 limits,
                 is_disabled: false,
                 withheld_from_initiator: Vec::new(),
+                person: None,
+                confirmation: None,
             },
             Some(link) => {
                 let Some(user) = self
@@ -47,16 +51,9 @@ impl Catalog {
                 };
                 key.role = Role::ByPolicy;
                 key.name.clone_from(&user.name);
-                let mut policies = self.policies_of_user(&user).await?;
                 Principal {
-                    kind: "User",
-                    arn: user.arn(IdentityKind::User),
-                    id: user.id.clone(),
-                    withheld_from_initiator: initiator::withhold(&user, &mut policies),
-                    policies,
-                    is_disabled: user.is_disabled(),
-                    tags: user.tags,
                     limits,
+                    ..self.principal_of_user(user).await?
                 }
             }
         };
@@ -64,8 +61,39 @@ impl Catalog {
         Ok(Some(key))
     }
 
-    /// A user's policies, and those of its groups.
-    async fn policies_of_user(&self, user: &Identity) -> Result<Vec<NamedPolicy>, CatalogError> {
+    /// A user as policies see it.
+    #[boxed]
+    pub async fn principal_of_user(&self, user: Identity) -> Result<Principal, CatalogError> {
+        let mut policies = self.policies_of(IdentityKind::User, &user).await?;
+        for group in self.groups_of(&user).await? {
+            policies.extend(self.policies_of(IdentityKind::Group, &group).await?);
+        }
+        let (person, mut confirmation) = (user.person()?, None);
+        if let Some(person) = &person {
+            policies.extend(self.claimed_policies(&user, person).await?);
+            policies.extend(self.unconfirmed_denials(&user, person).await?);
+            confirmation = Some(Confirmation {
+                read_ms: self.coordinator.environment().now_ms(),
+                until_ms: self.keys_pause_ms(&user, person).await?,
+            });
+        }
+        Ok(Principal {
+            kind: "User",
+            arn: user.arn(IdentityKind::User),
+            id: user.id.clone(),
+            withheld_from_initiator: initiator::withhold(&user, &mut policies),
+            policies,
+            is_disabled: user.is_disabled(),
+            tags: user.tags,
+            limits: Vec::new(),
+            person: person.map(Arc::new),
+            confirmation,
+        })
+    }
+
+    /// The groups that a user is in: first those that an administrator has put it in, and then those that link to its provider's.
+    #[boxed]
+    pub async fn groups_of(&self, user: &Identity) -> Result<Vec<Identity>, CatalogError> {
         let groups: Vec<Option<Identity>> = stream::iter(user.groups.clone())
             .map(|link| {
                 async move {
@@ -77,9 +105,65 @@ impl Catalog {
             .buffered(READS_AT_ONCE)
             .try_collect()
             .await?;
-        let mut policies = self.policies_of(IdentityKind::User, user).await?;
-        for group in groups.into_iter().flatten() {
+        let mut groups = Vec::from_iter(groups.into_iter().flatten());
+        if let Some(person) = user.person()? {
+            let linked = self.linked_groups(&user.account).await?;
+            let mut linked = linked.matching(&person, &person.groups);
+            linked.retain(|group| groups.iter().all(|known| known.id != group.id));
+            groups.extend(linked);
+        }
+        Ok(groups)
+    }
+
+    /// The managed policies that a person's token named. Deleted ones are skipped.
+    async fn claimed_policies(
+        &self,
+        user: &Identity,
+        person: &Person,
+    ) -> Result<Vec<NamedPolicy>, CatalogError> {
+        let mut policies = Vec::new();
+        for name in &person.policies {
+            if let Some(link) = self.claimed_policy(&user.account, name).await? {
+                let name = format!(
+                    "the managed policy {name:?} in the claim of user {}",
+                    user.name
+                );
+                policies.extend(self.linked_policy(&user.account, &link, name).await?);
+            }
+        }
+        Ok(policies)
+    }
+
+    /// The policy that a value of the policy claim means: the account's of that name, or else AWS's.
+    #[boxed]
+    pub async fn claimed_policy(
+        &self,
+        account: &str,
+        name: &str,
+    ) -> Result<Option<IdentityRef>, CatalogError> {
+        if check_policy_name(name).is_err() {
+            return Ok(None);
+        }
+        match self.managed_policy(account, name).await {
+            Ok(policy) => Ok(Some(policy.link())),
+            Err(IdentityError::Catalog(error)) => Err(error),
+            Err(_) => Ok(managed::link_to(name)),
+        }
+    }
+
+    /// The denials of the groups that a person may still be in.
+    async fn unconfirmed_denials(
+        &self,
+        user: &Identity,
+        person: &Person,
+    ) -> Result<Vec<NamedPolicy>, CatalogError> {
+        let (linked, mut policies) = (self.linked_groups(&user.account).await?, Vec::new());
+        for group in linked.matching(person, &person.unconfirmed_groups) {
             policies.extend(self.policies_of(IdentityKind::Group, &group).await?);
+        }
+        for policy in &mut policies {
+            let statements = &mut Arc::make_mut(&mut policy.rules).statements;
+            statements.retain(|it| it.effect == Effect::Deny);
         }
         Ok(policies)
     }

@@ -298,6 +298,8 @@ impl Catalog {
             tags: role.tags,
             is_disabled: false,
             withheld_from_initiator: Vec::new(),
+            person: None,
+            confirmation: None,
         };
         Ok(Some((principal, seed, shared)))
     }

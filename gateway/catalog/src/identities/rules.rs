@@ -29,6 +29,8 @@ pub const POLICY_NAME_BYTES_MAX: usize = 128;
 pub const DISABLED_POLICY: &str = "minio-disabled";
 /// The inline policy for what MinIO does without a policy.
 pub const MINIO_POLICY: &str = "minio";
+/// Marks people, and the users that MinIO's admin API has created. They manage their own keys, unless a policy denies that.
+pub const SELF_SERVICE_TAG: &str = "minio:self-service";
 /// S3 allows these to whoever started an upload. MinIO does not.
 pub const INITIATOR_ACTIONS: [Permission; 2] = [
     Permission::AbortMultipartUpload,

@@ -1,6 +1,7 @@
 //! An access key, with its terms, its principal and its session.
 
 use super::limits::RateLimit;
+use super::person::{Confirmation, Person};
 use crate::role::Role;
 use ringfort_policy::{Permission, Policy, account_id};
 use serde::{Deserialize, Serialize};
@@ -59,11 +60,37 @@ impl AccessKey {
         }
     }
 
-    /// Whether these are temporary credentials with the rights of an access key, rather than of a role.
+    /// Whether these are temporary credentials without a role that must not use IAM. They come from an access key, or from a
+    /// person's sign-in with a session policy.
     #[must_use]
     pub fn is_of_session_token(&self) -> bool {
         let session = self.session.as_ref();
-        session.is_some_and(|session| session.role.is_none())
+        session.is_some_and(|session| session.role.is_none() && !session.is_full_sign_in)
+    }
+
+    /// Whether these are the temporary credentials of a person who has signed in as their own user.
+    #[must_use]
+    pub fn is_of_sign_in(&self) -> bool {
+        let session = self.session.as_ref();
+        session.is_some_and(|session| session.role.is_none() && session.key.is_none())
+    }
+
+    /// For how long it works, if that depends on a person's provider.
+    #[must_use]
+    pub fn confirmation(&self) -> Option<Confirmation> {
+        self.principal.as_ref()?.confirmation
+    }
+
+    /// Whether it can be used at this time: it is enabled, has not expired, and is not paused.
+    #[must_use]
+    pub fn works_at(&self, now_ms: u64) -> bool {
+        self.terms.hold_at(now_ms) && self.confirmation().is_none_or(|it| it.holds_at(now_ms))
+    }
+
+    /// Whether a cached copy is too old to use, although the keys' epoch has not changed.
+    #[must_use]
+    pub fn is_stale_at(&self, now_ms: u64) -> bool {
+        self.confirmation().is_some_and(|it| it.is_stale_at(now_ms))
     }
 
     /// Whether it has every right over the cluster: it is marked so, is no session, and nothing restricts it.
@@ -170,6 +197,10 @@ pub struct Principal {
     pub is_disabled: bool,
     /// The permissions that starting an upload does not give it.
     pub withheld_from_initiator: Vec<Permission>,
+    /// What the provider last said, if it is a person's user.
+    pub person: Option<Arc<Person>>,
+    /// Set for a person's user, and for the session of a role that was assumed with a person's key.
+    pub confirmation: Option<Confirmation>,
 }
 
 /// A session: how long temporary credentials are valid, and who uses them.
@@ -183,8 +214,10 @@ pub struct Session {
     pub key: Option<String>,
     /// Tells that access key from any other that has had its id.
     pub key_fingerprint: Option<[u8; 32]>,
-    /// The role that was assumed; `None`: it has the rights of the access key that asked for it.
+    /// The role that was assumed; `None`: it has the rights of the access key that asked for it, or of the person who signed in.
     pub role: Option<SessionRole>,
+    /// Whether a person has signed in as their own user, without a session policy. Only such a session may create their keys.
+    pub is_full_sign_in: bool,
 }
 
 /// The role that a session has assumed.

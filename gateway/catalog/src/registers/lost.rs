@@ -3,7 +3,7 @@
 use super::Registers;
 use crate::leading_slash::{self, SlashRecord};
 use crate::record::{self, EpochRecord};
-use crate::{Catalog, CatalogError, tier_ledger};
+use crate::{Catalog, CatalogError, directory_check, tier_ledger};
 use bytes::Bytes;
 use ringfort_coordinator::{Loss, ReadError, Seen};
 use ringfort_types::id::BucketId;
@@ -19,6 +19,8 @@ pub(super) fn is_expendable(name: &str) -> bool {
         "secret/list-tokens",
         "damage/",
         "lifecycle/",
+        directory_check::PREFIX,
+        directory_check::DIRECTORY_JOB_REGISTER,
         leading_slash::REGISTER,
     ];
     prefixes.iter().any(|it| name.starts_with(it))

@@ -47,6 +47,8 @@ pub fn with_policies(owner: &str, policies: &[&str], limits: &[&str]) -> AccessK
         limits: limits.iter().map(|it| named(it)).collect(),
         is_disabled: false,
         withheld_from_initiator: Vec::new(),
+        person: None,
+        confirmation: None,
     };
     AccessKey {
         principal: Some(Arc::new(principal)),

@@ -119,6 +119,13 @@ impl Gateway {
         jobs.spawn("replication", shutdown, move || replicator.clone().run());
         let sites = self.sites().clone();
         jobs.spawn("site", shutdown, move || sites.clone().run());
+
+        let people = Arc::clone(&self.identities().people);
+        if people.ldap().is_some() {
+            jobs.spawn(ringfort_access::people::CHECK_JOB, shutdown, move || {
+                Arc::clone(&people).run_checks()
+            });
+        }
     }
 
     /// Starts the jobs that every process needs, even one that serves no S3. They report traces, record damage, finalise

@@ -4,7 +4,8 @@ use super::routes::ROUTES;
 use super::{AdminRequest, MinioAdmin, Route, cipher};
 use http::HeaderMap;
 use ringfort_access::authorization::identity::{IdentityDecision, ask};
-use ringfort_access::authorization::minio_users::{BucketFilter, SELF_SERVICE_TAG};
+use ringfort_access::authorization::minio_users::BucketFilter;
+use ringfort_catalog::identity_rules::SELF_SERVICE_TAG;
 use ringfort_catalog::testing::{OneNode, bucket, key, with_policies};
 use ringfort_catalog::{
     AccessKey, Catalog, IdentityKind, KeyTerms, NewIdentity, NewKey, Quota, Role, Sharing,

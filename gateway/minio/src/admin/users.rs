@@ -3,7 +3,7 @@
 use super::attachments::{self, policy_names};
 use super::call::{Call, read_status, status_name};
 use super::{AdminError, AdminResult, Reply, rights};
-use ringfort_access::authorization::minio_users::SELF_SERVICE_TAG;
+use ringfort_catalog::identity_rules::SELF_SERVICE_TAG;
 use ringfort_catalog::{
     AccessKey, Identity, IdentityError, IdentityKind, KeyTerms, NewIdentity, NewKey, Role,
     check_key_id, check_key_secret,

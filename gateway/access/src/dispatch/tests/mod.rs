@@ -57,7 +57,10 @@ impl Account {
     async fn new() -> Self {
         let issuers = [format!("http://{PROVIDER}/").parse().unwrap()];
         let audiences = ["other".to_owned(), "store".to_owned()];
-        let service = IdentityService::new(OneNode::default().catalog(), &issuers, &audiences);
+        let catalog = OneNode::default().catalog();
+        let providers = crate::oidc::Providers::new(&issuers, &audiences);
+        let people = crate::people::People::off(catalog.clone());
+        let service = IdentityService::with_providers(catalog, providers, people);
         let admin = service
             .catalog()
             .create_key(NewKey::drawn(Role::Admin))

@@ -1,0 +1,282 @@
+//! Signs people in with their password at the directory, and brings their users up to date with it.
+
+use super::config::millis;
+use super::{LdapPeople, People, SignInError, SignedIn, has_same_rights, until_written};
+use ringfort_catalog::{
+    CatalogError, GroupLink, Identity, IdentityKind, PERSON_GROUPS_MAX, PERSON_TEXT_BYTES_MAX,
+    Person, Provider, Suspension, dn_key,
+};
+use ringfort_directory::{Directory, Entry, EntryKey};
+use ringfort_wire::task::boxed;
+use std::collections::HashSet;
+use std::net::IpAddr;
+
+/// What a sign-in under some name would find.
+pub struct Examination {
+    /// What the directory says.
+    pub entry: Entry,
+    /// What Ringfort would store.
+    pub person: Person,
+    /// Their user, if they have one already.
+    pub user: Option<Identity>,
+}
+
+impl People {
+    /// The directory.
+    ///
+    /// # Errors
+    /// `Off` if this process has none.
+    pub fn require_ldap(&self) -> Result<&LdapPeople, SignInError> {
+        self.ldap().ok_or(SignInError::Off(
+            "This gateway has no LDAP directory: an operator can give it one with --ldap-url",
+        ))
+    }
+
+    /// Checks a person's password, and creates or updates their user.
+    ///
+    /// # Errors
+    /// See [`SignInError`].
+    #[boxed]
+    pub async fn sign_in_with_password(
+        &self,
+        login: &str,
+        password: &str,
+        client: Option<IpAddr>,
+    ) -> Result<SignedIn, SignInError> {
+        let ldap = self.require_ldap()?;
+        self.catalog.require_people()?;
+        // Many servers treat a bind without a password as anonymous, and accept it.
+        if password.is_empty() || login.len().max(password.len()) > PERSON_TEXT_BYTES_MAX {
+            return Err(SignInError::WrongCredentials);
+        }
+        let authenticate = async { Ok(ldap.directory.authenticate(login, password).await?) };
+        let entry = self.throttle.run(client, login, authenticate).await?;
+        let until_ms = self.now_ms().saturating_add(millis(ldap.keys_last));
+        let user = until_written(|| self.user_of(ldap, &entry, true)).await?;
+        let signed_in = SignedIn::new(user, until_ms)?;
+        let pause_ms = self
+            .catalog
+            .keys_pause_ms(&signed_in.user, &signed_in.person);
+        if pause_ms.await? <= self.now_ms() {
+            self.check_wanted.notify_one();
+        }
+        Ok(signed_in)
+    }
+
+    /// Returns the user of the directory's entry with this DN, and creates it if the person has never signed in. So an administrator
+    /// can give them rights in advance. Returns `None` if the directory has no such person.
+    ///
+    /// # Errors
+    /// See [`SignInError`].
+    #[boxed]
+    pub async fn enrol(&self, dn: &str) -> Result<Option<Identity>, SignInError> {
+        let ldap = self.require_ldap()?;
+        let Some(entry) = ldap.directory.find(EntryKey::Dn(dn)).await? else {
+            return Ok(None);
+        };
+        let user = until_written(|| self.user_of(ldap, &entry, false)).await?;
+        Ok(Some(user))
+    }
+
+    /// Looks a name up as a sign-in would, but needs no password and changes nothing. Returns `None` if the directory has no such
+    /// person.
+    ///
+    /// # Errors
+    /// See [`SignInError`].
+    #[boxed]
+    pub async fn examine(&self, login: &str) -> Result<Option<Examination>, SignInError> {
+        let directory = self.require_ldap()?.directory.as_ref();
+        let Some(entry) = directory.find(EntryKey::Login(login)).await? else {
+            return Ok(None);
+        };
+        let (user, stored) = self.find(&entry).await?.unzip();
+        let person = self.describe(directory, stored.as_ref(), &entry).await?;
+        Ok(Some(Examination {
+            entry,
+            person,
+            user,
+        }))
+    }
+
+    async fn find(&self, entry: &Entry) -> Result<Option<(Identity, Person)>, CatalogError> {
+        let wanted = identified(None, entry);
+        self.catalog.find_person(self.account(), &wanted).await
+    }
+
+    /// The up-to-date user of an entry. `needs_rights`: whether to create it only if a linked group gives it something.
+    async fn user_of(
+        &self,
+        ldap: &LdapPeople,
+        entry: &Entry,
+        needs_rights: bool,
+    ) -> Result<Identity, SignInError> {
+        let (directory, found) = (ldap.directory.as_ref(), self.find(entry).await?);
+        let stored = found.as_ref().map(|(_, person)| person);
+        let current = self.describe(directory, stored, entry).await?;
+        let Some((user, stored)) = found else {
+            if needs_rights {
+                if let Some(why) = current.suspension {
+                    return Err(SignInError::Denied(format!("You are {why}")));
+                }
+                self.require_rights(&current).await?;
+            }
+            return self.create(&current).await;
+        };
+        if stored == current
+            || has_same_rights(&stored, &current) && self.hooks.is_following().await?
+        {
+            return Ok(user);
+        }
+        self.require_leader().await?;
+        // The entry was read before the user, so it may be older than what a check has stored meanwhile.
+        let updated = self.refresh(directory, &user, &stored).await?;
+        self.catalog.settle_keys().await?;
+        let user = updated.unwrap_or(user);
+        match user
+            .person()?
+            .is_some_and(|it| it.subject == current.subject)
+        {
+            true => Ok(user),
+            // The DN of an imported person has just passed to another entry.
+            false => Err(CatalogError::Busy.into()),
+        }
+    }
+
+    /// Asks the directory about a person, and stores what has changed. Returns the user if it was written. The caller finally settles
+    /// the keys.
+    async fn refresh(
+        &self,
+        directory: &dyn Directory,
+        user: &Identity,
+        stored: &Person,
+    ) -> Result<Option<Identity>, SignInError> {
+        let key = (stored.subject.as_deref()).map_or(EntryKey::Dn(&stored.dn), EntryKey::Id);
+        let current = match directory.find(key).await? {
+            Some(entry) => self.describe(directory, Some(stored), &entry).await?,
+            None => Person {
+                suspension: Some(Suspension::Missing),
+                ..stored.clone()
+            },
+        };
+        match current == *stored {
+            true => Ok(None),
+            false => self.update(user, &current).await.map(Some),
+        }
+    }
+
+    /// Like [`Self::refresh`], but starts again if a sign-in writes the same person. Returns whether it wrote the user.
+    pub(super) async fn check_person(
+        &self,
+        directory: &dyn Directory,
+        (user, stored): &(Identity, Person),
+    ) -> Result<bool, SignInError> {
+        let again = || async {
+            let link = user.link();
+            let user = self
+                .catalog
+                .identity_by(&user.account, IdentityKind::User, &link);
+            let Some(user) = user.await? else {
+                return Ok(None);
+            };
+            let stored = user.person()?.ok_or(CatalogError::Busy)?;
+            self.refresh(directory, &user, &stored).await
+        };
+        let written = match self.refresh(directory, user, stored).await {
+            // Somebody has written, renamed or deleted the user since it was listed.
+            Err(SignInError::Identity(_)) => until_written(again).await?,
+            outcome => outcome?,
+        };
+        Ok(written.is_some())
+    }
+
+    /// What to store about an entry, given what is stored now.
+    async fn describe(
+        &self,
+        directory: &dyn Directory,
+        stored: Option<&Person>,
+        entry: &Entry,
+    ) -> Result<Person, SignInError> {
+        let mut person = identified(stored, entry);
+        person.suspension = suspension_of(entry);
+        // A suspended person keeps their groups, so that their return is checked like any other change.
+        if person.suspension.is_none() {
+            person.groups = sorted(entry.groups.clone());
+            person.unconfirmed_groups = self.unconfirmed_groups(directory, stored, entry).await?;
+        }
+        Ok(person)
+    }
+
+    /// The groups that the search has not found, although the person may be in them.
+    ///
+    /// A wrong filter looks just like a person who has left every group, and would lift those groups' denials. So each group's own
+    /// entry must confirm the departure. For a new person, every linked group is asked.
+    async fn unconfirmed_groups(
+        &self,
+        directory: &dyn Directory,
+        stored: Option<&Person>,
+        entry: &Entry,
+    ) -> Result<Vec<String>, SignInError> {
+        let linked = self.catalog.linked_groups(self.account()).await?;
+        let linked: HashSet<&String> = linked.links().filter_map(dn_of).collect();
+        let found: HashSet<_> = entry.groups.iter().filter_map(|it| dn_key(it)).collect();
+        let mut open = sorted(match stored {
+            Some(stored) => [&stored.groups[..], &stored.unconfirmed_groups].concat(),
+            None => linked.iter().map(|&dn| dn.clone()).collect(),
+        });
+        open.retain(|group| dn_key(group).is_some_and(|key| !found.contains(&key)));
+
+        let (mut asked, mut unconfirmed) = (entry.clone(), Vec::new());
+        loop {
+            let known = asked.groups.len();
+            for group in std::mem::take(&mut open) {
+                let is_linked = dn_key(&group).is_some_and(|key| linked.contains(&key));
+                match directory.lists(&group, &asked).await? {
+                    Some(true) => {
+                        asked.groups.push(group.clone());
+                        unconfirmed.push(group);
+                    }
+                    // It was moved, deleted or hidden. An administrator decides whether its denials end, by changing the link.
+                    None if is_linked && stored.is_some() => unconfirmed.push(group),
+                    None => {}
+                    Some(false) => open.push(group),
+                }
+            }
+            // A group that still lists the person may itself be a member of one of the others.
+            if asked.groups.len() == known {
+                return Ok(sorted(unconfirmed));
+            }
+        }
+    }
+}
+
+/// The stored person, or a new one, under the entry's id and names.
+fn identified(stored: Option<&Person>, entry: &Entry) -> Person {
+    let new = || Person::unconfirmed(Provider::Ldap, None, String::new());
+    Person {
+        subject: Some(entry.id.clone()),
+        dn: entry.dn.clone(),
+        login: entry.login.clone(),
+        ..stored.cloned().unwrap_or_else(new)
+    }
+}
+
+fn suspension_of(entry: &Entry) -> Option<Suspension> {
+    match entry.is_disabled {
+        true => Some(Suspension::Disabled),
+        // Storing only some groups could lose a denial.
+        false => (entry.groups.len() > PERSON_GROUPS_MAX).then_some(Suspension::TooManyGroups),
+    }
+}
+
+const fn dn_of(link: &GroupLink) -> Option<&String> {
+    match link {
+        GroupLink::Ldap(dn) => Some(dn),
+        GroupLink::Claim(_) => None,
+    }
+}
+
+pub(super) fn sorted(mut texts: Vec<String>) -> Vec<String> {
+    texts.sort();
+    texts.dedup();
+    texts
+}

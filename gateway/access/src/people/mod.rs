@@ -1,0 +1,261 @@
+//! Turns people from a directory or an OpenID Connect provider into users, and keeps those users current
+//! (docs/internals/design/people.md).
+//!
+//! Only a sign-in and the background `check` ask a provider. S3 requests read what these have stored in the catalog.
+
+mod check;
+mod claims;
+mod config;
+mod ldap;
+mod openid;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests;
+mod throttle;
+
+pub use check::{CHECK_JOB, CheckStatus};
+pub use config::{LdapPeople, OpenIdPeople, PeopleConfig};
+pub use ldap::Examination;
+
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, ready};
+use ringfort_catalog::audit::AuditEvent;
+use ringfort_catalog::{
+    Catalog, CatalogError, Identity, IdentityError, IdentityRights, Person, SessionSeed,
+};
+use ringfort_directory::DirectoryError;
+use std::sync::Arc;
+use throttle::SignInThrottle;
+use tokio::sync::Notify;
+
+/// How often a write of a person is tried while rivals write the same one.
+const ATTEMPTS_MAX: usize = 8;
+
+/// What only the services above this crate know.
+pub trait Hooks: Send + Sync {
+    /// Whether this site follows another. Only the leader of a pair writes people.
+    fn is_following(&self) -> BoxFuture<'_, Result<bool, CatalogError>>;
+
+    /// Stores one of MinIO's built-in policies, such as `readwrite`. Returns `false` if MinIO has none of this name.
+    fn create_built_in<'a>(
+        &'a self,
+        account: &'a str,
+        policy: &'a str,
+    ) -> BoxFuture<'a, Result<bool, IdentityError>>;
+}
+
+/// The hooks of a site that is not paired, and knows no policies of MinIO.
+struct NoHooks;
+
+impl Hooks for NoHooks {
+    fn is_following(&self) -> BoxFuture<'_, Result<bool, CatalogError>> {
+        ready(Ok(false)).boxed()
+    }
+
+    fn create_built_in<'a>(
+        &'a self,
+        _: &'a str,
+        _: &'a str,
+    ) -> BoxFuture<'a, Result<bool, IdentityError>> {
+        ready(Ok(false)).boxed()
+    }
+}
+
+/// Why a person could not sign in, or could not be looked up.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SignInError {
+    /// This process has no such provider.
+    #[error("{0}")]
+    Off(&'static str),
+    /// The one answer for an unknown name, a wrong password and a disabled account.
+    #[error("The name or the password is wrong")]
+    WrongCredentials,
+    /// The client has failed too often.
+    #[error("Too many sign-ins have failed: wait a minute")]
+    Throttled,
+    /// Too many sign-ins are waiting for the directory.
+    #[error("Too many people are signing in: try again")]
+    Busy,
+    /// The provider vouches for the person, who may therefore read the reason.
+    #[error("{0}")]
+    Denied(String),
+    /// Its text is only for operators.
+    #[error(transparent)]
+    Directory(#[from] DirectoryError),
+    /// The user could not be read or written.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+}
+
+impl From<CatalogError> for SignInError {
+    fn from(error: CatalogError) -> Self {
+        Self::Identity(error.into())
+    }
+}
+
+impl SignInError {
+    /// Whether a rival has written the same person, so that the caller should start again.
+    const fn is_conflict(&self) -> bool {
+        matches!(
+            self,
+            Self::Identity(IdentityError::Catalog(CatalogError::Busy))
+        )
+    }
+}
+
+/// A person who has just signed in.
+pub struct SignedIn {
+    /// Their user.
+    pub user: Identity,
+    /// What is stored about them.
+    pub person: Person,
+    /// For how long the provider's word counts, in milliseconds since 1970.
+    pub(crate) until_ms: u64,
+    pub(crate) seed: SessionSeed,
+}
+
+impl SignedIn {
+    /// Admits a user, unless the provider or an administrator has stopped it.
+    fn new(user: Identity, until_ms: u64) -> Result<Self, SignInError> {
+        let (person, seed) = user.person_with_seed()?.ok_or(CatalogError::Busy)?;
+        let why = match person.suspension {
+            Some(why) => format!("The user {} is suspended: {why}", user.name),
+            None if user.is_disabled() => {
+                format!("An administrator has disabled the user {}", user.name)
+            }
+            None => {
+                return Ok(Self {
+                    user,
+                    person,
+                    until_ms,
+                    seed,
+                });
+            }
+        };
+        Err(SignInError::Denied(why))
+    }
+}
+
+/// A process's part in signing people in.
+pub struct People {
+    catalog: Catalog,
+    config: PeopleConfig,
+    hooks: Arc<dyn Hooks>,
+    throttle: SignInThrottle,
+    /// Notified when a sign-in finds that the directory answers, while keys still wait for a check.
+    check_wanted: Notify,
+}
+
+impl People {
+    /// Signs in the people of these providers.
+    #[must_use]
+    pub fn new(catalog: Catalog, config: PeopleConfig, hooks: Arc<dyn Hooks>) -> Self {
+        Self {
+            catalog,
+            config,
+            hooks,
+            throttle: SignInThrottle::default(),
+            check_wanted: Notify::new(),
+        }
+    }
+
+    /// Signs nobody in.
+    #[must_use]
+    pub fn off(catalog: Catalog) -> Self {
+        Self::new(catalog, PeopleConfig::default(), Arc::new(NoHooks))
+    }
+
+    /// The account in which people become users.
+    #[must_use]
+    pub fn account(&self) -> &str {
+        &self.config.account
+    }
+
+    /// The directory, if there is one.
+    #[must_use]
+    pub const fn ldap(&self) -> Option<&LdapPeople> {
+        self.config.ldap.as_ref()
+    }
+
+    /// The OpenID Connect provider whose people become users, if there is one.
+    #[must_use]
+    pub const fn openid(&self) -> Option<&OpenIdPeople> {
+        self.config.openid.as_ref()
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.catalog.coordinator().environment().now_ms()
+    }
+
+    /// Refuses a person who would have no right. An account has room for only so many users.
+    async fn require_rights(&self, person: &Person) -> Result<(), SignInError> {
+        let linked = self.catalog.linked_groups(self.account()).await?;
+        if person.policies.is_empty() && linked.matching(person, &person.groups).is_empty() {
+            let why = "None of your groups has rights here: ask an administrator to link one";
+            return Err(SignInError::Denied(why.to_owned()));
+        }
+        Ok(())
+    }
+
+    async fn require_leader(&self) -> Result<(), SignInError> {
+        if self.hooks.is_following().await? {
+            let why = "This site follows another, which does not know your current groups yet: sign in there";
+            return Err(SignInError::Denied(why.to_owned()));
+        }
+        Ok(())
+    }
+
+    async fn create(&self, person: &Person) -> Result<Identity, SignInError> {
+        self.require_leader().await?;
+        let rights = IdentityRights::default();
+        let created = self
+            .catalog
+            .create_person(self.account(), person, None, rights);
+        let user = created.await?;
+        self.audit("CreateUser", &user, person);
+        Ok(user)
+    }
+
+    /// Stores a new description of a person. The caller finally settles the keys.
+    async fn update(&self, user: &Identity, person: &Person) -> Result<Identity, SignInError> {
+        let user = self.catalog.set_person(user, person).await?;
+        let action = match person.suspension {
+            Some(_) => "SuspendUser",
+            None => "ConfirmUser",
+        };
+        self.audit(action, &user, person);
+        Ok(user)
+    }
+
+    fn audit(&self, action: &str, user: &Identity, person: &Person) {
+        let rights = || [&person.groups[..], &person.policies].concat().join("; ");
+        self.catalog.audit_log().record(&AuditEvent {
+            by: &person.provider.to_string(),
+            account: &user.account,
+            action,
+            what: &format!("user/{}", user.name),
+            value: &person.suspension.map_or_else(rights, |why| why.to_string()),
+            ..AuditEvent::default()
+        });
+    }
+}
+
+/// Whether a follower may admit a person on its stored description, which only the leader can change.
+fn has_same_rights(stored: &Person, current: &Person) -> bool {
+    (&stored.subject, stored.suspension) == (&current.subject, current.suspension)
+        && (&stored.groups, &stored.policies) == (&current.groups, &current.policies)
+}
+
+/// Runs `attempt` again while it loses against a rival's write of the same person.
+async fn until_written<T, F>(attempt: impl Fn() -> F) -> Result<T, SignInError>
+where
+    F: Future<Output = Result<T, SignInError>>,
+{
+    for _ in 1..ATTEMPTS_MAX {
+        match attempt().await {
+            Err(error) if error.is_conflict() => {}
+            outcome => return outcome,
+        }
+    }
+    attempt().await
+}

@@ -1,0 +1,116 @@
+//! The one timestamp for which the directory has confirmed all people of an account (docs/internals/design/people.md).
+//!
+//! It has a register of its own, so a check that finds no change writes no user, and leaves the keys' epoch alone.
+
+use crate::model::person::{Person, Provider};
+use crate::record::Stored;
+use crate::registers::Update;
+use crate::{Catalog, CatalogError};
+use ringfort_ring::id::{ClusterId, Era};
+use ringfort_types::extensions::Extensions;
+use ringfort_wire::task::boxed;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Followed by the account's name. A paired site copies these registers.
+pub(crate) const PREFIX: &str = "directory/";
+/// The register of the job that checks. Each site has its own.
+pub const DIRECTORY_JOB_REGISTER: &str = "directory-job";
+
+/// The last check that the directory has answered to the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DirectoryCheck {
+    /// When it began, in milliseconds since 1970.
+    pub began_ms: u64,
+    /// How long people's keys work after that.
+    pub keys_last_ms: u64,
+    /// The people about whom the directory gave no complete answer, by their user's id. Each keeps the time at which their keys
+    /// were going to pause, so one broken entry does not stop everybody.
+    pub unchecked: BTreeMap<String, u64>,
+    /// The cluster that made the check, and its era.
+    origin: (ClusterId, Era),
+}
+
+#[cfg(test)]
+ringfort_pins::pin!("catalog-directory-check", types: [DirectoryCheck]);
+
+impl DirectoryCheck {
+    /// When the keys of the people whom it confirmed pause, unless another check follows.
+    #[must_use]
+    pub const fn until_ms(&self) -> u64 {
+        self.began_ms.saturating_add(self.keys_last_ms)
+    }
+}
+
+impl Person {
+    /// When the keys of this person's user pause, in milliseconds since 1970. Returns 0 if the person is suspended, or waits for a
+    /// check.
+    #[must_use]
+    pub fn keys_pause_ms(&self, user_id: &str, check: Option<&DirectoryCheck>) -> u64 {
+        match (&self.provider, check) {
+            _ if self.suspension.is_some() => 0,
+            (Provider::OpenId(_), _) => self.signed_in_ms.saturating_add(self.keys_last_ms),
+            (Provider::Ldap, None) => 0,
+            (Provider::Ldap, Some(check)) => {
+                let own = check.unchecked.get(user_id).copied();
+                own.unwrap_or_else(|| check.until_ms())
+            }
+        }
+    }
+}
+
+impl Catalog {
+    /// The last check of an account's people. Returns `None` if there was none since this cluster's last restore or recovery, which
+    /// may have undone a suspension.
+    ///
+    /// # Errors
+    /// If the register could not be read.
+    #[boxed]
+    pub async fn directory_check(
+        &self,
+        account: &str,
+    ) -> Result<Option<DirectoryCheck>, CatalogError> {
+        let name = format!("{PREFIX}{account}");
+        let found = self.registers.read::<Stored<DirectoryCheck>>(&name).await?;
+        let (cluster, era) = self.origin()?;
+        let check = found.record.map(|it| it.value);
+        Ok(check.filter(|it| it.origin.0 != cluster || it.origin.1 == era))
+    }
+
+    /// Starts the record of a check. Call this before reading any person.
+    ///
+    /// # Errors
+    /// If the cluster has not formed.
+    pub fn begin_directory_check(&self, keys_last_ms: u64) -> Result<DirectoryCheck, CatalogError> {
+        Ok(DirectoryCheck {
+            began_ms: self.coordinator.environment().now_ms(),
+            keys_last_ms,
+            unchecked: BTreeMap::new(),
+            origin: self.origin()?,
+        })
+    }
+
+    /// Stores a check whose findings have all been stored.
+    ///
+    /// # Errors
+    /// If the register could not be changed.
+    #[boxed]
+    pub async fn finish_directory_check(
+        &self,
+        account: &str,
+        check: &DirectoryCheck,
+    ) -> Result<(), CatalogError> {
+        self.require_people()?;
+        let set = |_: Option<Stored<DirectoryCheck>>| {
+            let (value, extensions) = (check.clone(), Extensions::new());
+            Ok(Update::Set(Stored { value, extensions }, ()))
+        };
+        let name = format!("{PREFIX}{account}");
+        self.registers.update(&name, set).await
+    }
+
+    fn origin(&self) -> Result<(ClusterId, Era), CatalogError> {
+        let layout = self.coordinator.layout().ok_or(CatalogError::Busy)?;
+        Ok((layout.cluster, layout.era))
+    }
+}

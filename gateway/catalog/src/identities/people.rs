@@ -1,0 +1,308 @@
+//! Stores which users are people, and which groups link to a provider's (docs/internals/design/people.md).
+//!
+//! A person's record lists the provider's groups, not ours. Links are resolved whenever a key is read, so a new link with a denial
+//! applies at once, without a sign-in or a check.
+
+use super::change::IdentityResult;
+use super::error::IdentityError;
+use super::imported::IdentityRights;
+use super::record::{Identity, IdentityKind};
+use super::role::SessionSeed;
+use super::rules::{LINKS_MAX, NewIdentity, SELF_SERVICE_TAG, check_name, name_bytes_max};
+use crate::model::person::{GroupLink, Person, Provider};
+use crate::record::read_extension;
+use crate::{Catalog, CatalogError};
+use ringfort_types::extensions::Extension;
+use ringfort_types::form::ExtensionTag;
+use ringfort_wire::task::boxed;
+use std::collections::HashSet;
+use std::sync::Arc;
+
+/// With the seed from which the secret keys of the person's sessions are derived.
+const PERSON: Extension<(Person, SessionSeed)> = Extension::new(ExtensionTag::PERSON);
+const GROUP_LINKS: Extension<Vec<GroupLink>> = Extension::new(ExtensionTag::GROUP_LINKS);
+
+#[cfg(test)]
+ringfort_pins::pin!("catalog-people", types: [Person, GroupLink], extensions: [PERSON, GROUP_LINKS]);
+
+/// The groups of an account that have links, each with the [keys](GroupLink::key) of those.
+pub struct LinkedGroups(Vec<(Identity, Vec<GroupLink>)>);
+
+impl LinkedGroups {
+    /// Those that link to any of these groups of the person's provider.
+    #[must_use]
+    pub fn matching(&self, person: &Person, groups: &[String]) -> Vec<Identity> {
+        let keys = person.link_keys(groups);
+        let matching = self.0.iter().filter(|(_, links)| has_any(&keys, links));
+        matching.map(|(group, _)| group.clone()).collect()
+    }
+
+    /// The keys of all their links.
+    pub fn links(&self) -> impl Iterator<Item = &GroupLink> {
+        self.0.iter().flat_map(|(_, links)| links)
+    }
+}
+
+fn has_any(keys: &HashSet<GroupLink>, links: &[GroupLink]) -> bool {
+    links.iter().any(|link| keys.contains(link))
+}
+
+impl Identity {
+    /// What the provider last said about this user; `None` for a local user.
+    ///
+    /// # Errors
+    /// If it cannot be decoded.
+    pub fn person(&self) -> Result<Option<Person>, CatalogError> {
+        Ok(self.person_with_seed()?.map(|(person, _)| person))
+    }
+
+    /// Like [`Identity::person`], with the seed for the secret keys of their sessions.
+    ///
+    /// # Errors
+    /// If it cannot be decoded.
+    pub fn person_with_seed(&self) -> Result<Option<(Person, SessionSeed)>, CatalogError> {
+        self.extension(PERSON, "its provider")
+    }
+
+    /// The provider's groups whose members are in this group.
+    ///
+    /// # Errors
+    /// If they cannot be decoded.
+    pub fn group_links(&self) -> Result<Vec<GroupLink>, CatalogError> {
+        let links = self.extension(GROUP_LINKS, "its links")?;
+        Ok(links.unwrap_or_default())
+    }
+
+    /// Whether a user is in this group, directly or through a link. For display: an undecodable link counts as none.
+    #[must_use]
+    pub fn has_member(&self, user: &Self) -> bool {
+        let is_linked = || {
+            let links = self.group_links().ok().filter(|it| !it.is_empty())?;
+            let person = user.person().ok()??;
+            let links = Vec::from_iter(links.iter().map(GroupLink::key));
+            Some(has_any(&person.link_keys(&person.groups), &links))
+        };
+        user.groups.iter().any(|link| link.id == self.id) || is_linked() == Some(true)
+    }
+
+    fn extension<T: serde::de::DeserializeOwned>(
+        &self,
+        key: Extension<T>,
+        what: &str,
+    ) -> Result<Option<T>, CatalogError> {
+        read_extension(&self.extensions, key, what).map_err(|source| CatalogError::Record {
+            register: format!("the identity {}", self.name),
+            source,
+        })
+    }
+}
+
+impl Catalog {
+    /// Refuses unless the cluster can store people and links.
+    ///
+    /// # Errors
+    /// `Invalid`, with the command that raises the feature level.
+    pub fn require_people(&self) -> Result<(), CatalogError> {
+        Ok(self.require(ExtensionTag::PERSON, "a user from a provider")?)
+    }
+
+    /// All people of an account, by name.
+    ///
+    /// # Errors
+    /// If a register could not be read.
+    #[boxed]
+    pub async fn people(&self, account: &str) -> Result<Vec<(Identity, Person)>, CatalogError> {
+        let mut people = Vec::new();
+        for user in self.identities(account, IdentityKind::User).await? {
+            people.extend(user.person()?.map(|person| (user, person)));
+        }
+        Ok(people)
+    }
+
+    /// The user of a person, by [`Person::is`]. A local user never matches, whatever its name.
+    ///
+    /// # Errors
+    /// If a register could not be read.
+    #[boxed]
+    pub async fn find_person(
+        &self,
+        account: &str,
+        wanted: &Person,
+    ) -> Result<Option<(Identity, Person)>, CatalogError> {
+        for name in valid_names(wanted) {
+            match self.identity(account, IdentityKind::User, &name).await {
+                Ok(user) => {
+                    if let Some(person) = user.person()?.filter(|it| it.is(wanted)) {
+                        return Ok(Some((user, person)));
+                    }
+                }
+                Err(IdentityError::Catalog(error)) => return Err(error),
+                Err(_) => {}
+            }
+        }
+        // The person is new, or has been renamed here or at the provider.
+        let mut people = self.with_whole_lists().people(account).await?.into_iter();
+        Ok(people.find(|(_, person)| person.is(wanted)))
+    }
+
+    /// Creates the user of a person whom [`Catalog::find_person`] has not found, under the first free one of
+    /// [`Person::user_names`]. It gets its rights in the same write.
+    ///
+    /// # Errors
+    /// `Busy` if a rival has created that user meanwhile; `LimitExceeded`, `AlreadyExists`; or if the register could not be changed.
+    #[boxed]
+    pub async fn create_person(
+        &self,
+        account: &str,
+        person: &Person,
+        path: Option<String>,
+        rights: IdentityRights,
+    ) -> IdentityResult<Identity> {
+        self.require_people()?;
+        let mut seed = SessionSeed::default();
+        self.coordinator.environment().fill(&mut seed);
+        let mut refusal = IdentityError::from(CatalogError::Busy);
+        for name in valid_names(person) {
+            let new = NewIdentity {
+                name,
+                path: path.clone(),
+                tags: vec![(SELF_SERVICE_TAG.to_owned(), "true".to_owned())],
+            };
+            let mut user = self.new_identity(account, IdentityKind::User, new)?;
+            user.inline.clone_from(&rights.inline);
+            user.attached.clone_from(&rights.attached);
+            user.groups.clone_from(&rights.groups);
+            user.extensions.set(PERSON, Some(&(person.clone(), seed)));
+            match self.insert_person(&user, person).await {
+                Err(taken @ IdentityError::AlreadyExists(_)) => refusal = taken,
+                inserted => return inserted.map(|()| user),
+            }
+        }
+        Err(refusal)
+    }
+
+    async fn insert_person(&self, user: &Identity, person: &Person) -> IdentityResult<()> {
+        let (account, kind) = (user.account.as_str(), IdentityKind::User);
+        self.check_homonyms(account, kind, &user.name).await?;
+        let inserted = self.insert_identity(kind, user).await;
+        if let Err(IdentityError::AlreadyExists(_)) = inserted {
+            let holder = self.identity(account, kind, &user.name).await?;
+            if holder.person()?.is_some_and(|it| it.is(person)) {
+                return Err(CatalogError::Busy.into());
+            }
+        }
+        inserted
+    }
+
+    /// Stores what the provider now says about a person. The caller finally calls [`Catalog::settle_keys`].
+    ///
+    /// # Errors
+    /// `Busy` if somebody has stored another description since `user` was read, because that one may be newer. `NoSuchEntity`; or if
+    /// the register could not be changed.
+    #[boxed]
+    pub async fn set_person(&self, user: &Identity, person: &Person) -> IdentityResult<Identity> {
+        let before = user.person()?;
+        let change = |stored: &mut Identity| match stored.person_with_seed()? {
+            Some((known, seed)) if Some(&known) == before.as_ref() => {
+                stored.extensions.set(PERSON, Some(&(person.clone(), seed)));
+                Ok(())
+            }
+            _ => Err(CatalogError::Busy.into()),
+        };
+        let whose = (
+            user.account.as_str(),
+            IdentityKind::User,
+            user.name.as_str(),
+        );
+        let pinned = self.pinned_to(user, IdentityKind::User);
+        pinned.change_identity(whose, change).await
+    }
+
+    /// Changes the links of a group in one step. The caller finally calls [`Catalog::settle_keys`].
+    ///
+    /// # Errors
+    /// `NoSuchEntity`, `LimitExceeded`, `Invalid`; or if the register could not be changed.
+    #[boxed]
+    pub async fn edit_group_links(
+        &self,
+        group: &Identity,
+        edit: &(dyn Fn(&mut Vec<GroupLink>) + Send + Sync),
+    ) -> IdentityResult<Identity> {
+        let change = |group: &mut Identity| {
+            let mut links = group.group_links()?;
+            edit(&mut links);
+            self.put_group_links(group, links)
+        };
+        let kind = IdentityKind::Group;
+        let whose = (group.account.as_str(), kind, group.name.as_str());
+        let pinned = self.pinned_to(group, kind);
+        pinned.change_identity(whose, change).await
+    }
+
+    /// Puts links into a group's record, each once.
+    pub(super) fn put_group_links(
+        &self,
+        group: &mut Identity,
+        mut links: Vec<GroupLink>,
+    ) -> IdentityResult<()> {
+        links.sort_by_cached_key(GroupLink::key);
+        links.dedup_by_key(|link| link.key());
+        if links.len() > LINKS_MAX {
+            let why = format!("A group can have at most {LINKS_MAX} links");
+            return Err(IdentityError::LimitExceeded(why));
+        }
+        let links = Some(links).filter(|it| !it.is_empty());
+        if links.is_some() {
+            self.require(ExtensionTag::GROUP_LINKS, "a linked group")
+                .map_err(CatalogError::from)?;
+        }
+        group.extensions.set(GROUP_LINKS, links.as_ref());
+        Ok(())
+    }
+
+    /// The linked groups of an account. They are cached for as long as access keys are.
+    ///
+    /// # Errors
+    /// If a group could not be read: it may deny something.
+    #[boxed]
+    pub async fn linked_groups(&self, account: &str) -> Result<Arc<LinkedGroups>, CatalogError> {
+        if let Some((turn, linked)) = self.linked.get(account)
+            && self.still_holds(turn)
+        {
+            return Ok(linked);
+        }
+        let (turn, whole) = (self.turn(), self.with_whole_lists());
+        let mut linked = Vec::new();
+        for group in whole.identities(account, IdentityKind::Group).await? {
+            let keys = Vec::from_iter(group.group_links()?.iter().map(GroupLink::key));
+            linked.extend((!keys.is_empty()).then_some((group, keys)));
+        }
+        let linked = Arc::new(LinkedGroups(linked));
+        self.linked
+            .insert(account.to_owned(), (turn, Arc::clone(&linked)));
+        Ok(linked)
+    }
+
+    /// When a person's keys pause, in milliseconds since 1970. Returns 0 if they are suspended, or wait for a check.
+    ///
+    /// # Errors
+    /// If the last check could not be read.
+    #[boxed]
+    pub async fn keys_pause_ms(
+        &self,
+        user: &Identity,
+        person: &Person,
+    ) -> Result<u64, CatalogError> {
+        let check = match person.provider {
+            Provider::Ldap => self.directory_check(&user.account).await?,
+            Provider::OpenId(_) => None,
+        };
+        Ok(person.keys_pause_ms(&user.id, check.as_ref()))
+    }
+}
+
+fn valid_names(person: &Person) -> impl Iterator<Item = String> + use<> {
+    let bytes_max = name_bytes_max(IdentityKind::User);
+    let names = person.user_names().into_iter();
+    names.filter(move |name| check_name("user", name, bytes_max).is_ok())
+}

@@ -1,0 +1,215 @@
+//! People: users whom a directory or an OpenID Connect provider vouches for (docs/internals/design/people.md).
+
+use super::dn::dn_key;
+use serde::{Deserialize, Serialize};
+use std::collections::HashSet;
+use std::fmt;
+use std::str::FromStr;
+
+/// How many of the provider's groups a person may be in. Active Directory allows about as many.
+pub const PERSON_GROUPS_MAX: usize = 1_024;
+/// The longest DN, claim value or subject.
+pub const PERSON_TEXT_BYTES_MAX: usize = 1_024;
+
+/// A gateway reads a person's rights again after this long. So a change arrives even if its writer died before announcing it.
+const REREAD_AFTER_MS: u64 = 60_000;
+/// The same while the person's keys are paused, so that they resume promptly.
+const REREAD_PAUSED_AFTER_MS: u64 = 1_000;
+
+/// Who vouches for a person.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Provider {
+    /// The LDAP directory.
+    Ldap,
+    /// An OpenID Connect provider, by its URL without the scheme.
+    OpenId(String),
+}
+
+/// Why the provider does not vouch for a person now. Their keys and sessions stop until it does again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Suspension {
+    /// An import brought the person, and the provider has not confirmed them yet.
+    Unconfirmed,
+    /// The directory has no such entry, or its filter excludes it.
+    Missing,
+    /// The directory has disabled the account.
+    Disabled,
+    /// The person is in too many groups to store them all.
+    TooManyGroups,
+    /// The person's last token lacked a claim, or named an unknown policy.
+    BadClaims,
+}
+
+/// What the provider last said about a user.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Person {
+    /// Who said it.
+    pub provider: Provider,
+    /// The provider's permanent id for the person. `None` after an import from LDAP, until the directory has been asked for the DN.
+    pub subject: Option<String>,
+    /// The DN of their entry; empty with OpenID Connect.
+    pub dn: String,
+    /// Their name at the provider. With OpenID Connect, people may choose it, so it is only for display.
+    pub login: String,
+    /// Set while their keys and sessions are stopped.
+    pub suspension: Option<Suspension>,
+    /// The DNs of their groups, or the values of the groups claim. Sorted.
+    pub groups: Vec<String>,
+    /// Groups that the search no longer finds, although the directory has not confirmed that the person left them. Only their
+    /// denials apply, so a wrong filter widens no right. Sorted.
+    pub unconfirmed_groups: Vec<String>,
+    /// The names of the managed policies in the policy claim. Sorted.
+    pub policies: Vec<String>,
+    /// With OpenID Connect, when the token that said this was issued, in milliseconds since 1970.
+    pub signed_in_ms: u64,
+    /// With OpenID Connect, how long their keys work after that.
+    pub keys_last_ms: u64,
+}
+
+/// Names one of the provider's groups. Its members are in the group that has this link.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum GroupLink {
+    /// A group of the directory, by its DN. Written as `ldap:DN`.
+    Ldap(String),
+    /// A value of the groups claim. Written as `oidc:VALUE`.
+    Claim(String),
+}
+
+/// For how long credentials that depend on a person work, as a gateway has read it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Confirmation {
+    /// When they pause, in milliseconds since 1970.
+    pub until_ms: u64,
+    /// When the gateway began to read that.
+    pub read_ms: u64,
+}
+
+impl Confirmation {
+    /// Whether the credentials work at this time.
+    #[must_use]
+    pub const fn holds_at(self, now_ms: u64) -> bool {
+        now_ms < self.until_ms
+    }
+
+    /// Whether a gateway must read the credentials again, rather than use its cache.
+    #[must_use]
+    pub const fn is_stale_at(self, now_ms: u64) -> bool {
+        let age_ms = now_ms.abs_diff(self.read_ms);
+        age_ms >= REREAD_AFTER_MS || !self.holds_at(now_ms) && age_ms >= REREAD_PAUSED_AFTER_MS
+    }
+}
+
+impl Person {
+    /// A person without groups, whom the provider has not confirmed yet.
+    #[must_use]
+    pub const fn unconfirmed(provider: Provider, subject: Option<String>, login: String) -> Self {
+        Self {
+            provider,
+            subject,
+            dn: String::new(),
+            login,
+            suspension: Some(Suspension::Unconfirmed),
+            groups: Vec::new(),
+            unconfirmed_groups: Vec::new(),
+            policies: Vec::new(),
+            signed_in_ms: 0,
+            keys_last_ms: 0,
+        }
+    }
+
+    /// Whether both describe the same person. DNs are reused, so they decide only while an id is unknown.
+    #[must_use]
+    pub fn is(&self, other: &Self) -> bool {
+        self.provider == other.provider
+            && match (&self.subject, &other.subject) {
+                (Some(own), Some(others)) => own == others,
+                _ => dn_key(&self.dn).is_some_and(|own| Some(own) == dn_key(&other.dn)),
+            }
+    }
+
+    /// The [keys](GroupLink::key) of the links that name these groups of the person's provider.
+    #[must_use]
+    pub fn link_keys(&self, groups: &[String]) -> HashSet<GroupLink> {
+        let link = match self.provider {
+            Provider::Ldap => GroupLink::Ldap,
+            Provider::OpenId(_) => GroupLink::Claim,
+        };
+        groups.iter().map(|it| link(it.clone()).key()).collect()
+    }
+
+    /// The names that a new user for this person may get, in order of preference.
+    ///
+    /// A directory's administrators choose its names, so a valid one comes first. People may choose their own names at an OpenID
+    /// provider, and such a name must not open the folder `${aws:username}` of somebody else.
+    #[must_use]
+    pub fn user_names(&self) -> Vec<String> {
+        let id = self.subject.clone().or_else(|| dn_key(&self.dn));
+        let (prefix, issuer, own) = match &self.provider {
+            Provider::Ldap => ("ldap", "", Some(self.login.clone())),
+            Provider::OpenId(issuer) => ("oidc", issuer.as_str(), None),
+        };
+        let digest = blake3::hash(format!("{issuer} {}", id.unwrap_or_default()).as_bytes());
+        let derived = format!("{prefix}-{}", &digest.to_hex()[..20]);
+        own.into_iter().chain([derived]).collect()
+    }
+}
+
+impl GroupLink {
+    /// The same for all spellings of one link. DNs ignore case and spacing; the values of a claim do not.
+    #[must_use]
+    pub fn key(&self) -> Self {
+        match self {
+            Self::Ldap(dn) => Self::Ldap(dn_key(dn).unwrap_or_else(|| dn.clone())),
+            Self::Claim(_) => self.clone(),
+        }
+    }
+}
+
+impl FromStr for GroupLink {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        if text.len() > PERSON_TEXT_BYTES_MAX {
+            return Err(format!(
+                "a link can have at most {PERSON_TEXT_BYTES_MAX} bytes"
+            ));
+        }
+        match text.split_once(':') {
+            Some(("ldap", dn)) if dn_key(dn).is_some() => Ok(Self::Ldap(dn.to_owned())),
+            Some(("oidc", value)) if !value.is_empty() => Ok(Self::Claim(value.to_owned())),
+            _ => Err(format!(
+                "{text:?} names no group of a provider: write ldap:DN, as in ldap:cn=staff,dc=example,dc=com, or oidc:VALUE for a value of the groups claim"
+            )),
+        }
+    }
+}
+
+impl fmt::Display for GroupLink {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Ldap(dn) => write!(f, "ldap:{dn}"),
+            Self::Claim(value) => write!(f, "oidc:{value}"),
+        }
+    }
+}
+
+impl fmt::Display for Provider {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Ldap => f.write_str("ldap"),
+            Self::OpenId(issuer) => f.write_str(issuer),
+        }
+    }
+}
+
+impl fmt::Display for Suspension {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Unconfirmed => "not confirmed by the provider since the import",
+            Self::Missing => "not found in the directory",
+            Self::Disabled => "disabled in the directory",
+            Self::TooManyGroups => "in too many groups",
+            Self::BadClaims => "the last token lacked a claim, or named an unknown policy",
+        })
+    }
+}

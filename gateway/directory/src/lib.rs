@@ -1,0 +1,68 @@
+//! Asks a company's directory about people and their groups (docs/internals/design/people.md).
+//!
+//! [`Directory`] is all that the rest of Ringfort knows of LDAP, so that simulations can replace it.
+
+use futures_util::future::BoxFuture;
+
+/// A person, as the directory describes them now.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Entry {
+    /// The id that the entry keeps for life, and that no other entry ever gets: `entryUUID` or `objectGUID`.
+    pub id: String,
+    /// Its distinguished name (DN), exactly as the directory returned it.
+    pub dn: String,
+    /// The name with which the person signs in, in the directory's spelling.
+    pub login: String,
+    /// Whether the directory has disabled the account, or the account has expired.
+    pub is_disabled: bool,
+    /// The DNs of all its groups, including nested ones. Empty if the account is disabled.
+    pub groups: Vec<String>,
+}
+
+/// How to find an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EntryKey<'a> {
+    /// By a name as somebody has typed it.
+    Login(&'a str),
+    /// By [`Entry::id`].
+    Id(&'a str),
+    /// By its DN, in any spelling.
+    Dn(&'a str),
+}
+
+/// Why the directory gave no complete answer. The text is for operators, says what to do, and never has a password.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DirectoryError {
+    /// Every question would fail: the server is down or slow, its certificate is wrong, or it refuses Ringfort's own account.
+    #[error("{0}")]
+    Unavailable(String),
+    /// This question failed, but others may not: its answer was truncated, ambiguous or lacked an attribute.
+    #[error("{0}")]
+    Incomplete(String),
+}
+
+/// The result of a question to the directory.
+pub type Answer<'a, T> = BoxFuture<'a, Result<T, DirectoryError>>;
+
+/// A directory. Every call ends within a time limit, and returns either a complete answer or an error.
+pub trait Directory: Send + Sync {
+    /// Names the server in messages.
+    fn address(&self) -> String;
+
+    /// Checks that the server answers, accepts Ringfort's own account, and has the configured base DNs.
+    fn probe(&self) -> Answer<'_, ()>;
+
+    /// Returns the one entry with this name, if the password is its own and the account is enabled. A stranger can cause no error
+    /// that depends on whether the name exists.
+    fn authenticate<'a>(&'a self, login: &'a str, password: &'a str) -> Answer<'a, Option<Entry>>;
+
+    /// Returns an entry if it lies below a base DN for users, and passes their filter.
+    fn find<'a>(&'a self, key: EntryKey<'a>) -> Answer<'a, Option<Entry>>;
+
+    /// Returns a group's DN in the directory's spelling, if such an entry lies below a base DN for groups.
+    fn find_group<'a>(&'a self, dn: &'a str) -> Answer<'a, Option<String>>;
+
+    /// Reads a group's own entry, without the configured filter and base DNs. Returns whether it lists the person, or one of
+    /// `person.groups` where nested groups count. Returns `None` if the group does not exist, or its members cannot be read.
+    fn lists<'a>(&'a self, group: &'a str, person: &'a Entry) -> Answer<'a, Option<bool>>;
+}
