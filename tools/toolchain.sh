@@ -76,6 +76,24 @@ need_api_server() {
   fi
 }
 
+# need_directories: OpenLDAP, and Samba as Active Directory. They work only when installed, so Debian is told to start no service
+# meanwhile. Without them, their tests are skipped.
+need_directories() (
+  local policy=/usr/sbin/policy-rc.d service new=()
+  if [ "$(id -u)" -ne 0 ] || ! command -v apt-get >/dev/null; then
+    echo "Run this as root on Debian to install slapd, ldap-utils and samba-ad-dc for the tests with directories."
+    return 0
+  fi
+  if [ ! -e "$policy" ]; then
+    trap 'rm "$policy"' EXIT
+    printf '#!/bin/sh\nexit 101\n' >"$policy" && chmod +x "$policy"
+  fi
+  for service in slapd smbd nmbd samba-ad-dc winbind; do [ -e "/etc/init.d/$service" ] || new+=("$service"); done
+  need_packages slapd ldap-utils samba-ad-dc samba-ad-provision || return 1
+  # The new services must not start at the next boot either.
+  for service in "${new[@]}"; do [ ! -e "/etc/init.d/$service" ] || update-rc.d "$service" disable || return 1; done
+)
+
 # need_cargo_deny FOLDER: from conda-forge, or else compiled from crates.io.
 need_cargo_deny() {
   local version=0.19.0
