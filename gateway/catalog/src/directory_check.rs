@@ -3,9 +3,9 @@
 //! It has a register of its own, so a check that finds no change writes no user, and leaves the keys' epoch alone.
 
 use crate::model::person::{Person, Provider};
-use crate::record::Stored;
+use crate::record::{self, Stored};
 use crate::registers::Update;
-use crate::{Catalog, CatalogError};
+use crate::{Catalog, CatalogError, Identity, IdentityRecord};
 use ringfort_ring::id::{ClusterId, Era};
 use ringfort_types::extensions::Extensions;
 use ringfort_wire::task::boxed;
@@ -27,7 +27,7 @@ pub struct DirectoryCheck {
     /// The people about whom the directory gave no complete answer, by their user's id. Each keeps the time at which their keys
     /// were going to pause, so one broken entry does not stop everybody.
     pub unchecked: BTreeMap<String, u64>,
-    /// The cluster that made the check, and its era.
+    /// The cluster that stored the check, and its era.
     origin: (ClusterId, Era),
 }
 
@@ -72,9 +72,62 @@ impl Catalog {
     ) -> Result<Option<DirectoryCheck>, CatalogError> {
         let name = format!("{PREFIX}{account}");
         let found = self.registers.read::<Stored<DirectoryCheck>>(&name).await?;
-        let (cluster, era) = self.origin()?;
+        let origin = self.origin()?;
         let check = found.record.map(|it| it.value);
-        Ok(check.filter(|it| it.origin.0 != cluster || it.origin.1 == era))
+        Ok(check.filter(|it| it.origin == origin))
+    }
+
+    /// The last check as a paired site gets it: without its origin, so that it reads the same at both sites.
+    pub(crate) async fn export_check(
+        &self,
+        account: &str,
+    ) -> Result<Option<Vec<u8>>, CatalogError> {
+        Ok(self.directory_check(account).await?.map(|mut value| {
+            value.origin = (ClusterId::from_u128(0), Era(0));
+            let extensions = Extensions::new();
+            record::encode(&Stored { value, extensions })
+        }))
+    }
+
+    /// Turns the paired site's check into one of this site. That site has not checked the users in the registers `differing` as
+    /// they are here, so their keys get no more time.
+    ///
+    /// # Errors
+    /// If a register could not be read.
+    #[boxed]
+    pub async fn adopt_check(
+        &self,
+        sent: &mut IdentityRecord,
+        differing: &[&str],
+    ) -> Result<(), CatalogError> {
+        let decoded = record::decode::<Stored<DirectoryCheck>>(&sent.bytes);
+        let mut check = decoded.map_err(|it| crate::mirror::corrupt(PREFIX, it))?;
+        check.value.origin = self.origin()?;
+        let last = self.directory_check(&sent.account).await?;
+        for register in differing {
+            if let Some(user) = self.registers.read::<Identity>(register).await?.record
+                && let Some(person) = user.person()?.filter(|it| it.provider == Provider::Ldap)
+            {
+                let pause_ms = person.keys_pause_ms(&user.id, last.as_ref());
+                check.value.unchecked.insert(user.id, pause_ms);
+            }
+        }
+        sent.bytes = record::encode(&check);
+        Ok(())
+    }
+
+    /// The account whose people were checked last, if any were.
+    ///
+    /// # Errors
+    /// If the registers could not be read.
+    #[boxed]
+    pub async fn checked_account(&self) -> Result<Option<String>, CatalogError> {
+        let mut checked = Vec::new();
+        for account in self.registers.names_below(PREFIX).await? {
+            let check = self.directory_check(&account).await?;
+            checked.push((check.map(|it| it.began_ms), account));
+        }
+        Ok(checked.into_iter().max().map(|(_, account)| account))
     }
 
     /// Starts the record of a check. Call this before reading any person.

@@ -5,8 +5,8 @@
 
 use crate::bucket_register::{bucket_name, raising};
 use crate::buckets::to_bucket;
-use crate::identities::Entity;
 use crate::identities::bindings::BINDINGS;
+use crate::identities::{Entity, Identity};
 use crate::paired_bucket::INCARNATION;
 use crate::record::{self, BucketRecord, KeyRecord, RecordError, Stored, read_extension};
 use crate::registers::PreparedWrite;
@@ -115,6 +115,20 @@ impl IdentityRecord {
             ))),
         }
     }
+
+    /// Its bytes for a site that cannot store people. That site gets neither a person nor a check, and a group without its links.
+    #[must_use]
+    pub fn without_people(&self, register: &str) -> Option<Vec<u8>> {
+        let has = |it: &Identity, tag| it.extensions.bytes(tag).is_some();
+        match Entity::read(register, &self.bytes) {
+            Some(Ok(Entity::Identity(_, user))) if has(&user, ExtensionTag::PERSON) => None,
+            Some(Ok(Entity::Identity(_, mut group))) if has(&group, ExtensionTag::GROUP_LINKS) => {
+                group.extensions.set_bytes(ExtensionTag::GROUP_LINKS, None);
+                Some(record::encode(&group))
+            }
+            _ => (!register.starts_with(directory_check::PREFIX)).then(|| self.bytes.clone()),
+        }
+    }
 }
 
 impl BucketRecord {
@@ -221,6 +235,8 @@ impl Catalog {
                 Some(key) => Some(record::encode(&self.unseal(register, key).await?)),
                 None => None,
             }
+        } else if let Some(account) = register.strip_prefix(directory_check::PREFIX) {
+            self.export_check(account).await?
         } else {
             let stored = self.registers.read_raw(register).await?;
             stored.map(|(_, bytes)| bytes.to_vec())

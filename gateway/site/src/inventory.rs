@@ -46,7 +46,7 @@ pub(crate) enum State {
     Loose,
     /// A bucket that no longer follows. From feature level 6, it moves to the operators, and is `Local` then.
     Closed,
-    /// It belongs to this site's operators, or to an import. It is neither sent nor replaced.
+    /// It belongs to this site's operators or to an import, or the follower cannot store it. It is neither sent nor replaced.
     Local,
     /// Its record is damaged, or its secret is lost.
     Unreadable,
@@ -68,6 +68,7 @@ struct Scanned {
     version: Ballot,
     entries: Vec<(String, Entry)>,
     link: Option<LinkState>,
+    is_cut: bool,
 }
 
 /// A bucket's link to the other site.
@@ -83,9 +84,16 @@ pub(crate) enum LinkState {
     },
 }
 
-/// The last scan. Its digests hold only for the secret with that fingerprint.
+/// The last scan. Its digests hold only for the secret with that fingerprint, and for that value of `Sites::omits_people`.
 #[derive(Default)]
-pub(crate) struct ScanCache(Option<Fingerprint>, BTreeMap<String, Scanned>);
+pub(crate) struct ScanCache(Option<(Fingerprint, bool)>, BTreeMap<String, Scanned>);
+
+impl ScanCache {
+    /// The names of the directory's checks that it has seen.
+    pub(crate) fn checks(&self) -> Vec<String> {
+        self.1.keys().filter(|it| is_check(it)).cloned().collect()
+    }
+}
 
 /// A site's items at some time after the scan began.
 pub(crate) struct Scan {
@@ -95,6 +103,8 @@ pub(crate) struct Scan {
     /// The items that this process had not seen in this state.
     pub(crate) changed: Vec<String>,
     pub(crate) listing_digest: [u8; 32],
+    /// Whether it has left out people or links.
+    pub(crate) is_cut: bool,
 }
 
 impl LinkState {
@@ -135,6 +145,11 @@ pub(crate) fn bucket_of(item: &str) -> Option<&str> {
         .or_else(|| item.strip_prefix(SETTINGS))
 }
 
+/// Whether an item is the directory's last check of an account's people. It lets their keys work, and changes every few minutes.
+pub(crate) fn is_check(item: &str) -> bool {
+    item.starts_with("directory/")
+}
+
 /// It is keyed, so that a ledger gives no hint of a secret, and nobody can choose names that collide.
 pub(crate) fn digest(secret: &SecretKey, bytes: &[u8]) -> u64 {
     let key = blake3::derive_key("ringfort site digest", secret.as_bytes());
@@ -150,7 +165,7 @@ impl Sites {
     #[boxed]
     pub(crate) async fn scan(&self, pair: &Pair) -> Result<Scan, SiteError> {
         let listed = self.catalog.list_mirrored().await?;
-        let fingerprint = Some(pair.pairing.fingerprint);
+        let fingerprint = Some((pair.pairing.fingerprint, self.omits_people));
         let ScanCache(was_for, mut known) = std::mem::take(&mut *self.shared.scanned.lock());
         let is_first = was_for != fingerprint;
         let (mut registers, mut reads) = (BTreeMap::new(), Vec::new());
@@ -179,6 +194,7 @@ impl Sites {
             links: links.collect(),
             changed,
             listing_digest: listing_digest(&listed),
+            is_cut: registers.values().any(|it| it.is_cut),
         };
         // A lost key may be found again without a write.
         registers.retain(|_, it| {
@@ -201,12 +217,13 @@ impl Sites {
         register: &'a str,
         version: Ballot,
     ) -> Result<(&'a str, Scanned), SiteError> {
-        let (mut entries, mut link) = (Vec::new(), None);
+        let (mut entries, mut link, mut is_cut) = (Vec::new(), None, false);
         let mut names = vec![register.to_owned()];
         names.extend(bucket_of(register).map(|it| format!("{SETTINGS}{it}")));
         for name in names {
             if let Some(found) = self.read_item(&pair.secret, &name).await? {
                 link = link.or(found.link);
+                is_cut |= found.is_cut;
                 entries.push((name, found.entry));
             }
         }
@@ -214,6 +231,7 @@ impl Sites {
             version,
             entries,
             link,
+            is_cut,
         };
         Ok((register, scanned))
     }
@@ -250,6 +268,7 @@ impl Sites {
                     entry,
                     item: None,
                     link: None,
+                    is_cut: false,
                 }))
             }
             read => read,
@@ -262,19 +281,24 @@ impl Sites {
         name: &str,
     ) -> Result<Option<Found>, SiteError> {
         Ok(self.catalog.identity_record(name).await?.map(|record| {
+            let bytes = match self.omits_people {
+                true => record.without_people(name),
+                false => Some(record.bytes.clone()),
+            };
             let state = match record.is_disabled {
-                _ if record.account == OPERATORS_ACCOUNT => State::Local,
+                _ if record.account == OPERATORS_ACCOUNT || bytes.is_none() => State::Local,
                 true => State::Inactive,
                 false => State::Plain,
             };
             let entry = Entry {
-                digest: digest(secret, &record.bytes),
+                digest: digest(secret, bytes.as_deref().unwrap_or_default()),
                 origin: None,
                 state,
             };
             Found {
                 entry,
-                item: Some(Item::Identity(record.bytes)),
+                is_cut: bytes != Some(record.bytes),
+                item: bytes.map(Item::Identity),
                 link: None,
             }
         }))
@@ -328,6 +352,7 @@ impl Sites {
             },
             item: Some(item),
             link: Some(LinkState::of(&bucket)),
+            is_cut: false,
         }))
     }
 }
@@ -338,4 +363,6 @@ pub(crate) struct Found {
     /// `None` if it is unreadable.
     pub(crate) item: Option<Item>,
     link: Option<LinkState>,
+    /// Whether it is a person or a check that the follower cannot store, or a group without its links.
+    is_cut: bool,
 }

@@ -1,6 +1,6 @@
 //! What operators do: invite, add, compare, look, and part.
 
-use crate::inventory::{BUCKET, State, bucket_of};
+use crate::inventory::{BUCKET, State, bucket_of, is_check};
 use crate::job::Task;
 use crate::protocol::{Purpose, remote_of};
 use crate::record::{Pair, Pairing};
@@ -121,7 +121,7 @@ impl Sites {
         inventory.retain(|_, it| it.state != State::Local);
         if inventory
             .keys()
-            .filter(|it| bucket_of(it).is_none())
+            .filter(|it| bucket_of(it).is_none() && !is_check(it))
             .count()
             > 1
         {

@@ -104,7 +104,7 @@ pub(crate) fn kind_of(name: &str) -> &str {
 }
 
 /// When a change is made: each stage ends before the next begins. So a key never works before its user has its denials, and a group
-/// or a policy goes only after those who had it.
+/// or a policy goes only after those who had it. The directory's check comes after the suspensions that it has made.
 pub(crate) fn stage(name: &str, verdict: Verdict) -> u8 {
     match (verdict == Verdict::Remove, kind_of(name)) {
         (true, "key" | "user" | "role" | "bucket") => 0,
@@ -200,5 +200,6 @@ mod tests {
             stage("settings/a", Copy),
         ];
         assert!(order.is_sorted_by(|a, b| a < b), "{order:?}");
+        assert!(stage(USER, Copy) < stage("directory/root", Copy));
     }
 }

@@ -28,6 +28,8 @@ pub const PATH: &str = "/_ringfort/site";
 /// The longest request.
 pub const MESSAGE_BYTES_MAX: usize = 48 << 20;
 const REQUEST: &[u8] = b"request";
+/// A site that can store people answers a greeting with an outcome that wants this item. Older releases ignore that outcome.
+pub(crate) const PEOPLE: &str = "people and linked groups";
 /// 0.4.0 also answers so to a purpose that it does not know.
 pub(crate) const UNREADABLE: &str = "the message is not from the paired site";
 
@@ -67,7 +69,7 @@ pub(crate) struct Offer {
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Answer {
-    /// With an outcome if an offer was accepted.
+    /// With an outcome if an offer was accepted, or to want [`PEOPLE`].
     Done(Standing, Option<Box<Outcome>>),
     Failed(String),
 }

@@ -54,7 +54,12 @@ impl Sites {
         let (pairing, is_accepted) = self.change(pair.pairing.fingerprint, meet).await?;
         pair.pairing = pairing;
         if !is_accepted {
-            return Ok(None);
+            let is_greeting = matches!(purpose, Purpose::Greet);
+            let wants_people = is_greeting && self.catalog.require_people().is_ok();
+            return Ok(wants_people.then(|| Outcome {
+                wanted: vec![protocol::PEOPLE.to_owned()],
+                ..Outcome::default()
+            }));
         }
         self.fence(&pair.pairing).await?;
         match purpose {
@@ -114,9 +119,10 @@ impl Sites {
         let mut work = Work::plan(pair, offer, &own, &latest.unwrap_or_default());
         let changes = work.take_ready();
 
+        let differing = work.differing_users();
         let mut preparations = Vec::new();
         for change in &changes {
-            preparations.push(self.prepare(*change).boxed());
+            preparations.push(self.prepare(*change, &differing).boxed());
         }
         let prepared = run_all(preparations).await;
         let mut prepared = prepared

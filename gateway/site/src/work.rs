@@ -1,8 +1,8 @@
 //! A follower's plan for one offer, and how far it has got. Pure.
 
-use crate::inventory::{BUCKET, Inventory, Item, SETTINGS, bucket_of, digest};
+use crate::inventory::{BUCKET, Inventory, Item, SETTINGS, bucket_of, digest, is_check};
 use crate::kept::kept_copies;
-use crate::plan::{Facts, Verdict, change_of, judge, replaces_change, stage};
+use crate::plan::{Facts, Verdict, change_of, judge, kind_of, replaces_change, stage};
 use crate::protocol::{Offer, Outcome};
 use crate::record::{Pair, Report};
 use ringfort_admin_api::site::{ExistingItems, REPLACED, SiteDifference, SiteDifferenceKind};
@@ -58,9 +58,10 @@ pub(crate) struct Work<'a> {
 }
 
 impl Change<'_> {
-    /// Whether gateways may have cached what it replaces.
+    /// Whether gateways may have cached what it replaces. They find a later check by themselves.
     pub(crate) fn may_revoke_identity(&self) -> bool {
-        self.facts.follower.is_some() && bucket_of(self.name).is_none()
+        let is_renewal = is_check(self.name) && self.facts.leader.is_some();
+        self.facts.follower.is_some() && bucket_of(self.name).is_none() && !is_renewal
     }
 
     fn is_ready(&self) -> bool {
@@ -100,8 +101,9 @@ impl<'a> Work<'a> {
                 follower: own.get(name).copied(),
                 agreed: ledger.get(&work.key(name)).copied(),
                 is_pending: pair.pairing.pending.contains(name),
-                overwrites: offer.overwrites,
-                removes_own: pair.pairing.existing == Some(ExistingItems::Remove),
+                // A check of the follower's own says nothing about the leader's people, so it never stays.
+                overwrites: offer.overwrites || is_check(name),
+                removes_own: pair.pairing.existing == Some(ExistingItems::Remove) || is_check(name),
             };
             if refused.contains(name.as_str()) {
                 work.agree(name, facts.agreed);
@@ -162,6 +164,12 @@ impl<'a> Work<'a> {
             .collect()
     }
 
+    /// The users that will not be as they are at the leader.
+    pub(crate) fn differing_users(&self) -> Vec<&str> {
+        let names = self.differences.iter().map(|it| it.name.as_str());
+        names.filter(|it| kind_of(it) == "user").collect()
+    }
+
     /// Whether these are the settings of a bucket that is not the leader's copy.
     pub(crate) fn is_held_up(&self, name: &str) -> bool {
         let bucket = name.strip_prefix(SETTINGS);
@@ -215,6 +223,7 @@ impl<'a> Work<'a> {
     pub(crate) fn finish(self, now_ms: u64) -> (BTreeMap<u64, u64>, Outcome) {
         let offered = || self.offer.inventory.keys();
         let buckets = offered().filter(|it| it.starts_with(BUCKET)).count();
+        let identities = offered().filter(|it| bucket_of(it).is_none() && !is_check(it));
         let is_complete = self.waiting.is_empty() && self.vacated.is_empty();
         let mut listed = Vec::from_iter(self.differences.iter().cloned());
         // A leader of 0.5.0 sees only the listed differences, and stops a switch only for conflicts and refusals.
@@ -224,7 +233,7 @@ impl<'a> Work<'a> {
         let report = is_complete.then(|| Report {
             compared_ms: Some(now_ms),
             buckets: buckets.saturating_sub(self.conflicts.len()) as u64,
-            identities: offered().filter(|it| bucket_of(it).is_none()).count() as u64,
+            identities: identities.count() as u64,
             differences: listed,
             differences_omitted: omitted.len() as u64,
             conflicts: self.conflicts.clone(),

@@ -1,6 +1,6 @@
 //! Prepares and commits a follower's changes.
 
-use crate::inventory::{Item, bucket_of, is_linked};
+use crate::inventory::{Item, bucket_of, is_check, is_linked};
 use crate::protocol::Offer;
 use crate::record::Pair;
 use crate::work::{Change, Written};
@@ -33,9 +33,13 @@ pub(crate) enum Step<'a> {
 }
 
 impl Sites {
-    /// Prepares a change, or refuses it if this site's record is damaged.
-    pub(crate) async fn prepare<'a>(&self, change: Change<'a>) -> Result<Step<'a>, SiteError> {
-        match self.prepare_write(change).await {
+    /// Prepares a change, or refuses it if this site's record is damaged. `differing`: the users that are not the leader's.
+    pub(crate) async fn prepare<'a>(
+        &self,
+        change: Change<'a>,
+        differing: &[&str],
+    ) -> Result<Step<'a>, SiteError> {
+        match self.prepare_write(change, differing).await {
             Err(SiteError::Catalog(error)) if error.damage().is_some() => Ok(Step::Over(
                 Written::Partly(change.facts.agreed, error.to_string()),
             )),
@@ -43,7 +47,11 @@ impl Sites {
         }
     }
 
-    async fn prepare_write<'a>(&self, change: Change<'a>) -> Result<Step<'a>, SiteError> {
+    async fn prepare_write<'a>(
+        &self,
+        change: Change<'a>,
+        differing: &[&str],
+    ) -> Result<Step<'a>, SiteError> {
         let (name, digest) = (change.name, change.facts.leader.map_or(0, |it| it.digest));
         let bucket = bucket_of(name).map(|_| bucket_name(name)).transpose()?;
         Ok(match (bucket, change.item) {
@@ -52,8 +60,11 @@ impl Sites {
                 Written::Removed,
             ),
             (None, Some(Item::Identity(bytes))) => {
-                let record = IdentityRecord::parse(name, bytes.clone())?;
+                let mut record = IdentityRecord::parse(name, bytes.clone())?;
                 refuse_operators(&record.account)?;
+                if is_check(name) {
+                    self.catalog.adopt_check(&mut record, differing).await?;
+                }
                 let write = self.catalog.prepare_identity(name, Some(&record)).await?;
                 Step::Identity(write, Written::Copied(digest))
             }
@@ -247,6 +258,7 @@ fn refuse_operators(account: &str) -> Result<(), SiteError> {
 
 fn audit(log: &AuditLog, name: &str, written: &Written) {
     let value = match written {
+        Written::Copied(_) if is_check(name) => return,
         Written::Copied(_) | Written::Created(_) => "copied",
         Written::Removed | Written::MadeRoom => "removed",
         Written::Closed | Written::Conflict => "closed",
