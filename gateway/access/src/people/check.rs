@@ -164,7 +164,8 @@ impl People {
         let mut has_written = false;
         let outcome = self.check_all(ldap, last.as_ref(), &mut check, &mut has_written);
         let outcome = outcome.await;
-        if has_written {
+        // An error cancels writes that may have happened.
+        if has_written || outcome.is_err() {
             catalog.settle_keys().await?;
         }
         let fault = outcome?;

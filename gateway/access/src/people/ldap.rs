@@ -209,7 +209,7 @@ impl People {
     /// The groups that the search has not found, although the person may be in them.
     ///
     /// A wrong filter looks just like a person who has left every group, and would lift those groups' denials. So each group's own
-    /// entry must confirm the departure. For a new person, every linked group is asked.
+    /// entry must confirm the departure. Whoever is about to gain a right is looked for in every linked group.
     async fn unconfirmed_groups(
         &self,
         directory: &dyn Directory,
@@ -219,10 +219,13 @@ impl People {
         let linked = self.catalog.linked_groups(self.account()).await?;
         let linked: HashSet<&String> = linked.links().filter_map(dn_of).collect();
         let found: HashSet<_> = entry.groups.iter().filter_map(|it| dn_key(it)).collect();
-        let mut open = sorted(match stored {
-            Some(stored) => [&stored.groups[..], &stored.unconfirmed_groups].concat(),
-            None => linked.iter().map(|&dn| dn.clone()).collect(),
+        let held = stored.map(|it| [&it.groups[..], &it.unconfirmed_groups].concat());
+        let held = held.unwrap_or_default();
+        let is_gaining = stored.is_none_or(|it| {
+            it.suspension.is_some() || entry.groups.iter().any(|dn| !it.groups.contains(dn))
         });
+        let others = linked.iter().filter(|_| is_gaining).map(|&dn| dn.clone());
+        let mut open = sorted(held.iter().cloned().chain(others).collect());
         open.retain(|group| dn_key(group).is_some_and(|key| !found.contains(&key)));
 
         let (mut asked, mut unconfirmed) = (entry.clone(), Vec::new());
@@ -236,7 +239,7 @@ impl People {
                         unconfirmed.push(group);
                     }
                     // It was moved, deleted or hidden. An administrator decides whether its denials end, by changing the link.
-                    None if is_linked && stored.is_some() => unconfirmed.push(group),
+                    None if is_linked && held.contains(&group) => unconfirmed.push(group),
                     None => {}
                     Some(false) => open.push(group),
                 }
