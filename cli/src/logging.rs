@@ -32,8 +32,9 @@ pub(crate) enum LogFormat {
     Json,
 }
 
-/// The NATS client logs each retry, and at `trace` its credentials. Its errors reach the target's status anyway.
-const QUIET_LIBRARIES: &str = "async_nats=off";
+/// The NATS client logs each retry, and at `trace` its credentials. Its errors reach the target's status anyway. The LDAP client
+/// logs whole entries when a search is cancelled.
+const QUIET_LIBRARIES: &str = "async_nats=off,ldap3=off";
 
 /// Starts logging; once a process.
 pub(crate) fn start(args: &LogArgs) -> Result<(), Failure> {

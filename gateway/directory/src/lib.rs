@@ -2,6 +2,18 @@
 //!
 //! [`Directory`] is all that the rest of Ringfort knows of LDAP, so that simulations can replace it.
 
+mod filter;
+mod ldap;
+mod record;
+mod server;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests;
+
+pub use filter::{GroupFilter, UserFilter};
+pub use ldap::{LdapDirectory, Search};
+pub use server::{ServerConfig, Tls};
+
 use futures_util::future::BoxFuture;
 
 /// A person, as the directory describes them now.

@@ -76,7 +76,11 @@ impl SecretText {
         Self(Arc::new(Mutex::new(read)))
     }
 
-    pub(crate) async fn read(&self, what: &str) -> Result<Zeroizing<String>, KmsError> {
+    /// The secret as it is now. `what` names it in errors.
+    ///
+    /// # Errors
+    /// If it cannot be read in time.
+    pub async fn read(&self, what: &str) -> Result<Zeroizing<String>, KmsError> {
         let reading = async {
             // With the lock, a hung file system takes only one thread.
             let read = Arc::clone(&self.0).lock_owned().await;

@@ -1,0 +1,301 @@
+//! The driver against a scripted server on loopback. The full run also tests it against slapd and Samba.
+
+use crate::DirectoryError::{Incomplete, Unavailable};
+use crate::{
+    Directory as _, EntryKey, GroupFilter, LdapDirectory, Search, ServerConfig, Tls, UserFilter,
+};
+use ldap3::asn1::{PL, StructureTag, parse_tag};
+use parking_lot::Mutex;
+use ringfort_kms::SecretText;
+use ringfort_wire::environment::Environment;
+use std::sync::Arc;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+
+const ANN: &str = r"UID=Ann\2C B, ou=People";
+const PASSWORD: &str = "right";
+
+/// Takes a search's base, and the values in its filter. Returns the entries and the result.
+type Script = fn(&str, &str) -> Vec<Vec<u8>>;
+/// Each bind: the connection's number, the DN and the password.
+type Binds = Arc<Mutex<Vec<(usize, String, String)>>>;
+
+fn tagged(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
+    let body = parts.concat();
+    let length = u32::try_from(body.len()).unwrap().to_be_bytes();
+    [&[tag, 0x84], &length[..], &body].concat()
+}
+
+fn text(value: &str) -> Vec<u8> {
+    tagged(4, &[value.as_bytes()])
+}
+
+fn entry(dn: &str, values: &[(&str, &str)]) -> Vec<u8> {
+    let attribute =
+        |(name, value): &(&str, &str)| tagged(0x30, &[&text(name), &tagged(0x31, &[&text(value)])]);
+    let attributes = Vec::from_iter(values.iter().flat_map(attribute));
+    tagged(0x64, &[&text(dn), &tagged(0x30, &[&attributes])])
+}
+
+fn result(tag: u8, code: u8) -> Vec<u8> {
+    tagged(tag, &[&[0x0a, 1, code], &text(""), &text("")])
+}
+
+fn done(code: u8) -> Vec<u8> {
+    result(0x65, code)
+}
+
+fn ann() -> Vec<u8> {
+    entry(ANN, &[("entryUUID", "1"), ("uid", "Ann")])
+}
+
+fn flat(tag: &StructureTag) -> String {
+    match &tag.payload {
+        PL::P(bytes) => String::from_utf8_lossy(bytes).into_owned(),
+        PL::C(parts) => Vec::from_iter(parts.iter().map(flat)).join(" "),
+    }
+}
+
+/// It accepts a bind without a password, as many servers do, and refuses StartTLS.
+async fn serve(
+    mut stream: TcpStream,
+    number: usize,
+    script: Script,
+    binds: Binds,
+) -> std::io::Result<()> {
+    let mut received = Vec::new();
+    loop {
+        received.push(stream.read_u8().await?);
+        let Ok((_, message)) = parse_tag(&received) else {
+            continue;
+        };
+        received.clear();
+        let message = message.expect_constructed().unwrap();
+        let id = message[0].clone().expect_primitive().unwrap();
+        let parts = message[1].clone().expect_constructed().unwrap();
+        let replies = match message[1].id {
+            0 => {
+                let password = flat(&parts[2]);
+                let is_accepted = ["", PASSWORD].contains(&&*password);
+                binds.lock().push((number, flat(&parts[1]), password));
+                vec![result(0x61, if is_accepted { 0 } else { 49 })]
+            }
+            3 => script(&flat(&parts[0]), &flat(&parts[6])),
+            _ => vec![result(0x78, 2)],
+        };
+        let replies = replies
+            .iter()
+            .flat_map(|it| tagged(0x30, &[&tagged(2, &[&id]), it]));
+        stream.write_all(&Vec::from_iter(replies)).await?;
+    }
+}
+
+async fn start_with(tls: Tls, script: Script) -> (LdapDirectory, Binds) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let password = SecretText::new(|| Ok(PASSWORD.to_owned()));
+    let server = ServerConfig {
+        host: "127.0.0.1".to_owned(),
+        port: listener.local_addr().unwrap().port(),
+        is_ldaps: false,
+        tls,
+        account: Some(("cn=reader".to_owned(), password)),
+    };
+    let binds = Binds::default();
+    let shared = Arc::clone(&binds);
+    tokio::spawn(async move {
+        for number in 0..usize::MAX {
+            let (stream, _) = listener.accept().await.unwrap();
+            tokio::spawn(serve(stream, number, script, Arc::clone(&shared)));
+        }
+    });
+    let users = Search {
+        bases: vec!["ou=people".to_owned()],
+        filter: UserFilter::parse("(&(l=here)(uid=%s))").unwrap(),
+    };
+    let groups = Search {
+        bases: vec!["ou=groups".to_owned()],
+        filter: GroupFilter::parse("(member=%d)", true).unwrap(),
+    };
+    (
+        LdapDirectory::new(server, users, Some(groups), Environment::os()),
+        binds,
+    )
+}
+
+async fn start(script: Script) -> (LdapDirectory, Binds) {
+    start_with(Tls::Off, script).await
+}
+
+/// Ann is in the group a, which is in b, which is in a.
+fn usual(base: &str, filter: &str) -> Vec<Vec<u8>> {
+    let found = match base {
+        "ou=people" if filter.ends_with("uid ann") => ann(),
+        "ou=groups" if filter.ends_with("cn=a") => entry("cn=b", &[]),
+        "ou=groups" => entry("cn=a", &[]),
+        _ => return vec![done(0)],
+    };
+    vec![
+        found,
+        tagged(0x73, &[&text("ldap://elsewhere.invalid")]),
+        done(0),
+    ]
+}
+
+#[tokio::test]
+async fn a_person_binds_with_the_exact_dn_on_a_connection_of_their_own() {
+    let (directory, binds) = start(usual).await;
+    for _ in 0..2 {
+        let found = directory
+            .authenticate("ann", PASSWORD)
+            .await
+            .unwrap()
+            .unwrap();
+        assert_eq!(
+            (&*found.id, &*found.dn, &*found.login),
+            ("entryUUID:1", ANN, "Ann")
+        );
+        assert_eq!(found.groups, ["cn=a", "cn=b"]);
+    }
+    let expected = [(0, "cn=reader"), (1, ANN), (2, ANN)];
+    assert_eq!(
+        *binds.lock(),
+        expected.map(|(number, dn)| (number, dn.to_owned(), PASSWORD.to_owned()))
+    );
+}
+
+#[tokio::test]
+async fn only_the_right_password_of_a_known_name_signs_in() {
+    let (directory, binds) = start(usual).await;
+    for (login, password) in [("ann", ""), ("ann", "wrong"), ("nobody", PASSWORD)] {
+        assert_eq!(
+            directory.authenticate(login, password).await,
+            Ok(None),
+            "{login} {password}"
+        );
+    }
+    assert_eq!(binds.lock().len(), 3, "an unknown name costs a bind too");
+}
+
+#[tokio::test]
+async fn an_ambiguous_name_signs_nobody_in_and_only_operators_learn_why() {
+    let twins = |_: &str, _: &str| {
+        vec![
+            ann(),
+            entry("uid=twin", &[("entryUUID", "2"), ("uid", "Ann")]),
+            done(0),
+        ]
+    };
+    let (directory, _) = start(twins).await;
+    assert_eq!(directory.authenticate("ann", PASSWORD).await, Ok(None));
+    let found = directory.find(EntryKey::Login("ann")).await;
+    assert!(matches!(found, Err(Incomplete(why)) if why.contains("uid=twin")));
+}
+
+#[tokio::test]
+async fn a_search_that_ends_badly_is_no_answer() {
+    fn ending<const CODE: u8>(base: &str, filter: &str) -> Vec<Vec<u8>> {
+        match base {
+            "ou=groups" => vec![entry("cn=a", &[]), done(CODE)],
+            _ => usual(base, filter),
+        }
+    }
+    let cases: [(Script, bool); 6] = [
+        (ending::<3>, true),
+        (ending::<4>, true),
+        (ending::<11>, true),
+        (ending::<10>, false),
+        (ending::<32>, false),
+        (ending::<50>, false),
+    ];
+    for (script, others_may_work) in cases {
+        let error = start(script)
+            .await
+            .0
+            .authenticate("ann", PASSWORD)
+            .await
+            .unwrap_err();
+        assert_eq!(matches!(error, Incomplete(_)), others_may_work, "{error}");
+    }
+}
+
+#[tokio::test]
+async fn an_id_or_a_dn_finds_only_whom_the_filter_and_the_bases_admit() {
+    let moved = |_: &str, filter: &str| match filter.contains("l here") {
+        true => vec![done(0)],
+        false => vec![ann(), done(0)],
+    };
+    let (directory, _) = start(moved).await;
+    for key in [EntryKey::Id("entryUUID:1"), EntryKey::Dn(ANN)] {
+        assert_eq!(directory.find(key).await, Ok(None));
+    }
+    let (directory, _) = start(|_, _| vec![ann(), done(0)]).await;
+    assert!(directory.find(EntryKey::Dn(ANN)).await.unwrap().is_some());
+    assert_eq!(
+        directory.find(EntryKey::Dn("uid=ann,ou=former")).await,
+        Ok(None)
+    );
+    assert_eq!(directory.find_group(ANN).await, Ok(None));
+}
+
+#[tokio::test]
+async fn hidden_members_confirm_no_departure() {
+    let script = |base: &str, filter: &str| match (base, filter) {
+        ("cn=gone", _) => vec![done(32)],
+        (_, "objectClass") | ("cn=left", "member member") | ("cn=stayed", _) => {
+            vec![entry(base, &[("objectClass", "groupOfNames")]), done(0)]
+        }
+        _ => vec![done(0)],
+    };
+    let (directory, _) = start(script).await;
+    for (group, expected) in [
+        ("cn=stayed", Some(true)),
+        ("cn=left", Some(false)),
+        ("cn=hidden", None),
+        ("cn=gone", None),
+    ] {
+        assert_eq!(
+            directory.lists(group, &crate::Entry::default()).await,
+            Ok(expected),
+            "{group}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn no_password_is_sent_if_starttls_is_refused() {
+    let (directory, binds) = start_with(Tls::Unverified, usual).await;
+    let answer = directory.authenticate("ann", PASSWORD).await;
+    assert!(matches!(answer, Err(Unavailable(why)) if why.contains("StartTLS")));
+    assert!(binds.lock().is_empty());
+}
+
+#[tokio::test]
+async fn a_malformed_reply_is_an_error() {
+    /// ldap3 panics when it reads this paging control, which has no value.
+    fn broken_control(_: &str, _: &str) -> Vec<Vec<u8>> {
+        let control = tagged(0x30, &[&text("1.2.840.113556.1.4.319")]);
+        vec![[done(0), tagged(0xa0, &[&control])].concat()]
+    }
+    let scripts: [Script; 3] = [
+        |_, _| vec![tagged(0x64, &[]), done(0)],
+        |_, _| vec![tagged(0x65, &[])],
+        broken_control,
+    ];
+    for script in scripts {
+        let answer = start(script).await.0.find(EntryKey::Login("ann")).await;
+        assert!(matches!(answer, Err(Unavailable(_))), "{answer:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_silent_server_ends_the_question() {
+    let (directory, binds) = start(|_, _| Vec::new()).await;
+    let skip_time = async {
+        while binds.lock().is_empty() {
+            tokio::task::yield_now().await;
+        }
+        tokio::time::pause();
+    };
+    let (answer, ()) = tokio::join!(directory.probe(), skip_time);
+    assert!(matches!(answer, Err(Unavailable(why)) if why.contains("has not answered")));
+}
