@@ -117,13 +117,15 @@ impl ProcessKind for GatewayProcess {
     const FIRST_WAIT: &'static str = "it has just started";
 
     fn plan(flags: GatewayArgs) -> Result<(Self, Plan), Failure> {
-        MinioVariables::of_process().warn_of_unused();
         let (args, data) = layers(flags)?;
         let listen = or_loopback(args.listen, 9000);
         let admin_listen = or_loopback(args.admin_listen, 9001);
         let drain = DrainOptions::new(args.drain_delay, args.drain_timeout);
         let s3 = Some(("--listen", listen));
         let mut plan = Plan::new(data, s3, admin_listen, GatewayFlags::from(&args), drain)?;
+        let mut variables = MinioVariables::of_process();
+        plan.add_providers(&mut variables, false)?;
+        variables.warn_of_unused();
         plan.coordinator.zone = args.zone.clone().filter(|zone| !zone.is_empty());
         let token = args.join.as_deref();
         let file = args.join_file.as_deref();

@@ -67,14 +67,16 @@ impl ProcessKind for NodeProcess {
     const FIRST_WAIT: &'static str = "reading its disks";
 
     fn plan(flags: NodeArgs) -> Result<(Self, Plan), Failure> {
-        MinioVariables::of_process().warn_of_unused();
         let (args, data) = settings::layers(flags)?;
         let storage = StorageSettings::from(&args);
         storage.check()?;
         let settings = NodeSettings::new(&args, &data, NodeId::default())?;
         let s3 = args.s3_listen.map(|address| ("--s3-listen", address));
         let flags = settings::gateway_flags(&args)?;
-        let plan = Plan::new(data, s3, settings.admin_listen, flags, storage.drain())?;
+        let mut plan = Plan::new(data, s3, settings.admin_listen, flags, storage.drain())?;
+        let mut variables = MinioVariables::of_process();
+        plan.add_providers(&mut variables, false)?;
+        variables.warn_of_unused();
         let node = Self {
             args,
             storage,

@@ -168,6 +168,8 @@ impl ProcessKind for ServerProcess {
             args.minio_key =
                 minio_key::apply(&mut plan.gateway.kms, made.as_ref(), &mut variables)?;
         }
+        let is_made_with = made.as_ref().map_or(is_minio, |it| it.has_minio_identity);
+        args.has_minio_identity = plan.add_providers(&mut variables, is_made_with)?;
         if let Some(mode) = minio_mode.filter(|_| kept_defaults.unwrap_or(true)) {
             args.has_minio_defaults = true;
             mode.apply_open_defaults(&mut plan);

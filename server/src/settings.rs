@@ -7,8 +7,10 @@
 pub mod gateway;
 pub(crate) mod gateway_config;
 pub mod kms;
+pub(crate) mod ldap;
+pub(crate) mod minio_identity;
 pub(crate) mod minio_variables;
-mod oidc;
+pub(crate) mod oidc;
 pub mod storage;
 
 use crate::failure::Failure;
@@ -27,7 +29,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 /// The keys of a settings file whose values are paths.
-const PATH_KEYS: [&str; 11] = [
+const PATH_KEYS: [&str; 14] = [
     "setup",
     "setup-key-file",
     "data",
@@ -39,6 +41,9 @@ const PATH_KEYS: [&str; 11] = [
     "tls-cert",
     "tls-key",
     "oidc-client-secret-file",
+    "oidc-kubernetes-folder",
+    "ldap-ca-file",
+    "ldap-bind-password-file",
 ];
 
 /// Reads a settings file.

@@ -7,6 +7,7 @@ pub(crate) mod nodes;
 mod plan;
 mod process;
 mod processors;
+mod providers;
 mod setup;
 mod surroundings;
 

@@ -1,8 +1,7 @@
 //! The gateway's settings: plain values, each with its unit and effect.
 
-use ringfort_access::oidc::Issuer;
+use ringfort_access::oidc::{Issuer, Kubernetes};
 use ringfort_access::people::PeopleConfig;
-
 use ringfort_import::SourceClient;
 use ringfort_kms::KmsConfig;
 pub use ringfort_notify::AuditTarget;
@@ -48,6 +47,8 @@ pub struct GatewayConfig {
     pub oidc_issuers: Vec<Issuer>,
     /// An OpenID Connect token must name one of these audiences.
     pub oidc_audiences: Vec<String>,
+    /// The Kubernetes cluster whose service accounts can assume roles.
+    pub oidc_kubernetes: Option<Kubernetes>,
     /// The providers whose people become users.
     pub people: PeopleConfig,
     /// Where encryption keys come from.
@@ -109,6 +110,7 @@ impl Default for GatewayConfig {
             default_object_ownership: ObjectOwnership::default(),
             oidc_issuers: Vec::new(),
             oidc_audiences: Vec::new(),
+            oidc_kubernetes: None,
             people: PeopleConfig::default(),
             kms: KmsConfig::default(),
             source_client: SourceClient::default(),

@@ -97,6 +97,12 @@ impl Gateway {
             sites: sites.clone(),
         });
         let people = People::new(catalog.clone(), config.people.clone(), hooks);
+        let identities = IdentityService::with_providers(
+            catalog.clone(),
+            Providers::new(&config.oidc_issuers, &config.oidc_audiences)
+                .with_kubernetes(config.oidc_kubernetes.clone()),
+            people,
+        );
 
         Arc::new(Self {
             damage: DamageLog::new(objects.clone(), config.verification),
@@ -106,12 +112,8 @@ impl Gateway {
             replicator: replicator.with_gate(Arc::new(sites.clone())),
             sites,
             rate_limits: Arc::new(RateLimits::new(config.requests_max)),
-            identities: IdentityService::with_providers(
-                catalog.clone(),
-                Providers::new(&config.oidc_issuers, &config.oidc_audiences),
-                people,
-            ),
-            minio_admin: MinioAdmin::new(catalog.clone()),
+            minio_admin: MinioAdmin::new(catalog.clone(), Arc::clone(&identities.people)),
+            identities,
             catalog,
             verifier,
             outcomes: Arc::default(),

@@ -3,7 +3,6 @@
 use crate::failure::Failure;
 use crate::folder;
 use crate::listen::s3::S3Listeners;
-use crate::secrets::read_spellings;
 use crate::settings::gateway::GatewayFlags;
 use ringfort_admin_server::{
     AdminAccess, AdminState, JoinTokens, Planner, Recover, S3Backend, TrafficReporter,
@@ -18,7 +17,7 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub(crate) struct AdminApi {
     public_url: Option<Arc<str>>,
-    oidc_client_secret: Option<Arc<[String]>>,
+    pub(crate) oidc_client_secret: Option<Arc<[String]>>,
     s3_port: Option<u16>,
     secret_files: Arc<[PathBuf]>,
 }
@@ -33,15 +32,9 @@ impl AdminApi {
             })?;
             Ok::<_, Failure>(format!("{scheme}://{host}").into())
         });
-        let secret_file = flags.oidc_client_secret_file.as_deref();
-        if secret_file.is_some() && flags.oidc_issuer.is_empty() {
-            return Err(Failure::usage(
-                "--oidc-client-secret-file needs --oidc-issuer, the URL of the provider",
-            ));
-        }
         Ok(Self {
             public_url: public_url.transpose()?,
-            oidc_client_secret: secret_file.map(read_spellings).transpose()?.map(Arc::from),
+            oidc_client_secret: None,
             s3_port: None,
             secret_files: Arc::default(),
         })

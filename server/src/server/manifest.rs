@@ -43,6 +43,9 @@ pub(super) struct ServerManifest {
     /// The fingerprint of the `MINIO_KMS_SECRET_KEY` that became its master key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) minio_key: Option<String>,
+    /// Whether it was created with `MINIO_IDENTITY_*`, in a release that uses those variables.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_minio_identity: bool,
 }
 
 #[cfg(test)]
@@ -97,6 +100,7 @@ pub(super) fn load_or_create(
             .leading_slash
             .map_or(args.has_minio_defaults, |it| it == LeadingSlash::Drop),
         minio_key: args.minio_key.clone(),
+        has_minio_identity: args.has_minio_identity,
     };
     folder::write_json(&folders[0].join("server.json"), &made, Secrecy::Plain)?;
     Ok(made)

@@ -97,5 +97,9 @@ with_gateway_settings! { with_storage_settings! {
         #[arg(skip)]
         #[serde(skip)]
         pub(super) has_minio_defaults: bool,
+        /// Whether `MINIO_IDENTITY_*` counts at this start, and so for a new store at every start.
+        #[arg(skip)]
+        #[serde(skip)]
+        pub(super) has_minio_identity: bool,
     }
 }}

@@ -16,6 +16,9 @@ const ADMIN_PORT_SETTINGS: &[&str] = &[
     "background-floor-",
     "verify-interval",
     "oidc-",
+    "ldap-",
+    "people-account",
+    "minio-identity",
     "public-url",
     "region",
     "trusted-proxy",
@@ -98,6 +101,72 @@ macro_rules! with_gateway_settings {
             /// A file with the console's client secret at the first --oidc-issuer; a public client needs none
             #[arg(long, env = "RINGFORT_OIDC_CLIENT_SECRET_FILE")]
             oidc_client_secret_file: Option<std::path::PathBuf>,
+            /// Make users of the provider's people, whose groups are in this claim of their tokens
+            #[arg(long, env = "RINGFORT_OIDC_GROUPS_CLAIM", value_name = "CLAIM")]
+            oidc_groups_claim: Option<String>,
+            /// Make users of the provider's people, whose policies are named in this claim of their tokens
+            #[arg(long, env = "RINGFORT_OIDC_POLICY_CLAIM", value_name = "CLAIM")]
+            oidc_policy_claim: Option<String>,
+            /// The --oidc-issuer whose people become users, if there are several. Their tokens must name the first --oidc-audience
+            #[arg(long, env = "RINGFORT_OIDC_PEOPLE_ISSUER", value_name = "URL")]
+            oidc_people_issuer: Option<String>,
+            /// How long a person's keys work after their last sign-in at the provider [default: 30d]
+            #[arg(long, env = "RINGFORT_OIDC_KEYS_LAST")]
+            oidc_keys_last: Option<$crate::settings::DurationArg>,
+            /// Let the service accounts of this pod's Kubernetes cluster assume roles, with tokens for this audience
+            #[arg(long, env = "RINGFORT_OIDC_KUBERNETES", value_name = "AUDIENCE")]
+            oidc_kubernetes: Option<String>,
+            /// The folder with the pod's own `token` and `ca.crt` [default: /var/run/secrets/kubernetes.io/serviceaccount]
+            #[arg(long, env = "RINGFORT_OIDC_KUBERNETES_FOLDER", value_name = "FOLDER")]
+            oidc_kubernetes_folder: Option<std::path::PathBuf>,
+            /// The LDAP server or Active Directory whose people become users: ldaps://HOST, or ldap://HOST for StartTLS
+            #[arg(long, env = "RINGFORT_LDAP_URL")]
+            ldap_url: Option<String>,
+            /// `verify` checks the directory's certificate, `skip-verify` accepts any, and `off` sends passwords in the clear
+            /// [default: verify]
+            #[arg(long, env = "RINGFORT_LDAP_TLS")]
+            ldap_tls: Option<String>,
+            /// A PEM file with the authority of the directory's certificate [default: the machine's authorities]
+            #[arg(long, env = "RINGFORT_LDAP_CA_FILE")]
+            ldap_ca_file: Option<std::path::PathBuf>,
+            /// The account that searches the directory; it only needs to read [default: none, searches are anonymous]
+            #[arg(long, env = "RINGFORT_LDAP_BIND_DN")]
+            ldap_bind_dn: Option<String>,
+            /// A file with the password of --ldap-bind-dn; it can be replaced at any time
+            #[arg(long, env = "RINGFORT_LDAP_BIND_PASSWORD_FILE")]
+            ldap_bind_password_file: Option<std::path::PathBuf>,
+            /// A DN below which people are found (repeatable, or separated by `;`)
+            #[arg(long, env = "RINGFORT_LDAP_USER_BASE", value_name = "DN")]
+            #[serde(deserialize_with = "crate::settings::read_names")]
+            ldap_user_base: Vec<String>,
+            /// The filter that finds a person by their name %s, such as `(uid=%s)` or `(sAMAccountName=%s)`
+            #[arg(long, env = "RINGFORT_LDAP_USER_FILTER", value_name = "FILTER")]
+            ldap_user_filter: Option<String>,
+            /// A DN below which groups are found (repeatable, or separated by `;`)
+            #[arg(long, env = "RINGFORT_LDAP_GROUP_BASE", value_name = "DN")]
+            #[serde(deserialize_with = "crate::settings::read_names")]
+            ldap_group_base: Vec<String>,
+            /// The filter that finds a person's groups by their DN %d or their name %s, such as `(member=%d)` or `(memberUid=%s)`
+            #[arg(long, env = "RINGFORT_LDAP_GROUP_FILTER", value_name = "FILTER")]
+            ldap_group_filter: Option<String>,
+            /// Also count the groups of which a person's groups are members
+            #[arg(long, env = "RINGFORT_LDAP_NESTED_GROUPS")]
+            #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+            ldap_nested_groups: Option<bool>,
+            /// How often the directory is asked about all known people [default: 5m]
+            #[arg(long, env = "RINGFORT_LDAP_CHECK_INTERVAL")]
+            ldap_check_interval: Option<$crate::settings::DurationArg>,
+            /// How long people's keys work after the last complete check of the directory [default: 24h]
+            #[arg(long, env = "RINGFORT_LDAP_KEYS_LAST")]
+            ldap_keys_last: Option<$crate::settings::DurationArg>,
+            /// The account in which people from the directory or the provider become users [default: root]
+            #[arg(long, env = "RINGFORT_PEOPLE_ACCOUNT", value_name = "ACCOUNT")]
+            people_account: Option<String>,
+            /// Use the variables MINIO_IDENTITY_LDAP_* and MINIO_IDENTITY_OPENID_* [default: only if MinIO's command line has
+            /// created the store with them]
+            #[arg(long, env = "RINGFORT_MINIO_IDENTITY")]
+            #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+            minio_identity: Option<bool>,
             /// The URL at which clients reach S3, for the console's share links [default: the console's host and the S3 port]
             #[arg(long, env = "RINGFORT_PUBLIC_URL")]
             public_url: Option<String>,
@@ -193,6 +262,21 @@ with_gateway_settings! { with_nothing_else! {
 }}
 
 impl GatewayFlags {
+    /// Refuses any flag with one of these beginnings, because it has no effect without the one that it `needs`.
+    pub(crate) fn refuse_any(&self, beginnings: &[&str], needs: &str) -> Result<(), Failure> {
+        let given = serde_json::to_value(self).map_err(Failure::failed)?;
+        // A switch that is off asks for nothing.
+        let mut given = given
+            .as_object()
+            .into_iter()
+            .flatten()
+            .filter(|(_, value)| **value != false);
+        match given.find(|(key, _)| beginnings.iter().any(|it| key.starts_with(it))) {
+            Some((key, _)) => Err(Failure::usage(format!("--{key} needs {needs}"))),
+            None => Ok(()),
+        }
+    }
+
     /// Refuses the settings that have no effect on a node without `--s3-listen`. Variables are dropped with a warning instead,
     /// because nodes and gateways often share an environment file.
     pub(crate) fn without_s3(&self, is_set: impl Fn(&str) -> bool) -> Result<Self, Failure> {

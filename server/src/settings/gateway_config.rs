@@ -7,7 +7,6 @@ use crate::listen::tls::{self, TlsSettings};
 use crate::machine::MACHINE;
 use crate::settings::gateway::GatewayFlags;
 use crate::settings::kms;
-use crate::settings::oidc;
 use crate::settings::{self, DurationArg};
 use ringfort_coordinator::CoordinatorOptions;
 use ringfort_gateway::config::{GatewayConfig, VerificationPace};
@@ -17,7 +16,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 impl GatewayFlags {
-    /// Validates the settings and fills in the defaults.
+    /// Validates the settings and fills in the defaults. `Plan::add_providers` does so for the providers of identities.
     pub(crate) fn config(&self, drain: DrainOptions) -> Result<GatewayConfig, Failure> {
         settings::check_region(self.region.as_deref())?;
         settings::check_base_domains(&self.base_domain)?;
@@ -44,8 +43,6 @@ impl GatewayFlags {
             trusted_proxies: settings::trusted_proxies(&self.trusted_proxy)?,
             default_object_ownership: settings::object_ownership(ownership)?,
             kms: kms::config(self)?,
-            oidc_issuers: oidc::issuers(&self.oidc_issuer, &self.oidc_audience)?,
-            oidc_audiences: self.oidc_audience.clone(),
             requests_max: MACHINE.concurrency(defaults.requests_max),
             connections_max: MACHINE.concurrency(defaults.connections_max),
             ..defaults

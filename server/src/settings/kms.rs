@@ -85,20 +85,25 @@ fn reread(
     }))
 }
 
+/// As [`secrets::read_secret`], but for each use. That function's warnings would come every time.
+pub(super) fn secret_file(flag: &str, path: &Path) -> Result<SecretText, Failure> {
+    reread(flag, path, |path| {
+        Ok(text::unquote(&secrets::read_line(path)?).to_owned())
+    })
+}
+
+/// Trusts the authorities in a PEM file.
+pub(super) fn authorities(path: &Path) -> Result<Trust, Failure> {
+    Trust::only(text::read("certificate", path)?.as_bytes())
+        .map_err(|why| Failure::usage(format!("{} {why}", path.display())))
+}
+
 /// Validates the settings for Vault, if there are any.
 pub fn vault(flags: &GatewayFlags) -> Result<Option<VaultConfig>, Failure> {
     let Some(address) = &flags.vault_address else {
-        let others = [
-            ("--vault-token-file", flags.vault_token_file.is_some()),
-            ("--vault-ca-file", flags.vault_ca_file.is_some()),
-            ("--vault-mount", flags.vault_mount.is_some()),
-            ("--vault-namespace", flags.vault_namespace.is_some()),
-            ("--vault-master-key", flags.vault_master_key.is_some()),
-        ];
-        return match others.iter().find(|(_, is_given)| *is_given) {
-            Some((flag, _)) => Err(Failure::usage(format!("{flag} needs --vault-address"))),
-            None => Ok(None),
-        };
+        return flags
+            .refuse_any(&["vault-"], "--vault-address")
+            .map(|()| None);
     };
     let address = vault_address(address)?;
     let trust = flags
@@ -167,15 +172,12 @@ fn trust(path: &Path, address: &str) -> Result<Trust, Failure> {
             "--vault-ca-file needs a --vault-address with https",
         ));
     }
-    Trust::only(text::read("certificate", path)?.as_bytes())
-        .map_err(|why| Failure::usage(format!("{} {why}", path.display())))
+    authorities(path)
 }
 
 fn token(file: Option<&Path>) -> Result<SecretText, Failure> {
     if let Some(path) = file {
-        // As `read_secret`, whose warnings would come with every request to Vault.
-        let read = |path: &Path| Ok(text::unquote(&secrets::read_line(path)?).to_owned());
-        return reread("--vault-token-file", path, read);
+        return secret_file("--vault-token-file", path);
     }
     let token = secrets::variable(&secrets::environment, "VAULT_TOKEN")?;
     let token = token.ok_or_else(|| {

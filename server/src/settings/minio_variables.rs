@@ -20,11 +20,16 @@ const ROOT_KEYS: [(&str, &str); 2] = [
 ];
 
 /// What to use instead, by the beginning of a variable's name.
-const ADVICE: [(&str, &str); 9] = [
+const ADVICE: [(&str, &str); 11] = [
     ("MINIO_AUDIT", ": see --audit-target"),
     ("MINIO_API_CORS", ": see --cors-origin"),
     ("MINIO_BROWSER", ": the console is always on the admin port"),
     ("MINIO_DOMAIN", ": see --base-domain"),
+    ("MINIO_IDENTITY_LDAP", ": see --ldap-url"),
+    (
+        "MINIO_IDENTITY_OPENID_ROLE_POLICY",
+        ": see --oidc-issuer and `ringfort role create`",
+    ),
     ("MINIO_IDENTITY_OPENID", ": see --oidc-issuer"),
     ("MINIO_KMS", ": see --kms-key-file and --default-encryption"),
     (
@@ -46,7 +51,8 @@ impl MinioVariables {
             let (name, value) = (name.to_string_lossy(), value.to_string_lossy());
             variables.set(&name, &value);
             // As in MinIO, only its own env file loses the quotes around a password. Clients get them from the same variable.
-            if ROOT_KEYS.iter().any(|(_, password)| *password == name)
+            if (ROOT_KEYS.iter().any(|(_, password)| *password == name)
+                || name.ends_with("_BIND_PASSWORD"))
                 && let Some(password) = variables.0.get_mut(&*name)
             {
                 text::trim(&value).clone_into(password);
@@ -131,6 +137,13 @@ impl MinioVariables {
                 "{name} is `{other}`: write on or off, and put a comment on a line of its own"
             ))),
         }
+    }
+
+    /// The variables in these lines of an env file.
+    #[cfg(test)]
+    pub(crate) fn of_lines(lines: &str) -> Result<Self, String> {
+        let mut variables = Self(BTreeMap::new());
+        variables.add_lines(lines).map(|()| variables)
     }
 
     /// The items of a list.
@@ -252,8 +265,7 @@ mod tests {
     use ringfort_control::file;
 
     fn of_file(lines: &str) -> Result<MinioVariables, String> {
-        let mut variables = MinioVariables(BTreeMap::new());
-        variables.add_lines(lines).map(|()| variables)
+        MinioVariables::of_lines(lines)
     }
 
     #[test]

@@ -16,8 +16,8 @@ pub(super) async fn list(call: &QueryRequest) -> IamResult {
     let mut reply = Reply::default();
     reply.list(
         "OpenIDConnectProviderList",
-        call.service.oidc_providers.issuers(),
-        |reply, issuer| {
+        call.service.oidc_providers.trusted(),
+        |reply, (issuer, _)| {
             reply.text("Arn", &arn_of(key, issuer));
         },
     );
@@ -28,21 +28,17 @@ pub(super) async fn get(call: &QueryRequest) -> IamResult {
     let (key, config) = (signer(call)?, &call.service);
     let wanted = call.form.require("OpenIDConnectProviderArn")?;
     require(call, wanted, &[])?;
-    let Some(issuer) = config
+    let Some((issuer, audiences)) = config
         .oidc_providers
-        .issuers()
-        .find(|issuer| arn_of(key, issuer) == wanted)
+        .trusted()
+        .find(|(issuer, _)| arn_of(key, issuer) == wanted)
     else {
         let message = format!("There is no OpenID Connect provider {wanted}");
         return Err(QueryError::new(404, "NoSuchEntity", message));
     };
     let mut reply = Reply::default();
     reply.text("Url", issuer.name());
-    reply.list(
-        "ClientIDList",
-        config.oidc_providers.audiences(),
-        |reply, id| reply.inside(id),
-    );
+    reply.list("ClientIDList", audiences, |reply, id| reply.inside(id));
     reply.list("ThumbprintList", [(); 0], |_, ()| {});
     Ok(reply)
 }

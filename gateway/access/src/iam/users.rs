@@ -88,7 +88,7 @@ pub(super) async fn account_summary(call: &QueryRequest) -> IamResult {
         ("Users", all(IdentityKind::User).await?.len()),
         ("Groups", all(IdentityKind::Group).await?.len()),
         ("Roles", all(IdentityKind::Role).await?.len()),
-        ("Providers", call.service.oidc_providers.issuers().len()),
+        ("Providers", call.service.oidc_providers.trusted().count()),
         ("MFADevices", 0),
         ("AccountMFAEnabled", 0),
         ("Policies", catalog.managed_policies(account).await?.len()),

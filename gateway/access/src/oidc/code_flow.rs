@@ -256,7 +256,7 @@ impl Provider {
 
     async fn discover(&self) -> Result<Discovery, CodeFlowError> {
         let issuer = &self.issuer;
-        let document = fetch::document(&*self.http, issuer, &issuer.discovery())
+        let document = fetch::document(&*self.http, issuer, &issuer.discovery(), None)
             .await
             .map_err(|error| self.unusable(&error))?;
         let discovery: Discovery =
@@ -290,7 +290,7 @@ fn client_at<'a>(
         .iter()
         .find(|provider| provider.issuer.is(issuer));
     provider
-        .zip(service.oidc_providers.audiences.first().map(String::as_str))
+        .and_then(|it| Some((it, it.audiences.first()?.as_str())))
         .ok_or(CodeFlowError::UnknownIssuer)
 }
 

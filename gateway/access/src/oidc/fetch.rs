@@ -3,7 +3,7 @@
 use super::jwt::{ProviderKey, read_keys};
 use crate::oidc::Issuer;
 use bytes::Bytes;
-use http::header::ACCEPT;
+use http::header::{ACCEPT, AUTHORIZATION};
 use http::{Request, StatusCode, Uri};
 use ringfort_http_client::{HttpClient, Limits};
 use serde::Deserialize;
@@ -15,20 +15,26 @@ pub(super) const LIMITS: Limits = Limits {
     body_bytes_max: 256 * 1024,
 };
 
-type Failed = Box<dyn Error + Send + Sync>;
+pub(super) type Failed = Box<dyn Error + Send + Sync>;
 
 /// The keys that the provider signs with now.
 pub(super) async fn keys(
     http: &dyn HttpClient,
     issuer: &Issuer,
 ) -> Result<Vec<ProviderKey>, Failed> {
+    let about = document(http, issuer, &issuer.discovery(), None).await?;
+    let keys = document(http, issuer, &keys_url(issuer, &about)?, None).await?;
+    keys_in(issuer, &keys)
+}
+
+/// Where a discovery document says that the keys are, if it is this issuer's.
+pub(super) fn keys_url(issuer: &Issuer, about: &[u8]) -> Result<String, Failed> {
     #[derive(Deserialize)]
     struct Discovery {
         issuer: String,
         jwks_uri: String,
     }
-    let about = document(http, issuer, &issuer.discovery()).await?;
-    let about: Discovery = serde_json::from_slice(&about)?;
+    let about: Discovery = serde_json::from_slice(about)?;
     if !issuer.is(&about.issuer) {
         return Err(format!(
             "its discovery document names another issuer, {:?}",
@@ -36,7 +42,11 @@ pub(super) async fn keys(
         )
         .into());
     }
-    let keys = read_keys(&document(http, issuer, &about.jwks_uri).await?)?;
+    Ok(about.jwks_uri)
+}
+
+pub(super) fn keys_in(issuer: &Issuer, document: &[u8]) -> Result<Vec<ProviderKey>, Failed> {
+    let keys = read_keys(document)?;
     // An empty list is an answer, not an outage: the provider has withdrawn its keys.
     if keys.is_empty() {
         tracing::warn!(%issuer, "an identity provider has no key for RS256 or ES256");
@@ -48,20 +58,28 @@ pub(super) async fn document(
     http: &dyn HttpClient,
     issuer: &Issuer,
     url: &str,
+    token: Option<&str>,
 ) -> Result<Bytes, Failed> {
-    let read = get(http, issuer, url).await;
+    let read = get(http, issuer, url, token).await;
     read.map_err(|why| format!("{url}: {why}").into())
 }
 
-async fn get(http: &dyn HttpClient, issuer: &Issuer, url: &str) -> Result<Bytes, Failed> {
+async fn get(
+    http: &dyn HttpClient,
+    issuer: &Issuer,
+    url: &str,
+    token: Option<&str>,
+) -> Result<Bytes, Failed> {
     let uri: Uri = url.parse()?;
     if !issuer.may_have_keys_at(&uri) {
         return Err("it does not begin with https://".into());
     }
-    let request = Request::get(uri)
-        .header(ACCEPT, "application/json, application/jwk-set+json")
-        .body(Bytes::new())?;
-    let response = http.send(request, LIMITS).await?;
+    let mut request =
+        Request::get(uri).header(ACCEPT, "application/json, application/jwk-set+json");
+    if let Some(token) = token {
+        request = request.header(AUTHORIZATION, format!("Bearer {token}"));
+    }
+    let response = http.send(request.body(Bytes::new())?, LIMITS).await?;
     if response.status() != StatusCode::OK {
         return Err(format!("it answers {}", response.status()).into());
     }

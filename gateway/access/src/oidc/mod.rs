@@ -9,6 +9,7 @@ mod fetch;
 mod issuer;
 mod jwt;
 mod keys;
+mod kubernetes;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod testing;
@@ -18,6 +19,7 @@ pub use code_flow::{CodeFlow, CodeFlowError};
 pub use issuer::Issuer;
 use jwt::{ProviderKey, UnverifiedClaims};
 use keys::{KeyLookup, KeySetCache};
+pub use kubernetes::Kubernetes;
 use parking_lot::Mutex;
 use ringfort_http_client::{HttpClient, PooledClient};
 use std::sync::Arc;
@@ -70,12 +72,18 @@ pub enum TokenError {
 
 /// The configured providers.
 pub struct Providers {
+    /// Those at which people can sign in.
     providers: Vec<Provider>,
-    audiences: Vec<String>,
+    /// The Kubernetes cluster, whose tokens only workloads have.
+    cluster: Option<Provider>,
 }
 
 struct Provider {
     issuer: Issuer,
+    /// Its tokens must name one of these.
+    audiences: Vec<String>,
+    /// Where its keys come from instead of the issuer's URL.
+    kubernetes: Option<Kubernetes>,
     http: Arc<dyn HttpClient>,
     keys: Mutex<KeySetCache>,
     /// Held while the provider is queried: other callers wait for the result.
@@ -87,18 +95,37 @@ struct Provider {
 impl Providers {
     pub fn new(issuers: &[Issuer], audiences: &[String]) -> Self {
         Self {
-            providers: issuers.iter().map(Provider::new).collect(),
-            audiences: audiences.to_vec(),
+            providers: issuers
+                .iter()
+                .map(|it| Provider::new(it, audiences))
+                .collect(),
+            cluster: None,
         }
     }
 
-    /// The configured issuers, in their order.
+    /// Also accepts the tokens of this cluster's service accounts.
+    #[must_use]
+    pub fn with_kubernetes(mut self, kubernetes: Option<Kubernetes>) -> Self {
+        self.cluster = kubernetes.map(|it| {
+            let mut provider = Provider::new(&it.issuer, std::slice::from_ref(&it.audience));
+            provider.kubernetes = Some(it);
+            provider
+        });
+        self
+    }
+
+    /// The issuers at which people can sign in, in their order.
     pub fn issuers(&self) -> impl ExactSizeIterator<Item = &Issuer> {
         self.providers.iter().map(|provider| &provider.issuer)
     }
 
-    pub(crate) fn audiences(&self) -> &[String] {
-        &self.audiences
+    /// Every issuer whose tokens count, with its audiences.
+    pub(crate) fn trusted(&self) -> impl Iterator<Item = (&Issuer, &[String])> {
+        self.all().map(|it| (&it.issuer, &it.audiences[..]))
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Provider> {
+        self.providers.iter().chain(&self.cluster)
     }
 
     /// Verifies a token and returns its identity.
@@ -113,8 +140,7 @@ impl Providers {
         // Clients send a token file as it is.
         let token = token.trim_start_matches('\u{feff}').trim();
         let hint = UnverifiedClaims::read(token)?;
-        let mut providers = self.providers.iter();
-        let provider = providers.find(|provider| provider.issuer.is(&hint.issuer));
+        let provider = self.all().find(|provider| provider.issuer.is(&hint.issuer));
         let provider = provider.ok_or(TokenError::Invalid(
             "No OpenIDConnect provider is configured for the issuer of the token",
         ))?;
@@ -123,14 +149,19 @@ impl Providers {
             "The identity provider has no key with the token's kid",
         ))?;
         let claims = jwt::verify(token, &key)?;
-        jwt::judge(&claims, &provider.issuer, &self.audiences, now_ms / 1_000)?;
+        jwt::judge(
+            &claims,
+            &provider.issuer,
+            &provider.audiences,
+            now_ms / 1_000,
+        )?;
         let is_empty = |value: &serde_json::Value| value.as_array().is_some_and(Vec::is_empty);
         let empty = claims.iter().filter(|(_, value)| is_empty(value));
         let empty_claims = empty.map(|(name, _)| name.clone()).collect();
         let (named, claims): (Vec<_>, Vec<_>) = jwt::texts(&claims)
             .into_iter()
             .partition(|(name, _)| name == "aud");
-        let mut audiences = self.audiences.clone();
+        let mut audiences = provider.audiences.clone();
         audiences.retain(|audience| named.iter().any(|(_, value)| value == audience));
         Ok(WebIdentity {
             provider: provider.issuer.name().to_owned(),
@@ -142,9 +173,11 @@ impl Providers {
 }
 
 impl Provider {
-    fn new(issuer: &Issuer) -> Self {
+    fn new(issuer: &Issuer, audiences: &[String]) -> Self {
         Self {
             issuer: issuer.clone(),
+            audiences: audiences.to_vec(),
+            kubernetes: None,
             http: Arc::new(PooledClient::default()),
             keys: Mutex::default(),
             asking: tokio::sync::Mutex::default(),
@@ -184,7 +217,10 @@ impl Provider {
             return self.without_asking(known);
         }
 
-        let answer = fetch::keys(self.http.as_ref(), &self.issuer).await;
+        let answer = match &self.kubernetes {
+            Some(cluster) => cluster.keys().await,
+            None => fetch::keys(self.http.as_ref(), &self.issuer).await,
+        };
         self.keys.lock().note_answer(began);
         match answer {
             Ok(found) => {
@@ -221,7 +257,7 @@ mod tests {
     async fn provider() -> (TcpListener, Provider) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let provider = Provider::new(&url.parse().unwrap());
+        let provider = Provider::new(&url.parse().unwrap(), &[]);
         (listener, provider)
     }
 

@@ -9,12 +9,14 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 impl Providers {
-    /// Signs a token with a new ES256 key, and makes that the first provider's only key.
+    /// Signs a token with a new ES256 key, and makes that the only key of the first provider, and of the cluster.
     pub fn sign_for_test(&self, header: &Value, claims: &Value) -> String {
         let key = EncodingKey::from_ec_der(&rcgen::KeyPair::generate().unwrap().serialize_der());
         let document = json!({"keys": [Jwk::from_encoding_key(&key, Algorithm::ES256).unwrap()]});
-        let keys = jwt::read_keys(document.to_string().as_bytes()).unwrap();
-        self.providers[0].keys.lock().learn(keys, Instant::now());
+        for provider in self.providers[..1].iter().chain(&self.cluster) {
+            let keys = jwt::read_keys(document.to_string().as_bytes()).unwrap();
+            provider.keys.lock().learn(keys, Instant::now());
+        }
         let signed = [header, claims]
             .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
             .join(".");

@@ -24,6 +24,7 @@ impl Takeover {
     ) -> Result<(), Failure> {
         let import = VolumeImport {
             objects: gateway.objects().clone(),
+            people: gateway.identities().people.clone(),
             volume: self.open()?,
             root_user: self.root_user.clone(),
             total: self.survey.total,
