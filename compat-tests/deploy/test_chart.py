@@ -67,7 +67,7 @@ def test_manifests_are_those_of_helm():
     nodes = {"count": 5, "env": [{"name": "RINGFORT_OUT_AFTER", "value": "30m"}], "nodeSelector": {"disks": "ssd"}}
     spread = {"onePerMachine": True, "topologySpreadConstraints": [{"maxSkew": 1}]}
     production = {"secret": "mine", "tlsSecret": "tls", "zoneFrom": "spec.nodeName", "nodes": spread, "gateways": spread}
-    production |= {"setup": "buckets: {one: {}}\n", "setupSecret": "users"}
+    production |= {"setup": "buckets: {one: {}}\n", "setupSecret": "users", "serviceAccountAudience": "ringfort"}
     for values in ({"secret": "mine"}, production, {"secret": "mine", "storageClass": "fast", "replicas": 5, "nodes": nodes}):
         assert by_hand("store", values) == by_helm("store", values)
     for values in (USUAL, USUAL | {"userId": "auto", "setup": "buckets: {}"}, USUAL | {"restore": "one", "restoreFlags": ["--json"]}):
@@ -144,6 +144,15 @@ def test_a_setup_reaches_the_gateways_and_restarts_only_them():
     assert {"name": "RINGFORT_SETUP", "value": "/setup/setup.yaml"} in container["env"]
     assert [one["StatefulSet", name] == other["StatefulSet", name] for name in PODS] == [True, False]
     assert ("Secret", "store-setup") not in rendered("store")
+
+
+def test_only_gateways_that_trust_service_accounts_get_a_token():
+    for audience in ("", "ringfort"):
+        made = rendered("store", serviceAccountAudience=audience)
+        node, gateway = (made["StatefulSet", name]["spec"]["template"]["spec"] for name in PODS)
+        assert [it["automountServiceAccountToken"] for it in (node, gateway)] == [False, bool(audience)]
+        values = [it["value"] for it in gateway["containers"][0]["env"] if it["name"] == "RINGFORT_OIDC_KUBERNETES"]
+        assert values == ([audience] if audience else [])
 
 
 def test_adding_a_node_restarts_no_pod():

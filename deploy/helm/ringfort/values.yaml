@@ -71,8 +71,13 @@ secret: ""
 # Buckets, users and more, which every gateway creates or updates when it starts: the text of a file for `ringfort apply`. Write it
 # after `setup: |`, or use --set-file. It is not a map, because Helm would turn a secret such as 0123 into another number.
 setup: ""
-# A secret whose keys become files in the gateways' /secrets, for `secret: {file: /secrets/KEY}` in `setup`.
+# A secret whose keys become files in the gateways' /secrets, for `secret: {file: /secrets/KEY}` in `setup`. Settings in
+# `gateways.env` can name them too, such as RINGFORT_LDAP_BIND_PASSWORD_FILE and RINGFORT_LDAP_CA_FILE.
 setupSecret: ""
+
+# Lets this cluster's service accounts assume roles, with tokens for this audience, such as ringfort. Gateways then get a token of their
+# own, with which they read the cluster's keys. Empty: they get none.
+serviceAccountAudience: ""
 
 # A new name, such as today's date, stops all pods and runs `ringfort cluster restore --auto` on each node's volume. Empty: the store runs.
 # See "Restore under systemd or Kubernetes" in the guide.

@@ -21,7 +21,7 @@ spec:
     spec:
       # In a release named `ringfort`, the variables of Services would be mistaken for settings.
       enableServiceLinks: false
-      automountServiceAccountToken: false
+      automountServiceAccountToken: {{ ternary "false" "true" (not .Values.serviceAccountAudience) }}
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
@@ -93,6 +93,9 @@ spec:
             {{- end }}
             {{- if .Values.setup }}
             - {name: RINGFORT_SETUP, value: /setup/setup.yaml}
+            {{- end }}
+            {{- if .Values.serviceAccountAudience }}
+            - {name: RINGFORT_OIDC_KUBERNETES, value: {{ toJson .Values.serviceAccountAudience }}}
             {{- end }}
             {{- if .Values.zoneFrom }}
             - name: ZONE
