@@ -113,6 +113,10 @@ faults! {
     ScatteredDamage,
     /// Two nodes, links or disks fail until an operator follows the printed steps.
     DoubleFault,
+    /// The company's directory refuses connections, hangs or is slow.
+    DirectoryDown,
+    /// Its answers are truncated, or the filter for users or groups is wrong.
+    DirectoryWrong,
 }
 
 /// The features that use another store.
@@ -132,6 +136,8 @@ impl Fault {
         (Self::StoreFlaky, &[Feature::TwoSites], 400),
         (Self::StoreLoses, &[Feature::TwoSites], 400),
         (Self::StoreWrites, &[Feature::TwoSites], 700),
+        (Self::DirectoryDown, &[Feature::People], 650),
+        (Self::DirectoryWrong, &[Feature::People], 650),
     ];
 
     /// Those that strike a cluster at rest, so that the truth is known, each with its weight. A seed draws at most one.
@@ -183,6 +189,11 @@ impl Fault {
     /// Whether it waits until the clients have finished and the cluster is at rest.
     pub(super) fn strikes_at_rest(self) -> bool {
         self.is_staged() || matches!(self, Self::ScatteredDamage | Self::DoubleFault)
+    }
+
+    /// Whether it strikes the company's directory, which the part of the people does by itself.
+    pub(super) fn is_of_directory(self) -> bool {
+        matches!(self, Self::DirectoryDown | Self::DirectoryWrong)
     }
 
     /// Whether it tests the health report of a cluster at rest.

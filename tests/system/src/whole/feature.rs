@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 
 /// Sets the draws about features apart from the others of a seed.
 const FEATURES: u64 = 0x6665_6174;
-/// Fresh seeds are times in microseconds. Those before this one never draw a takeover, so recorded seeds replay as they did.
-const FIRST_TAKEOVER_SEED: u64 = 1_799_000_000_000_000;
+/// Fresh seeds are times in microseconds. Those before this one never draw a takeover or people, so recorded seeds replay as they did.
+const FIRST_TAKEOVER_AND_PEOPLE_SEED: u64 = 1_798_970_400_000_000;
 
 /// A feature that the objects of a seed use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -50,6 +50,8 @@ pub enum Feature {
     Quotas,
     /// MinIO's volume is imported.
     Takeover,
+    /// People from a directory and an OpenID provider sign in, use their own keys, and leave.
+    People,
 }
 
 /// Some features.
@@ -75,6 +77,7 @@ impl Feature {
         Self::Copies,
         Self::Quotas,
         Self::Takeover,
+        Self::People,
     ];
 
     /// The feature of that name.
@@ -105,6 +108,7 @@ impl Feature {
             | Self::Takeover
             | Self::Rewrites => 3,
             Self::TwoSites | Self::Snapshots => 4,
+            Self::People => 6,
         })
     }
 
@@ -130,8 +134,8 @@ pub(super) fn draw(seed: u64) -> Features {
     let permille = random.pick(&[120, 200, 300, 400, 800]);
     let all = Feature::ALL.iter().copied();
     let mut drawn: Features = all.filter(|_| random.chance(permille)).collect();
-    if seed < FIRST_TAKEOVER_SEED {
-        drawn.remove(&Feature::Takeover);
+    if seed < FIRST_TAKEOVER_AND_PEOPLE_SEED {
+        drawn.retain(|it| !matches!(it, Feature::Takeover | Feature::People));
     }
     Focus::of(seed).fit_features(&mut drawn);
     let needed: Vec<_> = drawn.iter().filter_map(|it| it.needs()).collect();

@@ -98,6 +98,13 @@ promises! {
     TierMatches: "a tier holds what versions need, and no garbage",
     ImportMatches: "an import equals its source, and outlives it",
 
+    // People
+    LeaversStop: "a leaver's keys and sessions stop, and a lost group's rights end, by the stated time",
+    DenialsHold: "neither a fault of the provider nor an old token lifts a group's denial",
+    KeysOutlastOutage: "keys work without the directory until they pause, and all resume after its faults",
+    NamesakeApart: "a namesake inherits nothing",
+    QuietCheck: "a check that finds no change writes no user",
+
     // Two sites
     SiteOrder: "no write is covered by an older one",
     SitesEqual: "two sites end with the same versions and labels",

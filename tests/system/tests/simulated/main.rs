@@ -24,6 +24,7 @@ mod model;
 mod older_versions;
 mod outages;
 mod pair_routes;
+mod people;
 mod policies;
 mod queues;
 mod rebuilds;

@@ -13,7 +13,7 @@ impl Faults<'_> {
     /// Begins one of the faults that are left to chance.
     pub(super) async fn begin_any(&mut self) {
         let mut faults = self.settings.faults.clone();
-        faults.retain(|fault| !fault.strikes_at_rest());
+        faults.retain(|fault| !fault.strikes_at_rest() && !fault.is_of_directory());
         for scheduled in &self.settings.scheduled {
             if let Some(at) = faults.iter().rposition(|it| it == scheduled) {
                 faults.remove(at);
@@ -207,6 +207,7 @@ impl Faults<'_> {
             | Fault::Reshaped
             | Fault::ScatteredDamage
             | Fault::DoubleFault => unreachable!("these strike a cluster at rest"),
+            Fault::DirectoryDown | Fault::DirectoryWrong => unreachable!("the people cause these"),
             Fault::Reclassed => self.redefine_class(node),
             Fault::Recoded => {
                 let code = self

@@ -3,6 +3,7 @@
 //! - [`tier_store`], [`wire`], [`source`]: the stores, and the ways to them; `site`: the small cluster behind two of them;
 //! - `outside`: carries the gateways' requests there, and suffers the faults; [`denial`]: what a store can refuse;
 //! - `tiering`, `replication`, `pair`, `import`, `takeover`: one [part](super::part) each, with its checks of the data and of the report;
+//! - [`people`]: a company's directory, and the people who sign in with it;
 //! - `commands`: what an operator calls; `contents`: what a bucket really holds; `copy`: what a replica must hold;
 //! - `writer`: the clients of a source; [`volume`]: MinIO's drives.
 
@@ -13,6 +14,7 @@ pub mod denial;
 mod import;
 mod outside;
 mod pair;
+pub mod people;
 mod replication;
 mod site;
 pub mod source;
@@ -36,6 +38,8 @@ use std::sync::Arc;
 /// The parts of a seed. The gateways reach other stores only through [`Outside`] from now on.
 pub(super) fn parts(cluster: &Cluster, settings: &Settings) -> Vec<Box<dyn Part>> {
     let mut parts: Vec<Box<dyn Part>> = Vec::new();
+    let mut people =
+        (settings.has(Feature::People)).then(|| people::People::new(cluster, settings));
     if settings.has(Feature::Takeover) {
         parts.push(Box::new(takeover::Takeover::new(cluster.world.seed)));
     }
@@ -47,7 +51,11 @@ pub(super) fn parts(cluster: &Cluster, settings: &Settings) -> Vec<Box<dyn Part>
         parts.push(Box::new(tiering::Tiering::new(cluster)));
     }
     if settings.has(Feature::TwoSites) {
-        parts.push(Box::new(pair::Pair::new(cluster, settings)));
+        let pair = pair::Pair::new(cluster, settings);
+        if let Some(people) = &mut people {
+            people.follower = pair.follower();
+        }
+        parts.push(Box::new(pair));
     }
     if settings.has(Feature::Replication) {
         parts.push(Box::new(replication::Replication::new(cluster)));
@@ -56,5 +64,6 @@ pub(super) fn parts(cluster: &Cluster, settings: &Settings) -> Vec<Box<dyn Part>
         let outside = Arc::clone(&cluster.outside);
         gateway.lock().config.source_client = SourceClient(Some(outside));
     }
+    parts.extend(people.map(|it| Box::new(it) as Box<dyn Part>));
     parts
 }

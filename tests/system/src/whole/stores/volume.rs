@@ -182,6 +182,7 @@ impl RecordedVolume {
         let volume = key.and_then(|key| Volume::open(drives.collect(), key));
         Ok(VolumeImport {
             objects: gateway.objects().clone(),
+            people: Arc::clone(&gateway.identities().people),
             volume: volume.map_err(|error| error.to_string())?,
             root_user: "root-user".to_owned(),
             total: ImportAmount::default(),

@@ -18,6 +18,7 @@ mod view;
 
 use super::contents::check_equal;
 use super::outside::Trouble;
+use super::people::Follower;
 use super::site::Site;
 use super::tier_store::TierStore;
 use super::wire::Wire;
@@ -140,11 +141,16 @@ impl Pair {
             false => GatewayConfig::default().replication_check_every,
         };
         let webhook = Arc::<Webhook>::default();
+        // People's keys last only seconds here, and each site reads their end from its own clock.
+        let has_people = settings.has(Feature::People) && mode.pairs_sites();
+        let error_ms = if has_people { 0 } else { error_ms };
+        let people = has_people.then(|| cluster.gateways.0[0].lock().config.people.clone());
         let config = GatewayConfig {
             source_client: SourceClient(Some(cluster.outside.clone())),
             webhook_client: WebhookClient(Some(webhook.clone())),
             replication_check_every: check_every,
             lifecycle_day: cluster.gateways.0[0].lock().config.lifecycle_day,
+            people: people.unwrap_or_default(),
             ..GatewayConfig::default()
         };
         Self {
@@ -168,6 +174,14 @@ impl Pair {
             faults: RefCell::default(),
             broken: RefCell::default(),
         }
+    }
+
+    /// The second site, if it copies the first one's identities.
+    pub(super) fn follower(&self) -> Option<Follower> {
+        self.mode.pairs_sites().then(|| Follower {
+            site: Arc::clone(&self.second),
+            may_lead: self.mode == Mode::Site,
+        })
     }
 
     fn note(run: Run<'_>, what: &str) {

@@ -28,6 +28,7 @@ pub(super) const NOT_DRAWN: &[(&str, &[&str])] = &[
     ("each site has its own sessions", &[
         "AssumeRole", "AssumeRoleWithWebIdentity", "POST /oidc", "DELETE /session", "POST /session",
     ]),
+    ("it needs a directory, and the feature People draws it at both sites", &["AssumeRoleWithLDAPIdentity"]),
     ("each site has its own KMS keys, targets, tiers and remotes", &[
         "PutBucketReplication", "RestoreObject", "POST /kms/exported", "POST /kms/import", "POST /kms/keys", "POST /kms/retire",
         "DELETE /remotes/{name}", "PUT /remotes/{name}", "POST /replication/{bucket}/rules", "DELETE /targets/{name}",
