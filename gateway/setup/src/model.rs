@@ -75,6 +75,9 @@ pub struct Identity {
     pub tags: Option<BTreeMap<String, String>>,
     /// A user's groups.
     pub groups: Option<BTreeSet<String>>,
+    /// The provider's groups whose people are in a group: `ldap:DN` or `oidc:VALUE`. Left out unless it is set, because 0.5.0 refuses it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub links: Option<BTreeSet<String>>,
     /// A user's access keys, by id.
     pub keys: Option<BTreeMap<String, Key>>,
     /// Who may assume a role.

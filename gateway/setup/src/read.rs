@@ -4,7 +4,7 @@ use crate::Store;
 use crate::apply::in_parallel;
 use crate::bucket::BucketSetup;
 use crate::error::SetupError;
-use crate::item::{Item, Kind};
+use crate::item::{Fields, Item, Items, Kind, fields};
 use crate::model::{
     Account, BUILT_IN_POLICY, Identity, Key, ManagedPolicy, RateLimit, Remote, Setup, Target, Tier,
 };
@@ -35,6 +35,9 @@ pub struct Snapshot {
     pub occupied: BTreeSet<String>,
     /// The principals in bucket and trust policies that are not bound to whoever has their name now. See [`principal_key`].
     pub(crate) stale: BTreeMap<Item, BTreeSet<String>>,
+    /// The users and keys of people from a provider, which are no part of the set-up. A user has the names of its own groups and
+    /// managed policies.
+    pub(crate) people: Items,
 }
 
 /// Tells principals apart. Names ignore case.
@@ -148,12 +151,24 @@ impl Reader {
             self.names.insert((account.to_owned(), policy.id), name);
         }
         for group in catalog.identities(account, IdentityKind::Group).await? {
-            let described = self.describe(Kind::Group, &group);
+            let mut described = self.describe(Kind::Group, &group);
+            let links = group.group_links()?;
+            described.links = Some(links.iter().map(ToString::to_string).collect());
             self.account(account).groups.insert(group.name, described);
         }
         for user in catalog.identities(account, IdentityKind::User).await? {
-            let described = self.describe(Kind::User, &user);
-            self.account(account).users.insert(user.name, described);
+            let mut described = self.describe(Kind::User, &user);
+            let Some(person) = user.person()? else {
+                self.account(account).users.insert(user.name, described);
+                continue;
+            };
+            for claimed in &person.policies {
+                let link = catalog.claimed_policy(account, claimed).await?;
+                let name = link.and_then(|it| self.name_of(account, &it));
+                described.policies.get_or_insert_default().extend(name);
+            }
+            let item = Item::new(Kind::User, account, &user.name);
+            self.found.people.insert(item, fields(&described));
         }
         for role in catalog.identities(account, IdentityKind::Role).await? {
             let (terms, shared) = (role.role_terms()?, role.shared_limit()?);
@@ -247,10 +262,15 @@ impl Reader {
         };
         if let Some(link) = &key.terms.user {
             // The key of a deleted user is of no use.
-            let name = self.name_of(&key.owner, link);
-            let user = name.and_then(|name| self.account(&key.owner).users.get_mut(&name));
-            if let Some(user) = user {
+            let Some(name) = self.name_of(&key.owner, link) else {
+                return;
+            };
+            if let Some(user) = self.account(&key.owner).users.get_mut(&name) {
                 user.keys.get_or_insert_default().insert(key.id, described);
+            } else {
+                let mut item = Item::new(Kind::Key, &key.owner, &key.id);
+                item.user = Some(name);
+                self.found.people.insert(item, Fields::new());
             }
             return;
         }

@@ -2,6 +2,7 @@
 
 mod files;
 mod marks;
+mod people;
 mod plans;
 mod stores;
 

@@ -8,7 +8,7 @@ use super::role::{RoleTerms, SessionSeed};
 use super::rules::{NewIdentity, check_inline};
 use super::store::{POLICY, register};
 use crate::registers::Update;
-use crate::{Catalog, KeyTerms, NewKey, RateLimit, Role, SharedLimit};
+use crate::{Catalog, GroupLink, KeyTerms, NewKey, RateLimit, Role, SharedLimit};
 use ringfort_policy::Policy;
 use ringfort_wire::task::boxed;
 
@@ -23,10 +23,11 @@ pub struct DeclaredRole {
 }
 
 impl Catalog {
-    /// Creates a user, a group or a role, or gives the one of this name its path, tags and rights. `role` is set for a role only.
+    /// Creates a user, a group or a role, or gives the one of this name its path, tags and rights. Only a group has `links`, and
+    /// only a role has `role`.
     ///
     /// # Errors
-    /// `Invalid`, `MalformedPolicy`, `LimitExceeded`; or if the register could not be changed.
+    /// `AlreadyExists` if a person has the name; `Invalid`, `MalformedPolicy`, `LimitExceeded`; or if the register could not be changed.
     #[boxed]
     pub async fn declare_identity(
         &self,
@@ -34,6 +35,7 @@ impl Catalog {
         kind: IdentityKind,
         new: NewIdentity,
         mut rights: IdentityRights,
+        links: Vec<GroupLink>,
         role: Option<DeclaredRole>,
     ) -> IdentityResult<()> {
         self.require_identities()?;
@@ -47,6 +49,11 @@ impl Catalog {
         self.coordinator.environment().fill(&mut seed);
         let put = |found: Option<Identity>| -> IdentityResult<_> {
             let mut identity = found.clone().unwrap_or_else(|| created.clone());
+            if identity.person()?.is_some() {
+                let why = format!("A person from a provider has the name {}", identity.name);
+                return Err(IdentityError::AlreadyExists(why));
+            }
+            self.put_group_links(&mut identity, links.clone())?;
             identity.path.clone_from(&created.path);
             identity.tags.clone_from(&created.tags);
             identity.inline.clone_from(&rights.inline);

@@ -61,7 +61,7 @@ pub(super) async fn reserve_role(catalog: &Catalog, item: &Item) -> Result<(), S
     };
     let (new, rights) = (new_identity(item, None, None), IdentityRights::default());
     Ok(catalog
-        .declare_identity(account, kind, new, rights, Some(role))
+        .declare_identity(account, kind, new, rights, Vec::new(), Some(role))
         .await?)
 }
 
@@ -121,9 +121,13 @@ pub(super) async fn put_identity(
             }),
         });
     }
+    let links = wanted.links.iter().flatten().map(|it| it.parse());
+    let links = links
+        .collect::<Result<_, _>>()
+        .map_err(IdentityError::Invalid)?;
     let new = new_identity(item, wanted.path, wanted.tags);
     Ok(catalog
-        .declare_identity(account, kind, new, rights, role)
+        .declare_identity(account, kind, new, rights, links, role)
         .await?)
 }
 

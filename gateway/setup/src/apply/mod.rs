@@ -102,12 +102,17 @@ impl Store {
         };
         let access = [Key, User, Role, Group, Policy];
         let mut failures = run.steps(Step::RemoveEarly, &access).await;
-        failures.extend(run.steps(Step::Put, &[Policy, Group, User, Key]).await);
+        failures.extend(run.steps(Step::Put, &[Policy, Group]).await);
+        match failures.is_empty() {
+            true => failures.extend(run.steps(Step::PutLate, &[Group]).await),
+            false => failures.extend(run.postponed(Step::PutLate)),
+        }
+        failures.extend(run.steps(Step::Put, &[User, Key]).await);
         failures.extend(run.steps(Step::ReserveRole, &[Role]).await);
         failures.extend(run.steps(Step::Put, &[Role]).await);
         match failures.is_empty() {
             true => failures.extend(run.steps(Step::RemoveLate, &access).await),
-            false => failures.extend(run.postponed_removals()),
+            false => failures.extend(run.postponed(Step::RemoveLate)),
         }
         if let Err(error) = run.settle().await {
             let why = format!("some gateways may still use the old keys and rights: {error}");
@@ -133,6 +138,8 @@ enum Step {
     /// Creates a role that nobody can assume, so that trust policies can name it.
     ReserveRole,
     Put,
+    /// Changes the links that widen people's rights, once those that bring denials are stored.
+    PutLate,
     RemoveLate,
     Remove,
 }
@@ -143,7 +150,8 @@ impl Step {
         match self {
             Self::RemoveEarly => removes && !change.is_late,
             Self::ReserveRole => change.action == SetupAction::Create,
-            Self::Put => !removes,
+            Self::Put => !removes && !change.is_late,
+            Self::PutLate => !removes && change.is_late,
             Self::RemoveLate => removes && change.is_late,
             Self::Remove => removes,
         }
@@ -295,10 +303,13 @@ impl Run<'_> {
         }
     }
 
-    fn postponed_removals(&self) -> Vec<Remark> {
+    fn postponed(&self, step: Step) -> Vec<Remark> {
         let changes = self.plan.changes.iter();
-        let late = changes.filter(|it| it.item.kind.is_access() && Step::RemoveLate.includes(it));
-        let why = "it stays until all other changes of access have succeeded";
+        let late = changes.filter(|it| it.item.kind.is_access() && step.includes(it));
+        let why = match step {
+            Step::PutLate => "its links wait until the other groups and policies are stored",
+            _ => "it stays until all other changes of access have succeeded",
+        };
         late.map(|it| failure(it, "", why)).collect()
     }
 

@@ -1,4 +1,4 @@
-//! What a set-up must not take away: the caller's own access, the last keys with full rights, and buckets with contents.
+//! What a set-up must not take away: the caller's own access, the last keys with full rights, what people have, and buckets with contents.
 
 use super::Draft;
 use super::references::links;
@@ -39,6 +39,15 @@ impl Draft<'_> {
                 self.keep(
                     &key,
                     "no other key has `operator: true`; `ringfort key delete` removes it",
+                );
+            }
+        }
+        // People stay, so their denials must too.
+        for (person, fields) in &self.snapshot.people {
+            for (_, needed) in links(person, fields) {
+                self.keep(
+                    &needed,
+                    &format!("the {person}, who is from a provider, has it"),
                 );
             }
         }

@@ -23,12 +23,16 @@ impl Draft<'_> {
     /// Refuses two items that the store would take for one.
     pub(super) fn check_claims(&mut self) {
         let stored: BTreeMap<Item, &Item> = self.before.keys().map(|it| (it.claim(), it)).collect();
+        let people: BTreeSet<Item> = self.snapshot.people.keys().map(Item::claim).collect();
         let mut claimed = BTreeMap::new();
         let mut mistakes = Vec::new();
         for item in self.declared.keys() {
             let holder = stored.get(&item.claim()).filter(|holder| **holder != item);
             let why = match (claimed.insert(item.claim(), item), holder) {
                 (Some(other), _) => format!("the {other} has the same name"),
+                _ if people.contains(&item.claim()) => {
+                    "a person from a provider has this name: choose another, and give people rights with a group's `links`".to_owned()
+                }
                 (_, Some(holder)) if item.kind == Kind::Bucket => {
                     format!("it belongs to the account {}, for good", holder.account)
                 }

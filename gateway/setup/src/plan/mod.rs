@@ -58,7 +58,7 @@ pub(crate) struct Change {
     pub(crate) fields: Vec<FieldChange>,
     /// All its fields in the goal, secrets included.
     pub(crate) goal: Fields,
-    /// Whether a removal must wait until all identities and keys of the goal exist.
+    /// Whether a removal must wait until all identities and keys of the goal exist, or a change of links until the other groups do.
     pub(crate) is_late: bool,
     /// Its fields in the store.
     before: Fields,
@@ -219,7 +219,10 @@ impl<'a> Draft<'a> {
                 risks: self.risks(item, &fields),
                 fields,
                 goal: goal.cloned().unwrap_or_default(),
-                is_late: waits && !claims.contains(&item.claim()),
+                is_late: match self.links_late(item) {
+                    Some(is_late) if goal.is_some() || !is_late => is_late,
+                    _ => waits && !claims.contains(&item.claim()),
+                },
                 before: before.cloned().unwrap_or_default(),
                 rebinds,
             });

@@ -13,7 +13,7 @@ use ringfort_catalog::identity_rules::{
     check_policy_name, check_tags,
 };
 use ringfort_catalog::{
-    IdentityKind, LINKS_MAX, Role, RoleTerms, SHARDS_MAX, check_account, check_key_id,
+    GroupLink, IdentityKind, LINKS_MAX, Role, RoleTerms, SHARDS_MAX, check_account, check_key_id,
     check_key_secret, check_shown, name_bytes_max,
 };
 use ringfort_kms::KeyName;
@@ -158,6 +158,9 @@ fn identity(item: &Item, kind: IdentityKind, given: &Fields) -> Result<Identity,
     if kind != IdentityKind::User {
         refuse_fields(given, &["groups", "keys"], "a user")?;
     }
+    if kind != IdentityKind::Group {
+        refuse_fields(given, &["links"], "a group")?;
+    }
     if kind != IdentityKind::Role {
         let of_role = ["trust", "max_session_s", "description", "rate_limit"];
         refuse_fields(given, &of_role, "a role")?;
@@ -167,7 +170,22 @@ fn identity(item: &Item, kind: IdentityKind, given: &Fields) -> Result<Identity,
         it.tags.as_ref(),
         it.description.as_deref(),
     )?;
-    for (field, names) in [("policies", &it.policies), ("groups", &it.groups)] {
+    let mut known = BTreeMap::new();
+    for text in it.links.iter().flatten() {
+        let link = text.parse::<GroupLink>();
+        let link = link.map_err(|why| format!("{why}. Between brackets, a DN needs quotes"));
+        if let Some(other) = known.insert(link.at(&["links", text])?.key(), text) {
+            return Err(remark(
+                &["links", text],
+                format!("it is the same as {other}"),
+            ));
+        }
+    }
+    for (field, names) in [
+        ("policies", &it.policies),
+        ("groups", &it.groups),
+        ("links", &it.links),
+    ] {
         if names.as_ref().is_some_and(|it| it.len() > LINKS_MAX) {
             return Err(remark(
                 &[field],

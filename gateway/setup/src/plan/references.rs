@@ -104,8 +104,11 @@ struct Directory {
 }
 
 impl Directory {
-    fn of(items: &Items) -> Self {
-        let accounts = items.keys().filter(|it| it.kind.is_access());
+    fn of(items: &Items, people: &Items) -> Self {
+        let accounts = items
+            .keys()
+            .chain(people.keys())
+            .filter(|it| it.kind.is_access());
         let accounts: BTreeSet<&str> = accounts
             .map(|it| it.account.as_str())
             .chain([ROOT_ACCOUNT])
@@ -119,7 +122,7 @@ impl Directory {
                 .into_iter()
                 .map(|it| (account_id(it), it.to_owned()))
                 .collect(),
-            principals: principals(items),
+            principals: &principals(items) | &principals(people),
             keys: keys.collect(),
         }
     }
@@ -155,8 +158,8 @@ impl Draft<'_> {
         let built_in = aws_policies().into_iter();
         let buckets = self.goal.keys().filter(|it| it.kind == Kind::Bucket);
         let lookups = Lookups {
-            before: Directory::of(&self.before),
-            goal: Directory::of(&self.goal),
+            before: Directory::of(&self.before, &self.snapshot.people),
+            goal: Directory::of(&self.goal, &self.snapshot.people),
             built_in: built_in
                 .map(|it| format!("{BUILT_IN_POLICY}{}", it.name))
                 .collect(),
@@ -374,12 +377,13 @@ impl Draft<'_> {
             // A key named `team/ann` has the ARN of the user `ann` with the path `/team/`.
             let name = user_name(item, fields).and_then(|it| it.rsplit('/').next());
             let user = name.map(|it| Item::new(Kind::User, &item.account, it));
-            if let Some(user) = user.filter(|it| self.goal.contains_key(it)) {
+            let is_person = |it: &Item| self.snapshot.people.contains_key(it);
+            if let Some(user) = user.filter(|it| self.goal.contains_key(it) || is_person(it)) {
                 let why =
                     format!("policies would take the {item} for the {user}: rename one of them");
                 if is_new || self.has_changed(item, "name") {
                     mistakes.push((item.clone(), why));
-                } else if !self.before.contains_key(&user) {
+                } else if !self.before.contains_key(&user) && !is_person(&user) {
                     mistakes.push((user, why));
                 }
             }

@@ -5,7 +5,7 @@ use super::guards::is_admin_key;
 use super::references::links;
 use super::statements::{gains, with_effect};
 use crate::bucket::{BucketSetting, lifecycle};
-use crate::item::{DEFAULT_SESSION_S, Fields, Item, Kind};
+use crate::item::{DEFAULT_SESSION_S, Fields, Item, Items, Kind};
 use crate::values::listed;
 use ringfort_admin_api::setup::{FieldChange, RiskKind, SetupRisk};
 use ringfort_catalog::identity_rules::DISABLED_POLICY;
@@ -60,10 +60,17 @@ impl Draft<'_> {
             let kept = links(item, goal);
             let lost = links(item, before)
                 .into_iter()
-                .filter(|it| !kept.contains(it) && self.denies(&it.1));
+                .filter(|it| !kept.contains(it) && denies(&self.before, &it.1));
             risks
                 .widens
                 .extend(lost.map(|(_, it)| format!("lifts the denials of the {it}")));
+        }
+        if denies(&self.before, item) {
+            let lost = added(value(goal, "links"), value(before, "links"));
+            let lost = lost.filter_map(Value::as_str);
+            risks
+                .widens
+                .extend(lost.map(|it| format!("lifts its denials for the people of {it}")));
         }
         let widens = risks
             .widens
@@ -82,16 +89,26 @@ impl Draft<'_> {
         .collect()
     }
 
-    /// Whether a policy or a group of the store denies anything. Of the built-in policies, only the name is known here.
-    fn denies(&self, item: &Item) -> bool {
-        let Some(fields) = self.before.get(item) else {
-            return item.name.contains("Deny");
-        };
-        let mut policies = members(value(Some(fields), "inline_policies"));
-        policies.extend(fields.get("document"));
-        !with_effect(&policies, "Deny").is_empty()
-            || links(item, fields).iter().any(|(_, it)| self.denies(it))
+    /// Whether the change of a group's links must wait for the other groups; `None` if its links stay. People are in all groups
+    /// that link to theirs, so new denials come before new rights, and rights end before denials do.
+    pub(super) fn links_late(&self, item: &Item) -> Option<bool> {
+        let [old, new] = [&self.before, &self.goal].map(|it| value(it.get(item), "links"));
+        (old != new).then(|| match has_grown(old, new) {
+            true => !denies(&self.goal, item),
+            false => denies(&self.before, item),
+        })
     }
+}
+
+/// Whether a policy or a group among `items` denies anything. Of the built-in policies, only the name is known here.
+fn denies(items: &Items, item: &Item) -> bool {
+    let Some(fields) = items.get(item) else {
+        return item.name.contains("Deny");
+    };
+    let mut policies = members(value(Some(fields), "inline_policies"));
+    policies.extend(fields.get("document"));
+    !with_effect(&policies, "Deny").is_empty()
+        || links(item, fields).iter().any(|(_, it)| denies(items, it))
 }
 
 impl Risks {
@@ -140,6 +157,11 @@ impl Risks {
                 let names = added(old, new).filter_map(Value::as_str);
                 self.widens
                     .extend(names.map(|it| format!("gets the rights of {it}")));
+            }
+            "links" => {
+                let links = added(old, new).filter_map(Value::as_str);
+                self.widens
+                    .extend(links.map(|it| format!("the people of {it} get its rights")));
             }
             "max_session_s" => {
                 let seconds = |it: &Value| it.as_u64().unwrap_or(DEFAULT_SESSION_S.into());

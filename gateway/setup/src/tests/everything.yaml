@@ -16,6 +16,7 @@ policies:
 groups:
   readers:
     policies: [read, AmazonS3ReadOnlyAccess]
+    links: ['ldap:cn=Müller\, Jo #1,dc=example', "oidc:/team: a"]
 users:
   no:
     path: /people/

@@ -33,6 +33,7 @@ fn a_change_is_marked_only_in_its_risky_direction() {
         ("keys: {key: {role: @, secret: 12345678}}".into(), "read-only", "read-write", "stronger"),
         ("keys: {key: {role: admin, secret: 12345678, operator: @}}".into(), "false", "true", "over the cluster"),
         ("users: {ann: {policies: @}}".into(), "[]", "[AmazonS3FullAccess]", "AmazonS3FullAccess"),
+        ("groups: {staff: {links: @}}".into(), "[]", "['oidc:staff']", "people of oidc:staff"),
         ("users: {ann: {inline_policies: @}}".into(), &disabled, "{}", "denial"),
         (policy("Effect: Allow, Resource: '*', Action: @"), "'s3:GetObject'", "'s3:Get*'", "allows s3:Get*"),
         (policy("Effect: Deny, Resource: '*', Action: @"), "'s3:Get*'", "'s3:GetObject'", "denial of s3:Get*"),
