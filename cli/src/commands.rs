@@ -45,6 +45,7 @@ mod rewrite;
 mod role;
 mod scrub;
 mod setup;
+mod sign_in_test;
 mod site;
 mod snapshot;
 mod status;
@@ -253,7 +254,7 @@ pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::Target(command) => target::run(command).await?,
         Command::Account(command) => account::run(command).await?,
         Command::Operator(command) => operator::run(command).await?,
-        Command::User(command) => identity::run_user(command).await?,
+        Command::User(command) => return identity::run_user(command).await,
         Command::Group(command) => identity::run_group(command).await?,
         Command::Policy(command) => policy::run(command).await?,
         Command::Trace(args) => trace::run(args).await?,

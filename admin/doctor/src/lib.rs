@@ -26,6 +26,7 @@ pub mod margin;
 pub mod moves;
 mod nodes;
 mod overload;
+mod people;
 pub mod planner;
 mod processes;
 mod redundancy;
@@ -77,6 +78,7 @@ const LOOKS: &[fn(&ClusterStatus, &mut Vec<Finding>)] = &[
     clones::look,
     backup_pin::look,
     hold::look,
+    people::look,
     jobs::look,
     log::look,
     control::restored,
@@ -98,6 +100,7 @@ const CLAIMS: &[fn(&ClusterStatus) -> Vec<Claim>] = &[
     snapshots::claims,
     jobs::claims,
     clones::claims,
+    people::claims,
 ];
 
 /// The whole report.

@@ -10,7 +10,7 @@ use ringfort_access::authorization::RequestFacts;
 use ringfort_access::authorization::identity::{self, IdentityDecision};
 use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
 use ringfort_catalog::audit::{AuditEvent, AuditLog};
-use ringfort_catalog::{AccessKey, KeyTerms, RateLimit, Role, SharedLimit};
+use ringfort_catalog::{AccessKey, KeyTerms, Person, RateLimit, Role, SharedLimit};
 use ringfort_policy::{Request, account_id};
 use ringfort_s3::origin::{Origin, Peer};
 use ringfort_s3::sigv4::SignatureInfo;
@@ -230,10 +230,19 @@ impl Caller {
         })
     }
 
-    /// The access key's id, as in the lines of S3 requests, and its user.
+    /// What the provider last said, if the caller is a person's user.
+    pub(crate) fn person(&self) -> Option<&Person> {
+        self.key.as_ref()?.principal.as_ref()?.person.as_deref()
+    }
+
+    /// The access key's id, as in the lines of S3 requests, and its user. A person's login follows, because the user's name may be
+    /// a hash.
     pub(crate) fn audit_name(&self) -> String {
         match self.key.as_ref().zip(self.arn()) {
-            Some((key, arn)) => format!("{} {arn}", key.id),
+            Some((key, arn)) => match self.person() {
+                Some(person) => format!("{} {arn} {:?}", key.id, person.login),
+                None => format!("{} {arn}", key.id),
+            },
             None => TOKEN_NAME.to_owned(),
         }
     }

@@ -66,7 +66,10 @@ async fn complete(
         status.snapshots = Some(Err(TOO_SLOW.to_owned()));
     } else if has_quorum {
         let keys = crate::kms::evidence(state, status.jobs.as_ref(), freshness);
-        let (keys, snapshots) = tokio::join!(keys, crate::snapshots::evidence(state));
+        let people = crate::people::evidence(state);
+        let (keys, snapshots, people) =
+            tokio::join!(keys, crate::snapshots::evidence(state), people);
+        status.people = Some(people);
         (status.keys, status.snapshots) = (Some(keys), Some(snapshots));
     }
     status.foreign_caller = foreign.and_then(|calls| calls.caller(Instant::now()));

@@ -3,6 +3,7 @@
 use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
+use crate::people::{self, AccountFacts};
 use axum::http::StatusCode;
 use ringfort_admin_api::identity::{
     GetIdentities, Holder, IdentityChange, IdentityChanged, IdentityInfo, IdentityList,
@@ -10,7 +11,8 @@ use ringfort_admin_api::identity::{
 };
 use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
 use ringfort_catalog::{
-    Catalog, Identity, IdentityError, IdentityKind, IdentityRef, ManagedPolicy, NewIdentity,
+    Catalog, CatalogError, GroupLink, Identity, IdentityError, IdentityKind, IdentityRef,
+    ManagedPolicy, NewIdentity,
 };
 use ringfort_minio::admin::{create_built_in, update_denials};
 use ringfort_policy::account_id;
@@ -44,32 +46,41 @@ pub(crate) async fn list(
         .iter()
         .map(|group| (group.id.clone(), group.name.clone()))
         .collect();
-    let to_info = |kind| {
-        let groups = &groups_by_id;
-        move |identity| to_info(kind, identity, groups)
+    let facts = match users.iter().any(|it| !matches!(it.person(), Ok(None))) {
+        true => Some(AccountFacts::read(&state, &account).await?),
+        false => None,
+    };
+    let to_infos = |kind, all: Vec<Identity>| -> Result<Vec<_>, CatalogError> {
+        let describe = |it| to_info(kind, it, &groups_by_id, facts.as_ref());
+        all.into_iter().map(describe).collect()
     };
     Ok(IdentityList {
         account_id: account_id(&account),
         account,
-        users: users.into_iter().map(to_info(IdentityKind::User)).collect(),
-        groups: groups
-            .into_iter()
-            .map(to_info(IdentityKind::Group))
-            .collect(),
+        users: to_infos(IdentityKind::User, users)?,
+        groups: to_infos(IdentityKind::Group, groups)?,
         policies: policies.into_iter().map(policy_info).collect(),
     })
 }
 
-/// `groups`: the names of all groups, by id.
+/// `groups`: the names of all groups, by id. `facts` are there if the account has people.
 fn to_info(
     kind: IdentityKind,
     identity: Identity,
     groups: &HashMap<String, String>,
-) -> IdentityInfo {
+    facts: Option<&AccountFacts>,
+) -> Result<IdentityInfo, CatalogError> {
     let its_groups = identity.groups.iter();
     let attached = identity.attached.iter();
     let inline = identity.inline.iter();
-    IdentityInfo {
+    let person = identity.person()?.zip(facts);
+    Ok(IdentityInfo {
+        person: person.map(|(person, facts)| facts.describe(&identity.id, &person)),
+        links: identity
+            .group_links()?
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
         arn: identity.arn(kind),
         is_disabled: identity.is_disabled(),
         groups: its_groups
@@ -86,7 +97,7 @@ fn to_info(
         id: identity.id,
         created_ms: identity.created_ms,
         access_keys: identity.keys,
-    }
+    })
 }
 
 fn policy_info(policy: ManagedPolicy) -> PolicyInfo {
@@ -117,7 +128,14 @@ pub(crate) async fn change(
             ),
         ));
     }
-    let (action, done) = apply(catalog, &account, &change).await?;
+    let (action, mut done) = apply(catalog, &account, &change).await?;
+    let theirs = state.identities.people.account();
+    if matches!(change, IdentityChange::LinkGroup { .. })
+        && people::has_provider(&state)
+        && theirs != account
+    {
+        done += &format!(", but that has no effect: people become users of the account {theirs}");
+    }
     let (what, value) = in_audit_log(&change);
     caller.changed(&account, action, &what, value);
     Ok(IdentityChanged { account, done })
@@ -192,8 +210,22 @@ async fn apply(
         IdentityChange::RemoveFromGroup { user, group } => {
             catalog.set_membership(account, user, group, false).await?;
             update_denials(catalog, account, IdentityKind::User, user).await?;
-            let done = format!("removed {user} from group {group}");
+            let mut done = format!("removed {user} from group {group}");
+            let group = catalog
+                .identity(account, IdentityKind::Group, group)
+                .await?;
+            if group.has_member(&catalog.identity(account, IdentityKind::User, user).await?) {
+                done += ", but a link keeps them in it: remove them from the provider's group too";
+            }
             ("RemoveUserFromGroup", done)
+        }
+        IdentityChange::LinkGroup { group, link } => {
+            set_link(catalog, account, group, link, true).await?;
+            ("LinkGroup", format!("linked group {group} to {link}"))
+        }
+        IdentityChange::UnlinkGroup { group, link } => {
+            set_link(catalog, account, group, link, false).await?;
+            ("UnlinkGroup", format!("unlinked group {group} from {link}"))
         }
         IdentityChange::SetPolicy { name, document } => {
             match catalog
@@ -242,6 +274,35 @@ async fn apply(
     })
 }
 
+/// Adds or removes a link, and returns once every gateway enforces that.
+async fn set_link(
+    catalog: &Catalog,
+    account: &str,
+    group: &str,
+    text: &str,
+    is_linked: bool,
+) -> Result<(), IdentityError> {
+    let link: GroupLink = text.parse().map_err(IdentityError::Invalid)?;
+    let group = catalog
+        .identity(account, IdentityKind::Group, group)
+        .await?;
+    let was_linked = group.group_links()?.iter().any(|it| it.key() == link.key());
+    let edit = |links: &mut Vec<GroupLink>| {
+        links.retain(|it| it.key() != link.key());
+        links.extend(is_linked.then(|| link.clone()));
+    };
+    catalog.edit_group_links(&group, &edit).await?;
+    // An earlier attempt may have died before this step, so it comes before the refusal.
+    catalog.settle_keys().await?;
+    match is_linked || was_linked {
+        true => Ok(()),
+        false => Err(IdentityError::NoSuchEntity(format!(
+            "The group {} has no link {text}: see `ringfort group show`",
+            group.name
+        ))),
+    }
+}
+
 /// The subject of a change, as the audit log names it, and its new value.
 fn in_audit_log(change: &IdentityChange) -> (String, &str) {
     let what = match change {
@@ -256,6 +317,9 @@ fn in_audit_log(change: &IdentityChange) -> (String, &str) {
         }
         IdentityChange::AddToGroup { user, group }
         | IdentityChange::RemoveFromGroup { user, group } => format!("user/{user} group/{group}"),
+        IdentityChange::LinkGroup { group, link } | IdentityChange::UnlinkGroup { group, link } => {
+            return (format!("group/{group}"), link);
+        }
         IdentityChange::SetPolicy { name, document } => {
             return (format!("policy/{name}"), document);
         }

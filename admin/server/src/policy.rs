@@ -3,6 +3,7 @@
 use crate::AdminState;
 use crate::caller::{Caller, token_key};
 use crate::error::ApiError;
+use crate::people::why_paused;
 use axum::http::HeaderMap;
 use ringfort_access::authorization::identity::{self, IdentityDecision, StatementPosition};
 use ringfort_access::authorization::{
@@ -12,7 +13,9 @@ use ringfort_admin_api::policy::{
     ExplainRequest, ExplainedStatement, Explanation, PostExplain, PostExplainSelf,
 };
 use ringfort_admin_api::rights::Right;
-use ringfort_catalog::{AccessKey, Bucket, CatalogError, IdentityKind, IdentityRef, NamedPolicy};
+use ringfort_catalog::{
+    AccessKey, Bucket, CatalogError, IdentityKind, IdentityRef, NamedPolicy, check_key_id,
+};
 use ringfort_policy::{Effect, Policy, Request, Statement, Verdict};
 use ringfort_s3::access_list::allows::is_by_object;
 use ringfort_s3::sigv4::SignatureInfo;
@@ -36,10 +39,7 @@ pub(crate) async fn explain(
     let body = with_stored_key(&state, body).await?;
     let requester = match (&body.access_key, &body.user) {
         (None, None) => None,
-        (Some(id), None) => {
-            let key = state.catalog.access_key(id).await?;
-            Some(key.ok_or(CatalogError::NoSuchKey)?)
-        }
+        (Some(id), None) => Some(key_by_id(&state, id).await?),
         (None, Some(user)) => Some(key_of_user(&state, &bucket.owner, user).await?),
         (Some(_), Some(_)) => {
             return Err(ApiError::invalid("give an access key or a user, not both"));
@@ -59,7 +59,33 @@ pub(crate) async fn explain(
         now_ms: state.now_ms(),
         region: &bucket.region,
     };
-    evaluate(&facts, &bucket, &body, true, &CONNECTION_KEYS)
+    let mut explained = evaluate(&facts, &bucket, &body, true, &CONNECTION_KEYS)?;
+    let paused = requester.as_deref().filter(|it| !it.works_at(facts.now_ms));
+    if let Some(person) = paused.and_then(|it| it.principal.as_ref()?.person.as_deref()) {
+        explained.reason = format!(
+            "{}; apart from that, {}",
+            why_paused(person),
+            explained.reason
+        );
+        (explained.is_allowed, explained.depends_on) = (false, Vec::new());
+    }
+    Ok(explained)
+}
+
+/// An access key that works, or that would work if its person's provider confirmed them.
+async fn key_by_id(state: &AdminState, id: &str) -> Result<Arc<AccessKey>, CatalogError> {
+    let catalog = &state.catalog;
+    if let Some(key) = catalog.access_key(id).await? {
+        return Ok(key);
+    }
+    check_key_id(id).map_err(|_| CatalogError::NoSuchKey)?;
+    let stored = catalog.stored_key(id).await?;
+    let stored = stored.filter(|it| it.terms.hold_at(state.now_ms()));
+    let key = catalog
+        .with_principal(stored.ok_or(CatalogError::NoSuchKey)?)
+        .await?;
+    let key = key.filter(|it| it.confirmation().is_some() && !it.works_at(state.now_ms()));
+    key.map(Arc::new).ok_or(CatalogError::NoSuchKey)
 }
 
 pub(crate) async fn explain_self(

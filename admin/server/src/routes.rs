@@ -72,6 +72,7 @@ pub(crate) fn table() -> RouteTable {
         .add(BucketAdmin(Right::ManageSnapshots), snapshots::set_expiry).followed()
         .add(BucketAdmin(Right::ManageSnapshots), snapshots::release_hold)
 
+        .add(Operator(Right::ReadAccounts), sign_in_test::run)
         .add(Operator(Right::ManageAccounts), buckets::create).followed()
         .add(Operator(Right::ManageAccounts), buckets::delete).followed()
         .add(Operator(Right::ReadCluster), health::status)

@@ -24,7 +24,7 @@ pub(crate) enum Credential {
 }
 
 impl Session {
-    /// The token of the temporary credentials behind a sign-in with OpenID Connect.
+    /// The token of the temporary credentials behind a sign-in with OpenID Connect or LDAP.
     pub(crate) fn sts_token(&self) -> Option<&str> {
         match &self.credential {
             Credential::AdminToken(_) => None,

@@ -4,6 +4,7 @@ mod console;
 mod endpoints;
 mod limits;
 mod lost_key;
+mod people;
 mod rights;
 mod sessions;
 mod setup;
@@ -43,6 +44,11 @@ impl Process {
     }
 
     fn with(catalog: Catalog, token: &str) -> Self {
+        Self::with_identities(IdentityService::new(catalog), token)
+    }
+
+    fn with_identities(identities: Arc<IdentityService>, token: &str) -> Self {
+        let catalog = identities.catalog().clone();
         let replicator = ringfort_replication::Replicator::new(catalog.clone(), Default::default());
         let router = router(AdminState {
             catalog: catalog.clone(),
@@ -52,7 +58,7 @@ impl Process {
                 Default::default(),
             ),
             feeds: ringfort_feed::Feeds::new(catalog.clone()),
-            identities: IdentityService::new(catalog.clone()),
+            identities,
             notifier: ringfort_notify::Notifier::new(catalog.clone(), Default::default()),
             sites: ringfort_site::Sites::new(
                 catalog.clone(),

@@ -2,6 +2,7 @@
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{missing, moment, print_record, print_table, printable};
+use crate::commands::sign_in_test::{self, TestArgs};
 use crate::failure::{Failure, OLDER_RELEASE};
 use crate::input::text;
 use clap::{Args, Subcommand};
@@ -9,19 +10,25 @@ use ringfort_admin_api::client::AdminError;
 use ringfort_admin_api::identity::{
     GetIdentities, IdentityChange, IdentityInfo, IdentityList, PostIdentityChange,
 };
+use ringfort_admin_api::people::PersonInfo;
 use ringfort_catalog::identity_rules::DISABLED_POLICY;
 use serde_json::json;
 use std::path::Path;
+use std::process::ExitCode;
 
-const USER_HEADER: [&str; 6] = [
+/// The last two columns appear only for people from a provider.
+const USER_HEADER: [&str; 8] = [
     "USER",
     "GROUPS",
     "POLICIES",
     "ACCESS KEYS",
     "CREATED",
     "STATUS",
+    "PERSON",
+    "KEYS PAUSE",
 ];
-const GROUP_HEADER: [&str; 4] = ["GROUP", "USERS", "POLICIES", "CREATED"];
+/// The last column appears only for groups with links.
+const GROUP_HEADER: [&str; 5] = ["GROUP", "USERS", "POLICIES", "CREATED", "LINKS"];
 
 /// Whose users, groups, roles and policies.
 #[derive(Args)]
@@ -48,6 +55,8 @@ pub(crate) enum UserCommand {
     Enable(NameArgs),
     /// Delete a user and its access keys; when the command returns, no gateway accepts them
     Delete(NameArgs),
+    /// Show a person's entry, groups and rights at the provider, without their password. Exits with 1 if they cannot sign in
+    Test(TestArgs),
 }
 
 /// What to do with groups.
@@ -61,10 +70,10 @@ pub(crate) enum GroupCommand {
     Show(NameArgs),
     /// Delete a group, but not its users
     Delete(NameArgs),
-    /// Add a user to a group
+    /// Add a user to a group, or with --link all people of a provider's group
     #[command(alias = "add")]
     AddUser(MemberArgs),
-    /// Remove a user from a group
+    /// Remove a user or a link from a group
     #[command(alias = "remove")]
     RemoveUser(MemberArgs),
 }
@@ -78,13 +87,17 @@ pub(crate) struct NameArgs {
     pub(crate) account: AccountArgs,
 }
 
-/// A group and a user.
+/// A group, and a user or a link.
 #[derive(Args)]
 pub(crate) struct MemberArgs {
     /// The group
     group: String,
     /// The user
-    user: String,
+    #[arg(required_unless_present = "link")]
+    user: Option<String>,
+    /// A provider's group, in place of a user: ldap:DN, or oidc:VALUE for a value of the groups claim
+    #[arg(long, conflicts_with = "user")]
+    link: Option<String>,
     #[command(flatten)]
     account: AccountArgs,
 }
@@ -98,8 +111,9 @@ impl AccountArgs {
 }
 
 /// Runs `ringfort user`.
-pub(crate) async fn run_user(command: UserCommand) -> Result<(), Failure> {
-    match command {
+pub(crate) async fn run_user(command: UserCommand) -> Result<ExitCode, Failure> {
+    let done = match command {
+        UserCommand::Test(args) => return sign_in_test::run(args).await,
         UserCommand::Create(NameArgs { name, account }) => {
             change(&account, &IdentityChange::CreateUser { name }).await
         }
@@ -123,7 +137,8 @@ pub(crate) async fn run_user(command: UserCommand) -> Result<(), Failure> {
             let user = find(&users, &name).ok_or_else(|| missing("user", &name))?;
             print_record(account.admin.json, user, &USER_HEADER, &user_row(user))
         }
-    }
+    };
+    done.map(|()| ExitCode::SUCCESS)
 }
 
 /// Runs `ringfort group`.
@@ -135,16 +150,8 @@ pub(crate) async fn run_group(command: GroupCommand) -> Result<(), Failure> {
         GroupCommand::Delete(NameArgs { name, account }) => {
             change(&account, &IdentityChange::DeleteGroup { name }).await
         }
-        GroupCommand::AddUser(MemberArgs {
-            group,
-            user,
-            account,
-        }) => change(&account, &IdentityChange::AddToGroup { user, group }).await,
-        GroupCommand::RemoveUser(MemberArgs {
-            group,
-            user,
-            account,
-        }) => change(&account, &IdentityChange::RemoveFromGroup { user, group }).await,
+        GroupCommand::AddUser(args) => change_members(args, true).await,
+        GroupCommand::RemoveUser(args) => change_members(args, false).await,
         GroupCommand::List(account) => {
             let IdentityList { users, groups, .. } = account.list().await?;
             print_all(&account.admin, &groups, &GROUP_HEADER, |it| {
@@ -166,6 +173,17 @@ pub(crate) async fn run_group(command: GroupCommand) -> Result<(), Failure> {
     }
 }
 
+async fn change_members(args: MemberArgs, adds: bool) -> Result<(), Failure> {
+    let (group, user) = (args.group, args.user.unwrap_or_default());
+    let wanted = match (args.link, adds) {
+        (None, true) => IdentityChange::AddToGroup { user, group },
+        (None, false) => IdentityChange::RemoveFromGroup { user, group },
+        (Some(link), true) => IdentityChange::LinkGroup { group, link },
+        (Some(link), false) => IdentityChange::UnlinkGroup { group, link },
+    };
+    change(&args.account, &wanted).await
+}
+
 /// As in IAM, the case of a name does not count.
 pub(super) fn find<'a>(all: &'a [IdentityInfo], name: &str) -> Option<&'a IdentityInfo> {
     all.iter().find(|it| it.name.eq_ignore_ascii_case(name))
@@ -178,7 +196,11 @@ pub(super) fn print_all(
     row: impl Fn(&IdentityInfo) -> Vec<String>,
 ) -> Result<(), Failure> {
     admin.print(all, |all| {
-        print_table(header, all.iter().map(row).collect());
+        // Some rows have more columns, which the table shows only then.
+        let usual = row(&IdentityInfo::default()).len();
+        let rows = Vec::from_iter(all.iter().map(&row));
+        let columns = rows.iter().map(Vec::len).fold(usual, usize::max);
+        print_table(&header[..columns], rows);
     })
 }
 
@@ -186,40 +208,72 @@ fn user_row(user: &IdentityInfo) -> Vec<String> {
     let mut names = policies(user);
     // The status shows this mark.
     names.retain(|name| !user.is_disabled || *name != DISABLED_POLICY);
-    vec![
+    let mut groups = user.groups.clone();
+    if let Some(person) = &user.person {
+        names.extend(person.claimed_policies.iter().map(String::as_str));
+        groups.extend(
+            person
+                .linked_groups
+                .iter()
+                .map(|it| format!("{it} (linked)")),
+        );
+        groups.extend(
+            person
+                .unconfirmed_groups
+                .iter()
+                .map(|it| format!("{it} (denials only)")),
+        );
+    }
+    let mut row = vec![
         user.name.clone(),
-        user.groups.join(", "),
+        groups.join(", "),
         names.join(", "),
         user.access_keys.join(", "),
         moment(user.created_ms),
         status(user),
-    ]
+    ];
+    if let Some(person) = &user.person {
+        row.extend([
+            format!("{} at {}", person.login, person.provider),
+            keys_pause(person),
+        ]);
+    }
+    row
+}
+
+pub(super) fn keys_pause(person: &PersonInfo) -> String {
+    match person.is_paused {
+        true => "paused now".to_owned(),
+        false => moment(person.keys_pause_ms),
+    }
 }
 
 fn group_row(group: &IdentityInfo, users: &[IdentityInfo]) -> Vec<String> {
     let members = members(group, users).join(", ");
-    vec![
+    let mut row = vec![
         group.name.clone(),
         members,
         policies(group).join(", "),
         moment(group.created_ms),
-    ]
+    ];
+    row.extend((!group.links.is_empty()).then(|| group.links.join("; ")));
+    row
 }
 
 fn members<'a>(group: &IdentityInfo, users: &'a [IdentityInfo]) -> Vec<&'a str> {
-    let members = users
-        .iter()
-        .filter(|user| user.groups.contains(&group.name));
+    let members = users.iter().filter(|user| {
+        let linked = user.person.iter().flat_map(|it| &it.linked_groups);
+        user.groups.iter().chain(linked).any(|it| *it == group.name)
+    });
     members.map(|user| user.name.as_str()).collect()
 }
 
 pub(super) fn status(user: &IdentityInfo) -> String {
-    if user.is_disabled {
-        "disabled"
-    } else {
-        "enabled"
+    match user.person.as_ref().and_then(|it| it.suspension.as_ref()) {
+        _ if user.is_disabled => "disabled".to_owned(),
+        Some(why) => format!("suspended: {why}"),
+        None => "enabled".to_owned(),
     }
-    .to_owned()
 }
 
 /// The names of all policies that a user or a group has.
@@ -239,10 +293,13 @@ pub(crate) async fn change(account: &AccountArgs, change: &IdentityChange) -> Re
             body,
         })
         .await;
-    // Release 0.3.0 cannot read these changes.
+    // Some older releases cannot read these changes.
     let is_new = matches!(
         change,
-        IdentityChange::DisableUser { .. } | IdentityChange::EnableUser { .. }
+        IdentityChange::DisableUser { .. }
+            | IdentityChange::EnableUser { .. }
+            | IdentityChange::LinkGroup { .. }
+            | IdentityChange::UnlinkGroup { .. }
     );
     let changed = changed.map_err(|error| match error {
         AdminError::Refused { problem, .. } if is_new && problem.code == "Malformed" => {

@@ -86,6 +86,9 @@ pub(crate) struct ExplainArgs {
     /// The access key that signs the request [default: none; the request is anonymous]
     #[arg(long)]
     access_key: Option<String>,
+    /// In place of --access-key: a user of the bucket's account, such as a person who has no key
+    #[arg(long, conflicts_with = "access_key")]
+    user: Option<String>,
     /// A condition key of the request and its value, such as aws:SourceIp=10.0.0.1 (repeatable)
     #[arg(long = "condition", value_name = "KEY=VALUE", value_parser = read_condition)]
     conditions: Vec<(String, String)>,
@@ -188,7 +191,7 @@ async fn explain(args: ExplainArgs) -> Result<(), Failure> {
         _ => (args.target.trim_end_matches('/'), None),
     };
     let body = ExplainRequest {
-        user: None,
+        user: args.user,
         access_key: args.access_key,
         action: args.action,
         key,

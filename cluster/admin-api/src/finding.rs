@@ -416,6 +416,17 @@ findings! {
     SecretOnDisk = "secret-on-disk", Cluster, [], "Save it elsewhere, and remove it with `shred -u`.";
     /// A Vault token is about to expire, or cannot be renewed.
     VaultToken = "vault-token", Cluster, [Named(&[VaultToken])], "Put a periodic token into `--vault-token-file`.";
+    /// Nobody can sign in through a provider: the feature level is below 6, or the OpenID Connect provider does not answer.
+    ProviderUnusable = "provider-unusable", Cluster, [], "Raise the level, or check the provider and the network.";
+    /// The check of the directory fails, leaves somebody out, or is late. People's keys will pause, or have paused.
+    DirectoryUnchecked = "directory-unchecked", Cluster, [Any(QUORUM), Named(&[SiteFailing])],
+        "Remove the cause that it quotes, or start a gateway with `--ldap-url`. Keys resume after the next check.";
+    /// The directory no longer finds most people, so their keys are suspended. It is a note if that is only one person.
+    PeopleMissing = "people-missing", Cluster, [], "Correct the base DN or the filter for users. Delete the users of those who have left.";
+    /// The search for groups misses some that people may still be in, so only their denials apply.
+    PeopleGroupsUnconfirmed = "people-groups-unconfirmed", Cluster, [], "Correct the base DN or the filter for groups, or the link of a group that has moved.";
+    /// The keys of some imported people wait for their provider, or those of OpenID Connect people need a new sign-in.
+    PeopleKeysPausing = "people-keys-pausing", Cluster, [], "Ask those people to sign in to the console.";
     /// A claim of any kind needs action, and no other finding says why.
     ClaimUnmet = "claim-unmet", Cluster, [], "Read `ringfort status --verbose` and `ringfort jobs --errors`.";
 }

@@ -1,6 +1,7 @@
 //! Users, groups and managed policies of accounts.
 
 use crate::endpoints;
+use crate::people::PersonInfo;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -44,7 +45,7 @@ pub struct IdentityInfo {
     pub id: String,
     /// Milliseconds since 1970.
     pub created_ms: u64,
-    /// The groups that a user is in.
+    /// The groups that an administrator has put a user in.
     pub groups: Vec<String>,
     /// The managed policies that are attached to it.
     pub attached: Vec<String>,
@@ -55,6 +56,12 @@ pub struct IdentityInfo {
     /// Whether it is disabled.
     #[serde(default)]
     pub is_disabled: bool,
+    /// Set if the user is a person from a provider.
+    #[serde(default)]
+    pub person: Option<PersonInfo>,
+    /// The provider's groups whose people are in a group: `ldap:DN` or `oidc:VALUE`.
+    #[serde(default)]
+    pub links: Vec<String>,
 }
 
 /// A policy of a user or a group by itself.
@@ -139,6 +146,20 @@ pub enum IdentityChange {
         user: String,
         /// The group.
         group: String,
+    },
+    /// Put all people of one of the provider's groups into a group.
+    LinkGroup {
+        /// The group.
+        group: String,
+        /// `ldap:DN`, or `oidc:VALUE` for a value of the groups claim.
+        link: String,
+    },
+    /// Remove a link from a group.
+    UnlinkGroup {
+        /// The group.
+        group: String,
+        /// The link. A DN may have any spelling.
+        link: String,
     },
     /// Make a managed policy, or replace its document.
     SetPolicy {

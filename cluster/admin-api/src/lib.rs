@@ -31,6 +31,7 @@ pub mod kms;
 pub mod layout;
 pub mod lifecycle;
 pub mod message;
+pub mod people;
 pub mod policy;
 pub mod quota;
 pub mod rate_limit;

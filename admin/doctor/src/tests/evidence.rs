@@ -9,6 +9,7 @@ use ringfort_admin_api::feed::SubscriptionInfo;
 use ringfort_admin_api::import::ImportInfo;
 use ringfort_admin_api::kms::{KeyEvidence, KmsKeyStatus, MASTER_KEY, ProcessKeys};
 use ringfort_admin_api::message::{ClusterStatus, DiskState};
+use ringfort_admin_api::people::{PeopleEvidence, PersonEvidence};
 use ringfort_admin_api::redundancy::RepairProgress;
 use ringfort_admin_api::replication::{CopyEvidence, LinkInfo, LinkState};
 use ringfort_admin_api::site::{SiteDifference, SiteDifferenceKind, SiteInfo, SiteOptions};
@@ -195,4 +196,22 @@ pub(crate) fn confirmed_link() -> LinkInfo {
             ..CopyEvidence::default()
         }),
     }
+}
+
+/// Two people from a directory that was checked just now. Their keys last a day.
+pub(super) fn people(status: &mut ClusterStatus) -> &mut PeopleEvidence {
+    let until_ms = status.at_ms + 86_400_000;
+    let person = |name: &str| PersonEvidence {
+        name: name.to_owned(),
+        pause_ms: Some(until_ms),
+        has_keys: true,
+        ..PersonEvidence::default()
+    };
+    let evidence = PeopleEvidence {
+        check_every_ms: Some(300_000),
+        last_check: Some((status.at_ms, until_ms)),
+        people: vec![person("-Jo `ringfort x`"), person("ann")],
+        ..PeopleEvidence::default()
+    };
+    status.people.get_or_insert(Ok(evidence)).as_mut().unwrap()
 }

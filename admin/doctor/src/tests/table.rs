@@ -295,6 +295,14 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
         }
         SecretOnDisk => keys(it).secrets_on_disk.push("admin-token".into()),
         VaultToken => gateway_keys(it).token_error = why,
+        ProviderUnusable => people(it).lacks_level = true,
+        DirectoryUnchecked => people(it).check_error = why,
+        PeopleMissing => people(it)
+            .people
+            .iter_mut()
+            .for_each(|it| it.is_missing = true),
+        PeopleGroupsUnconfirmed => people(it).people[0].has_unconfirmed_group = true,
+        PeopleKeysPausing => people(it).people[0].is_unconfirmed = true,
         // Only a feature that forgets its finding causes this one, so no evidence does.
         ClaimUnmet => {}
     }

@@ -1,6 +1,5 @@
 //! Sign-in with OpenID Connect. A cookie ties the flow to the browser that started it, so any process can finish it.
 
-use super::checks::find_key;
 use super::cookie::{Cookie, SealingKey, SetCookie};
 use crate::AdminState;
 use crate::caller::Client;
@@ -9,7 +8,7 @@ use crate::session_payload::Credential;
 use axum::Json;
 use axum::extract::State;
 use axum::http::header::ORIGIN;
-use axum::http::{HeaderMap, Uri};
+use axum::http::{HeaderMap, StatusCode, Uri};
 use ringfort_access::oidc::{CodeFlow, CodeFlowError};
 use ringfort_access::query_api::QueryError;
 use ringfort_access::sts::{self, WebSignIn};
@@ -81,7 +80,7 @@ pub(crate) async fn start(
     Ok((cookie, Json(OidcRedirect { url })))
 }
 
-/// Redeems the provider's code for the credentials of a role.
+/// Redeems the provider's code for the credentials of the person, or of a role.
 pub(super) async fn finish(
     state: &AdminState,
     client: &Client,
@@ -113,15 +112,7 @@ pub(super) async fn finish(
     )
     .await?
     {
-        WebSignIn::Assumed(sts::Credentials {
-            access_key_id,
-            token,
-        }) => {
-            let key = find_key(state, &access_key_id, Some(&token))
-                .await?
-                .ok_or_else(stale)?;
-            Ok(Ok(Credential::of_key(&key, Some(token))))
-        }
+        WebSignIn::Assumed(issued) => Ok(Ok(Credential::of_sts(state, issued).await?)),
         WebSignIn::Ambiguous(roles) => Ok(Err(ChooseRole {
             code: "ChooseRole".to_owned(),
             message: "several roles trust you: choose one".to_owned(),
@@ -155,6 +146,7 @@ impl From<QueryError> for ApiError {
     fn from(error: QueryError) -> Self {
         match error.status {
             403 => Self::access_denied(error.message),
+            429 => Self::new(StatusCode::TOO_MANY_REQUESTS, "Throttled", error.message),
             500.. => Self::unavailable(error.message),
             _ => Self::invalid(error.message),
         }

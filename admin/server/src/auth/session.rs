@@ -7,6 +7,7 @@ use crate::AdminState;
 use crate::caller::{Caller, Client};
 use crate::error::ApiError;
 use crate::session_payload::{Credential, Session};
+use ringfort_access::sts;
 use ringfort_catalog::AccessKey;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +24,17 @@ impl Credential {
             sts_token,
             fingerprint: fingerprint(key).into(),
         }
+    }
+
+    /// The temporary credentials that a sign-in has just issued.
+    pub(super) async fn of_sts(
+        state: &AdminState,
+        issued: sts::Credentials,
+    ) -> Result<Self, ApiError> {
+        let key = find_key(state, &issued.access_key_id, Some(&issued.token)).await?;
+        let key =
+            key.ok_or_else(|| ApiError::unauthenticated("this sign-in has ended: start again"))?;
+        Ok(Self::of_key(&key, Some(issued.token)))
     }
 
     async fn verify(&self, state: &AdminState, client: Client) -> Result<Option<Caller>, ApiError> {

@@ -6,12 +6,16 @@ use super::session;
 use crate::AdminState;
 use crate::caller::{Caller, Client, DEFAULT_ACCOUNT};
 use crate::error::{ApiError, JsonBody};
+use crate::people::AccountFacts;
 use crate::session_payload::Credential;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
+use ringfort_access::sts;
 use ringfort_admin_api::endpoints;
+use ringfort_admin_api::people::PersonInfo;
+use ringfort_catalog::Provider;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -20,6 +24,8 @@ use utoipa::ToSchema;
 pub(crate) struct SignInMethods {
     /// The URLs of OpenID Connect providers.
     oidc_issuers: Vec<String>,
+    /// Whether people can sign in with their name and password at an LDAP directory.
+    has_ldap: bool,
 }
 
 /// Credentials for a new session.
@@ -33,6 +39,8 @@ pub(crate) enum SignIn {
     },
     /// The admin token.
     Token { token: String },
+    /// A person's name and password at the LDAP directory.
+    Ldap { username: String, password: String },
     /// The parameters that an OpenID Connect provider added to the redirect URI.
     Oidc {
         code: String,
@@ -48,6 +56,7 @@ enum SessionKind {
     Token,
     Key,
     Oidc,
+    Ldap,
 }
 
 /// The caller and their rights.
@@ -58,6 +67,8 @@ pub(crate) struct SessionInfo {
     account: String,
     arn: Option<String>,
     access_key: Option<String>,
+    /// Set if the caller is a person from a provider. `name` is then their login there.
+    person: Option<PersonInfo>,
     /// When the session ends; null for a bearer token.
     expires_ms: Option<u64>,
     /// Rights over the cluster, such as `admin:ReadCluster`.
@@ -77,6 +88,7 @@ pub(crate) async fn methods(State(state): State<AdminState>) -> Json<SignInMetho
     let issuers = state.identities.oidc_providers.issuers();
     Json(SignInMethods {
         oidc_issuers: issuers.map(ToString::to_string).collect(),
+        has_ldap: state.identities.people.ldap().is_some(),
     })
 }
 
@@ -102,6 +114,16 @@ pub(crate) async fn create(
             })?;
             Credential::of_key(&key, None)
         }
+        SignIn::Ldap { username, password } => {
+            let typed = (pasted(&username), password.as_str());
+            let issued = sts::sign_in_with_password(
+                &state.identities,
+                typed,
+                client.origin,
+                &client.headers,
+            );
+            Credential::of_sts(&state, issued.await?).await?
+        }
         SignIn::Oidc {
             code,
             state: flow,
@@ -112,7 +134,7 @@ pub(crate) async fn create(
         },
     };
     let (caller, cookie) = session::start(&state, client, credential).await?;
-    let info = describe(&state, &caller);
+    let info = describe(&state, &caller).await?;
     Ok((cookie, Extension(caller), Json(info)).into_response())
 }
 
@@ -127,7 +149,7 @@ pub(crate) async fn show(
     caller: Caller,
     _: GetSession,
 ) -> Result<SessionInfo, ApiError> {
-    Ok(describe(&state, &caller))
+    describe(&state, &caller).await
 }
 
 /// Signs out. The cookie is cleared even if the cluster cannot record that.
@@ -146,15 +168,34 @@ fn pasted(text: &str) -> &str {
     text.trim_start_matches('\u{feff}').trim()
 }
 
-fn describe(state: &AdminState, caller: &Caller) -> SessionInfo {
+async fn describe(state: &AdminState, caller: &Caller) -> Result<SessionInfo, ApiError> {
     let key = caller.key.as_deref();
-    SessionInfo {
+    let mut person = None;
+    if let Some((key, stored)) = key.zip(caller.person())
+        && let Some(user) = &key.terms.user
+    {
+        person = Some(
+            AccountFacts::read(state, &key.owner)
+                .await?
+                .describe(&user.id, stored),
+        );
+    }
+    let is_ldap = caller
+        .person()
+        .is_some_and(|it| it.provider == Provider::Ldap);
+    let login = person
+        .as_ref()
+        .map(|it| it.login.as_str())
+        .filter(|it| !it.is_empty());
+    Ok(SessionInfo {
         kind: match key {
             None => SessionKind::Token,
+            Some(key) if key.is_of_sign_in() && is_ldap => SessionKind::Ldap,
             Some(key) if key.session.is_some() => SessionKind::Oidc,
             Some(_) => SessionKind::Key,
         },
-        name: caller.name().to_owned(),
+        name: login.unwrap_or(caller.name()).to_owned(),
+        person,
         account: key.map_or(DEFAULT_ACCOUNT, |key| &key.owner).to_owned(),
         arn: caller.arn(),
         access_key: key.map(|key| key.id.clone()),
@@ -168,5 +209,5 @@ fn describe(state: &AdminState, caller: &Caller) -> SessionInfo {
         region: state.catalog.region().to_owned(),
         s3_port: state.s3.port,
         s3_url: state.s3.public_url.as_deref().map(str::to_owned),
-    }
+    })
 }

@@ -22,7 +22,7 @@ const READ_ONLY_OPERATOR: &str = "GET status, GET doctor, GET overview, GET traf
     GET targets, GET tiers, GET tiers/mine, GET remotes, GET replication, GET replication/mine, POST replication/mine/check, \
     GET failover, GET site, GET recovery, GET accounts, GET buckets, GET keys, GET identities/mine, GET roles/mine, GET roles/mine/mine, GET buckets/mine, \
     GET buckets/mine/feed, GET buckets/mine/lifecycle, POST buckets/mine/policy/explain, GET kms/keys, GET jobs, GET rewrites, GET clones, GET imports, GET imports/mine, \
-    GET buckets/mine/snapshots, GET buckets/mine/snapshots/mine, GET setup, POST setup";
+    GET buckets/mine/snapshots, GET buckets/mine/snapshots/mine, GET setup, POST setup, GET people/mine";
 
 /// Every route and its right. Each parameter is `mine`.
 fn routes() -> Vec<(String, Option<&'static str>)> {

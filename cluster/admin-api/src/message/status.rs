@@ -129,6 +129,9 @@ pub struct ClusterStatus {
     /// The snapshots of all buckets. Gathered only for the health report.
     #[serde(skip)]
     pub snapshots: Option<crate::snapshot::SnapshotEvidence>,
+    /// The people from a provider, or why they could not be read. Gathered only for the health report.
+    #[serde(skip)]
+    pub people: Option<Result<crate::people::PeopleEvidence, String>>,
     /// The jobs of all processes. Gathered only for the health report; `None`: they are unknown.
     #[serde(skip)]
     pub jobs: Option<crate::jobs::JobList>,

@@ -181,6 +181,29 @@ impl Catalog {
         Err(refusal)
     }
 
+    /// The name that [`Catalog::create_person`] would choose now; `None` if all are taken.
+    ///
+    /// # Errors
+    /// If a register could not be read.
+    #[boxed]
+    pub async fn free_user_name(
+        &self,
+        account: &str,
+        person: &Person,
+    ) -> IdentityResult<Option<String>> {
+        let kind = IdentityKind::User;
+        for name in valid_names(person) {
+            let homonyms = self.check_homonyms(account, kind, &name).await;
+            match (self.identity(account, kind, &name).await, homonyms) {
+                (Err(IdentityError::NoSuchEntity(_)), Ok(())) => return Ok(Some(name)),
+                (Err(error @ IdentityError::Catalog(_)), _)
+                | (_, Err(error @ IdentityError::Catalog(_))) => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(None)
+    }
+
     async fn insert_person(&self, user: &Identity, person: &Person) -> IdentityResult<()> {
         let (account, kind) = (user.account.as_str(), IdentityKind::User);
         self.check_homonyms(account, kind, &user.name).await?;
