@@ -45,7 +45,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If the register could not be read; `Busy` if too many unknown keys are being looked up.
-    async fn known_key(&self, id: &str) -> Result<Option<Arc<AccessKey>>, CatalogError> {
+    pub async fn known_key(&self, id: &str) -> Result<Option<Arc<AccessKey>>, CatalogError> {
         match self.cached_key(id) {
             Some(key) => Ok(Some(key)),
             None => self.read_key(id).await,

@@ -79,6 +79,7 @@ impl Pass {
             buckets: &self.own_names(names).await?,
             earlier_buckets: &earlier,
             source_buckets: &source_buckets,
+            people: self.worker.people.config(),
         };
         let catalog = &self.worker.catalog;
         if is_opening {
@@ -90,7 +91,9 @@ impl Pass {
             return Ok(());
         };
         let report = if is_opening {
-            apply_identities(catalog, &export, &destination).await?
+            let report = apply_identities(catalog, &export, &destination).await?;
+            self.confirm_people(items).await;
+            report
         } else {
             plan_identities(catalog, &export, &destination).await?
         };
@@ -116,6 +119,19 @@ impl Pass {
             items.push(item(ImportSeverity::Note, message));
         }
         Ok(())
+    }
+
+    /// Asks the directory at once, so that the keys of its people work when the buckets open.
+    async fn confirm_people(&self, items: &mut Vec<ImportItem>) {
+        let people = &self.worker.people;
+        if people.ldap().is_some()
+            && self.worker.catalog.require_people().is_ok()
+            && let Err(why) | Ok(Some(why)) = people.check().await.map_err(|it| it.to_string())
+        {
+            tracing::warn!(why, "cannot confirm the imported people");
+            let message = "the directory has not confirmed all people, so some keys wait for its next check: see `ringfort doctor`";
+            items.push(item(ImportSeverity::Note, message));
+        }
     }
 
     /// Leaves out the buckets that existed here.

@@ -14,6 +14,7 @@ use crate::{ImportError, SourceClient, buckets, source};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use metrics::counter;
 use parking_lot::Mutex;
+use ringfort_access::people::People;
 use ringfort_catalog::{CachedPoll, Catalog, CatalogError, Register};
 use ringfort_jobs::{
     Backoff, Heartbeat, Interrupted, ItemName, Lease, LeaseHolder, LeaseTerms, Renew, Schedule,
@@ -46,12 +47,18 @@ struct Claim {
 
 /// Works on all imports. Never returns.
 #[boxed]
-pub async fn run_imports(catalog: Catalog, objects: Objects, client: SourceClient) {
+pub async fn run_imports(
+    catalog: Catalog,
+    objects: Objects,
+    client: SourceClient,
+    people: Arc<People>,
+) {
     let job = ImportJob {
         updates: catalog.watch_imports().into(),
         catalog: catalog.clone(),
         objects,
         client,
+        people,
         listing: CachedPoll::default(),
         unfinished: Mutex::default(),
     };
@@ -62,6 +69,7 @@ struct ImportJob {
     catalog: Catalog,
     objects: Objects,
     client: SourceClient,
+    people: Arc<People>,
     updates: tokio::sync::Mutex<watch::Receiver<()>>,
     listing: CachedPoll<Vec<String>>,
     /// The imports of the last listing, each with the report that was current when it was last pruned.
@@ -110,6 +118,7 @@ impl SharedJob for ImportJob {
             catalog: self.catalog.clone(),
             objects: self.objects.clone(),
             client: self.client.clone(),
+            people: Arc::clone(&self.people),
             volume: None,
             holder: holder.id(),
         };
@@ -151,6 +160,7 @@ pub(crate) struct Worker {
     pub(crate) catalog: Catalog,
     pub(crate) objects: Objects,
     pub(crate) client: SourceClient,
+    pub(crate) people: Arc<People>,
     /// The source, if this process was given its folders.
     pub(crate) volume: Option<Arc<VolumeSource>>,
     pub(crate) holder: [u8; 16],

@@ -4,6 +4,7 @@
 //! the missing file may have held a denial.
 
 use crate::bucket::{BucketDocuments, QUOTA};
+use ringfort_catalog::dn_key;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -38,6 +39,8 @@ pub struct IamExport {
     pub(crate) group_policies: BTreeMap<String, Mapping>,
     /// The policies of people who sign in through LDAP or OpenID Connect.
     pub(crate) external_policies: BTreeMap<String, Mapping>,
+    /// Whether a document that could not be read may have limited such people.
+    pub(crate) may_lack_denials: bool,
 }
 
 #[derive(Clone, Deserialize)]
@@ -75,6 +78,16 @@ impl ServiceAccount {
         ["ldapUser", "sub", "roleArn"]
             .iter()
             .any(|claim| self.claims.get(claim).is_some())
+    }
+
+    pub(crate) fn is_of_directory(&self) -> bool {
+        self.claims["ldapUser"].is_string() && dn_key(&self.parent).is_some()
+    }
+
+    /// Whether its parent has signed in through OpenID Connect, with a token that names policies.
+    pub(crate) fn is_of_policy_claim(&self) -> bool {
+        let has = |claim| self.claims.get(claim).is_some();
+        has("iss") && has("sub") && !has("roleArn") && !has("ldapUser")
     }
 }
 
@@ -123,6 +136,7 @@ impl IamExport {
                 } else {
                     BTreeMap::new()
                 },
+                may_lack_denials: false,
             })
         };
         unpack(zip)

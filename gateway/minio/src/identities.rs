@@ -2,7 +2,7 @@
 //!
 //! A user's name is also the id of its first key. A service account becomes another key of its user, limited by its own policy.
 //! All that an import creates has an IAM path of its own, and nothing outside that path is linked to, or changed except by
-//! [`correct_boundaries`].
+//! [`correct_boundaries`], and to give a person who already has a user their denials.
 
 mod apply;
 mod boundary;
@@ -16,7 +16,9 @@ pub(crate) use boundary::NAME as BOUNDARY_POLICY;
 pub use boundary::correct_boundaries;
 use existing::Existing;
 pub(crate) use keys::expiry_ms;
+pub(crate) use names::Names;
 use plan::Plan;
+use ringfort_access::people::PeopleConfig;
 use ringfort_catalog::identity_rules::IMPORT_PATH_PREFIX as PATH_PREFIX;
 pub(crate) use ringfort_catalog::identity_rules::MINIO_POLICY as INLINE_POLICY;
 use ringfort_catalog::{Catalog, CatalogError};
@@ -42,6 +44,8 @@ pub struct IamDestination<'a> {
     pub earlier_buckets: &'a [String],
     /// All that the source has, imported or not.
     pub source_buckets: &'a [String],
+    /// The providers that can confirm the imported people.
+    pub people: &'a PeopleConfig,
 }
 
 impl IamDestination<'_> {

@@ -8,6 +8,7 @@ mod actions;
 mod admin_actions;
 pub(crate) mod built_in;
 mod conditions;
+pub(crate) mod directory;
 pub(crate) mod document;
 mod resources;
 mod validation;
@@ -114,13 +115,16 @@ impl Translation {
             ..Self::default()
         };
         for (index, written) in document::items(&policy["Statement"]).iter().enumerate() {
-            let statement = Statement::deserialize(written).map_err(|error| error.to_string())?;
-            translation.add(
-                &statement,
-                holder,
-                &format!("{item}, statement {}", index + 1),
-                omissions,
-            );
+            let item = format!("{item}, statement {}", index + 1);
+            match directory::is_used(written) {
+                // Anonymous requests come from no person.
+                true if matches!(holder, Holder::Bucket) => {
+                    let statement = read_statement(&directory::for_others(written)?)?;
+                    translation.add(&statement, holder, &item, omissions);
+                }
+                true => translation.add_twice(written, holder, &item, omissions)?,
+                false => translation.add(&read_statement(written)?, holder, &item, omissions),
+            }
         }
         if matches!(holder, Holder::Bucket) {
             for statement in &mut translation.statements {
@@ -146,6 +150,32 @@ impl Translation {
             ]);
         }
         document::write(&self.statements)
+    }
+
+    /// Adds a statement once for people from the directory, and once for everybody else.
+    fn add_twice(
+        &mut self,
+        written: &Value,
+        holder: Holder,
+        item: &str,
+        omissions: &mut Vec<Omission>,
+    ) -> Result<(), String> {
+        let (known, mut of_others) = (omissions.len(), Vec::new());
+        for (written, lacks_dn, omissions) in [
+            (directory::for_people(written)?, "false", &mut *omissions),
+            (directory::for_others(written)?, "true", &mut of_others),
+        ] {
+            let first = self.statements.len();
+            self.add(&read_statement(&written)?, holder, item, omissions);
+            for statement in &mut self.statements[first..] {
+                statement["Condition"]["Null"][directory::DN_KEY] = json!([lacks_dn]);
+            }
+        }
+        if of_others.len() > omissions.len() - known {
+            let reason = "it needs a DN or the directory's groups, so it allows less or denies more for users who have none";
+            omissions.push(Omission::note(item, reason));
+        }
+        Ok(())
     }
 
     fn add(
@@ -300,6 +330,10 @@ impl Translation {
             }
         }
     }
+}
+
+fn read_statement(written: &Value) -> Result<Statement, String> {
+    Statement::deserialize(written).map_err(|error| error.to_string())
 }
 
 /// Denials that keep a user with these policies from gaining [`INITIATOR_ACTIONS`] in releases up to 0.4.0.

@@ -7,6 +7,7 @@ use crate::policy::built_in;
 use crate::{IamExport, Omission};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use ringfort_catalog::dn_key;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -35,14 +36,25 @@ const SERVER_SETTINGS: [(&str, &str, &str, &str); 12] = [
     ("site", "region", "", "set MINIO_SITE_REGION instead"),
 ];
 
-/// Names the settings in `config/config.json` that Ringfort will not follow. Their values may be secret, and are left out.
+/// For the subsystems whose variables Ringfort reads: the key of the secret, and those that a report may show.
+#[rustfmt::skip]
+const PROVIDER_SETTINGS: [(&str, &str, &[&str]); 2] = [
+    ("identity_ldap", "lookup_bind_password", &[
+        "server_addr", "srv_record_name", "server_insecure", "server_starttls", "tls_skip_verify", "lookup_bind_dn",
+        "user_dn_search_base_dn", "user_dn_search_filter", "group_search_base_dn", "group_search_filter",
+    ]),
+    ("identity_openid", "client_secret", &["config_url", "client_id", "claim_name", "claim_prefix"]),
+];
+
+#[derive(Deserialize)]
+struct Pair {
+    key: String,
+    value: String,
+}
+
+/// Names the settings in `config/config.json` that Ringfort will not follow. Values that may be secret are left out.
 #[must_use]
 pub fn lost_settings(document: &Document) -> Vec<Omission> {
-    #[derive(Deserialize)]
-    struct Pair {
-        key: String,
-        value: String,
-    }
     type Subsystems = BTreeMap<String, BTreeMap<String, Option<Vec<Pair>>>>;
 
     let subsystems: Subsystems = match parse(document, "") {
@@ -57,13 +69,40 @@ pub fn lost_settings(document: &Document) -> Vec<Omission> {
         let is_set = |it: &Pair| it.key == key && !it.value.is_empty() && it.value != default;
         let is_off = |it: &Pair| it.key == "enable" && it.value == "off";
         let targets = subsystems.get(subsystem).into_iter().flatten();
-        let mut targets = targets.filter_map(|(_, pairs)| pairs.as_ref());
-        if targets.any(|pairs| pairs.iter().any(is_set) && !pairs.iter().any(is_off)) {
+        let mut targets = Vec::from_iter(targets.filter_map(|(_, pairs)| pairs.as_ref()));
+        targets.retain(|pairs| pairs.iter().any(is_set) && !pairs.iter().any(is_off));
+        if !targets.is_empty() {
             let item = format!("MinIO's setting `{subsystem} {key}`");
             omissions.push(Omission::skipped(&item, format!("not imported: {effect}")));
+            // Notes, so that no consent code depends on them.
+            let advice = targets
+                .iter()
+                .filter_map(|it| provider_variables(subsystem, it));
+            omissions.extend(advice.map(|it| Omission::note(&item, it)));
         }
     }
     omissions
+}
+
+/// Says which variables stand for a provider's stored settings, quoted for a shell. A provider with a role has none.
+fn provider_variables(subsystem: &str, pairs: &[Pair]) -> Option<String> {
+    let (_, secret, shown) = PROVIDER_SETTINGS.iter().find(|it| it.0 == subsystem)?;
+    let name = |key: &str| format!("MINIO_{subsystem}_{key}").to_ascii_uppercase();
+    let mut variables = vec!["RINGFORT_MINIO_IDENTITY=true".to_owned()];
+    for Pair { key, value } in pairs
+        .iter()
+        .filter(|it| !["", "off"].contains(&it.value.as_str()))
+    {
+        if key == "role_policy" {
+            return None;
+        }
+        let quoted = format!("{}='{}'", name(key), value.replace('\'', r"'\''"));
+        variables.extend(shown.contains(&key.as_str()).then_some(quoted));
+    }
+    let (secret, variables) = (name(secret), variables.join(" "));
+    Some(format!(
+        "to keep this provider, set {secret} to its secret, and {variables}"
+    ))
 }
 
 /// Collects the identities from the documents below `config/iam/`, by their path from there.
@@ -148,6 +187,7 @@ fn withhold_rights(export: &mut IamExport, path: &str) -> &'static str {
         return "not imported";
     }
     let only = name_in(path, "policydb/users/", ".json");
+    export.may_lack_denials |= only.as_ref().is_none_or(|it| dn_key(it).is_some());
     for (name, user) in &mut export.users {
         if only.as_ref().is_none_or(|only| only == name) {
             user.status = Status("off".to_owned());

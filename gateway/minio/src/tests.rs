@@ -1,8 +1,10 @@
 //! The expected rights are those of a real MinIO, which `compat-tests/faults/test_minio_rights.py` compares against.
 
 mod buckets;
+pub(crate) mod directory;
 mod exports;
 mod identities;
+mod people;
 mod policies;
 mod stored;
 
@@ -34,6 +36,7 @@ fn iam_files(folder: &str, tables: &Value) -> Vec<(String, String)> {
         "svcaccts",
         "user_mappings",
         "group_mappings",
+        "stsuser_mappings",
     ];
     names
         .map(|name| (format!("{folder}{name}.json"), tables[name].to_string()))

@@ -165,6 +165,12 @@ impl People {
         Self::new(catalog, PeopleConfig::default(), Arc::new(NoHooks))
     }
 
+    /// Its settings.
+    #[must_use]
+    pub const fn config(&self) -> &PeopleConfig {
+        &self.config
+    }
+
     /// The account in which people become users.
     #[must_use]
     pub fn account(&self) -> &str {

@@ -105,8 +105,10 @@ impl Gateway {
         let catalog = self.catalog().clone();
         let objects = self.objects().clone();
         let client = self.config().source_client.clone();
+        let people = Arc::clone(&self.identities().people);
         jobs.spawn("import", shutdown, move || {
-            run_imports(catalog.clone(), objects.clone(), client.clone())
+            let people = Arc::clone(&people);
+            run_imports(catalog.clone(), objects.clone(), client.clone(), people)
         });
         let damage = self.damage().clone();
         jobs.spawn("verify", shutdown, move || {

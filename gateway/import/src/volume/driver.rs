@@ -7,6 +7,7 @@ use super::VolumeSource;
 use crate::job::{Goal, Job, Phase, VOLUME_SCHEME};
 use crate::worker::{LEASE, Worker};
 use crate::{ImportError, SourceClient, buckets, record};
+use ringfort_access::people::People;
 use ringfort_admin_api::import::{ImportAmount, ImportInfo};
 use ringfort_catalog::ROOT_ACCOUNT;
 use ringfort_jobs::LeaseHolder;
@@ -23,6 +24,8 @@ pub const VOLUME_IMPORT: &str = "minio-volume";
 pub struct VolumeImport {
     /// The store that receives it.
     pub objects: Objects,
+    /// Confirms the people that it brings.
+    pub people: Arc<People>,
     /// The volume, which is only read.
     pub volume: Volume,
     /// MinIO's configured root user. The service accounts of former root users do not arrive.
@@ -119,6 +122,7 @@ impl VolumeImport {
             catalog,
             objects: self.objects.clone(),
             client: SourceClient::default(),
+            people: Arc::clone(&self.people),
             volume: None,
             holder: holder.id(),
         };

@@ -1,9 +1,9 @@
-//! `mc admin policy attach`, `detach`, `entities`, and the older `set`.
+//! `mc admin policy attach`, `detach`, `entities`, and the older `set`; and the same under `mc idp ldap policy`.
 
 use super::call::Call;
-use super::{AdminError, AdminResult, Reply, policies, rights};
+use super::{AdminError, AdminResult, Reply, directory, policies, rights};
 use crate::identities::BOUNDARY_POLICY;
-use ringfort_catalog::{Identity, IdentityKind, IdentityRights, LINKS_MAX};
+use ringfort_catalog::{Identity, IdentityKind, IdentityRights, LINKS_MAX, dn_key};
 use ringfort_policy::Context;
 use ringfort_s3::time::iso8601;
 use ringfort_wire::task::boxed;
@@ -55,14 +55,15 @@ pub(super) async fn change(call: &mut Call, attaches: bool) -> AdminResult {
     // Even if nothing is left to do: an earlier attempt may have stopped before every gateway knew.
     apply(call, &holder, kind, added, removed).await?;
     if names.is_empty() {
-        let (code, why) = (
-            "XMinioAdminPolicyChangeAlreadyApplied",
-            "This change has already been made",
-        );
-        return Err(AdminError::new(400, code, why));
+        return Err(already_applied());
     }
     let done = json!({field: names, "updatedAt": iso8601(call.now_ms())});
     call.encrypted_reply(&done).await
+}
+
+fn already_applied() -> AdminError {
+    let code = "XMinioAdminPolicyChangeAlreadyApplied";
+    AdminError::new(400, code, "This change has already been made")
 }
 
 /// Replaces all managed policies of a user or a group.
@@ -96,15 +97,16 @@ fn check_count(policies: &BTreeSet<String>) -> AdminResult<()> {
     Err(AdminError::invalid(why))
 }
 
-/// Refuses policies that the caller could not attach to the user with this ARN, which need not exist yet.
+/// Refuses policies that the caller could not attach to the user or group with this ARN, which need not exist yet.
 pub(super) async fn check_attachable(
     call: &Call,
+    kind: IdentityKind,
     arn: &str,
     context: &Context,
     names: &BTreeSet<String>,
 ) -> AdminResult<()> {
     check_count(names)?;
-    let actions = [action(IdentityKind::User, true)];
+    let actions = [action(kind, true)];
     for name in names {
         call.require(&actions, arn, context)?;
         let policy = policies::attachable(call, name).await?;
@@ -127,7 +129,31 @@ async fn holder_of(
     let listed = Vec::from_iter(policies.iter().map(String::as_str)).join(",");
     call.changes(&format!("{}/{name}", kind.name()), &listed);
     check_count(policies)?;
-    call.subject(kind, name, &[action(kind, attaches)]).await
+    let (actions, everything) = ([action(kind, attaches)], call.arn("*"));
+    if !directory::is_meant(call, name) {
+        return call.subject(kind, name, &actions).await;
+    }
+    call.require(&actions, &everything, &call.context)?;
+    if attaches {
+        // A misspelt policy must not leave a new user or group behind.
+        check_attachable(call, kind, &everything, &call.context, policies).await?;
+    }
+    let holder = match (kind, attaches) {
+        (IdentityKind::Group, true) => Some(directory::linked_group(call, name, &actions).await?),
+        (IdentityKind::Group, false) => directory::known_group(call, name, policies).await?,
+        (_, true) => Some(directory::enrolled_user(call, name, &actions).await?),
+        (_, false) => match directory::known_user(call, name, &actions).await {
+            Err(error) if error == AdminError::no_such(kind) => None,
+            found => Some(found?),
+        },
+    };
+    let Some(holder) = holder else {
+        // An earlier attempt may have stopped before every gateway knew.
+        call.catalog.settle_keys().await?;
+        return Err(already_applied());
+    };
+    call.require_on(&actions, &holder, kind)?;
+    Ok(holder)
 }
 
 /// Changes the links in one step, so that the holder never has only some of its denials.
@@ -171,7 +197,7 @@ pub(super) async fn apply(
 /// The policies of the named users and groups, and the holders of the named policies. If nothing is named, those of all policies.
 #[boxed]
 pub(super) async fn entities(call: &mut Call) -> AdminResult {
-    let [of_users, of_groups, of_policies] =
+    let [mut of_users, mut of_groups, of_policies] =
         ["user", "group", "policy"].map(|it| call.parameters(it));
     let (catalog, account) = (&call.catalog, call.account());
     let mut users = catalog.identities(account, IdentityKind::User).await?;
@@ -185,11 +211,16 @@ pub(super) async fn entities(call: &mut Call) -> AdminResult {
             .is_ok()
     });
     groups.retain(|it| !it.attached.is_empty());
+    let wants_all = of_users.is_empty() && of_groups.is_empty() && of_policies.is_empty();
+    if call.is_for_directory() {
+        (users, of_users) = users_by_dn(users, &of_users);
+        (groups, of_groups) = groups_by_dn(&groups, &of_groups);
+    }
     let of_group = |group: &Identity| json!({"group": group.name, "policies": policy_names(group)});
 
     let mut by_user = Vec::new();
     for user in users.iter().filter(|it| of_users.contains(&it.name)) {
-        let is_own = |group: &&Identity| user.groups.iter().any(|link| link.id == group.id);
+        let is_own = |group: &&Identity| group.has_member(user);
         let inherited = Vec::from_iter(groups.iter().filter(is_own).map(of_group));
         if !user.attached.is_empty() || !inherited.is_empty() {
             let policies = policy_names(user);
@@ -201,7 +232,6 @@ pub(super) async fn entities(call: &mut Call) -> AdminResult {
     let by_group = groups.iter().filter(|it| of_groups.contains(&it.name));
     let by_group = Vec::from_iter(by_group.map(of_group));
 
-    let wants_all = of_users.is_empty() && of_groups.is_empty() && of_policies.is_empty();
     let mut holders = BTreeMap::<&str, [Vec<&str>; 2]>::new();
     for (column, identities) in [&users, &groups].into_iter().enumerate() {
         for holder in identities {
@@ -225,4 +255,33 @@ pub(super) async fn entities(call: &mut Call) -> AdminResult {
         "policyMappings": by_policy,
     });
     call.encrypted_reply(&found).await
+}
+
+/// The users of people from the directory, each named by its DN, and those DNs that are asked for.
+fn users_by_dn(users: Vec<Identity>, asked: &[String]) -> (Vec<Identity>, Vec<String>) {
+    let (mut renamed, mut wanted) = (Vec::new(), Vec::new());
+    for mut user in users {
+        if let Some(person) = directory::person_of(&user) {
+            let is_wanted = asked.iter().any(|it| directory::is_name_of(&person, it));
+            wanted.extend(is_wanted.then(|| person.dn.clone()));
+            user.name = person.dn;
+            renamed.push(user);
+        }
+    }
+    (renamed, wanted)
+}
+
+/// A copy of each group for every DN that it links to, named by that, and those DNs that are asked for.
+fn groups_by_dn(groups: &[Identity], asked: &[String]) -> (Vec<Identity>, Vec<String>) {
+    let (mut renamed, mut wanted) = (Vec::new(), Vec::new());
+    for group in groups {
+        for name in directory::dns_of(group) {
+            let is_wanted = asked.iter().any(|it| dn_key(it) == dn_key(&name));
+            wanted.extend(is_wanted.then(|| name.clone()));
+            let mut copy = group.clone();
+            copy.name = name;
+            renamed.push(copy);
+        }
+    }
+    (renamed, wanted)
 }

@@ -6,6 +6,7 @@ use super::{AdminError, AdminRequest, AdminResult, MinioAdmin, Reply, Route};
 use ringfort_access::authorization::RequestFacts;
 use ringfort_access::authorization::identity::{IdentityDecision, ask, may_administer};
 use ringfort_access::authorization::minio_users::{is_from_minio, serves_itself};
+use ringfort_access::people::People;
 use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
 use ringfort_catalog::audit::{AuditEvent, excerpt};
 use ringfort_catalog::{AccessKey, Catalog, Identity, IdentityError, IdentityKind, iam_arn};
@@ -14,14 +15,16 @@ use ringfort_s3::query::Query;
 use ringfort_s3::sigv4::SignatureInfo;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 
 /// The parameters that `policy entities` and `accesskey ls` repeat.
-const LISTS: [&str; 4] = ["user", "users", "group", "policy"];
+const LISTS: [&str; 5] = ["user", "users", "userDNs", "group", "policy"];
 
 pub(super) struct Call {
     pub(super) catalog: Catalog,
+    pub(super) people: Arc<People>,
     pub(super) request: AdminRequest,
     pub(super) uptime: Duration,
     route: &'static Route,
@@ -62,6 +65,7 @@ impl Call {
             change: (excerpt(named.unwrap_or_default()), String::new()),
             uptime: admin.started.elapsed(),
             derivations: admin.derivations.clone(),
+            people: Arc::clone(&admin.people),
             place: None,
             catalog,
             request,
@@ -93,6 +97,11 @@ impl Call {
             ));
         }
         Ok(())
+    }
+
+    /// Whether it is a call of `mc idp ldap`.
+    pub(super) fn is_for_directory(&self) -> bool {
+        self.route.path.starts_with("idp/ldap/")
     }
 
     pub(super) fn key(&self) -> &AccessKey {

@@ -1,6 +1,7 @@
 //! Errors with MinIO's codes. Terraform's provider also recognises missing things by their message, so those are fixed too.
 
 use super::Reply;
+use ringfort_access::people::SignInError;
 use ringfort_catalog::failure::{OperationError, refusal};
 use ringfort_catalog::{CatalogError, IdentityError, IdentityKind};
 use ringfort_s3::error::S3Error;
@@ -114,6 +115,21 @@ impl From<IdentityError> for AdminError {
             | IdentityError::AlreadyExists(why)
             | IdentityError::LimitExceeded(why)
             | IdentityError::Invalid(why) => Self::invalid(why),
+        }
+    }
+}
+
+impl From<SignInError> for AdminError {
+    fn from(error: SignInError) -> Self {
+        match error {
+            SignInError::Off(why) => Self::new(501, "XMinioLDAPNotEnabled", why),
+            SignInError::Identity(error) => error.into(),
+            SignInError::Directory(cause) => {
+                tracing::warn!(error = %cause, "cannot ask the directory");
+                let message = "The directory cannot be used now; see the gateway's log";
+                Self::new(500, "InternalError", message)
+            }
+            refusal => Self::denied(refusal.to_string()),
         }
     }
 }

@@ -96,13 +96,23 @@ async fn find_or_create(call: &Call, name: &str) -> AdminResult<Identity> {
 
 async fn remove(call: &Call, name: &str) -> AdminResult {
     let group = rights::to_remove(call, KIND, name, &["iam:DeleteGroup"]).await?;
-    if !call.catalog.members(&group).await?.is_empty() {
+    if !members(call, &group).await?.is_empty() {
         let why = "The group is not empty: remove its members first";
         return Err(AdminError::new(400, "XMinioAdminGroupNotEmpty", why));
     }
     let catalog = call.catalog.pinned_to(&group, KIND);
     catalog.purge_identity(&group.account, KIND, name).await?;
     Ok(Reply::empty(200))
+}
+
+/// With the people whom a link makes members.
+async fn members(call: &Call, group: &Identity) -> AdminResult<Vec<Identity>> {
+    let mut users = call
+        .catalog
+        .identities(call.account(), IdentityKind::User)
+        .await?;
+    users.retain(|user| group.has_member(user));
+    Ok(users)
 }
 
 #[boxed]
@@ -122,7 +132,7 @@ pub(super) async fn info(call: &mut Call) -> AdminResult {
     let actions = ["iam:GetGroup", "iam:ListAttachedGroupPolicies"];
     let name = call.parameter("group");
     let group = call.subject(KIND, &name, &actions).await?;
-    let members = call.catalog.members(&group).await?;
+    let members = members(call, &group).await?;
     Ok(Reply::json(&json!({
         "name": group.name,
         "status": status_name(rights::is_enabled(&group)),

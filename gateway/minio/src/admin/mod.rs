@@ -1,4 +1,5 @@
-//! The part of MinIO's admin API that set-up scripts use: users, groups, policies, service accounts, quotas, usage and `info`.
+//! The part of MinIO's admin API that set-up scripts use: users, groups, policies, service accounts, quotas, usage and `info`, and
+//! the policies and keys of people from the directory.
 //!
 //! A call acts on the account of its access key, and needs the rights that IAM asks for the same change. Policies pass through the
 //! import's translation. A change is answered once every gateway enforces it, and can be repeated after an error.
@@ -8,9 +9,11 @@
 mod attachments;
 mod call;
 mod cipher;
+mod directory;
 mod error;
 mod groups;
 mod info;
+mod key_lists;
 mod policies;
 mod quotas;
 mod rights;
@@ -32,6 +35,7 @@ use bytes::Bytes;
 use call::Call;
 use cipher::KeyDerivations;
 use http::HeaderMap;
+use ringfort_access::people::People;
 use ringfort_catalog::{AccessKey, Catalog};
 use ringfort_s3::origin::Origin;
 use ringfort_wire::task::boxed;
@@ -46,6 +50,7 @@ type AdminResult<T = Reply> = Result<T, AdminError>;
 /// Answers the calls of one gateway.
 pub struct MinioAdmin {
     catalog: Catalog,
+    people: Arc<People>,
     derivations: KeyDerivations,
     started: Instant,
 }
@@ -91,11 +96,12 @@ impl Reply {
 }
 
 impl MinioAdmin {
-    /// A service over this catalog.
+    /// A service over this catalog, and the directory of these people.
     #[must_use]
-    pub fn new(catalog: Catalog) -> Arc<Self> {
+    pub fn new(catalog: Catalog, people: Arc<People>) -> Arc<Self> {
         Arc::new(Self {
             catalog,
+            people,
             derivations: KeyDerivations::new(),
             started: Instant::now(),
         })

@@ -107,6 +107,10 @@ async fn correct_denials(
 ) -> Result<Vec<Identity>, IdentityError> {
     let (mut known, mut changed) = (PolicyCache::default(), Vec::new());
     for user in users {
+        // No release that needs stored denials knows people, and their groups change without a call here.
+        if user.person()?.is_some() {
+            continue;
+        }
         let policies = known.of_user(catalog, user).await?;
         let denials = initiator_denials(&Vec::from_iter(policies.iter().map(|it| &it.translation)));
         let stored = own_statements(&user.inline).filter(|it| it["Sid"] == INITIATOR_SID);
@@ -191,7 +195,7 @@ pub(super) struct PolicyCache {
 }
 
 impl PolicyCache {
-    /// The policies of a user and of its groups, without those that this module writes.
+    /// The policies of a user, of its groups and in its claim, without those that this module writes.
     pub(super) async fn of_user(
         &mut self,
         catalog: &Catalog,
@@ -205,6 +209,15 @@ impl PolicyCache {
                 self.groups.insert(link.id.clone(), group);
             }
             holders.extend(self.groups.get(&link.id).cloned().flatten());
+        }
+        if let Some(person) = user.person()? {
+            for name in &person.policies {
+                holders[0]
+                    .attached
+                    .extend(catalog.claimed_policy(&user.account, name).await?);
+            }
+            let linked = catalog.linked_groups(&user.account).await?;
+            holders.extend(linked.matching(&person, &person.groups));
         }
         let mut keys = Vec::new();
         for holder in &holders {

@@ -2,8 +2,8 @@
 
 use super::call::Call;
 use super::{
-    AdminError, AdminResult, attachments, groups, info, policies, quotas, service_accounts, usage,
-    users,
+    AdminError, AdminResult, attachments, groups, info, key_lists, policies, quotas,
+    service_accounts, usage, users,
 };
 use http::Method;
 use std::pin::Pin;
@@ -88,9 +88,21 @@ pub(super) const ROUTES: &[Route] = &[
         |call| service_accounts::info(call)).or_self(),
     route("GET", "info-access-key", "MinioGetAccessKey", &["iam:ListAccessKeys"], |call| service_accounts::info(call)).or_self(),
     route("GET", "list-service-accounts", "MinioListServiceAccounts", &["iam:ListAccessKeys"],
-        |call| service_accounts::list(call)).or_self(),
+        |call| key_lists::list(call)).or_self(),
     route("GET", "list-access-keys-bulk", "MinioListAccessKeys", &["iam:ListAccessKeys"],
-        |call| service_accounts::list_by_user(call)).or_self(),
+        |call| key_lists::list_by_user(call)).or_self(),
+    route("POST", "idp/ldap/policy/attach", "MinioAttachLdapPolicy", &["iam:AttachUserPolicy", "iam:AttachGroupPolicy"],
+        |call| attachments::change(call, true)),
+    route("POST", "idp/ldap/policy/detach", "MinioDetachLdapPolicy", &["iam:DetachUserPolicy", "iam:DetachGroupPolicy"],
+        |call| attachments::change(call, false)),
+    route("GET", "idp/ldap/policy-entities", "MinioListLdapPolicyEntities", &["iam:ListEntitiesForPolicy"],
+        |call| attachments::entities(call)),
+    route("PUT", "idp/ldap/add-service-account", "MinioAddLdapAccessKey", &["iam:CreateAccessKey"],
+        |call| service_accounts::add(call)).or_self(),
+    route("GET", "idp/ldap/list-access-keys", "MinioListLdapUserKeys", &["iam:ListAccessKeys"],
+        |call| key_lists::list_of_person(call)).or_self(),
+    route("GET", "idp/ldap/list-access-keys-bulk", "MinioListLdapAccessKeys", &["iam:ListAccessKeys"],
+        |call| key_lists::list_by_user(call)).or_self(),
     route("PUT", "set-bucket-quota", "MinioSetBucketQuota", &[quotas::SET, quotas::SET_ANY], |call| quotas::set(call)),
     route("GET", "get-bucket-quota", "MinioGetBucketQuota", &[quotas::GET, quotas::GET_ANY], |call| quotas::get(call)),
     route("GET", "info", "MinioServerInfo", &["iam:MinioServerInfo"], |call| info::show(call)),
@@ -126,7 +138,11 @@ const COMMANDS: &[(&str, &str)] = &[
 ];
 
 /// Where no single command does the job. These come first.
-const ADVICE: [(&str, &str); 3] = [
+const ADVICE: [(&str, &str); 4] = [
+    (
+        "/idp-config",
+        "providers are settings of the process, so start the gateways with --ldap-url or --oidc-issuer",
+    ),
     (
         "/metrics",
         "scrape /metrics on the admin port, or use `ringfort status`",

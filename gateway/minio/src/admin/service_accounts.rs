@@ -1,4 +1,4 @@
-//! `mc admin user svcacct` and `mc admin accesskey`.
+//! `mc admin user svcacct`, `mc admin accesskey` and `mc idp ldap accesskey`.
 //!
 //! A user's service account is another key of that user. Its own policy only limits it, so it never exceeds the user. The service
 //! account of an administrator's standalone key is another such key of the same name, as IAM's CreateAccessKey makes it.
@@ -6,20 +6,20 @@
 use super::call::{Call, read_status, status_name};
 use super::policies::{self, Translated};
 use super::rights::{self, PolicyCache};
-use super::{AdminError, AdminResult, Reply};
+use super::{AdminError, AdminResult, Reply, directory};
 use crate::policy::{Holder, Listings, built_in, document};
 use ringfort_catalog::{
-    AccessKey, Identity, IdentityKind, KEYS_MAX, KeyNotes, KeyTerms, NewKey, Role, SharedLimit,
-    check_key_id, check_key_secret,
+    AccessKey, Identity, IdentityKind, KEYS_MAX, KeyNotes, KeyTerms, NewKey, Person, Provider,
+    Role, SharedLimit, check_key_id, check_key_secret,
 };
 use ringfort_s3::time::iso8601;
 use ringfort_wire::task::boxed;
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
-const KIND: IdentityKind = IdentityKind::User;
+pub(super) const KIND: IdentityKind = IdentityKind::User;
 const CREATE: &str = "iam:CreateAccessKey";
-const LIST: &str = "iam:ListAccessKeys";
+pub(super) const LIST: &str = "iam:ListAccessKeys";
 const NAME_BYTES_MAX: usize = 32;
 const DESCRIPTION_BYTES_MAX: usize = 256;
 
@@ -153,7 +153,7 @@ fn read_expiry(text: &str, now_ms: u64) -> AdminResult<Option<u64>> {
 }
 
 /// Whose service accounts they are.
-enum Parent {
+pub(super) enum Parent {
     User(Box<Identity>),
     /// The standalone key that signed the call.
     Caller,
@@ -161,9 +161,21 @@ enum Parent {
 
 impl Parent {
     /// The parent of this name, or else the caller's own, if the caller may perform these actions on its keys.
-    async fn named(call: &Call, name: &str, actions: &[&str]) -> AdminResult<Self> {
+    pub(super) async fn named(call: &Call, name: &str, actions: &[&str]) -> AdminResult<Self> {
         let key = call.key();
-        let is_own = [key.id.as_str(), standalone_name(key), ""].contains(&name);
+        let mut is_own = [key.id.as_str(), standalone_name(key), ""].contains(&name);
+        if directory::is_meant(call, name) {
+            let own = key.principal.as_ref().and_then(|it| it.person.as_deref());
+            is_own =
+                own.is_some_and(|it| directory::is_name_of(it, if is_own { &it.dn } else { name }));
+            if !is_own {
+                let user = match actions.contains(&CREATE) {
+                    true => directory::enrolled_user(call, name, actions).await?,
+                    false => directory::known_user(call, name, actions).await?,
+                };
+                return Ok(Self::User(Box::new(user)));
+            }
+        }
         let name = match (&key.terms.user, &key.session) {
             (Some(_), _) if is_own => key.user_name(),
             (None, None) if is_own => {
@@ -183,10 +195,26 @@ impl Parent {
         }
     }
 
+    fn person(&self) -> Option<Person> {
+        match self {
+            Self::User(user) => user.person().unwrap_or_default(),
+            Self::Caller => None,
+        }
+    }
+
+    /// MinIO's clients know a person from the directory by their DN.
+    pub(super) fn shown_name(&self, call: &Call) -> String {
+        let dn = self.person().map(|it| it.dn).filter(|it| !it.is_empty());
+        dn.unwrap_or_else(|| self.name(call).to_owned())
+    }
+
     fn has(&self, call: &Call, key: &AccessKey) -> bool {
         let own = call.key();
         match (self, &key.terms.user) {
-            (Self::User(user), Some(link)) => link.id == user.id && key.id != user.name,
+            // A person has no main key.
+            (Self::User(user), Some(link)) => {
+                link.id == user.id && (key.id != user.name || self.person().is_some())
+            }
             (Self::Caller, None) => {
                 key.owner == own.owner
                     && key.user_name() == own.user_name()
@@ -200,7 +228,7 @@ impl Parent {
         }
     }
 
-    async fn keys(&self, call: &Call) -> AdminResult<Vec<AccessKey>> {
+    pub(super) async fn keys(&self, call: &Call) -> AdminResult<Vec<AccessKey>> {
         let mut keys = Vec::new();
         match self {
             Self::User(user) => {
@@ -255,7 +283,7 @@ pub(super) async fn add(call: &mut Call) -> AdminResult {
     let parent = Parent::named(call, target, &[CREATE]).await?;
     let change = Change::read(call, &settings, &parent).await?;
     let id = given(settings.access_key.as_ref());
-    if id == Some(parent.name(call)) {
+    if id == Some(parent.name(call)) && parent.person().is_none() {
         let why = "A service account cannot have its user's name as its id";
         return Err(AdminError::new(403, "XMinioIAMActionNotAllowed", why));
     }
@@ -373,6 +401,12 @@ pub(super) async fn info(call: &mut Call) -> AdminResult {
     described["policy"] = json!(policy);
     described["userType"] = json!("Service Account");
     described["userProvider"] = json!("builtin");
+    if let Some(person) = parent.person() {
+        let is_ldap = person.provider == Provider::Ldap;
+        described["userProvider"] = json!(if is_ldap { "ldap" } else { "openid" });
+        described["ldapSpecificInfo"] = json!({"username": person.login});
+        described["openIDSpecificInfo"] = json!({"userID": person.subject, "userIDClaim": "sub"});
+    }
     call.encrypted_reply(&described).await
 }
 
@@ -418,71 +452,11 @@ async fn inherited_policy(call: &Call, user: &Identity) -> AdminResult<String> {
     Ok(document::write(&statements))
 }
 
-#[boxed]
-pub(super) async fn list(call: &mut Call) -> AdminResult {
-    let name = call.parameter("user");
-    let accounts = match Parent::named(call, &name, &[LIST]).await {
-        Err(error) if error == AdminError::no_such(KIND) => Vec::new(),
-        found => describe_all(call, &found?).await?,
-    };
-    call.encrypted_reply(&json!({"accounts": accounts})).await
-}
-
-/// The service accounts of several users. Sessions are not stored, so none is listed.
-#[boxed]
-pub(super) async fn list_by_user(call: &mut Call) -> AdminResult {
-    let (mut names, mut parents) = (call.parameters("users"), Vec::new());
-    let kind = call.parameter("listType");
-    if !["users-only", "sts-only", "svcacc-only", "all"].contains(&kind.as_str()) {
-        return Err(AdminError::invalid("There is no such type of list"));
-    }
-    if call.parameter("all") == "true" {
-        if !call.may("iam:ListUsers", &call.arn("*"), &call.context) {
-            // After exactly these words, `mc` asks for the caller's own keys instead.
-            return Err(AdminError::denied("Access Denied."));
-        }
-        let mut users = call.catalog.identities(call.account(), KIND).await?;
-        users.retain(|user| call.require_on(&[LIST], user, KIND).is_ok());
-        parents.extend(users.into_iter().map(|it| Parent::User(Box::new(it))));
-    }
-    if names.is_empty() {
-        names.push(String::new());
-    }
-    for name in &names {
-        match Parent::named(call, name, &[LIST]).await {
-            Err(error) if error == AdminError::no_such(KIND) => {}
-            found => parents.push(found?),
-        }
-    }
-    let mut listed = Map::new();
-    for parent in &parents {
-        let accounts = match kind.as_str() {
-            "svcacc-only" | "all" => describe_all(call, parent).await?,
-            _ => Vec::new(),
-        };
-        if !accounts.is_empty() || ["users-only", "all"].contains(&kind.as_str()) {
-            let keys = json!({"serviceAccounts": accounts, "stsKeys": null});
-            listed.insert(parent.name(call).to_owned(), keys);
-        }
-    }
-    call.encrypted_reply(&Value::Object(listed)).await
-}
-
-async fn describe_all(call: &Call, parent: &Parent) -> AdminResult<Vec<Value>> {
-    let described = |key: &AccessKey| {
-        let mut described = describe(call, key, parent);
-        // In lists, `mc` needs a time: 1970 means "never".
-        described["expiration"] = json!(iso8601(key.terms.expires_ms.unwrap_or(0)));
-        described
-    };
-    Ok(parent.keys(call).await?.iter().map(described).collect())
-}
-
-fn describe(call: &Call, key: &AccessKey, parent: &Parent) -> Value {
+pub(super) fn describe(call: &Call, key: &AccessKey, parent: &Parent) -> Value {
     let notes: KeyNotes = key.terms.notes.as_deref().cloned().unwrap_or_default();
     json!({
         "accessKey": key.id,
-        "parentUser": parent.name(call),
+        "parentUser": parent.shown_name(call),
         "accountStatus": if key.terms.is_inactive { "off" } else { "on" },
         "impliedPolicy": key.terms.policy.is_none(),
         "name": notes.name,

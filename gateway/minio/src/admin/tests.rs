@@ -1,7 +1,10 @@
 //! Who may call what. `compat-tests/faults/test_mc.py` compares the calls' effects with a real MinIO's.
 
+mod directory;
+
 use super::routes::ROUTES;
 use super::{AdminRequest, MinioAdmin, Route, cipher};
+use crate::tests::directory::{FakeDirectory, people};
 use http::HeaderMap;
 use ringfort_access::authorization::identity::{IdentityDecision, ask};
 use ringfort_access::authorization::minio_users::BucketFilter;
@@ -22,6 +25,7 @@ struct Store {
     catalog: Catalog,
     admin: Arc<MinioAdmin>,
     root: AccessKey,
+    directory: Arc<FakeDirectory>,
 }
 
 impl Store {
@@ -42,10 +46,12 @@ impl Store {
             let created = catalog.create_user_key("root", "ann", new, KeyTerms::default());
             created.await.unwrap();
         }
+        let directory = Arc::new(FakeDirectory::default());
         Self {
-            admin: MinioAdmin::new(catalog.clone()),
+            admin: MinioAdmin::new(catalog.clone(), people(&catalog, &directory)),
             root: key("root", Role::Admin, None),
             catalog,
+            directory,
         }
     }
 
@@ -315,7 +321,8 @@ async fn an_account_cannot_lift_an_operators_quota() {
 async fn a_repeated_removal_fails_until_every_gateway_can_know() {
     let node = OneNode::default();
     let store = Store {
-        admin: MinioAdmin::new(node.catalog()),
+        admin: MinioAdmin::new(node.catalog(), people(&node.catalog(), &Arc::default())),
+        directory: Arc::default(),
         root: key("root", Role::Admin, None),
         catalog: node.catalog(),
     };

@@ -63,7 +63,7 @@ pub(super) async fn add(call: &mut Call) -> AdminResult {
         return Err(AdminError::id_taken());
     }
     let policies = attachments::split_names(&wanted.policy);
-    attachments::check_attachable(call, &arn, &context, &policies).await?;
+    attachments::check_attachable(call, KIND, &arn, &context, &policies).await?;
     let user = if let Some(user) = known {
         if key.is_none() {
             create_key(call, &user, &wanted.secret_key, is_enabled).await?;
@@ -203,11 +203,7 @@ pub(super) async fn info(call: &mut Call) -> AdminResult {
     let name = call.parameter("accessKey");
     let user = call.subject(KIND, &name, &["iam:GetUser"]).await?;
     call.require_on(&DESCRIBE, &user, KIND)?;
-    let mut groups = Vec::new();
-    for link in &user.groups {
-        let kind = IdentityKind::Group;
-        groups.extend(call.catalog.identity_by(&user.account, kind, link).await?);
-    }
+    let groups = call.catalog.groups_of(&user).await?;
     let key = main_key(call, &user).await?;
     Ok(Reply::json(&describe(&user, key.as_ref(), &groups)))
 }
@@ -244,10 +240,17 @@ fn describe(user: &Identity, key: Option<&AccessKey>, groups: &[Identity]) -> Va
     let is_enabled = rights::is_enabled(user) && key.is_none_or(|it| !it.terms.is_inactive);
     let mut described =
         json!({"status": status_name(is_enabled), "updatedAt": iso8601(user.created_ms)});
-    if !user.attached.is_empty() {
-        described["policyName"] = json!(policy_names(user).join(","));
+    let (person, mut policies) = (user.person().unwrap_or_default(), policy_names(user));
+    policies.extend(
+        person
+            .iter()
+            .flat_map(|it| &it.policies)
+            .map(String::as_str),
+    );
+    if !policies.is_empty() {
+        described["policyName"] = json!(policies.join(","));
     }
-    let is_own = |group: &&Identity| user.groups.iter().any(|link| link.id == group.id);
+    let is_own = |group: &&Identity| group.has_member(user);
     let names = Vec::from_iter(groups.iter().filter(is_own).map(|it| &it.name));
     if !names.is_empty() {
         described["memberOf"] = json!(names);

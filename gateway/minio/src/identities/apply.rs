@@ -2,6 +2,7 @@
 
 use super::existing::Existing;
 use super::keys::PlannedKey;
+use super::names::digest;
 use super::plan::{Plan, PlannedIdentity};
 use super::{INLINE_POLICY, IamDestination};
 use crate::policy::document;
@@ -22,6 +23,7 @@ pub(super) async fn apply(
         catalog,
         account: destination.account,
         path: destination.path(),
+        denials_policy: format!("minio-denials-{}", digest(destination.origin)),
         policies: BTreeMap::new(),
         groups: BTreeMap::new(),
     };
@@ -37,6 +39,8 @@ struct Writer<'a> {
     catalog: &'a Catalog,
     account: &'a str,
     path: String,
+    /// The name of the inline policy for [`Plan::denials`].
+    denials_policy: String,
     /// What has been written, by name.
     policies: BTreeMap<String, IdentityRef>,
     groups: BTreeMap<String, IdentityRef>,
@@ -66,6 +70,7 @@ impl Writer<'_> {
             self.audit("ImportPolicy", name);
             self.policies.insert(name.clone(), policy.link());
         }
+        let mut links = Vec::new();
         for (name, planned) in &plan.groups {
             let group = catalog
                 .put_identity(
@@ -77,19 +82,42 @@ impl Writer<'_> {
                 .await?;
             self.audit("ImportGroup", name);
             self.groups.insert(name.clone(), group.link());
+            links.push((group, Vec::from_iter(planned.link.clone())));
         }
         for (name, planned) in &plan.users {
-            let user = catalog
-                .put_identity(
-                    account,
-                    IdentityKind::User,
-                    self.named(name),
-                    self.rights(planned),
-                )
-                .await?;
+            let rights = self.rights(planned);
+            let user = match &planned.person {
+                Some(person) if existing.user_of(person).is_none() => {
+                    let path = Some(self.path.clone());
+                    catalog.create_person(account, person, path, rights).await?
+                }
+                // This leaves alone what a provider has said about a person since an earlier attempt.
+                _ => {
+                    let (kind, new) = (IdentityKind::User, self.named(name));
+                    catalog.put_identity(account, kind, new, rights).await?
+                }
+            };
             self.audit("ImportUser", name);
             for (id, key) in &planned.keys {
                 self.put_key(&user, id, key).await?;
+            }
+        }
+        for (name, denials) in &plan.denials {
+            let (whose, policy) = (
+                (account, IdentityKind::User, name.as_str()),
+                self.denials_policy.as_str(),
+            );
+            catalog
+                .put_inline(whose, policy, &document::write(denials))
+                .await?;
+            self.audit("PutUserPolicy", name);
+        }
+        // Last, because a link gives rights at once, also to people who have signed in before.
+        for (group, wanted) in links {
+            if group.group_links()? != wanted {
+                catalog
+                    .edit_group_links(&group, &|it| it.clone_from(&wanted))
+                    .await?;
             }
         }
         Ok(())
@@ -114,7 +142,20 @@ impl Writer<'_> {
                 .groups
                 .iter()
                 .any(|link| stale_groups.iter().any(|group| group.id == link.id));
-            if has_stale_group || !is_current(user, &plan.users) {
+            let planned = plan.users.get(&user.name);
+            let is_person = planned.is_some_and(|it| it.person.is_some());
+            // A person's user stays, because it holds their confirmation.
+            if let Some(planned) = planned.filter(|_| is_person)
+                && user.person()?.is_some()
+            {
+                for id in user
+                    .keys
+                    .iter()
+                    .filter(|id| !planned.keys.contains_key(*id))
+                {
+                    catalog.delete_user_key(user, id).await?;
+                }
+            } else if is_person || has_stale_group || !is_current(user, &plan.users) {
                 // One by one: a key that outlived its user would count as somebody else's.
                 for id in &user.keys {
                     catalog.delete_user_key(user, id).await?;

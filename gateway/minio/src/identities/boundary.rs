@@ -69,6 +69,12 @@ pub async fn correct_boundaries(
         }
     }
     let policies = catalog.managed_policies(destination.account).await?;
+    // An import may have brought linked groups, but no user.
+    for policy in policies.iter().filter(|it| it.name.starts_with(NAME)) {
+        if policy.path.starts_with(PATH_PREFIX) && policy.path != destination.path() {
+            imports.entry(policy.path.clone()).or_default();
+        }
+    }
     let mut namesakes = catalog.list_buckets().await?;
     namesakes.retain(|bucket| {
         let mut names = destination.source_buckets.iter();
@@ -168,9 +174,16 @@ async fn origin_of(
     };
     let (mut has_known, mut has_stranger) = (false, false);
     for user in users {
-        let mut matches = Vec::new();
+        let (mut matches, is_person) = (Vec::new(), user.person()?.is_some());
         for id in &user.keys {
-            if let Some(key) = catalog.access_key(id).await? {
+            // A person's keys may be paused, and those that they have made here say nothing.
+            let key = match is_person {
+                true => catalog.known_key(id).await?,
+                false => catalog.access_key(id).await?,
+            };
+            if let Some(key) =
+                key.filter(|_| !is_person || export.service_accounts.contains_key(id))
+            {
                 let of_user = export.users.get(id).map(|it| &it.secret_key);
                 let exported = of_user.or(export.service_accounts.get(id).map(|it| &it.secret_key));
                 matches.push(exported.is_some_and(|secret| *secret == key.secret));

@@ -3,8 +3,8 @@
 use super::IamDestination;
 use super::names::Names;
 use ringfort_catalog::{
-    Catalog, CatalogError, Identity, IdentityKind, ManagedPolicy, POLICIES_MAX, count_max,
-    name_bytes_max,
+    Catalog, CatalogError, GroupLink, Identity, IdentityKind, ManagedPolicy, POLICIES_MAX, Person,
+    Provider, count_max, dn_key, name_bytes_max,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,9 +19,28 @@ pub(super) struct Existing {
     pub(super) policy_names: Names,
     pub(super) key_ids: BTreeSet<String>,
     pub(super) other_buckets: BTreeSet<String>,
+    /// The keys of their groups' links, each with a group's name.
+    pub(super) links: BTreeMap<GroupLink, String>,
+    /// The users of all people, by [`person_key`]. Their names count as taken, so that no local user replaces one.
+    people: BTreeMap<(String, String), Identity>,
+    /// Why the cluster cannot store people.
+    pub(super) people_obstacle: Option<String>,
+}
+
+/// An export knows a person from the directory only by their DN.
+fn person_key(person: &Person) -> (String, String) {
+    let id = match person.provider {
+        Provider::Ldap => dn_key(&person.dn),
+        Provider::OpenId(_) => person.subject.clone(),
+    };
+    (person.provider.to_string(), id.unwrap_or_default())
 }
 
 impl Existing {
+    pub(super) fn user_of(&self, person: &Person) -> Option<&Identity> {
+        self.people.get(&person_key(person))
+    }
+
     pub(super) async fn read(
         catalog: &Catalog,
         destination: &IamDestination<'_>,
@@ -32,6 +51,19 @@ impl Existing {
         let policies = catalog.managed_policies(account).await?;
         let mut keys = catalog.list_keys().await?;
         let buckets = catalog.list_buckets().await?;
+
+        let (mut people, mut links) = (BTreeMap::new(), BTreeMap::new());
+        for user in &users {
+            people.extend(user.person()?.map(|it| (person_key(&it), user.clone())));
+        }
+        for group in groups.iter().filter(|it| it.path != path) {
+            links.extend(
+                group
+                    .group_links()?
+                    .iter()
+                    .map(|it| (it.key(), group.name.clone())),
+            );
+        }
 
         let split = |kind, all: Vec<Identity>| {
             let (own, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| it.path == path);
@@ -45,6 +77,9 @@ impl Existing {
             )
         };
         let (own_users, mut user_names) = split(IdentityKind::User, users);
+        for user in people.values() {
+            user_names.reserve(&user.name);
+        }
         let (own_groups, group_names) = split(IdentityKind::Group, groups);
         let (own_policies, policies): (Vec<_>, Vec<_>) =
             policies.into_iter().partition(|it| it.path == path);
@@ -85,6 +120,10 @@ impl Existing {
             ),
             key_ids: keys.into_iter().map(|key| key.id).collect(),
             other_buckets: buckets.filter(|name| !imported.contains(name)).collect(),
+            links,
+            people,
+            people_obstacle: (catalog.require_people().err())
+                .map(|why| format!("{why}. Do that before the import finishes")),
         })
     }
 }

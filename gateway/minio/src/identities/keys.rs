@@ -35,6 +35,7 @@ impl PlannedKey {
 }
 
 /// What a service account inherits from its user.
+#[derive(Clone)]
 pub(super) struct Parent<'a> {
     pub(super) is_enabled: bool,
     pub(super) is_renamed: bool,

@@ -7,7 +7,7 @@ const DIGEST_CHARS: usize = 8;
 
 /// The names of an account's users, groups or policies.
 #[derive(Clone)]
-pub(super) struct Names {
+pub(crate) struct Names {
     /// In lower case.
     taken: BTreeSet<String>,
     count: usize,
@@ -16,7 +16,7 @@ pub(super) struct Names {
 }
 
 impl Names {
-    pub(super) fn new<'a>(
+    pub(crate) fn new<'a>(
         existing: impl Iterator<Item = &'a str>,
         count_max: usize,
         bytes_max: usize,
@@ -38,8 +38,15 @@ impl Names {
         self.taken.contains(&name.to_ascii_lowercase())
     }
 
+    /// Whether this name is valid, and not taken.
+    pub(super) fn is_free(&self, name: &str) -> bool {
+        !self.is_taken(name)
+            && (1..=self.bytes_max).contains(&name.len())
+            && name.chars().all(is_name_char)
+    }
+
     /// Takes this name, or a similar one. The choice is the same on every attempt.
-    pub(super) fn claim(&mut self, wanted: &str) -> Result<String, String> {
+    pub(crate) fn claim(&mut self, wanted: &str) -> Result<String, String> {
         if self.count >= self.count_max {
             return Err(format!(
                 "an account can have at most {} of these",
@@ -47,10 +54,7 @@ impl Names {
             ));
         }
         let mut name = wanted.to_owned();
-        while self.is_taken(&name)
-            || !(1..=self.bytes_max).contains(&name.len())
-            || !name.chars().all(is_name_char)
-        {
+        while !self.is_free(&name) {
             let stem = wanted
                 .chars()
                 .map(|c| if is_name_char(c) { c } else { '_' });

@@ -2,15 +2,19 @@
 //!
 //! A user comes with all of its policies and groups, or not at all: any of them may hold a denial.
 
+mod people;
+mod report;
+
 use super::boundary;
 use super::existing::Existing;
 use super::keys::{Parent, PlannedKey, service_terms, uses_user_name};
 use super::names::Names;
 use super::{DISABLED_GROUP_SID, IamDestination, IamReport};
 use crate::export::{Mapping, ServiceAccount};
-use crate::policy::{Holder, Listings, Translation, document, initiator_denials};
+use crate::policy::{Holder, Listings, Translation, directory, document, initiator_denials};
 use crate::{IamExport, Omission};
-use ringfort_catalog::{KEYS_MAX, KeyTerms, LINKS_MAX};
+use people::External;
+use ringfort_catalog::{GroupLink, KEYS_MAX, KeyTerms, LINKS_MAX, Person};
 use ringfort_policy::POLICY_BYTES_MAX;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,6 +42,8 @@ pub(super) struct Plan {
     pub(super) sources: BTreeMap<String, String>,
     pub(super) groups: BTreeMap<String, PlannedIdentity>,
     pub(super) users: BTreeMap<String, PlannedIdentity>,
+    /// The statements to add to the users that people already have.
+    pub(super) denials: BTreeMap<String, Vec<Value>>,
     pub(super) report: IamReport,
 }
 
@@ -48,6 +54,8 @@ pub(super) struct PlannedIdentity {
     pub(super) policies: BTreeSet<String>,
     pub(super) groups: BTreeSet<String>,
     pub(super) keys: BTreeMap<String, PlannedKey>,
+    pub(super) person: Option<Person>,
+    pub(super) link: Option<GroupLink>,
 }
 
 impl Plan {
@@ -65,7 +73,9 @@ impl Plan {
                     .push(name.as_str());
             }
         }
+        let external = External::new(export);
         let mut planner = Planner {
+            directory_policies: external.directory_policies(),
             export,
             destination,
             existing,
@@ -80,8 +90,9 @@ impl Plan {
             plan: Self::default(),
         };
         planner.add_users();
+        planner.add_people(&external);
         planner.add_unused();
-        planner.report_external();
+        planner.report_external(&external);
         planner.plan
     }
 }
@@ -91,6 +102,8 @@ struct Planner<'a> {
     destination: &'a IamDestination<'a>,
     existing: &'a Existing,
     memberships: BTreeMap<&'a str, Vec<&'a str>>,
+    /// The policies that people from the directory get.
+    directory_policies: BTreeSet<&'a str>,
     user_names: Names,
     group_names: Names,
     policy_names: Names,
@@ -124,8 +137,10 @@ impl<'a> Planner<'a> {
             self.report("user", root, added);
         }
         for (id, account) in &export.service_accounts {
-            let added = self.add_service_account(id, account);
-            self.report("service account", id, added);
+            if !account.is_of_directory() && !account.is_of_policy_claim() {
+                let added = self.add_service_account(id, account);
+                self.report("service account", id, added);
+            }
         }
     }
 
@@ -158,7 +173,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn report_external(&mut self) {
+    fn report_external(&mut self, external: &External<'a>) {
         let export = self.export;
         let users: BTreeSet<_> = export
             .user_policies
@@ -167,14 +182,22 @@ impl<'a> Planner<'a> {
             .collect();
         for name in users
             .into_iter()
-            .filter(|name| !export.users.contains_key(*name))
+            .filter(|name| !export.users.contains_key(*name) && !external.has_mapping(name))
         {
             self.report("user", name, Err(EXTERNAL.to_owned()));
+        }
+        if !export
+            .external_policies
+            .keys()
+            .all(|it| external.has_mapping(it))
+        {
+            let reason = "they need no import. With --oidc-policy-claim, a sign-in gives them the policies in their token";
+            self.note("people", "from OpenID Connect without keys", reason);
         }
         for name in export
             .group_policies
             .keys()
-            .filter(|name| !export.groups.contains_key(*name))
+            .filter(|name| !export.groups.contains_key(*name) && !external.has_mapping(name))
         {
             self.report("group", name, Err(EXTERNAL.to_owned()));
         }
@@ -205,7 +228,7 @@ impl<'a> Planner<'a> {
         let export = self.export;
         let user = &export.users[source];
         let groups = self.memberships.get(source).cloned().unwrap_or_default();
-        let mut planned = self.with_policies(export.user_policies.get(source))?;
+        let mut planned = self.with_mapping(export.user_policies.get(source))?;
         planned.policies.extend(self.boundary()?);
         for group in &groups {
             planned.groups.insert(
@@ -323,10 +346,7 @@ impl<'a> Planner<'a> {
         if account.is_external() {
             return Err(EXTERNAL.to_owned());
         }
-        if self.export.users.contains_key(id) {
-            return Err("a user has the same key id".to_owned());
-        }
-        let Some((user, parent)) = self.parents.get(account.parent.as_str()) else {
+        let Some((user, parent)) = self.parents.get(account.parent.as_str()).cloned() else {
             let is_exported = self.export.users.contains_key(&account.parent);
             let advice = if is_exported {
                 ""
@@ -338,13 +358,26 @@ impl<'a> Planner<'a> {
                 account.parent
             ));
         };
+        self.add_key(id, account, &user, &parent)
+    }
+
+    fn add_key(
+        &mut self,
+        id: &str,
+        account: &ServiceAccount,
+        user: &str,
+        parent: &Parent<'_>,
+    ) -> Result<(), String> {
+        if self.export.users.contains_key(id) {
+            return Err("a user has the same key id".to_owned());
+        }
         let terms = service_terms(
             account,
             parent,
             &format!("service account {id}"),
             &mut self.plan.report.omissions,
         )?;
-        let keys = &mut self.plan.users.entry(user.clone()).or_default().keys;
+        let keys = &mut self.plan.users.entry(user.to_owned()).or_default().keys;
         if keys.len() >= KEYS_MAX {
             return Err(format!("a user can have at most {KEYS_MAX} access keys"));
         }
@@ -360,7 +393,7 @@ impl<'a> Planner<'a> {
         if let Some(name) = self.groups.get(source) {
             return Ok(name.clone());
         }
-        let mut planned = self.with_policies(self.export.group_policies.get(source))?;
+        let mut planned = self.with_mapping(self.export.group_policies.get(source))?;
         let name = self.group_names.claim(source)?;
         if !self.export.groups[source].status.is_enabled() {
             planned.inline.push(document::deny_all(DISABLED_GROUP_SID));
@@ -377,14 +410,17 @@ impl<'a> Planner<'a> {
         Ok(name)
     }
 
+    fn with_mapping(&mut self, mapping: Option<&'a Mapping>) -> Result<PlannedIdentity, String> {
+        self.with_policies(mapping.into_iter().flat_map(Mapping::names))
+    }
+
     /// Like MinIO, this ignores the names of deleted policies.
-    fn with_policies(&mut self, mapping: Option<&'a Mapping>) -> Result<PlannedIdentity, String> {
+    fn with_policies(
+        &mut self,
+        names: impl Iterator<Item = &'a str>,
+    ) -> Result<PlannedIdentity, String> {
         let (export, mut planned) = (self.export, PlannedIdentity::default());
-        for name in mapping
-            .into_iter()
-            .flat_map(Mapping::names)
-            .filter(|name| export.policies.contains_key(*name))
-        {
+        for name in names.filter(|name| export.policies.contains_key(*name)) {
             planned.policies.insert(
                 self.add_policy(name)
                     .map_err(|why| format!("its policy {name}: {why}"))?,
@@ -403,13 +439,9 @@ impl<'a> Planner<'a> {
         }
         let name = self.policy_names.claim(source)?;
         self.note_name("policy", source, &name);
-        let omissions = &mut self.plan.report.omissions;
-        let translation = Translation::new(
-            &self.export.policies[source],
-            Holder::Identity,
-            &format!("policy {source}"),
-            omissions,
-        );
+        let mut omissions = Vec::new();
+        let translation = self.translate(source, &mut omissions);
+        self.plan.report.omissions.append(&mut omissions);
         self.plan.report.policies += 1;
         let written = self.export.policies[source].to_string();
         if written.len() <= POLICY_BYTES_MAX {
@@ -420,6 +452,23 @@ impl<'a> Planner<'a> {
             .insert(name.clone(), translation.document());
         self.policies.insert(source, (name.clone(), translation));
         Ok(name)
+    }
+
+    /// A person's user may have another name than their login, so their policies use the directory's keys instead.
+    fn translate(&self, source: &str, omissions: &mut Vec<Omission>) -> Translation {
+        let (written, item) = (&self.export.policies[source], format!("policy {source}"));
+        let renamed = self
+            .directory_policies
+            .contains(source)
+            .then(|| directory::for_people(written));
+        // The translation reports what cannot be renamed.
+        let renamed = renamed.and_then(Result::ok);
+        Translation::new(
+            renamed.as_ref().unwrap_or(written),
+            Holder::Identity,
+            &item,
+            omissions,
+        )
     }
 
     /// A policy for "all buckets" meant MinIO's, not those that the account already has.
@@ -441,31 +490,5 @@ impl<'a> Planner<'a> {
         self.plan.policies.insert(name.clone(), text);
         self.boundary = Some(name);
         Ok(self.boundary.clone())
-    }
-
-    fn report(&mut self, kind: &str, name: &str, added: Result<(), String>) {
-        if let Err(why) = added {
-            self.plan.report.omissions.push(Omission::skipped(
-                &format!("{kind} {name}"),
-                format!("not imported: {why}"),
-            ));
-        }
-    }
-
-    fn note_name(&mut self, kind: &str, source: &str, name: &str) {
-        if source != name {
-            self.note(
-                kind,
-                source,
-                &format!("named {name} here, because its own name is taken or invalid"),
-            );
-        }
-    }
-
-    fn note(&mut self, kind: &str, name: &str, reason: &str) {
-        self.plan
-            .report
-            .omissions
-            .push(Omission::note(&format!("{kind} {name}"), reason));
     }
 }

@@ -32,6 +32,7 @@ fn presence(key: &str, permission: Permission) -> Option<Presence> {
         // MinIO does not see the version ids in the body of DeleteObjects.
         "s3:versionid" if permission == "DeleteObjectVersion" => Presence::SometimesEmpty,
         "aws:Referer" | "aws:UserAgent" | "aws:username" | "s3:versionid" | "s3:authType" | "s3:signatureversion" => Presence::Always,
+        "ldap:username" | "ldap:user" => Presence::Always,
         "s3:signatureAge" | "s3:x-amz-content-sha256" | "s3:LocationConstraint" | "s3:object-lock-remaining-retention-days" =>
             Presence::Rarer,
         "s3:object-lock-legal-hold" if permission == "PutObjectLegalHold" => Presence::Rarer,
@@ -43,7 +44,7 @@ fn presence(key: &str, permission: Permission) -> Option<Presence> {
         "aws:CurrentTime" | "aws:EpochTime" | "aws:SecureTransport" | "aws:SourceIp" | "s3:prefix" | "s3:delimiter" | "s3:max-keys"
         | "s3:object-lock-legal-hold" | "s3:object-lock-mode" | "s3:object-lock-retain-until-date" | "s3:x-amz-copy-source"
         | "s3:x-amz-metadata-directive" | "s3:x-amz-server-side-encryption" | "s3:x-amz-server-side-encryption-aws-kms-key-id"
-        | "s3:x-amz-server-side-encryption-customer-algorithm" | "s3:x-amz-storage-class" => Presence::Same,
+        | "s3:x-amz-server-side-encryption-customer-algorithm" | "s3:x-amz-storage-class" | "ldap:groups" => Presence::Same,
         _ => return None,
     })
 }
@@ -140,7 +141,17 @@ fn one(
     if may_be_unseen && holds_if_absent == (effect == Effect::Deny) {
         return None;
     }
-    let tests = if is_text && key == "s3:RequestObjectTagKeys" {
+    // MinIO spells a DN in its own way: it changes the case of attributes, and escapes other characters.
+    let is_plain = |dn: &String| dn.is_ascii() && !dn.contains('\\');
+    let name = match name {
+        _ if !matches!(key, "ldap:user" | "ldap:groups") => name,
+        _ if !values.iter().all(is_plain) => return None,
+        "StringEquals" | "StringEqualsIgnoreCase" => "StringEqualsIgnoreCase",
+        "StringNotEquals" | "StringNotEqualsIgnoreCase" => "StringNotEqualsIgnoreCase",
+        "Null" => name,
+        _ => return None,
+    };
+    let tests = if is_text && matches!(key, "s3:RequestObjectTagKeys" | "ldap:groups") {
         let qualifier = if holds_if_absent {
             "ForAllValues"
         } else {
@@ -163,9 +174,10 @@ fn one(
 /// The text with its variables translated; `None`: one has another value here. In MinIO, a user's id is its name.
 pub(super) fn variables(text: &str) -> Option<String> {
     let text = text.replace("${aws:userid}", "${aws:username}");
+    let known = ["aws:username}", "ldap:username}", "ldap:user}"];
     let is_exact = text
         .split("${")
         .skip(1)
-        .all(|rest| rest.starts_with("aws:username}"));
+        .all(|rest| known.iter().any(|it| rest.starts_with(it)));
     is_exact.then_some(text)
 }

@@ -5,10 +5,14 @@ use crate::{
 };
 use ringfort_access::authorization::identity::{IdentityDecision, ask};
 use ringfort_access::authorization::minio_users::is_from_minio;
+use ringfort_access::people::PeopleConfig;
 use ringfort_catalog::identity_rules::INITIATOR_ACTIONS;
 use ringfort_catalog::testing::OneNode;
 use ringfort_catalog::{Catalog, IdentityKind};
 use serde_json::{Value, json};
+use std::sync::LazyLock;
+
+static NO_PROVIDERS: LazyLock<PeopleConfig> = LazyLock::new(PeopleConfig::default);
 
 fn source() -> Value {
     let user = |status| json!({"secretKey": "a sécret 123", "status": status});
@@ -42,10 +46,11 @@ pub(super) fn destination<'a>(origin: &'a str, buckets: &'a [String]) -> IamDest
         buckets,
         earlier_buckets: &[],
         source_buckets: &[],
+        people: &NO_PROVIDERS,
     }
 }
 
-fn export(tables: &Value) -> IamExport {
+pub(super) fn export(tables: &Value) -> IamExport {
     IamExport::read(&pack(&iam_files("iam-assets/", tables))).unwrap()
 }
 

@@ -282,3 +282,59 @@ fn a_buckets_policy_never_names_the_forced_deletion() {
         assert!(!text.contains("Force") && !text.contains("[]"), "{text}");
     }
 }
+
+#[test]
+fn the_directorys_keys_are_kept_and_their_denials_spare_nobody_else() {
+    const ANN: &str = "aws:username=ldap-1 ldap:username=ann ldap:user=UID=ann ldap:groups=CN=staff ldap:groups=CN=other";
+    const LOCAL: &str = "aws:username=bob";
+    let in_group = |written, operator| when(written, operator, "ldap:groups", "cn=staff");
+    #[rustfmt::skip]
+    let cases = [
+        (statement("Allow s3:* b/${ldap:username}/*"), "+ann ANN, -ldap-1 ANN, -bob ANN, +bob LOCAL, -ann LOCAL", 0),
+        (statement("Deny s3:* b/${ldap:username}/*"), "-ann ANN, +bob ANN, -bob LOCAL, +ann LOCAL", 0),
+        (statement("Allow s3:* !b/${ldap:username}/*"), "-ann ANN, +bob ANN, -bob LOCAL, +ann LOCAL", 0),
+        (statement("Allow s3:* b/${ldap:user}/*,b/${aws:username}/*"), "+UID=ann ANN, +ann ANN, -ldap-1 ANN, +bob LOCAL", 1),
+        (statement("Deny s3:* b/${ldap:user}/*"), "+bob ANN, -bob LOCAL", 1),
+        (in_group("Allow s3:* *", "StringEquals"), "+x ANN, -x ldap:user=a ldap:groups=cn=other, -x ldap:user=a, -x LOCAL", 1),
+        (in_group("Deny s3:* *", "StringEquals"), "-x ANN, +x ldap:user=a ldap:groups=cn=other", 1),
+        (in_group("Allow s3:* *", "StringNotEquals"), "-x ANN, +x ldap:user=a ldap:groups=cn=other, +x ldap:user=a", 1),
+        (in_group("Allow s3:* *", "ForAllValues:StringEquals"), "-x ANN, +x ldap:user=a ldap:groups=cn=staff", 1),
+        (in_group("Deny s3:* *", "StringLike"), "-x ANN, -x ldap:user=a", 1),
+        (when("Deny s3:* *", "StringEquals", "ldap:user", r"uid=j\c3\b6"), "-x ldap:user=uid=jö", 1),
+        (when("Deny s3:* *", "StringEquals", "ldap:username", "ann"), "-x ANN, +x LOCAL, -x aws:username=ann", 0),
+    ];
+    for (statement, requests, omissions) in cases {
+        let requests = requests.split(", ").map(|request| {
+            let (folder, who) = request[1..].split_once(' ').unwrap();
+            let who = who.replace("ANN", ANN).replace("LOCAL", LOCAL);
+            format!("{}GetObject b/{folder}/k {who}", &request[..1])
+        });
+        let requests = Vec::from_iter(requests).join(", ");
+        assert_eq!(check(statement, &requests), omissions, "{requests}");
+    }
+}
+
+#[test]
+fn two_tests_of_the_name_never_become_one() {
+    let mut twice = when("Allow s3:* *", "StringEquals", "aws:username", "bob");
+    twice["Condition"]["StringEquals"]["ldap:username"] = json!(["ann"]);
+    let requests = "-GetObject b/k ldap:user=a ldap:username=ann, -GetObject b/k aws:username=ann";
+    assert_eq!(check(twice, requests), 1);
+}
+
+#[test]
+fn a_buckets_policy_gets_none_of_the_directorys_keys() {
+    let mut written = when(
+        "Deny s3:GetObject b/${ldap:username}/*",
+        "StringEquals",
+        "ldap:groups",
+        "cn=staff",
+    );
+    written["Principal"] = json!("*");
+    let policy = json!({"Statement": written});
+    let text = Translation::new(&policy, Holder::Bucket, "p", &mut Vec::new()).document();
+    assert!(
+        text.contains("Deny") && Policy::parse(&text, "b").is_ok(),
+        "{text}"
+    );
+}

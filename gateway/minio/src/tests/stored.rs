@@ -1,6 +1,7 @@
 //! The documents have the forms that MinIO 2023-08 and 2025-01 write to their volumes.
 
 use super::identities::{allowed, destination};
+use super::people::{Company, STAFF};
 use super::policies::statement;
 use super::skipped;
 use crate::apply_identities;
@@ -58,7 +59,7 @@ async fn stored_keys_keep_their_limits_and_the_rest_is_named() {
             "config/iam/unknown.json",
             "service account of-ldap",
             "service account orphan",
-            "user uid=eve"
+            "people from ldap"
         ]
     );
     assert_eq!(
@@ -98,6 +99,60 @@ async fn an_unreadable_document_lifts_no_denial() {
             "{path}"
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unreadable_document_lifts_no_denial_of_a_person() {
+    for (path, writes) in [
+        ("users/bob/", true),
+        ("policydb/users/bob.json", true),
+        ("policydb/users/uid=eve,dc=example.json", false),
+        ("policydb/sts-users/uid=eve,dc=example.json", false),
+        ("policydb/groups/cn=interns,dc=example.json", false),
+    ] {
+        let (company, mut documents) = (Company::new(), documents());
+        let mapping = json!({"policy": "readwrite"}).to_string().into_bytes();
+        documents.insert(format!("policydb/groups/{STAFF}.json"), Ok(mapping));
+        documents.insert(path.to_owned(), Err("damaged".to_owned()));
+        let export = identities(&documents, &mut Vec::new());
+        let destination = destination("one", &[]);
+        let applied = apply_identities(&company.catalog, &export, &destination);
+        applied.await.unwrap();
+        company.directory.add("eve", &[STAFF]);
+        assert_eq!(
+            company.newcomer_may("eve", "PutObject new/k").await,
+            writes,
+            "{path}"
+        );
+    }
+}
+
+#[test]
+fn a_stored_provider_is_shown_as_variables_without_its_secret() {
+    let pairs = |pairs: &[(&str, &str)]| {
+        Value::from_iter(pairs.iter().map(|it| json!({"key": it.0, "value": it.1})))
+    };
+    let config = json!({
+        "identity_ldap": {"_": pairs(&[
+            ("server_addr", "ldap.test"), ("lookup_bind_password", "hunter2"), ("lookup_bind_dn", "cn=o'neil"), ("tls_skip_verify", "off"),
+        ])},
+        "identity_openid": {
+            "_": pairs(&[("config_url", "https://a.test"), ("client_secret", "hunter2"), ("role_policy", "")]),
+            "ci": pairs(&[("config_url", "https://b.test"), ("role_policy", "readonly")]),
+        },
+    });
+    let omissions = lost_settings(&Ok(config.to_string().into_bytes()));
+    let lines = Vec::from_iter(omissions.iter().map(|it| (it.is_note, it.reason.as_str())));
+    // Consent codes are hashes of the lines that are no notes.
+    let loss = (
+        false,
+        "not imported: the people and programs of this provider cannot sign in",
+    );
+    let ldap = "to keep this provider, set MINIO_IDENTITY_LDAP_LOOKUP_BIND_PASSWORD to its secret, and RINGFORT_MINIO_IDENTITY=true \
+        MINIO_IDENTITY_LDAP_SERVER_ADDR='ldap.test' MINIO_IDENTITY_LDAP_LOOKUP_BIND_DN='cn=o'\\''neil'";
+    let openid = "to keep this provider, set MINIO_IDENTITY_OPENID_CLIENT_SECRET to its secret, and RINGFORT_MINIO_IDENTITY=true \
+        MINIO_IDENTITY_OPENID_CONFIG_URL='https://a.test'";
+    assert_eq!(lines, [loss, (true, ldap), loss, (true, openid)]);
 }
 
 #[test]
