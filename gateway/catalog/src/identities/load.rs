@@ -33,6 +33,9 @@ impl Catalog {
         if ids.contains(&identity.id) {
             return Ok(false);
         }
+        if identity.person()?.is_some() || !identity.group_links()?.is_empty() {
+            self.require_people()?;
+        }
         self.check_document_levels(identity.inline.iter().map(|(_, text)| text.as_str()))?;
         if kind == IdentityKind::Role {
             self.check_policy_level(&identity.trust()?)?;

@@ -1,0 +1,141 @@
+//! Sign-ins with a token.
+
+use super::*;
+
+impl Company {
+    async fn key_by_token(&self, claims: Value) -> String {
+        let session = self.present(claims).await.unwrap();
+        self.create_key(&session).await.unwrap()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn keys_follow_the_last_sign_in_and_pause_a_period_after_it() {
+    let company = Company::new().await;
+    let key = company.key_by_token(json!({})).await;
+    assert!(company.reads(&key, "secret").await);
+    advance(HOUR / 2).await;
+    company.present(json!({})).await.unwrap();
+    advance(HOUR - Duration::from_secs(30)).await;
+    assert!(company.works(&key).await);
+    advance(Duration::from_secs(30)).await;
+    assert!(!company.works(&key).await);
+    company.present(json!({"groups": []})).await.unwrap();
+    assert!(company.works(&key).await && !company.reads(&key, "plain").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_link_applies_to_the_stored_claim() {
+    let company = Company::new().await;
+    let key = company
+        .key_by_token(json!({"groups": ["staff", "guests"]}))
+        .await;
+    assert!(company.reads(&key, "plain").await);
+    company
+        .link("guests", "cn=guests", &policy("Deny", "s3:*", "*"))
+        .await;
+    assert!(!company.reads(&key, "plain").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_older_token_brings_no_right_back() {
+    let company = Company::new().await;
+    let issued_s = company.service.now_ms() / 1_000;
+    let key = company.key_by_token(json!({})).await;
+    advance(Duration::from_secs(5)).await;
+    company.present(json!({"groups": []})).await.unwrap();
+    let session = company.present(json!({"iat": issued_s})).await.unwrap();
+    assert!(!company.reads(&key, "plain").await && !company.reads(&session, "plain").await);
+    advance(HOUR).await;
+    assert_eq!(
+        company.present(json!({"iat": issued_s})).await,
+        Err("AccessDenied")
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_token_that_may_hide_a_denial_fails_and_stops_the_keys() {
+    let company = Company::new().await;
+    let many = Vec::from_iter((0..1_025).map(|n| n.to_string()));
+    for claims in [
+        json!({"groups": null}),
+        json!({"groups": {"source": "elsewhere"}}),
+        json!({"groups": many}),
+        json!({"policy": "AmazonS3FullAccess, unknown"}),
+    ] {
+        let key = company.key_by_token(json!({})).await;
+        assert_eq!(company.present(claims).await, Err("AccessDenied"));
+        assert!(!company.works(&key).await);
+    }
+    assert_eq!(
+        company.present(json!({"sub": "2", "groups": null})).await,
+        Err("AccessDenied")
+    );
+    assert_eq!(company.user_names().await.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_claim_names_policies() {
+    let company = Company::new().await;
+    let new = NewIdentity {
+        name: "no-secret".to_owned(),
+        ..NewIdentity::default()
+    };
+    let denial = policy("Deny", "s3:*", "arn:aws:s3:::secret");
+    company
+        .catalog()
+        .create_policy("root", new, "", &denial)
+        .await
+        .unwrap();
+    let claims = json!({"groups": [], "policy": "AmazonS3FullAccess, no-secret"});
+    let key = company.key_by_token(claims).await;
+    assert!(company.reads(&key, "plain").await && !company.reads(&key, "secret").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_chosen_name_opens_nobodys_folder() {
+    let company = Company::new().await;
+    let home = policy("Allow", "s3:*", "arn:aws:s3:::homes/${aws:username}");
+    company.link("homes", "cn=homes", &home).await;
+    let ldap_home = policy("Allow", "s3:*", "arn:aws:s3:::homes/${ldap:username}");
+    company.link("ldap-homes", "cn=ldap", &ldap_home).await;
+    let claims = json!({"groups": ["homes", "ldap-homes"], "preferred_username": "boss"});
+    let key = company.key_by_token(claims).await;
+    let own = format!("homes/{}", company.user_names().await[0]);
+    assert!(company.reads(&key, &own).await && !company.reads(&key, "homes/boss").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn tokens_for_another_audience_become_no_users() {
+    let company = Company::new().await;
+    assert_eq!(
+        company.present(json!({"aud": "ci"})).await,
+        Err("ValidationError")
+    );
+    let web = company.token(json!({}));
+    let providers = &company.service.oidc_providers;
+    let mut web = providers
+        .identify(&web, company.service.now_ms())
+        .await
+        .unwrap();
+    web.provider = "kubernetes.default.svc".to_owned();
+    assert!(
+        company
+            .service
+            .people
+            .sign_in_with_token(&web)
+            .await
+            .is_err()
+    );
+    assert!(company.user_names().await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn frequent_sign_ins_write_nothing() {
+    let company = Company::new().await;
+    company.present(json!({})).await.unwrap();
+    let accepts = company.node.count("Accept");
+    advance(Duration::from_secs(60)).await;
+    company.present(json!({})).await.unwrap();
+    assert_eq!(company.node.count("Accept"), accepts);
+}
