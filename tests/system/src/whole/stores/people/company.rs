@@ -277,7 +277,7 @@ fn web_identity(person: usize, token: Spell) -> WebIdentity {
     ];
     for (group, is_member) in [
         ("everybody", true),
-        ("staff", standing.is_staff),
+        ("employees", standing.is_staff),
         ("restricted", standing.is_restricted),
     ] {
         claims.extend((is_member && standing.is_employed).then(|| ("groups", group.to_owned())));

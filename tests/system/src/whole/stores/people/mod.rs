@@ -102,7 +102,7 @@ pub fn people_config(directory: &Arc<SimulatedDirectory>, keys_last: Duration) -
     }
 }
 
-/// Creates the groups `staff` and `restricted`. Each links to its group of the directory, and to its own name in a claim.
+/// Creates the groups `employees` and `restricted`. Each links to its group of the directory, and to its own name in a claim.
 ///
 /// # Errors
 /// If the catalog refuses.
@@ -110,7 +110,10 @@ pub async fn link_groups(catalog: &Catalog) -> Result<(), String> {
     let allow = json!({"Effect": "Allow", "Action": "s3:ListAllMyBuckets", "Resource": "*"});
     let secret = json!({"StringEquals": {"aws:UserAgent": SECRET}});
     let deny = json!({"Effect": "Deny", "Action": "s3:*", "Resource": "*", "Condition": secret});
-    for (name, dn, statement) in [("staff", STAFF, allow), ("restricted", RESTRICTED, deny)] {
+    for (name, dn, statement) in [
+        ("employees", STAFF, allow),
+        ("restricted", RESTRICTED, deny),
+    ] {
         let document = json!({"Version": "2012-10-17", "Statement": [statement]});
         let new = NewIdentity {
             name: name.to_owned(),
