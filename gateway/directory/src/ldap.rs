@@ -117,6 +117,8 @@ impl LdapDirectory {
         let Search { bases, filter } = &self.users;
         let attributes = Record::attributes_for(filter);
         let mut records = match key {
+            // Samba ignores a NUL and all that follows it, even if it is escaped.
+            EntryKey::Login(login) if login.contains('\0') => Vec::new(),
             EntryKey::Login(login) => {
                 self.search(bases, &filter.named(login), &attributes)
                     .await?
