@@ -159,6 +159,7 @@ S3 = [
 # The status for an anonymous caller, a plain user, another account, a read-only key and an admin key.
 STS = {
     "AssumeRole": [403, 403, 403, 403, 200],
+    "AssumeRoleWithLDAPIdentity": [400, 400, 400, 400, 400],  # No key replaces a password, and this store has no directory.
     "AssumeRoleWithWebIdentity": [400, 400, 400, 400, 400],  # No key replaces the token of a provider.
     "GetCallerIdentity": [403, 200, 200, 200, 200],
     "GetSessionToken": [403, 200, 200, 200, 200],
@@ -341,7 +342,7 @@ def test_iam(server):
 
 @pytest.mark.parametrize("action", STS)
 def test_sts(server, action):
-    form = {"RoleArn": server.role, "RoleSessionName": "test", "WebIdentityToken": "a.b.c"}
+    form = {"RoleArn": server.role, "RoleSessionName": "test", "WebIdentityToken": "a.b.c", "LDAPUsername": "a", "LDAPPassword": "b"}
     assert [server.call("sts", keys, action, **form)[0] for keys in server.callers.values()] == STS[action]
 
 

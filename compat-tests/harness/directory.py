@@ -293,7 +293,7 @@ def running(kind: str, folder: Path) -> Iterator[Directory]:
         server.stop()
 
 
-@pytest.fixture(scope="module", params=["slapd", "samba"])
+@pytest.fixture(scope="module", params=["slapd", "samba"])  # type: ignore[untyped-decorator, unused-ignore]
 def directory(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Directory]:
     with running(request.param, tmp_path_factory.mktemp("directory")) as server:
         yield server
