@@ -11,8 +11,10 @@ from pathlib import Path
 import pytest
 from harness.directory import PASSWORD, READER_PASSWORD, SignInError, running, sign_in
 from harness.people import link_at, serving, traced_sign_ins
+from harness.release import binary_of, long_unless_built
 from harness.store import Store
 
+BEFORE_PEOPLE = "c61ef3c5"
 ADVICE = "give --minio-identity"
 
 
@@ -83,6 +85,24 @@ def test_an_older_store_needs_the_flag(tmp_path: Path, nowhere: str) -> None:
     assert ADVICE in store.process.log_path.read_text()
     assert has_providers(store, env, "--minio-identity")
     assert not has_providers(store, env)
+
+
+@long_unless_built(BEFORE_PEOPLE)
+def test_an_upgrade_keeps_ignoring_the_variables(tmp_path: Path, nowhere: str) -> None:
+    store, env = as_minio(tmp_path), variables(nowhere)
+    store.process.argv[0] = binary_of(BEFORE_PEOPLE)
+    try:
+        start(store, env)
+    finally:
+        store.process.terminate()
+    store.process.argv[0] = store.binary
+    try:
+        start(store, env).raise_level()
+    finally:
+        store.process.terminate()
+    assert not has_providers(store, env)
+    assert ADVICE in store.process.log_path.read_text()
+    assert has_providers(store, env, "--minio-identity")
 
 
 def test_ringforts_own_command_line_needs_the_flag(tmp_path: Path, nowhere: str) -> None:
