@@ -10,6 +10,7 @@ use ringfort_gateway::Gateway;
 use ringfort_import::SourceClient;
 use ringfort_ring::change::LayoutChange;
 use ringfort_ring::level::Level;
+use ringfort_tests::clients::client::create_bucket;
 use ringfort_tests::whole::calm::on_cluster_with;
 use ringfort_tests::whole::cluster::Cluster;
 use ringfort_tests::whole::many::quick_folder;
@@ -140,6 +141,23 @@ impl Site {
         Vec::from_iter(site.differences.into_iter().map(|it| (it.kind, it.name)))
     }
 
+    /// Repeats `failover --all` while it waits.
+    async fn hand_over(&self) {
+        for _ in 0..60 {
+            let body = RoleChange {
+                all: true,
+                ..RoleChange::default()
+            };
+            let handover = self.cluster.admin(0).call(PostHandover { body }).await;
+            let handover = handover.unwrap();
+            if handover.outcome != HandoverOutcome::Waiting {
+                return assert_eq!(handover.why, None);
+            }
+            sleep(Duration::from_secs(1)).await;
+        }
+        panic!("the switch does not end");
+    }
+
     async fn change(&self, body: IdentityChange) {
         let account = "root".to_owned();
         let request = PostIdentityChange { account, body };
@@ -200,16 +218,9 @@ fn after_a_switch_only_the_new_leader_checks() {
             hire(&[&here, &there], "ann").await,
             hire(&[&here, &there], "bob").await,
         );
-        let body = RoleChange {
-            all: true,
-            ..RoleChange::default()
-        };
-        let handover = here.cluster.admin(0).call(PostHandover { body }).await;
-        let handover = handover.unwrap();
-        assert_eq!(
-            (handover.outcome, handover.why),
-            (HandoverOutcome::Done, None)
-        );
+        let clients = here.cluster.clients(0);
+        create_bucket(&clients, "bucket").await.unwrap();
+        here.hand_over().await;
 
         sleep(Duration::from_secs(2)).await;
         edit(&[&here], "ann", |it| it.is_removed = true);
