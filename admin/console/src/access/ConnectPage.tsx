@@ -9,7 +9,7 @@ import { type Connection, clientLines } from "./clientLines";
 export function ConnectPage() {
   const session = useSession();
   const [endpoint, setEndpoint] = useState(s3Endpoint(session));
-  const [id, setId] = useState(session.access_key ?? "");
+  const [id, setId] = useState((session.kind === "key" && session.access_key) || "");
   return (
     <Page title="Connect" summary="Any S3 client works. Copy the lines, and fill in your secret key.">
       <div className="card stack">

@@ -13,7 +13,8 @@ import { Checkbox, Field, Select } from "../ui/fields";
 import { NameLink, Page } from "../ui/layout";
 import { Empty, Loaded } from "../ui/states";
 import { FilteredTable } from "../ui/Table";
-import { iam, identityHref, type Kind, nameParameter, useIamList } from "./iam";
+import { iam, identityHref, type Kind, nameParameter, useIamList, useIdentities } from "./iam";
+import { PersonBadge } from "./people";
 import { createUserKey } from "./UserKeys";
 
 const KINDS = {
@@ -27,6 +28,9 @@ export function IdentitiesPage({ kind }: { kind: Kind }) {
   const { icon, summary } = KINDS[kind];
   const noun = kind.toLowerCase();
   const nameOf = (member: Element) => text(member, `${kind}Name`);
+  const { users = [], groups = [] } = useIdentities() ?? {};
+  const people = new Map(users.filter((it) => it.person).map((it) => [it.name, it.person]));
+  const links = new Map(groups.filter((it) => it.links.length > 0).map((it) => [it.name, it.links.join("; ")]));
   return (
     <Page
       title={`${kind}s`}
@@ -42,7 +46,7 @@ export function IdentitiesPage({ kind }: { kind: Kind }) {
           <FilteredTable
             label={`${kind}s`}
             rows={rows}
-            rowKey={nameOf}
+            rowKey={(row) => `${nameOf(row)} ${(kind === "User" && people.get(nameOf(row))?.login) || ""}`}
             empty={
               <Empty icon={icon} title={`No ${noun}s yet`}>
                 Create a {noun}, and choose what it may do.
@@ -53,6 +57,14 @@ export function IdentitiesPage({ kind }: { kind: Kind }) {
                 title: "Name",
                 cell: (row) => <NameLink icon={icon} name={nameOf(row)} to={identityHref(kind, nameOf(row))} />,
               },
+              kind === "User" &&
+                people.size > 0 && { title: "Person", cell: (row) => <PersonBadge person={people.get(nameOf(row))} /> },
+              kind === "Group" &&
+                links.size > 0 && {
+                  title: "Links",
+                  isWideOnly: true,
+                  cell: (row) => <bdi>{links.get(nameOf(row))}</bdi>,
+                },
               {
                 title: "ARN",
                 isWideOnly: true,

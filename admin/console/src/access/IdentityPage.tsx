@@ -11,6 +11,7 @@ import { Loaded } from "../ui/states";
 import { AttachedPolicies, InlinePolicies } from "./IdentityPolicies";
 import { deleteIdentity, type Identity, iam, identityHref, nameParameter, useIam } from "./iam";
 import { Membership } from "./Membership";
+import { GroupLinks, PersonCard } from "./people";
 import { UserKeys } from "./UserKeys";
 import { UserSwitch } from "./UserSwitch";
 
@@ -51,11 +52,13 @@ export function IdentityPage({ identity }: { identity: Identity }) {
       <Loaded query={details}>
         {(root) => (
           <>
+            {kind === "User" && <PersonCard name={name} />}
             <div className="columns even">
               <AttachedPolicies identity={identity} />
               <InlinePolicies identity={identity} />
             </div>
             {kind === "User" && <UserKeys user={name} />}
+            {kind === "Group" && <GroupLinks group={name} />}
             {kind === "Role" ? <Trust name={name} role={root} /> : <Membership identity={identity} />}
           </>
         )}

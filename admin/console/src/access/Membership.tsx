@@ -4,7 +4,8 @@ import { Button, IconButton } from "../ui/Button";
 import { confirmAction, FormDialog, openDialog } from "../ui/Dialog";
 import { Field } from "../ui/fields";
 import { Card, NameLink } from "../ui/layout";
-import { type Identity, iam, identityHref, type Kind, nameParameter, useIamList } from "./iam";
+import { Badge } from "../ui/status";
+import { type Identity, iam, identityHref, type Kind, nameParameter, useIamList, useIdentities } from "./iam";
 import { MemberList } from "./MemberList";
 
 /** The groups of a user, or the users of a group. */
@@ -13,6 +14,12 @@ export function Membership({ identity }: { identity: Identity }) {
   const kind = isUser ? "Group" : "User";
   const members = useIamList(isUser ? "ListGroupsForUser" : "GetGroup", nameParameter(identity));
   const pair = (name: string) => ({ ...nameParameter(identity), ...nameParameter({ kind, name }) });
+  const users = useIdentities()?.users;
+  function isOnlyLinked(name: string) {
+    const { UserName, GroupName = "" } = pair(name);
+    const user = users?.find((it) => it.name === UserName);
+    return user?.person?.linked_groups.includes(GroupName) && !user.groups.includes(GroupName);
+  }
   const action = isUser ? "Add to group" : "Add user";
   const add = () =>
     openDialog(
@@ -46,7 +53,11 @@ export function Membership({ identity }: { identity: Identity }) {
           return (
             <>
               <NameLink icon={isUser ? Users : User} name={name} to={identityHref(kind, name)} />
-              <IconButton icon={X} label={`Remove ${name}`} onPress={() => remove(name)} />
+              {isOnlyLinked(name) ? (
+                <Badge>Through a link</Badge>
+              ) : (
+                <IconButton icon={X} label={`Remove ${name}`} onPress={() => remove(name)} />
+              )}
             </>
           );
         }}

@@ -1,6 +1,7 @@
 import { Plus } from "lucide-react";
 import { dateTime } from "../lib/format";
 import { text } from "../s3/xml";
+import { useSession } from "../session/session";
 import { Button } from "../ui/Button";
 import { confirmAction, openDialog } from "../ui/Dialog";
 import { Card } from "../ui/layout";
@@ -8,6 +9,7 @@ import { Badge } from "../ui/status";
 import { iam, useIamList } from "./iam";
 import { KeyMenu, NewKey } from "./keyDialogs";
 import { MemberList } from "./MemberList";
+import { describePause } from "./people";
 
 export async function createUserKey(UserName?: string) {
   const key = await iam("CreateAccessKey", { UserName });
@@ -17,6 +19,8 @@ export async function createUserKey(UserName?: string) {
 /** The keys of a user, or else one's own. */
 export function UserKeys({ user }: { user?: string }) {
   const keys = useIamList("ListAccessKeys", { UserName: user });
+  const { person } = useSession();
+  const self = user ? null : person;
   const create = () =>
     confirmAction({
       title: "Create an access key",
@@ -28,6 +32,7 @@ export function UserKeys({ user }: { user?: string }) {
   return (
     <Card
       title={user ? "Access keys" : "Your keys"}
+      summary={self && describePause(self)}
       actions={
         keys.data && (
           <Button icon={Plus} onPress={create}>
@@ -50,7 +55,7 @@ export function UserKeys({ user }: { user?: string }) {
               <KeyMenu
                 id={own.AccessKeyId}
                 isActive={isActive}
-                onToggle={() => iam("UpdateAccessKey", { ...own, Status: isActive ? "Inactive" : "Active" })}
+                onToggle={!self && (() => iam("UpdateAccessKey", { ...own, Status: isActive ? "Inactive" : "Active" }))}
                 onDelete={() => iam("DeleteAccessKey", own)}
               />
             </>

@@ -1,21 +1,16 @@
-import { useQuery } from "@tanstack/react-query";
 import { admin, unwrap } from "../api/admin";
 import { ringfort } from "../lib/command";
 import { useSession } from "../session/session";
 import { openAction } from "../ui/Action";
 import { Button } from "../ui/Button";
 import { Badge } from "../ui/status";
+import { useIdentities } from "./iam";
 
 /** Disables or enables a user. IAM has no such call, so it is for the account's administrator. */
 export function UserSwitch({ name }: { name: string }) {
-  const { account, is_account_admin } = useSession();
+  const { account } = useSession();
   const params = { path: { account } };
-  const list = useQuery({
-    queryKey: ["identities", account],
-    queryFn: () => unwrap(admin.GET("/admin/v1/identities/{account}", { params })),
-    enabled: is_account_admin,
-  });
-  const user = list.data?.users.find((it) => it.name === name);
+  const user = useIdentities()?.users.find((it) => it.name === name);
   if (!user) return null;
   const verb = user.is_disabled ? "Enable" : "Disable";
   const body = { change: user.is_disabled ? "enable-user" : "disable-user", name } as const;

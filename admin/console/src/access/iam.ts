@@ -1,7 +1,7 @@
 // AWS's IAM API, which follows each person's own policies.
 
 import { useQuery } from "@tanstack/react-query";
-import { BASE_URL } from "../api/admin";
+import { admin, BASE_URL, unwrap } from "../api/admin";
 import { hasStatus } from "../api/error";
 import { send, xmlOf } from "../api/transport";
 import { href, type Query, queryString } from "../lib/route";
@@ -43,6 +43,16 @@ export const useIam = (action: string, parameters: Query) =>
 export const useIamList = (action: string, parameters?: Query) =>
   useQuery({ queryKey: ["iam-list", action, parameters], queryFn: () => iamList(action, parameters) });
 
+/** What IAM cannot tell about the account's users and groups. Only the account's administrator gets it. */
+export function useIdentities() {
+  const { account, is_account_admin } = useSession();
+  return useQuery({
+    queryKey: ["identities", account],
+    queryFn: () => unwrap(admin.GET("/admin/v1/identities/{account}", { params: { path: { account } } })),
+    enabled: is_account_admin,
+  }).data;
+}
+
 /** Finds out, once for each session, whether to offer a list. */
 export function useMayList(what: `${Kind}s` | "Policies" | "AccessKeys"): boolean {
   const { is_account_admin, kind, arn } = useSession();
@@ -79,7 +89,11 @@ export async function deleteIdentity(identity: Identity) {
     await removeAll("ListAccessKeys", "DeleteAccessKey", "AccessKeyId");
     await removeAll("ListGroupsForUser", "RemoveUserFromGroup", "GroupName");
   }
-  if (kind === "Group") await removeAll("GetGroup", "RemoveUserFromGroup", "UserName");
+  if (kind === "Group") {
+    await removeAll("GetGroup", "RemoveUserFromGroup", "UserName");
+    if ((await iamList("GetGroup", own)).length > 0)
+      throw new Error("People are in this group through its links. Remove those first.");
+  }
   await removeAll(`ListAttached${kind}Policies`, `Detach${kind}Policy`, "PolicyArn");
   await removeAll(`List${kind}Policies`, `Delete${kind}Policy`, "PolicyName");
   return iam(`Delete${kind}`, own);

@@ -30,7 +30,7 @@ export function KeyMenu({
 }: {
   id: string;
   isActive: boolean;
-  onToggle: () => Promise<unknown>;
+  onToggle: false | (() => Promise<unknown>);
   onDelete: () => Promise<unknown>;
   onLimit?: false | (() => void);
 }) {
@@ -42,14 +42,16 @@ export function KeyMenu({
       label={`Actions for ${id}`}
       actions={{
         "Set rate limit": onLimit,
-        [verb]: () =>
-          confirmAction({
-            title: `${verb} ${id}?`,
-            submit: verb,
-            isDestructive: isActive,
-            effect: `${users} ${isActive ? "stop working until it is enabled" : "work again"}.`,
-            onSubmit: onToggle,
-          }),
+        [verb]:
+          onToggle &&
+          (() =>
+            confirmAction({
+              title: `${verb} ${id}?`,
+              submit: verb,
+              isDestructive: isActive,
+              effect: `${users} ${isActive ? "stop working until it is enabled" : "work again"}.`,
+              onSubmit: onToggle,
+            })),
         Delete: () =>
           confirmAction({
             title: `Delete ${id}?`,

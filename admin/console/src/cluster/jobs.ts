@@ -10,6 +10,7 @@ export type Job = Received<"JobInfo"> & { place: string };
 const TITLES: Record<string, string> = {
   "announce-address": "Announcing its address",
   "announce-disks": "Announcing new disks",
+  "check-directory": "Checking people in the directory",
   "apply-layout": "Following layout changes",
   "apply-setup": "Applying the set-up file",
   "build-index": "Building a disk’s index",

@@ -1,9 +1,9 @@
-import { useMutation, useQuery } from "@tanstack/react-query";
+import { useMutation } from "@tanstack/react-query";
 import { useEffect } from "react";
 import { admin, unwrap } from "../api/admin";
 import { Button } from "../ui/Button";
 import { Failure, Loading } from "../ui/states";
-import { signIn } from "./session";
+import { signIn, useSignInMethods } from "./session";
 
 async function leaveForProvider({ issuer, role }: { issuer: string; role?: string }, keepsTab: boolean) {
   sessionStorage.setItem("issuer", issuer);
@@ -31,7 +31,7 @@ async function returnFromProvider(reply: URLSearchParams) {
 }
 
 export function SingleSignOn({ keepsTab }: { keepsTab: boolean }) {
-  const methods = useQuery({ queryKey: ["sign-in"], queryFn: () => unwrap(admin.GET("/admin/v1/sign-in")) });
+  const methods = useSignInMethods();
   const start = useMutation({
     mutationFn: (choice: { issuer: string; role?: string }) => leaveForProvider(choice, keepsTab),
   });

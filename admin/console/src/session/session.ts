@@ -1,3 +1,4 @@
+import { useQuery } from "@tanstack/react-query";
 import { createContext, use } from "react";
 import { admin, type Received, type Schemas, unwrap } from "../api/admin";
 import { cache } from "../api/cache";
@@ -63,6 +64,9 @@ export async function getSession(): Promise<Session | null> {
     throw error;
   }
 }
+
+export const useSignInMethods = () =>
+  useQuery({ queryKey: ["sign-in"], queryFn: () => unwrap(admin.GET("/admin/v1/sign-in")) });
 
 export async function signIn(body: Schemas["SignIn"]) {
   await unwrap(admin.POST("/admin/v1/session", { body }));

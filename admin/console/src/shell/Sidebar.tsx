@@ -17,7 +17,7 @@ import { toggleTheme } from "./theme";
 import { cancelWork, useUnfinishedWork } from "./work";
 
 export function Sidebar() {
-  const { can, kind, name, account } = useSession();
+  const { can, kind, name, account, person } = useSession();
   const current = useSection();
   const [isOpen, setOpen] = useState(false);
   return (
@@ -32,7 +32,7 @@ export function Sidebar() {
         {GROUPS.map((group) => (
           <Links key={group.title} group={group} onFollow={() => setOpen(false)} />
         ))}
-        {!can("ReadCluster") && account === "root" && (
+        {!can("ReadCluster") && account === "root" && !person && (
           <small>To see the cluster, sign in with the admin token or as an operator.</small>
         )}
       </nav>
