@@ -1,6 +1,6 @@
 //! Whether the shared jobs of all processes make progress.
 
-use super::{AUDIT_JOB, LOG_JOB, problem, site};
+use super::{AUDIT_JOB, LOG_JOB, people, problem, site};
 use crate::advice::{inspect, restart};
 use ringfort_admin_api::claim::{Claim, ClaimKind};
 use ringfort_admin_api::figures::span;
@@ -44,7 +44,7 @@ impl<'a> Stall<'a> {
         )
     }
 
-    /// The subjects of the problems that would explain it: its link, site, subscription, tier or import.
+    /// The subjects of the problems that would explain it: its link, site, subscription, tier, import or directory.
     fn features(&self) -> Vec<(ClaimKind, String)> {
         let link = |bucket: &str, to: &str| {
             let subjects = [format!("{bucket} to {to}"), bucket.to_owned()];
@@ -68,7 +68,14 @@ impl<'a> Stall<'a> {
         });
         let tier = FailureCause::Tier.subject_in(self.cause);
         let tier = tier.map(|it| (ClaimKind::Tier, it.to_owned()));
-        of_item.into_iter().flatten().chain(tier).collect()
+        let directory =
+            (self.item == people::DIRECTORY).then(|| (ClaimKind::Cluster, self.item.to_owned()));
+        of_item
+            .into_iter()
+            .flatten()
+            .chain(tier)
+            .chain(directory)
+            .collect()
     }
 }
 

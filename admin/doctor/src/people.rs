@@ -10,6 +10,8 @@ use ringfort_admin_api::message::ClusterStatus;
 use ringfort_admin_api::people::{PeopleEvidence, PersonEvidence};
 use ringfort_admin_api::step::{Step, StepSite};
 
+/// The subject of the finding about the check, and the item of the job that makes it.
+pub(super) const DIRECTORY: &str = "the directory";
 /// How long a cluster may take for a check that is due.
 const GRACE_MS: u64 = 60_000;
 
@@ -66,7 +68,7 @@ fn unchecked(status: &ClusterStatus, evidence: &PeopleEvidence) -> Option<Findin
     let (what, steps) = match (error, late) {
         (Some(why), _) => (
             format!(
-                "The check of the directory fails: {}.",
+                "The check of the directory has met a fault: {}.",
                 why.trim_end_matches('.')
             ),
             vec![manual(
@@ -103,9 +105,16 @@ fn unchecked(status: &ClusterStatus, evidence: &PeopleEvidence) -> Option<Findin
     } else {
         note
     };
-    let finding = report(FindingCode::DirectoryUnchecked, "", what + &keys, steps)
-        .risking("People who leave keep their keys until these pause. Then those of the others stop too.")
-        .passing();
+    let finding = report(
+        FindingCode::DirectoryUnchecked,
+        DIRECTORY,
+        what + &keys,
+        steps,
+    )
+    .risking(
+        "People who leave keep their keys until these pause. Then those of the others stop too.",
+    )
+    .passing();
     Some(match evidence.is_following {
         true => finding.caused_by(FindingCode::SiteFailing, ""),
         false => finding,
@@ -139,7 +148,7 @@ fn missing(evidence: &PeopleEvidence) -> Option<Finding> {
         manual(
             "Correct --ldap-user-base or --ldap-user-filter, and restart the gateways. The next check brings the keys back.",
         ),
-        manual("Remove them with `ringfort user delete`.").only_if("those people have left"),
+        manual("Remove them with `ringfort user delete`.").only_if("those people have left, or a rebuilt directory has given them new ids, so that they need new keys"),
     ];
     let report = if missing.len() > 1 { problem } else { note };
     Some(report(FindingCode::PeopleMissing, "", what, steps))
@@ -154,8 +163,12 @@ fn unconfirmed_groups(evidence: &PeopleEvidence) -> Option<Finding> {
         manual(
             "Correct --ldap-group-base, --ldap-group-filter or --ldap-nested-groups, and restart the gateways.",
         ),
-        manual("Remove its link with `ringfort group remove-user --link`.")
-            .only_if("the group was moved or deleted"),
+        manual("Link its new DN with `ringfort group add-user --link`.")
+            .only_if("the group was moved or renamed"),
+        manual(
+            "Remove the old link with `ringfort group remove-user --link`, which ends its denials.",
+        )
+        .only_if("its new DN is linked, or the group was deleted"),
     ];
     let what = format!(
         "The search for groups misses a linked group that {} may still be in.",

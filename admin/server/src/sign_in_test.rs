@@ -193,7 +193,7 @@ async fn judge(state: &AdminState, found: &Found, test: &mut SignInTest) -> Resu
     }
     for group in &info.unconfirmed_groups {
         test.warnings.push(format!(
-            "Only the denials of the group {group} apply, because the search misses its link: correct --ldap-group-base, --ldap-group-filter or --ldap-nested-groups, or remove the link if the directory's group is gone"
+            "Only the denials of the group {group} apply, because the search misses its link: correct --ldap-group-base, --ldap-group-filter or --ldap-nested-groups, or link the group's new DN and then remove the old link"
         ));
     }
     if info.is_paused && person.suspension.is_none() {

@@ -448,6 +448,7 @@ fn a_stall_follows_only_from_the_feature_of_its_item() {
         SiteFailing,
         FeedFailing,
         ImportFailing,
+        DirectoryUnchecked,
     ];
     let undelivered = "cannot deliver events of photos: 500";
     for (item, error, root) in [
@@ -459,6 +460,7 @@ fn a_stall_follows_only_from_the_feature_of_its_item() {
         ),
         ("check of photos/dr/photos", "", Some(ReplicationFailing)),
         ("link videos/dr/photos", "", None),
+        ("the directory", "", Some(DirectoryUnchecked)),
         (
             "subscription replicate/dr/photos of log 1",
             undelivered,

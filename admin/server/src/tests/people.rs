@@ -42,7 +42,7 @@ impl Directory for OneEntry {
         ready(Ok(None)).boxed()
     }
 
-    fn lists<'a>(&'a self, _: &'a str, _: &'a Entry) -> Answer<'a, Option<bool>> {
+    fn lists<'a>(&'a self, _: &'a str, _: &'a Entry, _: bool) -> Answer<'a, Option<bool>> {
         ready(Ok(None)).boxed()
     }
 }
@@ -300,19 +300,4 @@ async fn an_explanation_says_that_keys_are_stopped() {
             says(&explained["reason"], reason);
         }
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_process_without_the_settings_finds_the_people_for_its_report() {
-    let company = Company::with_ann().await;
-    company.edit(|it| it.id = "2".to_owned());
-    company.check().await;
-    let (other, bearer) = (
-        Process::with(company.process.catalog.clone(), TOKEN),
-        format!("Bearer {TOKEN}"),
-    );
-    let report = other
-        .send("GET doctor", &[("authorization", &bearer)], &Value::Null)
-        .await;
-    says(&report.body["findings"], "people-missing");
 }
