@@ -4,8 +4,6 @@ import http.client
 import json
 import os
 import re
-import shutil
-import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
@@ -14,6 +12,7 @@ from pathlib import Path
 import pytest
 from harness.clients import s3_client
 from harness.cluster import Cluster
+from harness.console import CHROMIUM, NEEDS_BROWSER, run_in_chromium
 from harness.imports import running_target
 from harness.oidc import CodeProvider
 from harness.peers import minio
@@ -21,16 +20,9 @@ from harness.ports import free_ports
 from harness.process import wait_until
 from harness.tiers import TIER_BUCKET, tier_words
 
-CONSOLE = Path(__file__).resolve().parents[2] / "admin" / "console"
-VITEST = CONSOLE / "node_modules" / ".bin" / "vitest"
-CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
 WRITERS = 16
 
-pytestmark = [
-    pytest.mark.skipif(not CHROMIUM, reason="Chromium is not installed"),
-    pytest.mark.skipif(not VITEST.exists(), reason="run `npm ci` in admin/console"),
-    pytest.mark.skipif("RINGFORT_ENDPOINTS" in os.environ, reason="needs a cluster of its own"),
-]
+pytestmark = NEEDS_BROWSER
 
 
 @contextmanager
@@ -60,14 +52,6 @@ def run_scenario(name, cluster):
         "freePorts": free_ports(2),
     }
     run_in_chromium(name, setup, cluster.env)
-
-
-def run_in_chromium(name, setup, env):
-    argv = [VITEST, "run", "--config", "browser-tests/vitest.config.ts", f"browser-tests/{name}.test.ts"]
-    # Chromium names downloads by the locale.
-    env = {**env, "CONSOLE_SETUP": json.dumps(setup), "LC_ALL": "C.UTF-8", "NO_COLOR": "1"}
-    code = subprocess.run(argv, cwd=CONSOLE, env=env, check=False).returncode
-    assert code == 0
 
 
 def fill_folders(cluster):
