@@ -97,7 +97,7 @@ async fn a_file_never_adopts_a_person_or_their_key() {
 async fn links_widen_rights_only_after_the_denials_are_stored() {
     let file = |allowed: &str, denied: &str| {
         format!(
-            "groups: {{a: {{policies: AmazonS3FullAccess, links: [{allowed}]}}, z: {{inline_policies: {{no: {DENIAL}}}, links: [{denied}]}}}}"
+            "groups: {{a: {{policies: 'arn:aws:iam::aws:policy/AmazonS3FullAccess', links: [{allowed}]}}, z: {{inline_policies: {{no: {DENIAL}}}, links: [{denied}]}}}}"
         )
     };
     let (linked, unlinked) = (file("'oidc:all'", "'oidc:interns'"), file("", ""));
