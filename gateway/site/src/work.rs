@@ -6,6 +6,7 @@ use crate::plan::{Facts, Verdict, change_of, judge, kind_of, replaces_change, st
 use crate::protocol::{Offer, Outcome};
 use crate::record::{Pair, Report};
 use ringfort_admin_api::site::{ExistingItems, REPLACED, SiteDifference, SiteDifferenceKind};
+use ringfort_types::form::{ExtensionTag, level_of};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How many items one offer changes. It must be answered within a minute.
@@ -61,7 +62,15 @@ impl Change<'_> {
     /// Whether gateways may have cached what it replaces. They find a later check by themselves.
     pub(crate) fn may_revoke_identity(&self) -> bool {
         let is_renewal = is_check(self.name) && self.facts.leader.is_some();
-        self.facts.follower.is_some() && bucket_of(self.name).is_none() && !is_renewal
+        let is_cached = self.facts.follower.is_some() || self.may_have_links();
+        is_cached && bucket_of(self.name).is_none() && !is_renewal
+    }
+
+    /// Even a new group with links has members, whose records do not change.
+    fn may_have_links(&self) -> bool {
+        let links = Some(ExtensionTag::GROUP_LINKS.level());
+        let is_recent = matches!(self.item, Some(Item::Identity(it)) if level_of(it) >= links);
+        is_recent && kind_of(self.name) == "group"
     }
 
     fn is_ready(&self) -> bool {
