@@ -277,7 +277,12 @@ impl Directory for LdapDirectory {
     }
 
     /// The server compares the members, so a group's size does not matter.
-    fn lists<'a>(&'a self, group: &'a str, person: &'a Entry) -> Answer<'a, Option<bool>> {
+    fn lists<'a>(
+        &'a self,
+        group: &'a str,
+        person: &'a Entry,
+        was_member: bool,
+    ) -> Answer<'a, Option<bool>> {
         self.ask(async move {
             let Some(record) = self.read(group, EVERY_ENTRY, &["objectClass"]).await? else {
                 return Ok(None);
@@ -286,7 +291,11 @@ impl Directory for LdapDirectory {
                 .groups
                 .as_ref()
                 .is_some_and(|it| it.filter.counts_nested());
-            let filter = listing(person, is_nested, self.server.is_active_directory());
+            let filter = listing(
+                person,
+                is_nested || was_member,
+                self.server.is_active_directory(),
+            );
             if self.read(group, &filter, NO_ATTRIBUTES).await?.is_some() {
                 return Ok(Some(true));
             }

@@ -76,5 +76,12 @@ pub trait Directory: Send + Sync {
 
     /// Reads a group's own entry, without the configured filter and base DNs. Returns whether it lists the person, or one of
     /// `person.groups` where nested groups count. Returns `None` if the group does not exist, or its members cannot be read.
-    fn lists<'a>(&'a self, group: &'a str, person: &'a Entry) -> Answer<'a, Option<bool>>;
+    ///
+    /// If the person `was_member`, nested groups count whatever the settings say, because those may have been changed by mistake.
+    fn lists<'a>(
+        &'a self,
+        group: &'a str,
+        person: &'a Entry,
+        was_member: bool,
+    ) -> Answer<'a, Option<bool>>;
 }

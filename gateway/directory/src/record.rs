@@ -4,6 +4,8 @@ use crate::filter::UserFilter;
 use ldap3::asn1::StructureTag;
 use ldap3::ldap_escape;
 use ringfort_catalog::{dn_key, dn_name};
+use time::OffsetDateTime;
+use time::macros::format_description;
 
 /// The attributes in which servers keep an entry's permanent id. The first that an entry has counts, so where there is an
 /// `entryUUID`, which nobody can write, no other attribute can claim somebody's id.
@@ -12,6 +14,11 @@ const BINARY_ID: &str = "objectGUID";
 const CONTROL: &str = "userAccountControl";
 const CONTROL_DISABLED: i64 = 2;
 const EXPIRES: &str = "accountExpires";
+/// When a password policy ends the account, as in 20300101000000Z.
+const ENDS: &str = "pwdEndTime";
+/// The day on which a POSIX account expires, counted from 1970.
+const EXPIRY_DAY: &str = "shadowExpire";
+const DAY_MS: i128 = 86_400_000;
 /// Active Directory counts time in steps of 100 ns since 1601.
 const STEPS_PER_MS: i128 = 10_000;
 const MS_BEFORE_1970: i128 = 11_644_473_600_000;
@@ -60,7 +67,12 @@ impl Record {
 
     /// The attributes that describe a person.
     pub(crate) fn attributes_for(filter: &UserFilter) -> Vec<&str> {
-        let mut wanted = [&IDS[..], &[CONTROL, EXPIRES], &LOCKS.map(|(name, _)| name)].concat();
+        let mut wanted = [
+            &IDS[..],
+            &[CONTROL, EXPIRES, ENDS, EXPIRY_DAY],
+            &LOCKS.map(|(name, _)| name),
+        ]
+        .concat();
         wanted.extend(filter.clauses.iter().map(|it| it.attribute.as_str()));
         wanted
     }
@@ -102,6 +114,11 @@ impl Record {
         let control = number(CONTROL)?.or((!is_active_directory).then_some(0))?;
         let now = (i128::from(now_ms) + MS_BEFORE_1970) * STEPS_PER_MS;
         let has_expired = number(EXPIRES)?.is_some_and(|it| it > 0 && i128::from(it) <= now);
+        let is_past = |day| day > 0 && i128::from(day) * DAY_MS <= i128::from(now_ms);
+        let today = generalized_time(now_ms)?;
+        let has_expired = has_expired
+            || number(EXPIRY_DAY)?.is_some_and(is_past)
+            || self.texts(ENDS).any(|it| it <= today.as_str());
         let is_locked = LOCKS.iter().any(|(name, value)| self.has(name, value));
         Some(control & CONTROL_DISABLED != 0 || has_expired || is_locked)
     }
@@ -130,6 +147,15 @@ impl Record {
             .filter(move |it| it.0.eq_ignore_ascii_case(attribute));
         named.map(|(_, value)| value.as_slice())
     }
+}
+
+/// A time as LDAP writes it, in UTC. Such texts sort by time.
+fn generalized_time(time_ms: u64) -> Option<String> {
+    let time = OffsetDateTime::from_unix_timestamp(i64::try_from(time_ms / 1_000).ok()?).ok()?;
+    time.format(format_description!(
+        "[year][month][day][hour][minute][second]Z"
+    ))
+    .ok()
 }
 
 /// Matches the entry with this [`Record::id`]. Returns `None` if it is no such id.
@@ -192,6 +218,11 @@ mod tests {
             ("accountExpires", "9223372036854775807", Some(false)),
             ("accountExpires", &future, Some(false)),
             ("accountExpires", &past, Some(true)),
+            ("pwdEndTime", "20000101000000Z", Some(true)),
+            ("pwdEndTime", "29990101000000Z", Some(false)),
+            ("shadowExpire", "1", Some(true)),
+            ("shadowExpire", "-1", Some(false)),
+            ("shadowExpire", "99999", Some(false)),
             ("nsAccountLock", "TRUE", Some(true)),
             ("nsAccountLock", "false", Some(false)),
             ("pwdAccountLockedTime", "000001010000Z", Some(true)),

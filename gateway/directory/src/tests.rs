@@ -254,7 +254,9 @@ async fn hidden_members_confirm_no_departure() {
         ("cn=gone", None),
     ] {
         assert_eq!(
-            directory.lists(group, &crate::Entry::default()).await,
+            directory
+                .lists(group, &crate::Entry::default(), false)
+                .await,
             Ok(expected),
             "{group}"
         );

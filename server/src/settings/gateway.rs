@@ -107,6 +107,9 @@ macro_rules! with_gateway_settings {
             /// Make users of the provider's people, whose policies are named in this claim of their tokens
             #[arg(long, env = "RINGFORT_OIDC_POLICY_CLAIM", value_name = "CLAIM")]
             oidc_policy_claim: Option<String>,
+            /// Further scopes that the console asks for to get those claims, separated by commas
+            #[arg(long, env = "RINGFORT_OIDC_SCOPES", value_name = "SCOPES")]
+            oidc_scopes: Option<String>,
             /// The --oidc-issuer whose people become users, if there are several. Their tokens must name the first --oidc-audience
             #[arg(long, env = "RINGFORT_OIDC_PEOPLE_ISSUER", value_name = "URL")]
             oidc_people_issuer: Option<String>,

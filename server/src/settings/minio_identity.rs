@@ -128,6 +128,8 @@ fn take_openid(
                     .as_deref()
                     .unwrap_or("policy")
         });
+        let scopes = flags.oidc_scopes.take();
+        flags.oidc_scopes = scopes.or_else(|| variables.take(&name("SCOPES")));
         let has_file = flags.oidc_client_secret_file.is_some();
         return Ok((!has_file)
             .then(|| variables.take(&name("CLIENT_SECRET")))

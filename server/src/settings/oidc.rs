@@ -40,7 +40,10 @@ pub(crate) fn people(
     if claims == [&None; 2] {
         let needs = "--oidc-groups-claim or --oidc-policy-claim";
         return flags
-            .refuse_any(&["oidc-people-issuer", "oidc-keys-last"], needs)
+            .refuse_any(
+                &["oidc-people-issuer", "oidc-keys-last", "oidc-scopes"],
+                needs,
+            )
             .map(|()| None);
     }
     if claims.into_iter().flatten().any(String::is_empty) {
@@ -64,11 +67,16 @@ pub(crate) fn people(
     if keys_last < Duration::from_secs(1) {
         return Err(Failure::usage("--oidc-keys-last must be at least 1s"));
     }
+    let scopes = flags.oidc_scopes.iter().flat_map(|it| it.split([',', ' ']));
     Ok(Some(OpenIdPeople {
         issuer: issuer.clone(),
         audience: audience.clone(),
         groups_claim: flags.oidc_groups_claim.clone(),
         policy_claim: flags.oidc_policy_claim.clone(),
+        scopes: scopes
+            .filter(|it| !it.is_empty())
+            .map(str::to_owned)
+            .collect(),
         keys_last,
     }))
 }

@@ -72,6 +72,29 @@ pub fn caller(key: &AccessKey) -> Caller<'_> {
 
 /// What the requester's policies say about a request.
 pub fn ask(key: &AccessKey, request: &Request<'_>) -> IdentityDecision {
+    let person = principal_of(key).and_then(|it| it.person.as_deref());
+    if let Some(person) = person.filter(|it| !it.unconfirmed_groups.is_empty()) {
+        // The person may still be in these groups, so a denial that tests for one of them applies.
+        let mut context = request.context.clone();
+        for group in &person.unconfirmed_groups {
+            context.add("ldap:groups", group.as_str());
+        }
+        let context = &context;
+        let decision = judge(
+            key,
+            &Request {
+                context,
+                ..*request
+            },
+        );
+        if matches!(decision, IdentityDecision::Denied(_)) {
+            return decision;
+        }
+    }
+    judge(key, request)
+}
+
+fn judge(key: &AccessKey, request: &Request<'_>) -> IdentityDecision {
     let Some(principal) = principal_of(key) else {
         // A key that relies on policies but has none is allowed nothing.
         return match key.role {

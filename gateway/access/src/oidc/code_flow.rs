@@ -98,6 +98,15 @@ impl CodeFlow {
                     .iter()
                     .any(|known| known == scope)
         });
+        let people = service
+            .people
+            .openid()
+            .filter(|it| it.issuer == provider.issuer);
+        for scope in people.iter().flat_map(|it| &it.scopes) {
+            if !scopes.contains(&scope.as_str()) {
+                scopes.push(scope);
+            }
+        }
         let query = encode_form(&[
             ("response_type", "code"),
             ("client_id", client_id),

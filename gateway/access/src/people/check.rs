@@ -1,6 +1,7 @@
 //! The shared job that asks the directory about every known person, and suspends those who have left.
 
 use super::config::millis;
+use super::ldap::dn_of;
 use super::{LdapPeople, People, SignInError};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
@@ -32,7 +33,7 @@ const LEASE: Duration = Duration::from_secs(20);
 pub struct CheckStatus {
     /// When it ended, in milliseconds since 1970; 0 if there was none.
     pub attempted_ms: u64,
-    /// Why it failed, or why it left some people unchecked.
+    /// Why it failed; or a fault that it has met, such as a person whom it could not check.
     pub error: Option<String>,
 }
 
@@ -150,7 +151,7 @@ impl People {
         registers.read(DIRECTORY_JOB_REGISTER).await.map(HeldJob)
     }
 
-    /// Checks every person from the directory once. If it leaves some unchecked, it returns why, for one of them.
+    /// Checks every person from the directory once. It returns one fault that it has met on the way, if there was any.
     ///
     /// # Errors
     /// If the directory is down, or the catalog fails. People who were checked before that stay updated.
@@ -170,7 +171,23 @@ impl People {
         }
         let fault = outcome?;
         catalog.finish_directory_check(account, &check).await?;
-        Ok(fault)
+        match fault {
+            Some(fault) => Ok(Some(fault)),
+            None => self.dangling_link(ldap).await,
+        }
+    }
+
+    /// Describes a link to a group that the directory lacks. The denials of a misspelt or moved group would miss its members.
+    async fn dangling_link(&self, ldap: &LdapPeople) -> Result<Option<String>, SignInError> {
+        let linked = self.catalog.linked_groups(self.account()).await?;
+        for dn in Vec::from_iter(linked.links().filter_map(dn_of)) {
+            if ldap.directory.find_group(dn).await?.is_none() {
+                return Ok(Some(format!(
+                    "a group links to {dn}, which does not exist below --ldap-group-base. If it has moved or is misspelt, first link the right DN, and then remove this link"
+                )));
+            }
+        }
+        Ok(None)
     }
 
     async fn check_all(

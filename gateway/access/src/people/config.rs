@@ -63,6 +63,8 @@ pub struct OpenIdPeople {
     pub groups_claim: Option<String>,
     /// The claim whose values name managed policies.
     pub policy_claim: Option<String>,
+    /// The scopes that the console must ask for, besides the usual ones, to get those claims.
+    pub scopes: Vec<String>,
     /// How long a person's keys work after their last sign-in.
     pub keys_last: Duration,
 }

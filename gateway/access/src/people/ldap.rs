@@ -233,13 +233,16 @@ impl People {
             let known = asked.groups.len();
             for group in std::mem::take(&mut open) {
                 let is_linked = dn_key(&group).is_some_and(|key| linked.contains(&key));
-                match directory.lists(&group, &asked).await? {
+                match directory
+                    .lists(&group, &asked, held.contains(&group))
+                    .await?
+                {
                     Some(true) => {
                         asked.groups.push(group.clone());
                         unconfirmed.push(group);
                     }
                     // It was moved, deleted or hidden. An administrator decides whether its denials end, by changing the link.
-                    None if is_linked && held.contains(&group) => unconfirmed.push(group),
+                    None if is_linked => unconfirmed.push(group),
                     None => {}
                     Some(false) => open.push(group),
                 }
@@ -271,7 +274,7 @@ fn suspension_of(entry: &Entry) -> Option<Suspension> {
     }
 }
 
-const fn dn_of(link: &GroupLink) -> Option<&String> {
+pub(super) const fn dn_of(link: &GroupLink) -> Option<&String> {
     match link {
         GroupLink::Ldap(dn) => Some(dn),
         GroupLink::Claim(_) => None,

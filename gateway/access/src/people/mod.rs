@@ -19,7 +19,7 @@ pub use ldap::Examination;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
-use ringfort_catalog::audit::AuditEvent;
+use ringfort_catalog::audit::{AuditEvent, excerpt};
 use ringfort_catalog::{
     Catalog, CatalogError, Identity, IdentityError, IdentityRights, Person, SessionSeed,
 };
@@ -79,6 +79,9 @@ pub enum SignInError {
     /// The provider vouches for the person, who may therefore read the reason.
     #[error("{0}")]
     Denied(String),
+    /// An administrator has disabled the person's user.
+    #[error("An administrator has disabled your user")]
+    Disabled,
     /// Its text is only for operators.
     #[error(transparent)]
     Directory(#[from] DirectoryError),
@@ -118,21 +121,19 @@ impl SignedIn {
     /// Admits a user, unless the provider or an administrator has stopped it.
     fn new(user: Identity, until_ms: u64) -> Result<Self, SignInError> {
         let (person, seed) = user.person_with_seed()?.ok_or(CatalogError::Busy)?;
-        let why = match person.suspension {
-            Some(why) => format!("The user {} is suspended: {why}", user.name),
-            None if user.is_disabled() => {
-                format!("An administrator has disabled the user {}", user.name)
-            }
-            None => {
-                return Ok(Self {
-                    user,
-                    person,
-                    until_ms,
-                    seed,
-                });
-            }
-        };
-        Err(SignInError::Denied(why))
+        match person.suspension {
+            _ if user.is_disabled() => Err(SignInError::Disabled),
+            Some(why) => Err(SignInError::Denied(format!(
+                "The user {} is suspended: {why}",
+                user.name
+            ))),
+            None => Ok(Self {
+                user,
+                person,
+                until_ms,
+                seed,
+            }),
+        }
     }
 }
 
@@ -197,8 +198,10 @@ impl People {
     async fn require_rights(&self, person: &Person) -> Result<(), SignInError> {
         let linked = self.catalog.linked_groups(self.account()).await?;
         if person.policies.is_empty() && linked.matching(person, &person.groups).is_empty() {
-            let why = "None of your groups has rights here: ask an administrator to link one";
-            return Err(SignInError::Denied(why.to_owned()));
+            return Err(SignInError::Denied(format!(
+                "None of your groups has rights here: ask an administrator to link one of [{}]",
+                excerpt(&person.groups.join("; "))
+            )));
         }
         Ok(())
     }

@@ -51,9 +51,9 @@ impl People {
         // Some providers omit the claim of a person who has left their last group. So the keys must stop, not only the sign-in.
         person.suspension = fault.as_ref().map(|_| Suspension::BadClaims);
         let user = until_written(|| self.user_of_token(&person)).await;
-        match (user, fault) {
+        match (user.and_then(|it| SignedIn::new(it, until_ms)), fault) {
             (Ok(_) | Err(SignInError::Denied(_)), Some(fault)) => Err(denied(&fault)),
-            (user, _) => SignedIn::new(user?, until_ms),
+            (outcome, _) => outcome,
         }
     }
 

@@ -15,7 +15,9 @@ impl From<SignInError> for QueryError {
         let message = error.to_string();
         match error {
             SignInError::Off(_) => Self::invalid(message),
-            SignInError::WrongCredentials | SignInError::Denied(_) => Self::denied(message),
+            SignInError::WrongCredentials | SignInError::Denied(_) | SignInError::Disabled => {
+                Self::denied(message)
+            }
             SignInError::Throttled => Self::new(429, "Throttling", message),
             SignInError::Directory(cause) => {
                 tracing::warn!(error = %cause, "cannot sign a person in");

@@ -225,11 +225,12 @@ async fn of_person(
     let user = catalog.identity_by(account, IdentityKind::User, link).await;
     let user = user.map_err(failed)?.ok_or_else(|| no_such_key(shown))?;
     let person = user.person_with_seed().map_err(failed)?;
-    let (person, seed) = person.ok_or_else(|| no_such_key(shown))?;
+    let (_, seed) = person.ok_or_else(|| no_such_key(shown))?;
     let link = user.link();
     let mut principal = catalog.principal_of_user(user).await.map_err(failed)?;
     // The sign-in has confirmed the person, and its session expires before a key would pause. Only a suspension ends it sooner.
     if let Some(confirmation) = &mut principal.confirmation
+        && let Some(person) = &principal.person
         && person.suspension.is_none()
     {
         confirmation.until_ms = u64::MAX;

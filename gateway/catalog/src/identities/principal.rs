@@ -5,7 +5,7 @@ use super::record::{Identity, IdentityKind, ManagedPolicy};
 use super::rules::check_policy_name;
 use super::{initiator, managed};
 use crate::model::key::{IdentityRef, NamedPolicy, Principal};
-use crate::model::person::{Confirmation, Person};
+use crate::model::person::{Confirmation, Person, Suspension};
 use crate::record::RecordError;
 use crate::registers::READS_AT_ONCE;
 use crate::{AccessKey, Catalog, CatalogError, Role};
@@ -68,9 +68,14 @@ impl Catalog {
         for group in self.groups_of(&user).await? {
             policies.extend(self.policies_of(IdentityKind::Group, &group).await?);
         }
-        let (person, mut confirmation) = (user.person()?, None);
-        if let Some(person) = &person {
-            policies.extend(self.claimed_policies(&user, person).await?);
+        let (mut person, mut confirmation) = (user.person()?, None);
+        if let Some(person) = &mut person {
+            let claimed = self.claimed_policies(&user, person).await?;
+            // A deleted policy may have denied something, and it would fail the next sign-in too.
+            if claimed.len() < person.policies.len() {
+                person.suspension = Some(Suspension::BadClaims);
+            }
+            policies.extend(claimed);
             policies.extend(self.unconfirmed_denials(&user, person).await?);
             confirmation = Some(Confirmation {
                 read_ms: self.coordinator.environment().now_ms(),

@@ -22,7 +22,7 @@ const LINK: [&str; 2] = ["iam:CreateGroup", "iam:AddUserToGroup"];
 
 /// Whether a name means an entry of the directory. Older clients send a DN to the calls for MinIO's own users.
 pub(super) fn is_meant(call: &Call, name: &str) -> bool {
-    call.is_for_directory() || dn_key(name).is_some()
+    call.is_for_directory() || call.people.ldap().is_some() && dn_key(name).is_some()
 }
 
 /// The person behind a user, if they are from the directory. For display: an undecodable record counts as none.

@@ -75,7 +75,7 @@ impl Directory for FakeDirectory {
         self.answer(dn_key(dn).filter(|it| it.ends_with(",dc=example")))
     }
 
-    fn lists<'a>(&'a self, _: &'a str, _: &'a Entry) -> Answer<'a, Option<bool>> {
+    fn lists<'a>(&'a self, _: &'a str, _: &'a Entry, _: bool) -> Answer<'a, Option<bool>> {
         self.answer(Some(false))
     }
 }

@@ -25,6 +25,8 @@ pub(super) struct State {
     pub(super) hidden: Vec<String>,
     /// People about whom every answer is truncated.
     pub(super) truncated: Vec<String>,
+    /// Whether nested groups are turned off.
+    pub(super) is_flat: bool,
     pub(super) is_down: bool,
     pub(super) questions: usize,
     /// Happens once, after the next answer about a person has been prepared.
@@ -92,7 +94,9 @@ impl Directory for FakeDirectory {
                 return Err(DirectoryError::Incomplete("too many results".to_owned()));
             }
             let nested = entry.groups.iter().filter_map(|it| state.parents.get(it));
-            entry.groups.extend(Vec::from_iter(nested.cloned()));
+            entry
+                .groups
+                .extend(Vec::from_iter(nested.filter(|_| !state.is_flat).cloned()));
             entry.groups.retain(|it| !state.filtered.contains(it));
             Ok(Some(entry))
         });
@@ -105,13 +109,19 @@ impl Directory for FakeDirectory {
     }
 
     fn find_group<'a>(&'a self, dn: &'a str) -> Answer<'a, Option<String>> {
-        self.answer(|_| Ok(Some(dn.to_owned())))
+        self.answer(|state| Ok(Some(dn.to_owned()).filter(|it| !state.hidden.contains(it))))
     }
 
-    fn lists<'a>(&'a self, group: &'a str, person: &'a Entry) -> Answer<'a, Option<bool>> {
+    fn lists<'a>(
+        &'a self,
+        group: &'a str,
+        person: &'a Entry,
+        was_member: bool,
+    ) -> Answer<'a, Option<bool>> {
         self.answer(|state| {
             let own = state.entries.iter().filter(|it| it.id == person.id);
             let parents = person.groups.iter().filter_map(|it| state.parents.get(it));
+            let parents = parents.filter(|_| was_member || !state.is_flat);
             let is_listed = own
                 .flat_map(|it| &it.groups)
                 .chain(parents)

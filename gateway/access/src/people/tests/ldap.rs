@@ -201,9 +201,63 @@ async fn a_wrong_group_filter_lifts_no_denial() {
     company.directory.edit("new", |it| it.groups.truncate(1));
     for hidden in [vec![INTERNS.to_owned()], Vec::new()] {
         company.directory.0.lock().hidden.clone_from(&hidden);
-        company.check().await;
+        let fault = company.service.people.check().await.unwrap();
+        assert_eq!(fault.is_none(), hidden.is_empty());
         assert_eq!(company.reads(&new, "secret").await, hidden.is_empty());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_denying_group_that_has_moved_frees_no_newcomer() {
+    let company = Company::new().await;
+    company.directory.0.lock().hidden.push(INTERNS.to_owned());
+    company
+        .directory
+        .add("bob", &[STAFF, "cn=trainees,dc=example"]);
+    let bob = company.key_of("bob").await;
+    assert!(company.reads(&bob, "plain").await && !company.reads(&bob, "secret").await);
+    let fault = company.service.people.check().await.unwrap();
+    assert!(fault.unwrap().contains(INTERNS));
+}
+
+#[tokio::test(start_paused = true)]
+async fn turning_nested_groups_off_lifts_no_denial() {
+    const TEAM: &str = "cn=team,dc=example";
+    let company = Company::new().await;
+    company.directory.add("bob", &[STAFF, TEAM]);
+    company
+        .directory
+        .0
+        .lock()
+        .parents
+        .insert(TEAM.to_owned(), INTERNS.to_owned());
+    let bob = company.key_of("bob").await;
+    company.directory.0.lock().is_flat = true;
+    company.check().await;
+    assert!(company.reads(&bob, "plain").await && !company.reads(&bob, "secret").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wrong_filter_lifts_no_denial_that_tests_for_a_group() {
+    let company = Company::new().await;
+    let condition = json!({"ForAnyValue:StringEquals": {"ldap:groups": "cn=guests"}});
+    let denial = json!({"Statement": {"Effect": "Deny", "Action": "*", "Resource": "arn:aws:s3:::secret", "Condition": condition}});
+    let whose = ("root", IdentityKind::Group, "staff");
+    company
+        .catalog()
+        .put_inline(whose, "q", &denial.to_string())
+        .await
+        .unwrap();
+    company.directory.add("bob", &[STAFF, "cn=guests"]);
+    let bob = company.key_of("bob").await;
+    company
+        .directory
+        .0
+        .lock()
+        .filtered
+        .push("cn=guests".to_owned());
+    company.check().await;
+    assert!(company.reads(&bob, "plain").await && !company.reads(&bob, "secret").await);
 }
 
 #[tokio::test(start_paused = true)]

@@ -106,6 +106,7 @@ impl Company {
                 audience: "store".to_owned(),
                 groups_claim: Some("groups".to_owned()),
                 policy_claim: Some("policy".to_owned()),
+                scopes: Vec::new(),
                 keys_last: HOUR,
             }),
             ..PeopleConfig::default()

@@ -88,8 +88,40 @@ async fn a_claim_names_policies() {
         .await
         .unwrap();
     let claims = json!({"groups": [], "policy": "AmazonS3FullAccess, no-secret"});
-    let key = company.key_by_token(claims).await;
+    let session = company.present(claims).await.unwrap();
+    let key = company.create_key(&session).await.unwrap();
     assert!(company.reads(&key, "plain").await && !company.reads(&key, "secret").await);
+
+    company
+        .catalog()
+        .withdraw_policy("root", "no-secret")
+        .await
+        .unwrap();
+    company.catalog().settle_keys().await.unwrap();
+    assert!(!company.works(&key).await && !company.works(&session).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_disabled_user_is_told_so_whatever_else_is_wrong() {
+    let company = Company::new().await;
+    company.present(json!({})).await.unwrap();
+    let name = &company.user_names().await[0];
+    company
+        .catalog()
+        .set_user_disabled("root", name, true)
+        .await
+        .unwrap();
+    // After any other refusal, the console would look for a role.
+    for claims in [json!({}), json!({"groups": null})] {
+        let (service, token) = (&company.service, company.token(claims));
+        let web = service
+            .oidc_providers
+            .identify(&token, service.now_ms())
+            .await
+            .unwrap();
+        let refusal = service.people.sign_in_with_token(&web).await.err();
+        assert_eq!(refusal, Some(SignInError::Disabled));
+    }
 }
 
 #[tokio::test(start_paused = true)]

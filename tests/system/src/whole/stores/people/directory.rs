@@ -191,7 +191,7 @@ impl Directory for SimulatedDirectory {
         self.ask(move |_| Ok(group_named(dn).map(str::to_owned)))
     }
 
-    fn lists<'a>(&'a self, group: &'a str, person: &'a Entry) -> Answer<'a, Option<bool>> {
+    fn lists<'a>(&'a self, group: &'a str, person: &'a Entry, _: bool) -> Answer<'a, Option<bool>> {
         self.ask(move |state| {
             let employee = state.employees.get(&person.id);
             let is_intern = (person.groups.iter()).any(|it| group_named(it) == Some(INTERNS));
