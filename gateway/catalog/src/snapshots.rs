@@ -61,18 +61,21 @@ impl Bucket {
         self.is_demoted() || (self.role.is_none() && self.has_replicas)
     }
 
-    /// Whether this later value of a bucket differs only in which snapshots it has.
+    /// Whether this later value of a bucket differs only in which snapshots it has, in its quota or in its rate limit.
     #[must_use]
-    pub fn differs_only_in_snapshots(&self, earlier: &Self) -> bool {
+    pub fn differs_only_in_snapshots_or_limits(&self, earlier: &Self) -> bool {
         let (now, then) = (&self.snapshots, &earlier.snapshots);
+        let has_other_limits = self.quota != earlier.quota || self.rate_limit != earlier.rate_limit;
         let without = Self {
+            quota: earlier.quota,
+            rate_limit: earlier.rate_limit,
             reference: earlier.reference,
             snapshots: Arc::clone(then),
             ..self.clone()
         };
         self.reference.id == earlier.reference.id
             && now.hold == then.hold
-            && now.generations().ne(then.generations())
+            && (has_other_limits || now.generations().ne(then.generations()))
             && without == *earlier
     }
 

@@ -9,7 +9,7 @@
 
 use crate::events::{self, EventHolder};
 use crate::quota::{QuotaReservation, UsageDelta};
-use crate::snapshot_follower::SnapshotFollower;
+use crate::settings_follower::SettingsFollower;
 use crate::{ATTEMPTS_MAX, KeyMutation, ObjectHandle};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
@@ -83,6 +83,8 @@ enum NoWriteReason<S> {
     Unchanged(Option<S>),
     Failed(S3Error),
     OutboxFull,
+    /// The bucket's quota has changed, and no earlier round was applied. The write needs a new reservation.
+    NewQuota,
 }
 
 /// A successful commit.
@@ -178,7 +180,7 @@ impl ObjectHandle<'_> {
                     .inspect_err(|_| version_edit.cancel()))
             };
 
-            let follower = SnapshotFollower::new(self.objects.catalog(), self.bucket);
+            let follower = SettingsFollower::new(self.objects.catalog(), self.bucket);
             let edited = self.coordinator().edit_versions(
                 self.bucket.reference,
                 Some(&follower),
@@ -230,7 +232,11 @@ impl ObjectHandle<'_> {
                 QuotaReservation::default()
             };
             let recorder = object.recorder();
+            let follower = SettingsFollower::new(self.objects.catalog(), bucket);
             let decide = |seen: Seen<'_, M::State>| {
+                if mutation.needs_quota() && follower.has_new_quota() {
+                    return Change::Refuse(NoWriteReason::NewQuota);
+                }
                 let round = CommitRound {
                     bucket,
                     row,
@@ -246,7 +252,6 @@ impl ObjectHandle<'_> {
                 replaces_lost: *condition == WriteCondition::None && mutation.replaces_lost(bucket),
                 ..operation.clone()
             };
-            let follower = SnapshotFollower::new(self.objects.catalog(), bucket);
             let proposed = self
                 .coordinator()
                 .propose_following(bucket.reference, Some(&follower), row, operation, decide)
@@ -281,7 +286,7 @@ impl ObjectHandle<'_> {
                     continue;
                 }
                 Ok(Proposed::Refused(NoWriteReason::Failed(error))) => return Err(error.into()),
-                Err(WriteError::BucketChanged) => {
+                Ok(Proposed::Refused(NoWriteReason::NewQuota)) | Err(WriteError::BucketChanged) => {
                     let current = self.actor.reauthorize(bucket).await?;
                     mutation.rebase(self.in_bucket(Some(&current))).await?;
                     reloaded = Some(current);

@@ -38,7 +38,7 @@ mod relabel;
 mod resume;
 mod rewind;
 pub mod search;
-mod snapshot_follower;
+mod settings_follower;
 pub mod stored_chunks;
 pub mod swap;
 #[cfg(test)]

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use http::{Method, StatusCode};
 use ringfort_catalog::failure::{OperationError, refusal};
-use ringfort_catalog::{Bucket, CatalogError, Snapshot, SnapshotError};
+use ringfort_catalog::{Bucket, CatalogError, Quota, Snapshot, SnapshotError};
 use ringfort_coordinator::{Change, InlineBody, ListQuery, WriteError};
 use ringfort_gateway::Gateway;
 use ringfort_objects::System;
@@ -342,6 +342,46 @@ fn writes_in_flight_succeed_while_snapshots_are_taken() {
             () = taking => panic!("the writes do not end"),
         }
         assert_eq!(store.count_versions().await, 13);
+    });
+}
+
+#[test]
+fn writes_in_flight_succeed_while_the_quota_changes() {
+    on_store(async |store| {
+        let set_quota = async |objects| {
+            let quota = Quota {
+                objects: Some(objects),
+                bytes: None,
+            };
+            let (catalog, bucket) = (store.gateway.catalog(), store.bucket().await);
+            catalog.set_bucket_quota(&bucket, quota).await.unwrap();
+        };
+        let changing = async {
+            for objects in 1_000..1_100 {
+                set_quota(objects).await;
+                sleep(Duration::from_millis(700)).await;
+            }
+        };
+        let writing = async {
+            for number in 0..40 {
+                store.put(&format!("k{number}"), "1").await;
+            }
+        };
+        let network = &store.cluster.world.network;
+        network.delay("Accept", Duration::from_millis(100));
+        tokio::select! {
+            biased;
+            () = writing => {}
+            () = changing => panic!("the writes do not end"),
+        }
+        assert_eq!(store.count_versions().await, 41);
+
+        // The writer's gateway has cached a quota with room.
+        set_quota(2_000).await;
+        store.put("last", "1").await;
+        set_quota(1).await;
+        let refused = store.send(Method::PUT, "over", &[], "1").await;
+        assert_eq!(refused.status(), StatusCode::FORBIDDEN);
     });
 }
 

@@ -161,7 +161,7 @@ impl Part for Health {
 }
 
 /// Whether anything goes wrong while clients work.
-pub(super) fn has_faults(settings: &Settings) -> bool {
+fn has_faults(settings: &Settings) -> bool {
     settings.faults.iter().any(|it| !it.strikes_at_rest())
 }
 

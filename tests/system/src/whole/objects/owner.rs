@@ -5,21 +5,15 @@ use super::{BucketPlan, MAIN, configure};
 use crate::random::{Random, mix};
 use crate::whole::admin::Admins;
 use crate::whole::feature::Feature;
-use crate::whole::health::has_faults;
 use crate::whole::part::Run;
 use ringfort_admin_api::message::GetBucket;
 use ringfort_admin_api::quota::{PutBucketQuota, QuotaInfo};
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 /// Sets the draws about quotas apart from the others of a seed.
 const QUOTAS: u64 = 0x71_756f_7461;
-/// How long a seed without faults keeps tightening the quota.
-///
-/// Each change can fail the writes in flight, and `doctor` must report failures that go on for 12 s. Such a seed allows no
-/// problem in the report, so its changes end sooner.
-const VARIES_WITHOUT_FAULTS: Duration = Duration::from_secs(9);
 
 /// Sets the seed's default retention when its time has come.
 pub(super) async fn retain_by_default(
@@ -42,10 +36,8 @@ pub(super) async fn retain_by_default(
 /// Lets the bucket reach its quota now and then, and ends with room to spare.
 pub(super) async fn vary_quota(run: Run<'_>, stop: &watch::Receiver<bool>) -> Result<(), String> {
     let mut random = Random::new(mix(run.cluster.world.seed ^ QUOTAS));
-    let began = Instant::now();
     while run.settings.has(Feature::Quotas)
         && works_after(Duration::from_millis(random.between(500, 4_000)), stop).await
-        && (has_faults(run.settings) || began.elapsed() < VARIES_WITHOUT_FAULTS)
     {
         if tighten_quota(run, random.below(4)).await.is_ok() {
             sleep(Duration::from_millis(random.between(100, 1_000))).await;
