@@ -124,7 +124,12 @@ impl MachineDisk {
 
     /// Whether it answers calls.
     pub(super) fn works(&self) -> bool {
-        self.connected().is_ok() && !*self.is_hung.borrow()
+        self.is_connected() && !*self.is_hung.borrow()
+    }
+
+    /// Whether it is neither dead nor unplugged.
+    pub(super) fn is_connected(&self) -> bool {
+        self.connected().is_ok()
     }
 
     fn connected(&self) -> io::Result<&SimulatedDisk> {

@@ -30,7 +30,7 @@ use ringfort_ring::level::Level;
 use ringfort_wire::task::boxed;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// Sets these draws apart from the others of a seed.
 const ADVICE: u64 = 0x6164_7669_6365;
@@ -50,6 +50,8 @@ const STORES: [(u8, u8, &str); 11] = [
 ];
 /// How long `doctor` may find no problem while a partition lacks a member.
 const WHOLE_WITHIN_S: u64 = 120;
+/// How often a real node writes to a disk that is idle.
+const PROBE_EVERY_S: u64 = 14;
 
 /// The settings of a seed that does nothing else.
 pub(super) fn alone(seed: u64, bias: &Bias) -> Settings {
@@ -159,15 +161,31 @@ async fn strike_and_obey(
 /// Obeys until `doctor` finds no problem, and is right.
 async fn heal(cluster: &Cluster, operator: &mut Obedient<'_>) -> Result<(), String> {
     let mut why = String::new();
-    for _ in 0..WHOLE_WITHIN_S / 2 {
+    for waited_s in (2..=WHOLE_WITHIN_S).step_by(2) {
         operator.heal().await?;
         match check_whole(cluster) {
             Ok(()) => return Ok(()),
             Err(found) => why = found,
         }
         sleep(Duration::from_secs(2)).await;
+        if waited_s.is_multiple_of(PROBE_EVERY_S) {
+            probe_disconnected(cluster).await;
+        }
     }
     Err(format!("`doctor` finds no problem, but {why}"))
+}
+
+/// Stands in for the small write by which a real node finds that an idle disk is gone. A simulated engine makes none, because it
+/// could use up a fault that is meant for another write.
+async fn probe_disconnected(cluster: &Cluster) {
+    for bay in cluster.bays() {
+        if !cluster.disk_in(bay).is_connected()
+            && let Some(engine) = cluster.engine_in(bay)
+        {
+            let write = engine.record_horizon(engine.horizon_recorded().plus_ms(1));
+            drop(timeout(Duration::from_secs(1), write).await);
+        }
+    }
 }
 
 /// Fails unless every partition has all its members, on disks that really work.
