@@ -14,6 +14,7 @@ use ringfort_objects::history::{HistoryEntry, Mismatch};
 use ringfort_s3::names::VersionId;
 use ringfort_types::id::ObjectKey;
 use ringfort_wire::task::boxed;
+use std::collections::HashSet;
 
 pub(crate) type Differing = Vec<(ObjectKey, Mismatch)>;
 
@@ -36,6 +37,18 @@ impl PairedPage {
         here.chain(others)
             .filter(|it| !reads_alike(it.1, it.2.last().map(to_entry)))
             .filter_map(|it| ObjectKey::parse(it.0))
+    }
+
+    /// Whether the follower lists a version that this site lacks. Counting cannot tell: each site may have kept another one.
+    pub(crate) fn has_extras(&self) -> bool {
+        !self.only_there.is_empty()
+            || self.keys.iter().any(|(history, listed)| {
+                let mut here = Vec::from_iter(history.versions.iter().map(VersionEntry::from));
+                let there = Vec::from_iter(listed.iter().map(to_entry));
+                rename_null(&mut here, &there);
+                let ids: HashSet<_> = here.iter().map(|it| &it.id).collect();
+                there.iter().any(|it| !ids.contains(&it.id))
+            })
     }
 }
 

@@ -86,9 +86,8 @@ impl Replicator {
                 }
             }
             let unlike = self.unlike_after_drain(&link, &page).await?;
-            round.has_extras |= !page.only_there.is_empty()
-                || page.keys.iter().any(|it| it.1.len() > it.0.versions.len())
-                || unlike.as_ref().is_some_and(|it| !it.is_empty());
+            round.has_extras |=
+                page.has_extras() || unlike.as_ref().is_some_and(|it| !it.is_empty());
             if let Some(delay) = verdict(bucket, unlike) {
                 return Ok(Some(delay));
             }

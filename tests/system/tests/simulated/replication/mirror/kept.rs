@@ -82,6 +82,23 @@ fn new_tags_on_a_kept_copy_do_not_make_it_a_lost_version() {
 }
 
 #[test]
+fn a_switch_warns_of_a_kept_copy_although_both_sites_have_as_many_versions() {
+    on_sites(false, async |here, there| {
+        let first = here.send("PUT /bucket/key", "first").await;
+        let second = here.send("PUT /bucket/key", "second").await;
+        here.send("PUT /bucket/key", "current").await;
+        pair(&here, &there).await;
+        for (leader, id) in [(&here, first), (&there, second)] {
+            settle(leader).await;
+            erase(leader, "key", &id).await;
+            let warnings = switch(leader, false).await.unwrap();
+            let has_warned = warnings.iter().any(|it| it.contains("older versions"));
+            assert!(has_warned, "{warnings:?}");
+        }
+    });
+}
+
+#[test]
 fn an_erasure_after_the_comparison_blocks_the_switch() {
     on_sites(false, async |here, there| {
         let id = here.send("PUT /bucket/key", "x").await;
