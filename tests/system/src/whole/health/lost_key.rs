@@ -56,7 +56,9 @@ impl Stage<'_> {
         self.rotate().await?;
         self.write(ENCRYPTED).await?;
         let versions = census::versions(self.run).await?;
-        let is_lost = |it: &&Counted| it.key.as_ref().is_some_and(|key| key.generation == 1);
+        let is_lost = |it: &&Counted| {
+            (it.key.as_ref()).is_some_and(|key| key.name.is_master() && key.generation == 1)
+        };
         let lost = versions.iter().filter(is_lost).map(|it| it.name.clone());
         let lost: BTreeSet<_> = lost.collect();
 

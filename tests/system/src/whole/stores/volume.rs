@@ -9,7 +9,7 @@ use http::Method;
 use parking_lot::Mutex;
 use ringfort_admin_api::import::ImportAmount;
 use ringfort_import::VolumeImport;
-use ringfort_kms::KeyName;
+use ringfort_kms::{KeyName, Source};
 use ringfort_minio_volume::{DirEntry, Drive, KmsKey, Volume};
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
@@ -163,11 +163,12 @@ impl RecordedVolume {
             .retain(|it| !format!("{}/{}/", it.bucket, it.key).starts_with(folder));
     }
 
-    /// Creates the key that the objects with SSE-KMS name.
+    /// Creates the key that the objects with SSE-KMS name. A key file, which some seeds have, lacks a line for it.
     pub async fn create_key(cluster: &Cluster) -> Result<(), String> {
         let gateway = cluster.gateways.running(0).ok_or("no gateway runs")?;
         let name = KeyName::parse("test").map_err(|error| error.to_string())?;
-        let created = gateway.catalog().kms().create(&name, None).await;
+        let kms = gateway.catalog().kms();
+        let created = kms.create(&name, Some(Source::BuiltIn)).await;
         created.map(drop).map_err(|error| error.to_string())
     }
 
