@@ -216,7 +216,10 @@ fn parse(words: &[String]) -> Result<Wish, String> {
     many.seeds = seeds.unwrap_or(many.seeds);
     many.first = first.unwrap_or(many.first);
     many.bias = bias;
-    if !(0..10_000).any(|seed| many.selects(seed)) {
+    if !(many.first..u64::MAX)
+        .take(10_000)
+        .any(|it| many.selects(it))
+    {
         return Err("with these flags, no seed draws the features of --having".to_owned());
     }
     Ok(match runs_mutations {
