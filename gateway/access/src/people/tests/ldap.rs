@@ -330,17 +330,20 @@ async fn a_slow_answer_does_not_undo_a_suspension() {
 async fn a_suspension_arrives_even_if_its_writer_dies_before_announcing_it() {
     let company = Company::new().await;
     let key = company.key_of("ann").await;
-    advance(Duration::from_secs(1)).await;
-    assert!(company.works(&key).await);
+    // Steady use keeps the key cached, once the gateway has seen the epoch that announced it.
+    let use_for = async |seconds| {
+        for _ in 0..seconds {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            company.works(&key).await;
+        }
+        company.works(&key).await
+    };
+    assert!(use_for(3).await);
     let (user, mut person) = company.catalog().people("root").await.unwrap().remove(0);
     person.suspension = Some(ringfort_catalog::Suspension::Missing);
     company.catalog().set_person(&user, &person).await.unwrap();
-    // Steady use keeps the key cached.
-    for _ in 0..61 {
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        company.works(&key).await;
-    }
-    assert!(!company.works(&key).await);
+    assert!(use_for(1).await, "the test needs a cached key");
+    assert!(!use_for(60).await);
 }
 
 #[tokio::test(start_paused = true)]
