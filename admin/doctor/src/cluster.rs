@@ -1,7 +1,7 @@
-//! Findings about the whole cluster: replicas, moves, zones, releases, what the process sees.
+//! Findings about the whole cluster: replicas, moves, releases, what the process sees.
 
 use super::{note, problem};
-use crate::advice::{change, inspect, manual, planned, planned_or, reconnect, wait};
+use crate::advice::{change, inspect, planned, planned_or, reconnect, wait};
 use crate::planner::{applied, has_damaged_index, needs_operator};
 use ringfort_admin_api::change::WantedChange;
 use ringfort_admin_api::claim::{Claim, ClaimKind};
@@ -9,9 +9,8 @@ use ringfort_admin_api::figures::quoted;
 use ringfort_admin_api::finding::FindingCode;
 use ringfort_admin_api::health::Finding;
 use ringfort_admin_api::message::{ClusterStatus, DiskState, NodeState};
-use ringfort_admin_api::step::{Step, StepAction};
 use ringfort_wire::message::DiskFault;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// A node of the control set that has run for so long should have looked at the replicas.
 const FIRST_LOOK_S: u64 = 30;
@@ -35,7 +34,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     places(status, findings);
     moves(status, findings);
     super::control::look(status, findings);
-    zones(status, findings);
+    super::zones::look(status, findings);
     releases(status, findings);
     views(status, findings);
 }
@@ -341,50 +340,6 @@ fn moves(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             ));
         }
     }
-}
-
-fn zones(status: &ClusterStatus, findings: &mut Vec<Finding>) {
-    let holding = status
-        .nodes
-        .iter()
-        .filter(|node| node.watch.standing != "out");
-    let zones: BTreeSet<&str> = holding.map(|node| node.zone.as_str()).collect();
-    let are_named = zones.iter().any(|zone| !zone.is_empty());
-    if are_named && zones.len() < usize::from(status.replicas) {
-        let finding = problem(
-            FindingCode::TooFewZones,
-            "",
-            format!(
-                "There are {} zones for {} replicas.",
-                zones.len(),
-                status.replicas
-            ),
-            planned_or(
-                status,
-                further_zones(usize::from(status.replicas) - zones.len()),
-            ),
-        );
-        findings
-            .push(finding.risking("If a zone fails, some partitions lose more than one replica."));
-    }
-}
-
-fn further_zones(count: usize) -> [Step; 2] {
-    let action = StepAction::AddHardware {
-        count: count as u64,
-        node: None,
-        zone: None,
-        replaces: None,
-    };
-    let add = format!(
-        "Add nodes in new zones ({count} at least): get a token for each with `ringfort cluster token --role node`, and start it \
-         with --join and --zone. `doctor` then prints the command that gives them data."
-    );
-    let rename = manual("Correct them with `ringfort layout apply --zone NODE=ZONE`.");
-    [
-        Step::new(action, add),
-        rename.only_if("only the names are wrong"),
-    ]
 }
 
 fn releases(status: &ClusterStatus, findings: &mut Vec<Finding>) {

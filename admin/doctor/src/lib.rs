@@ -40,6 +40,7 @@ pub mod stranded;
 mod tiers;
 mod vanished;
 mod verdict;
+mod zones;
 
 pub(crate) use cluster::quorum_obstacle;
 pub use log::{AUDIT_JOB, LOG_JOB};

@@ -276,6 +276,7 @@ impl Trial<'_> {
     }
 
     /// Lowers weights, if all moves can then finish and each of the `relieved` disks loses partitions to a disk that is fit.
+    /// Replicas must stay on as many nodes, and in as many zones.
     fn shift(&mut self, changes: Vec<WantedChange>, relieved: &[DiskId]) -> bool {
         let mut trial = self.clone();
         if !trial.change(changes, "to move data to the other disks") {
@@ -295,6 +296,7 @@ impl Trial<'_> {
             });
         let is_done = helps
             && preview.after.nodes >= preview.before.nodes
+            && preview.after.zones >= preview.before.zones
             && trial.is_complete(&preview.outcome);
         if is_done {
             *self = trial;

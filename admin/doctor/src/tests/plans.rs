@@ -4,7 +4,7 @@ use super::{GIB, die, healthy, node};
 use crate::planner::{after_refusal, plan};
 use crate::report;
 use ringfort_admin_api::change::WantedChange;
-use ringfort_admin_api::message::ClusterStatus;
+use ringfort_admin_api::message::{ClusterStatus, NodeState};
 use ringfort_admin_api::step::{Step, StepAction, in_words};
 use ringfort_ring::assign::first_layout;
 use ringfort_ring::id::{ClusterId, DiskId, Epoch, Era, NodeId, PartitionId};
@@ -195,6 +195,46 @@ fn a_refusal_advises_a_drain_only_if_it_can_finish() {
         }
     });
     assert!(!in_words(&after_refusal(&crowded, &remove("n4"))).contains("--drain"));
+}
+
+/// Four nodes in the zones a, a, b and c.
+fn in_three_zones(status: &mut ClusterStatus) {
+    status.nodes.push(node(4));
+    for (node, zone) in status.nodes.iter_mut().zip(["a", "a", "b", "c"]) {
+        node.zone = zone.to_owned();
+    }
+}
+
+#[test]
+fn no_drain_is_advised_that_leaves_replicas_in_fewer_zones() {
+    for (slow, is_drained) in [(0, true), (3, false)] {
+        let status = after(|it| {
+            in_three_zones(it);
+            let health = it.nodes[slow].disks[0].health.as_mut().unwrap();
+            health.slow_since_ms = Some(it.at_ms);
+        });
+        let text = in_words(&status.steps);
+        assert_eq!(text.contains("--drain"), is_drained, "{text}");
+    }
+}
+
+#[test]
+fn a_zone_counts_only_once_it_gets_data() {
+    let advice = |change: fn(&mut NodeState)| {
+        let status = after(|it| {
+            in_three_zones(it);
+            change(&mut it.nodes[3]);
+        });
+        let mut findings = report(&status).findings.into_iter();
+        let finding = findings.find(|it| it.code == "too-few-zones")?;
+        finding.steps[0].command.clone()
+    };
+    assert_eq!(advice(|_| {}), None);
+
+    let joined = advice(|it| (it.disks[0].weight_bytes, it.disks[0].partitions) = (0, 0));
+    assert_eq!(joined.as_deref(), Some("ringfort layout apply --use n4"));
+    let diskless = advice(|it| it.disks.clear());
+    assert!(diskless.is_some_and(|it| it.contains("cluster token")));
 }
 
 #[test]
