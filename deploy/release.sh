@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Makes a release: static binaries, .deb, .rpm, images, the sources of all that is in them, the Helm chart, an SBOM and checksums.
 #
-#   deploy/release.sh VERSION [--arch amd64|arm64]... [--binary FILE | --built FOLDER] [--compression 1-9] [--output FOLDER]
+#   deploy/release.sh VERSION [--arch amd64|arm64]... [--binary FILE | --built FOLDER] [--image NAME] [--compression 1-9] [--output FOLDER]
 #
 # Without --arch it makes both. --binary packs an existing binary instead of building one; it needs one --arch, and a static one must
 # be from this machine, whose C library the notices name. The output goes to target/release-VERSION, which is emptied first, or to
@@ -10,17 +10,19 @@
 # Node.js, for the web console, is installed if it is missing. busybox-static, for the image, and the sources are downloaded.
 # --built takes binaries that other machines have built from this commit: FOLDER/ARCH/ringfort, and in FOLDER/ARCH/glibc the output
 # of packages/glibc-source.sh there. Publish only native builds: Debian's cross packages of glibc get no security updates.
+# --image names the image in a registry, without a tag, and makes it the chart's default.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 usage() { sed -n '4p' "$0" | cut -c5-; exit 2; }
 fail() { echo "release: $1" >&2; exit "${2:-1}"; }
 
-version='' binary='' prebuilt='' output='' compression=9 arches=()
+version='' binary='' prebuilt='' chart_image='' output='' compression=9 arches=()
 while [ $# -gt 0 ]; do
   case $1 in
     --arch) arches+=("${2:?--arch needs amd64 or arm64}"); shift 2 ;;
     --binary) binary=$(realpath -e "${2:?--binary needs a file}"); shift 2 ;;
     --built) prebuilt=$(realpath -e "${2:?--built needs a folder}"); shift 2 ;;
+    --image) chart_image=${2:?--image needs a name}; shift 2 ;;
     --compression) compression=${2:?--compression needs a number}; shift 2 ;;
     --output) output=${2:?--output needs a folder}; shift 2 ;;
     -*) usage ;;
@@ -29,6 +31,7 @@ while [ $# -gt 0 ]; do
 done
 [[ $version =~ ^[0-9]+\.[0-9]+\.[0-9]+(-[0-9A-Za-z.]+)?$ ]] || usage
 [[ $compression =~ ^[1-9]$ ]] || fail "--compression is from 1 to 9" 2
+[[ $chart_image =~ ^([a-z0-9.-]+:[0-9]+/)?[a-z0-9._/-]*$ ]] || fail "--image is a name in lower case, without a tag" 2
 [ ${#arches[@]} -gt 0 ] || arches=(amd64 arm64)
 for arch in "${arches[@]}"; do
   case $arch in amd64 | arm64) ;; *) fail "no architecture $arch: amd64 or arm64" 2 ;; esac
@@ -196,6 +199,7 @@ if [ -d "$root/deploy/helm/ringfort" ]; then
   mkdir "$work/chart"
   cp -r "$root/deploy/helm/ringfort" "$work/chart/"
   sed -i -e "s/^version:.*/version: $version/" -e "s/^appVersion:.*/appVersion: \"$version\"/" "$work/chart/ringfort/Chart.yaml"
+  [ -z "$chart_image" ] || sed -i "s|^image:.*|image: $chart_image|" "$work/chart/ringfort/values.yaml"
   chmod -R u=rwX,go=rX "$work/chart"
   archive "$output/ringfort-$version-chart.tgz" "$work/chart" ringfort
 fi

@@ -1,4 +1,5 @@
-# Tests, builds and publishes a tag such as v0.4.0, for amd64 and arm64. Only the last job may write, and it compiles nothing.
+# Tests, builds and publishes a tag such as v0.4.0, for amd64 and arm64. CONTRIBUTING.md says what the repository needs.
+# Only the jobs that publish may write, and they compile nothing.
 name: Release
 
 on:
@@ -9,10 +10,25 @@ permissions:
   contents: read
 
 jobs:
+  # deploy/release.sh checks this too, but only after the long builds.
+  version:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - name: Compare the tag with Cargo.toml
+        run: |
+          grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml ||
+            { echo "::error::Cargo.toml has another version than the tag $GITHUB_REF_NAME"; exit 1; }
+
   test:
+    needs: version
     uses: ./.github/workflows/tests.yml
 
   compile:
+    needs: version
     strategy:
       matrix:
         include:
@@ -64,7 +80,7 @@ jobs:
         with:
           pattern: a??64
           path: target/built
-      - run: deploy/release.sh "${GITHUB_REF_NAME#v}" --built target/built --output target/published
+      - run: deploy/release.sh "${GITHUB_REF_NAME#v}" --built target/built --image "ghcr.io/${GITHUB_REPOSITORY,,}" --output target/published
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: release
@@ -90,3 +106,13 @@ jobs:
       - run: deploy/publish.sh "${GITHUB_REF_NAME#v}" "$GITHUB_REPOSITORY" target/published
         env:
           GH_TOKEN: ${{ github.token }}
+
+  # The site describes the latest release, so a tag such as v1.0.0-rc.1 leaves it alone.
+  site:
+    needs: publish
+    if: ${{ !contains(github.ref_name, '-') }}
+    permissions:
+      contents: read
+      pages: write
+      id-token: write
+    uses: ./.github/workflows/site.yml

@@ -1,4 +1,4 @@
-# Publishes docs/ on GitHub Pages. In the repository's settings, choose "GitHub Actions" as the source of Pages.
+# Builds docs/ into a site. A release, or a run by hand, also publishes it on GitHub Pages: see "Release" in CONTRIBUTING.md.
 name: Site
 
 on:
@@ -6,6 +6,7 @@ on:
     branches: [main]
   pull_request:
     paths: [docs/**, tools/site/**]
+  workflow_call:
   workflow_dispatch:
 
 permissions:
@@ -29,12 +30,12 @@ jobs:
           SOURCE_URL: ${{ github.server_url }}/${{ github.repository }}/blob/${{ github.sha }}
           # Where the page for a 404 finds its styles.
           MDBOOK_OUTPUT__HTML__SITE_URL: /${{ github.event.repository.name }}/
-      - uses: actions/upload-pages-artifact@7b1f4a764d45c48632c6b24a0339c27f5614fb0b # v4.0.0
+      - uses: actions/upload-pages-artifact@fc324d3547104276b827a68afc52ff2a11cc49c9 # v5.0.0
         with:
           path: target/site
 
   publish:
-    if: github.ref == 'refs/heads/main'
+    if: github.ref_type == 'tag' || github.event_name == 'workflow_dispatch'
     needs: build
     runs-on: ubuntu-24.04
     timeout-minutes: 15
@@ -46,4 +47,4 @@ jobs:
       url: ${{ steps.pages.outputs.page_url }}
     steps:
       - id: pages
-        uses: actions/deploy-pages@d6db90164ac5ed86f2b6aed7e0febac5b3c0c03e # v4.0.5
+        uses: actions/deploy-pages@cd2ce8fcbc39b97be8ca5fce6e763baed58fa128 # v5.0.0

@@ -104,12 +104,22 @@ def test_mistakes_are_told():
         ([VERSION, "--binary", "/bin/true"], "--binary needs one --arch"),
         ([VERSION, "--built", "/bin"], "--built lacks amd64/ringfort"),
         ([*packs, "amd64", "--compression", "12"], "from 1 to 9"),
+        ([*packs, "amd64", "--image", "ghcr.io/Owner/ringfort"], "in lower case, without a tag"),
+        ([*packs, "amd64", "--image", "ghcr.io/owner/ringfort:1.0.0"], "in lower case, without a tag"),
         ([*packs, "x86"], "no architecture x86"),
     ):
         done = run(*arguments)
         assert done.returncode == 2 and told in done.stdout + done.stderr, (arguments, done)
     done = run(*packs, "amd64", CARGO_TARGET_DIR="/srv/my builds")
     assert done.returncode == 2 and "'/srv/my builds' has a blank" in done.stderr
+
+
+def test_the_chart_names_the_published_image(tmp_path):
+    image = "registry.example.net:5000/owner/ringfort"
+    done = run(VERSION, "--arch", "amd64", "--binary", "/bin/true", "--image", image, "--compression", "1", "--output", tmp_path)
+    assert done.returncode == 0, done
+    with tarfile.open(tmp_path / f"ringfort-{VERSION}-chart.tgz") as chart:
+        assert f"image: {image}" in chart.extractfile("ringfort/values.yaml").read().decode().splitlines()
 
 
 def test_a_folder_with_files_is_left_alone(tmp_path):
