@@ -17,8 +17,8 @@
 //!           76  4  crc32c of the bytes before
 //! ```
 //!
-//! Damage to one slot is harmless, because of two rules. A new horizon is used or reported only after both slots hold it. A
-//! segment is deleted only when neither slot points into it.
+//! Damage to one slot is harmless, because every update goes to both. A new horizon is used or reported only after both slots
+//! hold it. A segment is deleted only when neither slot points into it.
 //!
 //! If both slots are damaged, the disk's promises are unknown. The disk must then not vote as the same replica again.
 
@@ -113,10 +113,10 @@ impl Anchor {
         Ok(())
     }
 
-    /// Whether both slots of the anchor file store a promise horizon of at least `horizon`. Only then would that value survive
-    /// damage to one slot.
-    pub(crate) fn holds_twice(&self, horizon: Timestamp) -> bool {
-        self.both(|slot| slot.horizon >= horizon)
+    /// Whether both slots of the anchor file store at least this promise horizon and this synced position. Only then would these
+    /// values survive damage to one slot.
+    pub(crate) fn holds_twice(&self, horizon: Timestamp, synced: Position) -> bool {
+        self.both(|slot| slot.horizon >= horizon && slot.synced >= synced)
     }
 
     /// Whether both slots of the anchor file say that the log is synced up to a segment later than `segment`.
@@ -129,7 +129,7 @@ impl Anchor {
     }
 
     /// Durably writes the promise horizon and the log's synced position to the older of the file's two slots. Neither value ever
-    /// decreases. It takes two calls to get a new horizon into [both slots](Anchor::holds_twice).
+    /// decreases. It takes two calls to get a new value into [both slots](Anchor::holds_twice).
     ///
     /// The call may be retried after any error except a failed sync, because the newer slot is untouched.
     pub fn write(&mut self, horizon: Timestamp, synced: Position) -> io::Result<()> {

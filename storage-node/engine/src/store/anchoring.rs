@@ -9,15 +9,15 @@ use ringfort_ring::invariant;
 impl Store {
     /// Durably stores `horizon` and the log's synced position in the anchor file. Does nothing if the file is up to date.
     ///
-    /// `horizon` is an upper bound on this disk's Paxos promises. The file has two slots, and this writes until both hold at
-    /// least `horizon`. The bound then survives damage to either slot.
+    /// `horizon` is an upper bound on this disk's Paxos promises. The file has two slots, and this writes until both hold both
+    /// values. If only one slot had the position, damage to that slot would make rot in the last commit look like a tear.
     pub(crate) fn write_anchor(
         &self,
         horizon: ringfort_ring::hlc::Timestamp,
     ) -> Result<(), EngineError> {
         let mut anchor = self.anchor.lock();
         let synced = *self.synced.lock();
-        while anchor.facts.synced < synced || !anchor.holds_twice(horizon) {
+        while !anchor.holds_twice(horizon, synced) {
             self.gate.check()?;
             let written = anchor.write(horizon, synced);
             written.map_err(|error| self.refuse("write the anchor", &error))?;
@@ -59,13 +59,13 @@ impl Store {
         Ok(true)
     }
 
-    /// Whether the anchor file already records the log's latest synced position.
+    /// Whether both slots of the anchor file record the log's latest synced position.
     ///
     /// If another thread has locked the anchor, this returns `false` instead of waiting. The writer calls this before each
     /// commit, so it must not block.
     pub(crate) fn is_anchor_current(&self) -> bool {
         let anchor = self.anchor.try_lock();
-        anchor.is_some_and(|anchor| anchor.facts.synced >= *self.synced.lock())
+        anchor.is_some_and(|anchor| anchor.holds_twice(anchor.facts.horizon, *self.synced.lock()))
     }
 }
 

@@ -174,6 +174,26 @@ fn one_bad_anchor_slot_is_reported_and_two_end_the_disk() {
     );
 }
 
+#[test]
+fn rot_in_the_last_commit_is_no_tear_with_either_anchor_slot() {
+    for slot in [0, 4096] {
+        let disk = SimulatedDisk::new(1);
+        let engine = create(&disk, options());
+        write(&engine, row(&object("a"), 10, 3000)).unwrap();
+        engine.quiet();
+        write(&engine, row(&object("a"), 30, 3000)).unwrap();
+        engine.quiet();
+        drop(engine);
+        disk.crash();
+
+        rot(&disk, &pattern(31, 3000));
+        assert!(disk.flip_bit("anchor", slot + 30, 1));
+        let (engine, _) = open(&disk, options());
+        let lost = read_row(&engine, &object("a")).unwrap();
+        assert_eq!((lost.ballot, lost.state.len()), (ballot(30), 0), "{slot}");
+    }
+}
+
 /// A disk must open even if its index is lost and one of the anchor file's two slots is damaged.
 ///
 /// Recovery then learns from the remaining slot how far the log was synced. So neither slot may point into a deleted segment.

@@ -1,4 +1,5 @@
-//! Damages the log between two starts: flips a bit, wipes or fails a sector, cuts a segment short, or removes it.
+//! Damages the log between two starts: flips a bit, wipes or fails a sector, cuts a segment short, or removes it. Half of
+//! the time, one slot of the anchor is damaged too.
 //!
 //! The disk must always open. While it votes, it must show no older row or fact. What the damage has not touched must survive.
 //! Once the disk has been refilled, the same damage must not stop it from voting again.
@@ -137,6 +138,9 @@ fn run_with_damage(seed: u64) {
         drop(engine);
 
         let destroyed = damage(disk, random);
+        if let slot @ 0..2 = (seed + version) % 4 {
+            assert!(disk.flip_bit("anchor", slot * 4096 + 30, 1));
+        }
         if random.chance(2, 3) {
             check_votes_rightly(&reopen(disk, version, random), version, &before);
         }
