@@ -72,8 +72,10 @@ struct KeyUsage {
     /// The ids of versions that are excluded from usage although their rows may exist. Such a version has been removed, or is
     /// still being inserted.
     removed: Vec<Ballot>,
-    /// The ids of versions that are visible only in bucket snapshots, and that count towards usage all the same.
+    /// The ids of versions that are visible only in bucket snapshots.
     hidden: BTreeSet<Ballot>,
+    /// Whether those hidden versions are exempt from usage, as in a paired bucket.
+    is_uncharged: bool,
     uploads: BTreeSet<UploadId>,
 }
 
@@ -84,19 +86,21 @@ impl KeyUsage {
         };
         let mut removed = state.removed_versions();
         removed.extend(state.merges().reserved);
-        let is_charged = state.extensions.bytes(UNCHARGED.tag()).is_none();
         Self {
             size: state.head.as_ref().map(|head| head.size),
             versions: state.has_noted_versions().then(|| state.versions()),
             removed,
-            hidden: state.hidden().ids().filter(|_| is_charged).collect(),
+            hidden: state.hidden().ids().collect(),
+            is_uncharged: state.extensions.bytes(UNCHARGED.tag()).is_some(),
             uploads: state.uploads.iter().map(|upload| upload.id).collect(),
         }
     }
 
     fn counts(&self, version: Ballot) -> bool {
+        if self.hidden.contains(&version) {
+            return !self.is_uncharged;
+        }
         self.versions.is_some_and(|it| it.counts_row(version)) && !self.removed.contains(&version)
-            || self.hidden.contains(&version)
     }
 
     fn newest(&self) -> Ballot {
@@ -209,7 +213,11 @@ impl Store {
         old: &KeyUsage,
         new: &KeyUsage,
     ) -> Result<Vec<(Vec<u8>, RowEntry)>, EngineError> {
-        if old.versions == new.versions && old.removed == new.removed && old.hidden == new.hidden {
+        let mut removed = match old.is_uncharged == new.is_uncharged {
+            true => &old.hidden ^ &new.hidden,
+            false => &old.hidden | &new.hidden,
+        };
+        if old.versions == new.versions && old.removed == new.removed && removed.is_empty() {
             return Ok(Vec::new());
         }
 
@@ -222,7 +230,6 @@ impl Store {
             false => self.rows_with_objects(row(last), &row(first))?,
         };
 
-        let mut removed = &old.hidden ^ &new.hidden;
         removed.extend(old.removed.iter().chain(&new.removed));
         for id in removed {
             let is_new = first == last || !(first..=last).contains(&id);

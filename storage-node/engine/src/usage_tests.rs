@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::Epoch;
+use ringfort_ring::id::Generation;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::register::versions::Version;
 use ringfort_types::id::{ObjectKey, OperationId};
@@ -76,8 +77,12 @@ impl Model {
             add(1, head.size);
         }
         for ((key, id), size) in &self.versions {
-            let state = self.keys.get(key);
-            if state.is_some_and(|it| it.has_noted_versions() && it.counts_row(*id)) {
+            let Some(state) = self.keys.get(key) else {
+                continue;
+            };
+            let is_charged = state.extensions.bytes(UNCHARGED.tag()).is_none();
+            let is_visible = state.has_noted_versions() && state.counts_row(*id);
+            if is_visible || (state.hides(*id) && is_charged) {
                 add(1, *size);
             }
         }
@@ -146,6 +151,13 @@ impl Model {
                     reserved: random.chance(1, 3).then(|| at(1 + random.below(6))),
                     ..Merges::default()
                 });
+                let mut hidden = state.hidden();
+                for id in (1..=6).filter(|_| random.chance(1, 6)) {
+                    hidden.add(at(id), state.stamp(), Generation(1));
+                }
+                let uncharged = random.chance(1, 2).then_some(&());
+                state.extensions.set(UNCHARGED, uncharged);
+                state.set_hidden(&hidden);
                 self.keys.insert(key.clone(), state.clone());
                 (RowKey::object(BUCKET, key), state.encode())
             }

@@ -177,6 +177,11 @@ fn hidden_versions_fill_no_quota_after_a_switch() {
         switch(&here, false).await.unwrap();
         let copy = there.gateway().catalog().require_bucket("bucket").await;
         assert!(copy.unwrap().snapshots.notes.has_hidden);
+        // The hidden version stays exempt under a newer one.
+        let id = there.send("PUT /bucket/monday", "x").await;
+        there.send("DELETE /bucket/monday", "").await;
+        erase(&there, "monday", &id).await;
+        pass_seconds(10).await;
         there.send("PUT /bucket/tuesday", "x").await;
         assert_eq!(
             there.ask("PUT /bucket/more", &[], "x").await.code(),
