@@ -272,8 +272,8 @@ impl Takeover {
     }
 
     async fn survey(&self) -> Result<Survey, Failure> {
-        let volume = self.open()?;
-        let survey = spawn_blocking(move || Survey::of(&volume)).await;
+        let (volume, checks_key) = (self.open()?, self.is_incomplete());
+        let survey = spawn_blocking(move || Survey::of(&volume, checks_key)).await;
         survey.map_err(Failure::failed)?.map_err(unreadable)
     }
 

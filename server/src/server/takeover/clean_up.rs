@@ -35,6 +35,31 @@ struct Spared {
     has_omissions: bool,
 }
 
+/// The files that only consent deletes.
+#[derive(Default)]
+struct Leftovers {
+    files: u64,
+    size: u64,
+    /// Makes the consent lapse when a file changes.
+    dates: i64,
+    /// The latest time of modification, in seconds and nanoseconds.
+    newest: Option<(i64, i64)>,
+}
+
+impl Leftovers {
+    fn count(&mut self, file: &Metadata) {
+        self.files += 1;
+        self.size += file.len();
+        self.dates = self.dates.wrapping_add(file.mtime() ^ file.mtime_nsec());
+        self.newest = self.newest.max(Some((file.mtime(), file.mtime_nsec())));
+    }
+
+    /// Whether the count can have included a file. A MinIO that still runs may have written others since.
+    fn covers(&self, file: &Metadata) -> bool {
+        Some((file.mtime(), file.mtime_nsec())) <= self.newest
+    }
+}
+
 impl Takeover {
     pub(super) async fn clean_up(&mut self, gateway: &Gateway) -> Result<(), Failure> {
         let stopped = |why| {
@@ -73,14 +98,13 @@ impl Takeover {
         }
 
         folders.push(".minio.sys/multipart".to_owned());
-        let (mut files, mut size, mut dates) = (0_u64, 0, 0_i64);
+        let mut leftovers = Leftovers::default();
         let count = |it: &Metadata| {
-            files += 1;
-            size += it.len();
-            dates = dates.wrapping_add(it.mtime() ^ it.mtime_nsec());
+            leftovers.count(it);
             false
         };
         self.sweep(&folders, &spared, count).map_err(stopped)?;
+        let (files, size, dates) = (leftovers.files, leftovers.size, leftovers.dates);
         if files > 0 {
             let question = format!(
                 "{files} of MinIO's files ({}) hold what the store no longer has: objects that were deleted or replaced since the \
@@ -89,7 +113,17 @@ impl Takeover {
             );
             self.require_consent(&format!("{files} {size} {dates}"), &question)?;
         }
-        if !self.sweep(&folders, &spared, |_| true).map_err(stopped)? {
+        let mut has_newer = false;
+        let may_go = |it: &Metadata| {
+            let is_covered = leftovers.covers(it);
+            has_newer |= !is_covered;
+            is_covered
+        };
+        let is_all_gone = self.sweep(&folders, &spared, may_go).map_err(stopped)?;
+        if has_newer {
+            return Err(stopped("MinIO has written just now, so stop it".into()));
+        }
+        if !is_all_gone {
             return Err(incomplete(
                 "the store has never had what the log names, so those files stay, and `.minio.sys` too. MinIO can still serve them. If \
                  you do not need them, delete the buckets' folders and the contents of `.minio.sys`, but never `.ringfort`".to_owned(),
@@ -269,4 +303,28 @@ async fn is_stored(
             .is_ok_and(|plain| stored.contains(&(it.id.as_str(), it.size, plain.etag.as_str())))
     };
     Ok(history.leftovers == 0 && versions.iter().all(|it| it.is_marker || has(it)))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "test code")]
+mod tests {
+    use super::*;
+    use std::time::UNIX_EPOCH;
+
+    /// MinIO holds no lock on its volume. If it was left running, a client can write between the count and the deletion.
+    #[test]
+    fn a_file_that_was_written_after_the_count_stays() {
+        let [old, counted, new] = [1, 2, 3].map(|second| {
+            let file = tempfile::tempfile().unwrap();
+            let modified = UNIX_EPOCH + Duration::from_secs(second);
+            file.set_modified(modified).unwrap();
+            file.metadata().unwrap()
+        });
+        let mut leftovers = Leftovers::default();
+        assert!(!leftovers.covers(&old));
+        leftovers.count(&counted);
+        leftovers.count(&old);
+        assert!(leftovers.covers(&old) && leftovers.covers(&counted));
+        assert!(!leftovers.covers(&new));
+    }
 }

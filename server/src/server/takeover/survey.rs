@@ -28,8 +28,9 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    /// Whatever cannot be read counts only by its name: the import reports it. Blocks.
-    pub(super) fn of(volume: &Volume) -> io::Result<Self> {
+    /// Whatever cannot be read counts only by its name: the import reports it. `checks_key`: whether to find
+    /// [`Self::key_error`], which unseals each version. Blocks.
+    pub(super) fn of(volume: &Volume, checks_key: bool) -> io::Result<Self> {
         let mut survey = Self::default();
         survey.add_settings(volume)?;
         for bucket in volume.buckets()? {
@@ -45,11 +46,10 @@ impl Survey {
                         &(name, &it.id, it.modified_ns, &it.metadata),
                     );
                     survey.count(it);
-                    let error = volume
-                        .unseal(it)
-                        .err()
-                        .filter(|it| it.kind() == ErrorKind::InvalidInput);
-                    survey.key_error = survey.key_error.or(error);
+                    if checks_key && survey.key_error.is_none() {
+                        let error = volume.unseal(it).err();
+                        survey.key_error = error.filter(|it| it.kind() == ErrorKind::InvalidInput);
+                    }
                 }
             }
         }
