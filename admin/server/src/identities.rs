@@ -9,6 +9,7 @@ use ringfort_admin_api::identity::{
     GetIdentities, Holder, IdentityChange, IdentityChanged, IdentityInfo, IdentityList,
     InlinePolicy, PolicyInfo, PostIdentityChange,
 };
+use ringfort_admin_api::people::PersonInfo;
 use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
 use ringfort_catalog::{
     Catalog, CatalogError, GroupLink, Identity, IdentityError, IdentityKind, IdentityRef,
@@ -46,12 +47,15 @@ pub(crate) async fn list(
         .iter()
         .map(|group| (group.id.clone(), group.name.clone()))
         .collect();
-    let facts = match users.iter().any(|it| !matches!(it.person(), Ok(None))) {
-        true => Some(AccountFacts::read(&state, &account).await?),
-        false => None,
-    };
+    let (known, mut people) = (catalog.effective_people(&users).await?, HashMap::new());
+    if !known.is_empty() {
+        let facts = AccountFacts::read(&state, &account).await?;
+        for (user, person) in known {
+            people.insert(user.id.clone(), facts.describe(&user.id, &person));
+        }
+    }
     let to_infos = |kind, all: Vec<Identity>| -> Result<Vec<_>, CatalogError> {
-        let describe = |it| to_info(kind, it, &groups_by_id, facts.as_ref());
+        let describe = |it| to_info(kind, it, &groups_by_id, &people);
         all.into_iter().map(describe).collect()
     };
     Ok(IdentityList {
@@ -63,19 +67,18 @@ pub(crate) async fn list(
     })
 }
 
-/// `groups`: the names of all groups, by id. `facts` are there if the account has people.
+/// `groups`: the names of all groups, by id. `people`: all people, by their user's id.
 fn to_info(
     kind: IdentityKind,
     identity: Identity,
     groups: &HashMap<String, String>,
-    facts: Option<&AccountFacts>,
+    people: &HashMap<String, PersonInfo>,
 ) -> Result<IdentityInfo, CatalogError> {
     let its_groups = identity.groups.iter();
     let attached = identity.attached.iter();
     let inline = identity.inline.iter();
-    let person = identity.person()?.zip(facts);
     Ok(IdentityInfo {
-        person: person.map(|(person, facts)| facts.describe(&identity.id, &person)),
+        person: people.get(&identity.id).cloned(),
         links: identity
             .group_links()?
             .iter()

@@ -5,7 +5,9 @@ use crate::evidence::deadline::{TOO_SLOW, in_time};
 use futures_util::FutureExt as _;
 use ringfort_access::oidc::{CodeFlow, CodeFlowError};
 use ringfort_admin_api::people::{PeopleEvidence, PersonEvidence, PersonInfo};
-use ringfort_catalog::{CatalogError, DirectoryCheck, LinkedGroups, Person, Provider, Suspension};
+use ringfort_catalog::{
+    CatalogError, DirectoryCheck, IdentityKind, LinkedGroups, Person, Provider, Suspension,
+};
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
 use std::time::Duration;
@@ -97,20 +99,19 @@ async fn stored_evidence(state: &AdminState) -> Result<PeopleEvidence, CatalogEr
     if !has_provider(state) && facts.check.is_none() && facts.linked.links().next().is_none() {
         return Ok(PeopleEvidence::default());
     }
-    let mut known = state.catalog.people(&account).await?;
+    let users = state.catalog.identities(&account, IdentityKind::User);
+    let mut known = state.catalog.effective_people(&users.await?).await?;
     known.retain(|(user, _)| !user.is_disabled());
     let known = known.into_iter().map(|(user, person)| {
-        let (info, is_ldap) = (
-            facts.describe(&user.id, &person),
-            person.provider == Provider::Ldap,
-        );
+        let is_ldap = person.provider == Provider::Ldap;
+        let pause_ms = person.keys_pause_ms(&user.id, facts.check.as_ref());
         PersonEvidence {
             keys_last_ms: (!is_ldap).then_some(person.keys_last_ms),
-            pause_ms: person.suspension.is_none().then_some(info.keys_pause_ms),
+            pause_ms: person.suspension.is_none().then_some(pause_ms),
             has_keys: !user.keys.is_empty(),
             is_missing: person.suspension == Some(Suspension::Missing),
             is_unconfirmed: person.suspension == Some(Suspension::Unconfirmed),
-            has_unconfirmed_group: !info.unconfirmed_groups.is_empty(),
+            has_unconfirmed_group: facts.linked.has_match(&person, &person.unconfirmed_groups),
             name: if is_ldap { person.login } else { user.name },
         }
     });

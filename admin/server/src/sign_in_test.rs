@@ -6,7 +6,7 @@ use crate::error::ApiError;
 use crate::people::{self, AccountFacts};
 use ringfort_access::people::SignInError;
 use ringfort_admin_api::people::{GetSignInTest, SignInTest};
-use ringfort_catalog::{Catalog, CatalogError, Identity, IdentityKind, Person, Provider};
+use ringfort_catalog::{Identity, IdentityKind, Person, Provider};
 use ringfort_wire::task::boxed;
 
 /// A person's user, if they have one, and what their provider says.
@@ -42,10 +42,9 @@ async fn find(
     name: &str,
     test: &mut SignInTest,
 ) -> Result<Option<Found>, ApiError> {
-    let (people, mut known) = (
-        &state.identities.people,
-        state.catalog.people(&test.account).await?,
-    );
+    let (people, catalog) = (&state.identities.people, &state.catalog);
+    let users = catalog.identities(&test.account, IdentityKind::User);
+    let mut known = catalog.effective_people(&users.await?).await?;
     // Anybody may choose another's user name as their login at an OpenID provider.
     match known
         .iter()
@@ -113,13 +112,13 @@ async fn describe(
         Some(user) => Some(user.name.clone()),
         None => catalog.free_user_name(&test.account, person).await?,
     };
-    let mut groups = facts.linked.matching(person, &person.groups);
-    if let Some(user) = user {
-        test.policies.extend(policies(user, "the user"));
-        let own = own_groups(catalog, user).await?;
-        groups.retain(|group| own.iter().all(|it| it.id != group.id));
-        groups.extend(own);
-    }
+    let groups = match user {
+        Some(user) => {
+            test.policies.extend(policies(user, "the user"));
+            catalog.groups_as(user, Some(person)).await?
+        }
+        None => facts.linked.matching(person, &person.groups),
+    };
     for group in &groups {
         test.policies
             .extend(policies(group, &format!("group {}", group.name)));
@@ -127,18 +126,6 @@ async fn describe(
     test.policies
         .extend(person.policies.iter().map(|it| format!("{it} (the claim)")));
     Ok(())
-}
-
-async fn own_groups(catalog: &Catalog, user: &Identity) -> Result<Vec<Identity>, CatalogError> {
-    let mut groups = Vec::new();
-    for link in &user.groups {
-        groups.extend(
-            catalog
-                .identity_by(&user.account, IdentityKind::Group, link)
-                .await?,
-        );
-    }
-    Ok(groups)
 }
 
 fn policies(holder: &Identity, origin: &str) -> Vec<String> {
@@ -151,8 +138,10 @@ fn policies(holder: &Identity, origin: &str) -> Vec<String> {
 async fn judge(state: &AdminState, found: &Found, test: &mut SignInTest) -> Result<(), ApiError> {
     let ((user, person), info) = (found, test.person.clone().unwrap_or_default());
     let stored = user.as_ref().map(Identity::person).transpose()?.flatten();
-    let is_known =
-        stored.is_some_and(|it| (&it.groups, it.suspension) == (&person.groups, person.suspension));
+    // An OpenID provider cannot be asked, so nothing newer than the stored person is known.
+    let is_known = person.provider != Provider::Ldap
+        || stored
+            .is_some_and(|it| (&it.groups, it.suspension) == (&person.groups, person.suspension));
     let mut problem_if =
         |is_so: bool, what: &str| test.problems.extend(is_so.then(|| what.to_owned()));
     if let Some(why) = &info.suspension {

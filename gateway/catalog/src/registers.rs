@@ -48,6 +48,8 @@ pub struct Registers {
     needs_room: bool,
     /// See [`crate::Catalog::with_whole_lists`].
     needs_whole_lists: bool,
+    /// Whether lists read even the records that are cached at their current version.
+    rereads_lists: bool,
     cache: Arc<records::RecordCache>,
 }
 
@@ -60,6 +62,7 @@ impl Registers {
             bucket: BucketRef::SYSTEM,
             needs_room: false,
             needs_whole_lists: false,
+            rereads_lists: false,
         }
     }
 

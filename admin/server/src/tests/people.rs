@@ -5,7 +5,7 @@ use futures_util::future::{BoxFuture, FutureExt as _, ready};
 use parking_lot::Mutex;
 use ringfort_access::oidc::Providers;
 use ringfort_access::people::{Hooks, LdapPeople, People, PeopleConfig};
-use ringfort_catalog::{CatalogError, IdentityError, Sharing};
+use ringfort_catalog::{CatalogError, IdentityError, IdentityRights, Person, Provider, Sharing};
 use ringfort_directory::{Answer, Directory, DirectoryError, Entry, EntryKey};
 use ringfort_s3::names::BucketName;
 
@@ -299,5 +299,37 @@ async fn an_explanation_says_that_keys_are_stopped() {
             assert_eq!(explained["is_allowed"], !is_disabled, "{explained}");
             says(&explained["reason"], reason);
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_policy_in_a_claim_shows_as_a_suspension() {
+    let company = Company::new().await;
+    let document = r#"{"Statement":{"Effect":"Deny","Action":"s3:*","Resource":"*"}}"#;
+    let create = json!({"change": "set-policy", "name": "closed", "document": document});
+    assert_eq!(company.change(create).await.status, 200);
+    let provider = Provider::OpenId("idp.test".to_owned());
+    let person = Person {
+        suspension: None,
+        policies: vec!["AmazonS3FullAccess".to_owned(), "closed".to_owned()],
+        keys_last_ms: u64::MAX,
+        ..Person::unconfirmed(provider, Some("1".to_owned()), "bob".to_owned())
+    };
+    let catalog = &company.process.catalog;
+    let created = catalog.create_person("firm", &person, None, IdentityRights::default());
+    created.await.unwrap();
+
+    let shown = async || {
+        let list = company.call("GET identities/firm", Value::Null).await.body;
+        [&list["users"][0], &company.test("bob").await].map(|it| it["person"].clone())
+    };
+    for person in shown().await {
+        assert_eq!(person["is_paused"], false, "{person}");
+    }
+    let delete = json!({"change": "delete-policy", "name": "closed"});
+    assert_eq!(company.change(delete).await.status, 200);
+    for person in shown().await {
+        assert_eq!(person["is_paused"], true, "{person}");
+        says(&person["suspension"], "unknown policy");
     }
 }

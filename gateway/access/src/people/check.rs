@@ -1,12 +1,11 @@
 //! The shared job that asks the directory about every known person, and suspends those who have left.
 
 use super::config::millis;
-use super::ldap::dn_of;
 use super::{LdapPeople, People, SignInError};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use ringfort_catalog::{
-    CatalogError, DIRECTORY_JOB_REGISTER, DirectoryCheck, Provider, Register, Stored,
+    CatalogError, DIRECTORY_JOB_REGISTER, DirectoryCheck, GroupLink, Provider, Register, Stored,
 };
 use ringfort_directory::DirectoryError;
 use ringfort_jobs::{
@@ -180,7 +179,7 @@ impl People {
     /// Describes a link to a group that the directory lacks. The denials of a misspelt or moved group would miss its members.
     async fn dangling_link(&self, ldap: &LdapPeople) -> Result<Option<String>, SignInError> {
         let linked = self.catalog.linked_groups(self.account()).await?;
-        for dn in Vec::from_iter(linked.links().filter_map(dn_of)) {
+        for dn in Vec::from_iter(linked.links().filter_map(GroupLink::dn)) {
             if ldap.directory.find_group(dn).await?.is_none() {
                 return Ok(Some(format!(
                     "a group links to {dn}, which does not exist below --ldap-group-base. If it has moved or is misspelt, first link the right DN, and then remove this link"

@@ -217,7 +217,7 @@ impl People {
         entry: &Entry,
     ) -> Result<Vec<String>, SignInError> {
         let linked = self.catalog.linked_groups(self.account()).await?;
-        let linked: HashSet<&String> = linked.links().filter_map(dn_of).collect();
+        let linked: HashSet<&String> = linked.links().filter_map(GroupLink::dn).collect();
         let found: HashSet<_> = entry.groups.iter().filter_map(|it| dn_key(it)).collect();
         let held = stored.map(|it| [&it.groups[..], &it.unconfirmed_groups].concat());
         let held = held.unwrap_or_default();
@@ -271,13 +271,6 @@ fn suspension_of(entry: &Entry) -> Option<Suspension> {
         true => Some(Suspension::Disabled),
         // Storing only some groups could lose a denial.
         false => (entry.groups.len() > PERSON_GROUPS_MAX).then_some(Suspension::TooManyGroups),
-    }
-}
-
-pub(super) const fn dn_of(link: &GroupLink) -> Option<&String> {
-    match link {
-        GroupLink::Ldap(dn) => Some(dn),
-        GroupLink::Claim(_) => None,
     }
 }
 

@@ -216,7 +216,14 @@ impl People {
 
     async fn create(&self, person: &Person) -> Result<Identity, SignInError> {
         self.require_leader().await?;
-        let rights = IdentityRights::default();
+        // In MinIO, a policy for all buckets did not mean the account's other ones.
+        let rights = IdentityRights {
+            attached: self
+                .catalog
+                .import_boundaries(self.account(), person)
+                .await?,
+            ..IdentityRights::default()
+        };
         let created = self
             .catalog
             .create_person(self.account(), person, None, rights);

@@ -15,7 +15,7 @@ use crate::{Catalog, CatalogError};
 use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 /// With the seed from which the secret keys of the person's sessions are derived.
@@ -35,6 +35,13 @@ impl LinkedGroups {
         let keys = person.link_keys(groups);
         let matching = self.0.iter().filter(|(_, links)| has_any(&keys, links));
         matching.map(|(group, _)| group.clone()).collect()
+    }
+
+    /// Whether [`LinkedGroups::matching`] would return any.
+    #[must_use]
+    pub fn has_match(&self, person: &Person, groups: &[String]) -> bool {
+        let keys = person.link_keys(groups);
+        self.links().any(|link| keys.contains(link))
     }
 
     /// The keys of all their links.
@@ -119,6 +126,34 @@ impl Catalog {
         Ok(people)
     }
 
+    /// The people among these users of one account, as gateways treat them: a deleted policy in a claim suspends the person. The
+    /// result is for display, and must not be stored.
+    ///
+    /// # Errors
+    /// If a register could not be read.
+    #[boxed]
+    pub async fn effective_people(
+        &self,
+        users: &[Identity],
+    ) -> Result<Vec<(Identity, Person)>, CatalogError> {
+        let (mut people, mut exists) = (Vec::new(), HashMap::new());
+        for user in users {
+            let Some(mut person) = user.person()? else {
+                continue;
+            };
+            for name in &person.policies {
+                if !exists.contains_key(name) {
+                    let link = self.claimed_policy(&user.account, name).await?;
+                    exists.insert(name.clone(), link.is_some());
+                }
+            }
+            let found = person.policies.iter().filter(|it| exists[*it]).count();
+            person.require_policies(found);
+            people.push((user.clone(), person));
+        }
+        Ok(people)
+    }
+
     /// The user of a person, by [`Person::is`]. A local user never matches, whatever its name.
     ///
     /// # Errors
@@ -140,8 +175,9 @@ impl Catalog {
                 Err(_) => {}
             }
         }
-        // The person is new, or has been renamed here or at the provider.
-        let mut people = self.with_whole_lists().people(account).await?.into_iter();
+        // The person is new, or has been renamed here or at the provider. A lost record may be theirs, and may deny something.
+        let whole = self.with_cached_whole_lists();
+        let mut people = whole.people(account).await?.into_iter();
         Ok(people.find(|(_, person)| person.is(wanted)))
     }
 
@@ -181,7 +217,8 @@ impl Catalog {
         Err(refusal)
     }
 
-    /// The name that [`Catalog::create_person`] would choose now; `None` if all are taken.
+    /// The name that [`Catalog::create_person`] would choose now; `None` if all are taken. Only a preview: if a rival took the first
+    /// name for the same person, creating the user under this one would give them two.
     ///
     /// # Errors
     /// If a register could not be read.

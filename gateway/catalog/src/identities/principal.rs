@@ -2,10 +2,10 @@
 
 use super::error::IdentityError;
 use super::record::{Identity, IdentityKind, ManagedPolicy};
-use super::rules::check_policy_name;
+use super::rules::{BOUNDARY_POLICY, IMPORT_PATH_PREFIX, check_policy_name};
 use super::{initiator, managed};
 use crate::model::key::{IdentityRef, NamedPolicy, Principal};
-use crate::model::person::{Confirmation, Person, Suspension};
+use crate::model::person::{Confirmation, Person};
 use crate::record::RecordError;
 use crate::registers::READS_AT_ONCE;
 use crate::{AccessKey, Catalog, CatalogError, Role};
@@ -71,10 +71,7 @@ impl Catalog {
         let (mut person, mut confirmation) = (user.person()?, None);
         if let Some(person) = &mut person {
             let claimed = self.claimed_policies(&user, person).await?;
-            // A deleted policy may have denied something, and it would fail the next sign-in too.
-            if claimed.len() < person.policies.len() {
-                person.suspension = Some(Suspension::BadClaims);
-            }
+            person.require_policies(claimed.len());
             policies.extend(claimed);
             policies.extend(self.unconfirmed_denials(&user, person).await?);
             confirmation = Some(Confirmation {
@@ -99,6 +96,16 @@ impl Catalog {
     /// The groups that a user is in: first those that an administrator has put it in, and then those that link to its provider's.
     #[boxed]
     pub async fn groups_of(&self, user: &Identity) -> Result<Vec<Identity>, CatalogError> {
+        self.groups_as(user, user.person()?.as_ref()).await
+    }
+
+    /// Like [`Catalog::groups_of`], if the provider said this about the user.
+    #[boxed]
+    pub async fn groups_as(
+        &self,
+        user: &Identity,
+        person: Option<&Person>,
+    ) -> Result<Vec<Identity>, CatalogError> {
         let groups: Vec<Option<Identity>> = stream::iter(user.groups.clone())
             .map(|link| {
                 async move {
@@ -111,9 +118,9 @@ impl Catalog {
             .try_collect()
             .await?;
         let mut groups = Vec::from_iter(groups.into_iter().flatten());
-        if let Some(person) = user.person()? {
+        if let Some(person) = person {
             let linked = self.linked_groups(&user.account).await?;
-            let mut linked = linked.matching(&person, &person.groups);
+            let mut linked = linked.matching(person, &person.groups);
             linked.retain(|group| groups.iter().all(|known| known.id != group.id));
             groups.extend(linked);
         }
@@ -154,6 +161,36 @@ impl Catalog {
             Err(IdentityError::Catalog(error)) => Err(error),
             Err(_) => Ok(managed::link_to(name)),
         }
+    }
+
+    /// The policies that keep the users of an import in its buckets, for each import that has brought a policy in a person's claim.
+    ///
+    /// # Errors
+    /// If a policy could not be read.
+    #[boxed]
+    pub async fn import_boundaries(
+        &self,
+        account: &str,
+        person: &Person,
+    ) -> Result<Vec<IdentityRef>, CatalogError> {
+        if person.policies.is_empty() {
+            return Ok(Vec::new());
+        }
+        let whole = self.with_cached_whole_lists();
+        let mut imported = whole.managed_policies(account).await?;
+        imported.retain(|it| it.path.starts_with(IMPORT_PATH_PREFIX));
+        let is_claimed = |name: &str| {
+            person
+                .policies
+                .iter()
+                .any(|it| it.eq_ignore_ascii_case(name))
+        };
+        let claimed = imported.iter().filter(|it| is_claimed(&it.name));
+        let paths = Vec::from_iter(claimed.map(|it| &it.path));
+        let boundaries = imported
+            .iter()
+            .filter(|it| it.name.starts_with(BOUNDARY_POLICY) && paths.contains(&&it.path));
+        Ok(boundaries.map(ManagedPolicy::link).collect())
     }
 
     /// The denials of the groups that a person may still be in.

@@ -127,6 +127,14 @@ impl Person {
             }
     }
 
+    /// Suspends the person unless all policies in their claim were `found`. A deleted policy may have denied something, and it would
+    /// fail the next sign-in too.
+    pub fn require_policies(&mut self, found: usize) {
+        if found < self.policies.len() {
+            self.suspension.get_or_insert(Suspension::BadClaims);
+        }
+    }
+
     /// The [keys](GroupLink::key) of the links that name these groups of the person's provider.
     #[must_use]
     pub fn link_keys(&self, groups: &[String]) -> HashSet<GroupLink> {
@@ -155,6 +163,15 @@ impl Person {
 }
 
 impl GroupLink {
+    /// The DN, if the link names a group of the directory.
+    #[must_use]
+    pub const fn dn(&self) -> Option<&String> {
+        match self {
+            Self::Ldap(dn) => Some(dn),
+            Self::Claim(_) => None,
+        }
+    }
+
     /// The same for all spellings of one link. DNs ignore case and spacing; the values of a claim do not.
     #[must_use]
     pub fn key(&self) -> Self {

@@ -50,6 +50,15 @@ impl Catalog {
     /// or a list is saved as complete.
     #[must_use]
     pub fn with_whole_lists(&self) -> Self {
+        let mut catalog = self.with_cached_whole_lists();
+        catalog.registers.rereads_lists = true;
+        catalog
+    }
+
+    /// Like [`Catalog::with_whole_lists`], but a cached copy of its current version stands in for a record, even for a lost one. So a
+    /// list omits nothing, and still reads only the records that have changed.
+    #[must_use]
+    pub(crate) fn with_cached_whole_lists(&self) -> Self {
         let mut catalog = self.clone();
         catalog.registers.needs_whole_lists = true;
         catalog

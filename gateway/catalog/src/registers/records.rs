@@ -78,7 +78,7 @@ impl Registers {
         // A whole list must notice a record that was lost after it was cached.
         if let Some((version, body)) = self.cache.get(&name)
             && version == listed
-            && !self.needs_whole_lists
+            && !self.rereads_lists
         {
             return decode(&name, &body).map(Some);
         }

@@ -43,12 +43,8 @@ pub(super) fn is_name_of(person: &Person, name: &str) -> bool {
 
 /// The DNs that a group links to. For display: an undecodable record counts as none.
 pub(super) fn dns_of(group: &Identity) -> Vec<String> {
-    let links = group.group_links().unwrap_or_default().into_iter();
-    let dn = |link| match link {
-        GroupLink::Ldap(dn) => Some(dn),
-        GroupLink::Claim(_) => None,
-    };
-    links.filter_map(dn).collect()
+    let links = group.group_links().unwrap_or_default();
+    links.iter().filter_map(GroupLink::dn).cloned().collect()
 }
 
 /// The stored user of a person, if the caller may perform these actions on it. A leaver yields to a namesake.

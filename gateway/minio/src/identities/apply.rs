@@ -4,7 +4,7 @@ use super::existing::Existing;
 use super::keys::PlannedKey;
 use super::names::digest;
 use super::plan::{Plan, PlannedIdentity};
-use super::{INLINE_POLICY, IamDestination};
+use super::{INLINE_POLICY, IamDestination, boundary};
 use crate::policy::document;
 use ringfort_catalog::audit::AuditEvent;
 use ringfort_catalog::{
@@ -50,7 +50,10 @@ impl Writer<'_> {
     async fn write(&mut self, plan: &Plan, existing: &Existing) -> Result<(), IdentityError> {
         let (catalog, account) = (self.catalog, self.account);
         self.remove_stale(plan, existing).await?;
-        for (name, text) in &plan.policies {
+        // The boundary comes first, because a newcomer's claim can name any other policy as soon as that exists.
+        let mut policies = Vec::from_iter(&plan.policies);
+        policies.sort_by_key(|(name, _)| !name.starts_with(boundary::NAME));
+        for (name, text) in policies {
             let policy = match existing.own_policies.get(name) {
                 Some(policy) if policy.document() == text => policy.clone(),
                 Some(_) => {

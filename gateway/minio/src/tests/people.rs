@@ -6,7 +6,7 @@ use super::policies::statement;
 use super::{bucket, skipped, with_request};
 use crate::{IamDestination, IamReport, apply_identities, correct_boundaries, plan_identities};
 use ringfort_access::authorization::identity::{IdentityDecision, ask};
-use ringfort_access::people::{People, PeopleConfig};
+use ringfort_access::people::{OpenIdPeople, People, PeopleConfig};
 use ringfort_catalog::testing::OneNode;
 use ringfort_catalog::{
     Catalog, Identity, IdentityKind, KeyTerms, NewIdentity, NewKey, Person, Provider, Role,
@@ -339,5 +339,41 @@ async fn keys_from_openid_wait_for_a_sign_in_whose_claim_decides() {
         catalog.settle_keys().await.unwrap();
         assert_eq!(allowed(catalog, "GetObject new/k").await.len(), keys);
         assert!(allowed(catalog, "GetObject old/k").await.is_empty());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_import_without_users_prepares_the_boundary_for_newcomers() {
+    let catalog = OneNode::default().catalog();
+    bucket(&catalog, "old").await;
+    let people = PeopleConfig {
+        openid: Some(OpenIdPeople {
+            issuer: "https://idp.test/realm".parse().unwrap(),
+            audience: "store".to_owned(),
+            groups_claim: None,
+            policy_claim: Some("policy".to_owned()),
+            scopes: Vec::new(),
+            keys_last: OpenIdPeople::KEYS_LAST,
+        }),
+        ..PeopleConfig::default()
+    };
+    let all = policy("Allow s3:* *");
+    let export = export(&json!({"policies": {"all": all, "readwrite": all}}));
+    let destination = IamDestination {
+        people: &people,
+        ..destination("one", &[])
+    };
+    let applied = apply_identities(&catalog, &export, &destination).await;
+    assert!(skipped(&applied.unwrap().omissions).is_empty());
+
+    for claimed in ["all", "readwrite"] {
+        let provider = Provider::OpenId("idp.test/realm".to_owned());
+        let person = Person {
+            policies: vec![claimed.to_owned()],
+            ..Person::unconfirmed(provider, None, String::new())
+        };
+        let boundaries = catalog.import_boundaries("root", &person).await.unwrap();
+        let names = Vec::from_iter(boundaries.iter().map(|it| it.name.as_str()));
+        assert_eq!(names, ["minio-other-buckets"], "{claimed}");
     }
 }

@@ -1,6 +1,7 @@
 //! Sign-ins with a token.
 
 use super::*;
+use ringfort_catalog::identity_rules::{BOUNDARY_POLICY, IMPORT_PATH_PREFIX};
 
 impl Company {
     async fn key_by_token(&self, claims: Value) -> String {
@@ -170,4 +171,46 @@ async fn frequent_sign_ins_write_nothing() {
     advance(Duration::from_secs(60)).await;
     company.present(json!({})).await.unwrap();
     assert_eq!(company.node.count("Accept"), accepts);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_first_sign_in_does_not_read_every_user() {
+    const PEOPLE: usize = 60;
+    let company = Company::new().await;
+    let mut reads = 0;
+    for number in 0..PEOPLE {
+        let before = company.node.count("Read");
+        let claims = json!({"sub": number.to_string()});
+        company.present(claims).await.unwrap();
+        reads = company.node.count("Read") - before;
+    }
+    assert!(reads < PEOPLE / 2, "{reads}");
+}
+
+/// A policy for all buckets meant only MinIO's. People without keys are not in an export, so the import could not confine them.
+#[tokio::test(start_paused = true)]
+async fn a_newcomer_with_an_imported_policy_stays_in_that_imports_buckets() {
+    let company = Company::new().await;
+    let all = policy("Allow", "s3:*", "*");
+    let denial = |bucket| policy("Deny", "s3:*", &format!("arn:aws:s3:::{bucket}"));
+    for (name, import, document) in [
+        ("all", "one", all),
+        (BOUNDARY_POLICY, "one", denial("secret")),
+        ("unclaimed", "one", denial("plain")),
+        ("minio-other-buckets-2", "two", denial("plain")),
+    ] {
+        let new = NewIdentity {
+            name: name.to_owned(),
+            path: Some(format!("{IMPORT_PATH_PREFIX}{import}/")),
+            ..NewIdentity::default()
+        };
+        let created = company.catalog().create_policy("root", new, "", &document);
+        created.await.unwrap();
+    }
+    for (claimed, is_confined) in [("ALL", true), ("AmazonS3FullAccess", false)] {
+        let claims = json!({"sub": claimed, "groups": [], "policy": claimed});
+        let key = company.key_by_token(claims).await;
+        assert!(company.reads(&key, "plain").await);
+        assert_eq!(company.reads(&key, "secret").await, !is_confined);
+    }
 }

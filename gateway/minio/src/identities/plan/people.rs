@@ -6,8 +6,8 @@
 use super::{PlannedIdentity, Planner};
 use crate::IamExport;
 use crate::export::{Mapping, ServiceAccount};
-use crate::identities::DISABLED_GROUP_SID;
 use crate::identities::keys::{Parent, uses_user_name};
+use crate::identities::{DISABLED_GROUP_SID, boundary};
 use crate::policy::{Listings, directory, document};
 use ringfort_access::oidc::Issuer;
 use ringfort_catalog::{GroupLink, PERSON_GROUPS_MAX, Person, Provider, dn_key, dn_name};
@@ -130,7 +130,28 @@ impl<'a> Planner<'a> {
             let added = obstacle.map_or_else(|| self.add_from_openid(person), Err);
             self.report_person(person, added);
         }
+        self.confine_newcomers();
         self.report_providers();
+    }
+
+    /// An export lacks the people from OpenID Connect who have no key. Their first sign-in attaches the boundary, if their claim names
+    /// a policy of this import. So the boundary and MinIO's built-in policies must arrive, even if no user has them.
+    fn confine_newcomers(&mut self) {
+        let config = self.destination.people;
+        let has_claim = (config.openid.as_ref()).is_some_and(|it| it.policy_claim.is_some());
+        let is_exposed =
+            config.account == self.destination.account && !self.existing.other_buckets.is_empty();
+        if !has_claim || !is_exposed {
+            return;
+        }
+        let added = self.boundary().map(drop);
+        self.report("policy", boundary::NAME, added);
+        for name in ["readonly", "readwrite", "writeonly"] {
+            if self.export.policies.contains_key(name) && self.policy_names.is_free(name) {
+                let added = self.add_policy(name).map(drop);
+                self.report("policy", name, added);
+            }
+        }
     }
 
     fn add_linked_group(&mut self, group: &Exported<'a>) -> Result<(), String> {
