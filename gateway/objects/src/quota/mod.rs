@@ -171,39 +171,40 @@ impl Quotas {
         Arc::clone(all.entry(holder.clone()).or_default())
     }
 
-    /// An account's quota, as of a few seconds ago. If it cannot be looked up, writes are not blocked: the last known quota
-    /// applies.
+    /// An account's quota, as of at most [`CACHE_TTL`] ago. Only the first write after a pause waits for a lookup. If that fails,
+    /// writes are not blocked: the last known quota applies.
     async fn of_account(self: &Arc<Self>, account: &str) -> Quota {
         let known = self.accounts.lock().get(account).copied();
         match known {
-            Some(known) if known.at.elapsed() < CACHE_TTL => known.quota,
-            Some(known) => {
-                // Mark the stale entry as fresh, so that the next writes do not start lookups too.
+            Some(known) if known.at.elapsed() < CACHE_TTL / 2 => known.quota,
+            Some(known) if known.at.elapsed() < CACHE_TTL => {
+                // Mark the entry as fresh, so that the next writes do not start lookups too.
                 self.cache_quota(account, known.quota);
                 let quotas = Arc::clone(self);
                 let account = account.to_owned();
                 spawn_boxed(async move { quotas.look_up(&account).await });
                 known.quota
             }
-            None => {
+            _ => {
                 let looked_up = timeout(LOOKUP_TIMEOUT, self.look_up(account)).await;
-                let quota = looked_up.unwrap_or_default();
-                // Cache the result even if the lookup timed out, so that the next writes do not wait too.
+                let quota = looked_up.ok().flatten().or(known.map(|it| it.quota));
+                let quota = quota.unwrap_or_default();
+                // Cache the result even if the lookup failed, so that the next writes do not wait too.
                 self.cache_quota(account, quota);
                 quota
             }
         }
     }
 
-    async fn look_up(&self, account: &str) -> Quota {
+    async fn look_up(&self, account: &str) -> Option<Quota> {
         match self.catalog.account_quota(account).await {
             Ok(quota) => {
                 self.cache_quota(account, quota);
-                quota
+                Some(quota)
             }
             Err(error) => {
                 tracing::warn!(account, %error, "cannot look up the quota of an account; trying again");
-                Quota::default()
+                None
             }
         }
     }
@@ -452,6 +453,20 @@ mod tests {
     use ringfort_catalog::testing::OneNode;
     use ringfort_s3::names::BucketName;
     use ringfort_s3::ownership::ObjectOwnership;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_first_write_after_a_pause_meets_the_new_quota() {
+        let catalog = OneNode::default().catalog();
+        let quotas = Quotas::new(catalog.clone());
+        assert!(quotas.of_account("root").await.is_none());
+        let quota = Quota {
+            objects: Some(2),
+            bytes: None,
+        };
+        catalog.set_account_quota("root", quota).await.unwrap();
+        tokio::time::advance(CACHE_TTL).await;
+        assert_eq!(quotas.of_account("root").await, quota);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_bucket_counts_for_its_account_before_it_is_listed() {
