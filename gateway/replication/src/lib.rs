@@ -33,7 +33,7 @@ pub use link::remotes::StoredRemote;
 pub use protocol::capability::{Capability, capabilities};
 pub use receive::answer::receive;
 pub use ringfort_objects::history::incarnation;
-pub use state::gate::{Gate, SITE_REMOTE, SITE_REVISION, site_destination};
+pub use state::gate::{Gate, SITE_BUCKET, SITE_REMOTE, SITE_REVISION, site_destination};
 
 use parking_lot::Mutex;
 use ringfort_catalog::{Catalog, ClientCache};

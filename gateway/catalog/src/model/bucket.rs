@@ -185,6 +185,8 @@ pub struct BucketRole {
 /// What pairing has noted about a bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BucketPairing {
+    /// Its id at the site that created it. Both sites' copies share it, and a later bucket of the same name has another.
+    pub origin: BucketId,
     /// Drawn when a pairing made this bucket a copy, if it existed before.
     pub incarnation: Option<u64>,
     /// Whether its object lock is the leader's, and not this site's own.

@@ -8,7 +8,7 @@ use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_minio::documents::tidy_replication;
 use ringfort_objects::BodySource as _;
-use ringfort_replication::{SITE_REVISION, receive, with_site_rules};
+use ringfort_replication::{SITE_BUCKET, SITE_REVISION, receive, with_site_rules};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::replication::ReplicaOperation;
 use ringfort_s3::sigv4::PayloadMode;
@@ -69,6 +69,15 @@ pub(super) async fn receive_replica(
             let why = "The follower was rolled back, so revoked keys may work there: see `ringfort doctor` at that site.";
             return Err(S3Error::with_message(ErrorCode::InvalidBucketState, why).into());
         }
+    }
+
+    // A change that was under way when its bucket was deleted must not reach the next bucket of that name.
+    let origin = request.routed.query.get(SITE_BUCKET);
+    if origin.is_some_and(|it| it != bucket.pairing.origin.to_string()) {
+        // If only this gateway's cache is outdated, the sender's retry succeeds.
+        request.gateway.catalog().forget_bucket(&bucket.name);
+        let why = "The change belongs to another bucket of this name.";
+        return Err(S3Error::with_message(ErrorCode::ServiceUnavailable, why).into());
     }
 
     if operation == ReplicaOperation::Role {

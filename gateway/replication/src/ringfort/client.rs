@@ -35,6 +35,8 @@ impl Link {
             (ReplicaOperation::Role, Some(gate)) => gate.peer_revision().await?,
             _ => self.pass_gate().await?,
         };
+        let is_change = revision.is_some() && operation != ReplicaOperation::Role;
+        let origin = is_change.then(|| self.bucket.pairing.origin.to_string());
         let revision = revision.map(|it| it.to_string());
         let (encoded, body) = (
             Bytes::from(message),
@@ -47,6 +49,7 @@ impl Link {
             ("digest", digest.as_str()),
         ];
         query.extend(revision.as_deref().map(|it| (crate::SITE_REVISION, it)));
+        query.extend(origin.as_deref().map(|it| (crate::SITE_BUCKET, it)));
         let payload = Payload {
             length: encoded.len() as u64 + body.length,
             md5: None,

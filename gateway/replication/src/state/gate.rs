@@ -9,6 +9,9 @@ pub use ringfort_admin_api::site::SITE_REMOTE;
 /// The query parameter that tells the paired site which revision it has shown. Older releases ignore it.
 pub const SITE_REVISION: &str = "site-revision";
 
+/// The query parameter that says which of all buckets with its name a change belongs to. Older releases ignore it.
+pub const SITE_BUCKET: &str = "site-bucket";
+
 /// What a link to the paired site waits for.
 pub trait Gate: Send + Sync {
     /// Returns once that site enforces every revocation that was acknowledged before the call, and takes this bucket's versions.

@@ -65,6 +65,27 @@ fn a_recreated_bucket_follows_and_the_old_copy_is_kept() {
     });
 }
 
+#[test]
+fn a_late_replica_stays_out_of_the_next_bucket_of_that_name() {
+    on_pair(async |here, there| {
+        here.sync().await;
+        here.wire.once("=ReplicateObject", Fate::Held);
+        let id = here.send("PUT /bucket/late", "old").await;
+        pass_seconds(10).await;
+        here.send(&format!("DELETE /bucket/late?versionId={id}"), "")
+            .await;
+        for line in ["DELETE /bucket", "PUT /bucket"] {
+            here.send(line, "").await;
+        }
+        here.sync().await;
+        here.send("PUT /bucket/other", "new").await;
+        eventually("the copy", async || there.read("other").await == "new").await;
+
+        assert_eq!(here.wire.release().await, [503]);
+        assert_eq!(there.read("late").await, "NoSuchKey");
+    });
+}
+
 /// A client created the bucket again at the new leader, and got the closed copy. Its policy opened that, and it never replicated.
 #[test]
 fn a_bucket_that_is_recreated_after_a_switch_is_new_and_has_a_copy() {
