@@ -64,7 +64,10 @@ impl ReplicaAcl {
             bucket_owner,
         );
         held.stamp.join(&self.stamp, true);
-        extensions.set(STAMP, Some(&held.stamp));
+        extensions.set(
+            STAMP,
+            Some(&held.stamp).filter(|it| **it != Stamp::default()),
+        );
         true
     }
 }
@@ -81,12 +84,41 @@ impl ObjectHandle<'_> {
     /// Applies an ACL from the paired site to a version, if the version still exists. A repeated or delayed call does no harm.
     #[boxed]
     pub async fn merge_acl(&self, id: &VersionId, acl: &ReplicaAcl) -> Result<(), OperationError> {
-        let changed = self.relabel(Some(id), &WriteCondition::None, None, |head| {
-            let labels = &mut head.extensions;
+        self.change_acl(id, &|labels| {
             if acl.apply(labels, &self.bucket.owner) || ReplicaAcl::of(labels).as_ref() == Some(acl)
             {
                 labels.set(UNSENT, None);
             }
+        })
+        .await
+    }
+
+    /// Gives up a version's unsent ACL for the `leader`'s, at an operator's command. Does nothing if a later ACL of the leader has
+    /// arrived meanwhile.
+    #[boxed]
+    pub async fn discard_acl(
+        &self,
+        id: &VersionId,
+        leader: &ReplicaAcl,
+    ) -> Result<(), OperationError> {
+        self.change_acl(id, &|labels| {
+            if ReplicaAcl::is_unsent(labels) {
+                // The discarded change leaves the stamp too, or it would pass for one that the operator has kept.
+                labels.set(STAMP, None);
+                labels.set(UNSENT, None);
+                leader.apply(labels, &self.bucket.owner);
+            }
+        })
+        .await
+    }
+
+    async fn change_acl(
+        &self,
+        id: &VersionId,
+        change: &(dyn Fn(&mut Extensions) + Sync),
+    ) -> Result<(), OperationError> {
+        let changed = self.relabel(Some(id), &WriteCondition::None, None, |head| {
+            change(&mut head.extensions);
             Ok(true)
         });
         match changed.await {

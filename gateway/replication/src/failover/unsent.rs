@@ -12,7 +12,7 @@ use crate::link::key::{KeyTask, KeyWork};
 use crate::link::reason::SyncReason;
 use crate::mirror::kept::absent;
 use crate::protocol::capability::Capability;
-use crate::protocol::message::VersionEntry;
+use crate::protocol::message::{Message, VersionEntry};
 use crate::ringfort::plan::rename_null;
 use crate::{ReplicationError, Replicator};
 use futures_util::TryStreamExt as _;
@@ -220,6 +220,8 @@ impl Link {
                         false => task.discard(version).await?,
                     };
                     keeps_older = error.is_some() && Some(version.position) > shared;
+                } else if request.discard && self.can(Capability::Exact) {
+                    task.discard_acl(version).await?;
                 }
                 let object = version.object.as_ref();
                 changes.push(UnsentChange {
@@ -307,6 +309,23 @@ impl KeyTask<'_> {
         let origin = self.version_state(version.position).await?.origin();
         let sites = origin.zip(self.link.site_there());
         Ok(sites.is_some_and(|(origin, primary)| !origin.sites.contains(&primary)))
+    }
+
+    /// Takes the primary's ACL in place of an unsent one, which could otherwise make the object public at the next switch.
+    #[boxed]
+    async fn discard_acl(&self, version: &HistoryEntry) -> Result<(), ReplicationError> {
+        let head = self.head(version).await?;
+        if !head.is_some_and(|it| ReplicaAcl::is_unsent(&it.extensions)) {
+            return Ok(());
+        }
+        let object = self.object();
+        let name = (object.key.clone(), version.id.as_str().to_owned());
+        let read = self.link.call("test", Message::ReadAcls(vec![name]), None);
+        let mut there: Vec<Option<ReplicaAcl>> = read.await?;
+        if let Some(acl) = there.pop().flatten() {
+            object.discard_acl(&version.id, &acl).await?;
+        }
+        Ok(())
     }
 
     /// Returns why the version stays, such as its lock.

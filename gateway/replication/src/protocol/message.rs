@@ -67,6 +67,8 @@ pub(crate) enum Message {
     Views(u64, Vec<(ObjectKey, String)>),
     /// Answered with whether the bucket's quotas admit another object, if its usage is known.
     HasRoom,
+    /// Names versions of any keys. Answered with the [`ReplicaAcl`] of each, if it is an object.
+    ReadAcls(Vec<(ObjectKey, String)>),
 }
 
 /// Where a version goes.
@@ -117,7 +119,8 @@ impl Message {
             | Self::Inspect(..)
             | Self::ReadLabels(_)
             | Self::Views(..)
-            | Self::HasRoom => ReplicaOperation::List,
+            | Self::HasRoom
+            | Self::ReadAcls(_) => ReplicaOperation::List,
             Self::Object(..) => ReplicaOperation::Object,
             Self::Marker(_) => ReplicaOperation::Marker,
             Self::Labels { .. }
@@ -169,7 +172,8 @@ impl Message {
             | Self::Erase(..)
             | Self::ReadLabels(_)
             | Self::Views(..)
-            | Self::HasRoom => Some(Capability::Exact),
+            | Self::HasRoom
+            | Self::ReadAcls(_) => Some(Capability::Exact),
             _ => None,
         };
         Some((message, needed))

@@ -8,7 +8,7 @@ use crate::receive::request::{MALFORMED, PartlyReadBody, read_encoded, read_mess
 use crate::receive::survey::{describe_heads, inspect, read_origins, survey_key};
 use ringfort_catalog::Catalog;
 use ringfort_catalog::failure::OperationError;
-use ringfort_objects::history::MirrorView;
+use ringfort_objects::history::{MirrorView, ReplicaAcl};
 use ringfort_objects::{BodySource, ObjectHandle, Objects};
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::names::VersionId;
@@ -89,6 +89,10 @@ pub async fn receive(
             encode(&describe_heads(objects, object.bucket, &names, view).await?)
         }
         Message::HasRoom => encode(&objects.has_room(object.bucket).await),
+        Message::ReadAcls(names) => {
+            let acl = |head: &ObjectHead| ReplicaAcl::of(&head.extensions).unwrap_or_default();
+            encode(&describe_heads(objects, object.bucket, &names, acl).await?)
+        }
         Message::MergeAcl(id, acl) => {
             object.merge_acl(&VersionId::parse(&id)?, &acl).await?;
             encode(&true)

@@ -29,6 +29,35 @@ fn acls_travel_in_order_and_only_to_the_paired_site() {
 }
 
 #[test]
+fn a_discarded_acl_gives_way_to_the_leaders() {
+    on_sites(false, async |here, there| {
+        here.send("PUT /bucket?ownershipControls", WITH_ACLS).await;
+        here.send("PUT /bucket/private", "x").await;
+        pair(&here, &there).await;
+        here.send("PUT /bucket/public", "x").await;
+        set_acl(&here, "public", "public-read").await;
+        settle(&here).await;
+        here.wire.cut();
+        set_acl(&here, "private", "public-read").await;
+        set_acl(&here, "public", "private").await;
+        promote(&there).await;
+        here.wire.mend();
+        pass_seconds(12).await;
+
+        let changes = list_unsent(&here, false, None).await.unwrap();
+        assert_eq!(changes.len(), 2);
+        list_unsent(&here, false, Some(&changes)).await.unwrap();
+        assert_eq!(list_unsent(&here, false, None).await.unwrap(), []);
+        here.replicator().keep_unsent("bucket").await.unwrap();
+        switch(&there, false).await.unwrap();
+        settle(&here).await;
+        for site in [&here, &there] {
+            assert!(!is_public(site, "private").await && is_public(site, "public").await);
+        }
+    });
+}
+
+#[test]
 fn one_pass_sends_the_acls_once_the_level_is_raised() {
     on_sites_with(Settings::calm_at(4), false, async |here, there| {
         here.send("PUT /bucket?ownershipControls", WITH_ACLS).await;
