@@ -318,7 +318,7 @@ async fn sync(
         let revived = revivals(&request(false).await.map_err(strict)?);
         output::print_warnings(&revived);
         let must_ask = !revived.is_empty() && !admin.json && output::can_prompt();
-        if must_ask && output::prompt("Type yes to let them work again:")? != "yes" {
+        if must_ask && output::prompt("Type `yes` to let them work again:")? != "yes" {
             return Err(Failure::failed("nothing was overwritten"));
         }
     }
@@ -333,13 +333,23 @@ async fn sync(
     }
 }
 
-/// A warning for each key, user or role that was revoked only at the follower.
+/// A warning for each key, user or role that was revoked only at the follower, and for each key that may have a new secret there.
 fn revivals(status: &SiteStatus) -> Vec<String> {
     let all = status.site.iter().flat_map(|it| &it.differences);
-    all.filter_map(|it| matches!(&*it.detail, "deleted" | "disabled").then_some(&it.name))
-        .filter(|it| it.starts_with("key/") || it.contains("/user/") || it.contains("/role/"))
-        .map(|it| format!("this revives {it} at the follower, unless you revoke it here too"))
-        .collect()
+    all.filter_map(|it| {
+        let (name, is_key) = (&it.name, it.name.starts_with("key/"));
+        let is_revocable = is_key || name.contains("/user/") || name.contains("/role/");
+        match &*it.detail {
+            "deleted" | "disabled" if is_revocable => Some(format!(
+                "this revives {name} at the follower, unless you revoke it here too"
+            )),
+            "edited" if is_key => Some(format!(
+                "if {name} got a new secret at the follower, this revives its old one, unless you rotate it here too"
+            )),
+            _ => None,
+        }
+    })
+    .collect()
 }
 
 /// Each comparison links some buckets, so a count that stays means that they cannot be linked.
@@ -440,6 +450,7 @@ mod tests {
     fn an_overwrite_names_what_it_revives() {
         for (name, detail, count) in [
             ("key/AK", "deleted", 1),
+            ("key/AK", "edited", 1),
             ("identity/a/user/b", "disabled", 1),
             ("identity/a/user/b", "edited", 0),
             ("account/a", "deleted", 0),

@@ -14,6 +14,7 @@ use ringfort_admin_api::step::StepSite::{Follower, Leader};
 pub(crate) const UNLISTED: &str = "something unlisted";
 const REVOCATIONS_SHOWN: usize = 20;
 const OVERWRITE: &str = "Run `ringfort site sync --overwrite`. That undoes all changes that were made at the follower, so first repeat here any that should stay, such as a stricter policy.";
+const ROTATE: &str = " If a key got a new secret there, first rotate it here too. Otherwise its old secret works there again.";
 
 /// The differences in a follower's last answer, in the order in which their remedies work.
 pub(crate) fn all_differences(outcome: Outcome) -> Vec<SiteDifference> {
@@ -79,7 +80,10 @@ pub(crate) fn explain(difference: &SiteDifference, all: &[SiteDifference]) -> (S
                     .take(REVOCATIONS_SHOWN),
             );
             if steps.is_empty() {
-                steps.push(Leader.run(OVERWRITE).giving_up_data());
+                let is_key = |it: &SiteDifference| it.kind == Changed && kind_of(&it.name) == "key";
+                let mut step = Leader.run(OVERWRITE).giving_up_data();
+                step.text.extend(all.iter().any(is_key).then_some(ROTATE));
+                steps.push(step);
             } else if let Some(last) = steps.last_mut() {
                 last.text += " The next try then prints the step for any other changes.";
             }
@@ -153,6 +157,15 @@ mod tests {
             let (_, steps) = explain(&policy, &all);
             let found = Vec::from_iter(steps.iter().map(|it| (it.site, it.command.as_deref())));
             assert_eq!(found, [(Some(Leader), expected)]);
+        }
+    }
+
+    #[test]
+    fn an_overwrite_warns_of_secrets_only_if_a_key_has_changed() {
+        for (name, expected) in [("key/AK", true), ("identity/a/user/b", false)] {
+            let all = [difference(Changed, name, "edited".to_owned())];
+            let (_, steps) = explain(&all[0], &all);
+            assert_eq!(steps[0].text.contains("rotate"), expected, "{name}");
         }
     }
 

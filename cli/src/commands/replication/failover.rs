@@ -143,8 +143,25 @@ pub(super) async fn fail_over(
         ..body
     };
     let request = || client.call(PostHandover { body: body.clone() });
-    let first = request().await.map_err(strict)?;
-    let handover = wait::until(args.admin.json, Some(first), request, assess).await?;
+    let last = async {
+        let first = request().await.map_err(strict)?;
+        wait::until(args.admin.json, Some(first), request, assess).await
+    };
+    let handover = match last.await {
+        // A program needs the steps of this refusal too.
+        Err(failure) if !failure.steps.is_empty() => {
+            let refusal = Handover {
+                outcome: HandoverOutcome::Blocked,
+                why: Some(failure.message.clone()),
+                steps: failure.steps.clone(),
+                is_refused: true,
+                ..Handover::default()
+            };
+            args.admin.print(&refusal, |_| {})?;
+            return Err(failure);
+        }
+        last => last?,
+    };
     args.admin.print(&handover, |handover| {
         match handover.outcome == HandoverOutcome::Done {
             true => print_switch(handover),

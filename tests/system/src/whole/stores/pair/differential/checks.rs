@@ -215,16 +215,15 @@ impl Sites<'_> {
     }
 }
 
-/// What `failover --json` has printed. A refusal of the request itself has its steps only in the error.
+/// What `failover --json` has printed. Only a failure without steps may print nothing.
 fn handover_in(output: &Output) -> Result<Handover, String> {
     let mut printed = serde_json::Deserializer::from_str(&output.printed).into_iter::<Handover>();
     match (printed.next(), &output.failure) {
         (Some(Ok(handover)), _) => Ok(handover),
-        (_, Some(failure)) => Ok(Handover {
+        (_, Some(failure)) if failure.steps.is_empty() => Ok(Handover {
             why: Some(failure.message.clone()),
-            steps: failure.steps.clone(),
             ..Handover::default()
         }),
-        (_, None) => Err(format!("the switch prints no result: {}", output.printed)),
+        _ => Err(format!("the switch prints no result: {}", output.printed)),
     }
 }
