@@ -107,6 +107,7 @@ impl Workload {
                 await_jobs(end, "rewrites").await?;
             } else if name == "POST /clones" {
                 await_jobs(end, "clones").await?;
+                open_incomplete_clones(end).await?;
                 self.observe(end, SPARE, None, None).await?;
             }
         }
@@ -260,6 +261,20 @@ async fn await_jobs(end: &End, kind: &str) -> Result<(), String> {
         }
     })
     .await
+}
+
+/// A quota can stop a clone, and its bucket follows only once it is open. This does what `doctor` then prints.
+async fn open_incomplete_clones(end: &End) -> Result<(), String> {
+    let listed = get_json(end, "/clones").await?;
+    let incomplete = items(&listed, "clones").iter();
+    for clone in incomplete.filter(|it| it["state"] == "incomplete") {
+        let name = clone["bucket"].as_str().unwrap_or_default();
+        Call::admin(&format!("POST /clones/{name}/cancel"))
+            .body(serde_json::json!({"keeps_bucket": true}))
+            .demand(end)
+            .await?;
+    }
+    Ok(())
 }
 
 fn new_key(answer: &Answer) -> Option<AccessKey> {
