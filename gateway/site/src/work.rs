@@ -196,6 +196,8 @@ impl<'a> Work<'a> {
             Written::Removed => (None, None),
             Written::MadeRoom => {
                 self.vacated.insert(bucket);
+                // The settings went with the bucket. That must not pass for a change of the follower's own.
+                self.agree(&format!("{SETTINGS}{bucket}"), None);
                 (None, None)
             }
             Written::Closed => (

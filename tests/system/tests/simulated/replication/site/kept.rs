@@ -43,6 +43,7 @@ fn a_recreated_bucket_follows_and_the_old_copy_is_kept() {
         let name = kept.name.as_str();
         let notes = here.pairing().await.differences;
         assert!(notes.iter().any(|it| it.name.ends_with(name)), "{notes:?}");
+        assert_eq!(notes.len(), 1, "{notes:?}");
         for line in [format!("GET /{name}/key"), format!("DELETE /{name}?policy")] {
             assert_eq!(there.ask(&line, &[], "").await.code(), "AccessDenied");
         }
