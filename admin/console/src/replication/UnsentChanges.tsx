@@ -99,7 +99,7 @@ const discard = (bucket: string) =>
     submit: "Discard",
     confirm: bucket,
     effect:
-      "These objects and delete markers exist only here, and are deleted for good. Changes to tags and locks stay. First download those that you need from the bucket.",
+      "These objects and delete markers exist only here, and are deleted for good. Changed ACLs give way to the leader's, but tags and locks stay. First download those that you need from the bucket.",
     command: ringfort("replication unsent", [bucket], { discard: true }),
     async onSubmit(_, progress) {
       const refused: Received<"UnsentChange">[] = [];

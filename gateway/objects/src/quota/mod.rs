@@ -171,8 +171,8 @@ impl Quotas {
         Arc::clone(all.entry(holder.clone()).or_default())
     }
 
-    /// An account's quota, as of at most [`CACHE_TTL`] ago. Only the first write after a pause waits for a lookup. If that fails,
-    /// writes are not blocked: the last known quota applies.
+    /// An account's quota, as of at most [`CACHE_TTL`] ago. Writes wait for a lookup only after a pause. If it fails,
+    /// they are not blocked: the last known quota applies.
     async fn of_account(self: &Arc<Self>, account: &str) -> Quota {
         let known = self.accounts.lock().get(account).copied();
         match known {
@@ -187,8 +187,9 @@ impl Quotas {
             }
             _ => {
                 let looked_up = timeout(LOOKUP_TIMEOUT, self.look_up(account)).await;
-                let quota = looked_up.ok().flatten().or(known.map(|it| it.quota));
-                let quota = quota.unwrap_or_default();
+                // Another write's lookup may have succeeded meanwhile.
+                let cached = || self.accounts.lock().get(account).map(|it| it.quota);
+                let quota = looked_up.ok().flatten().or_else(cached).unwrap_or_default();
                 // Cache the result even if the lookup failed, so that the next writes do not wait too.
                 self.cache_quota(account, quota);
                 quota

@@ -220,8 +220,11 @@ impl Link {
                         false => task.discard(version).await?,
                     };
                     keeps_older = error.is_some() && Some(version.position) > shared;
-                } else if request.discard && self.can(Capability::Exact) {
-                    task.discard_acl(version).await?;
+                } else if request.discard && task.can_discard_acl(version).await? {
+                    match is_unsaved {
+                        true => error = Some(NOT_SAVED.to_owned()),
+                        false => task.discard_acl(version, listed).await?,
+                    }
                 }
                 let object = version.object.as_ref();
                 changes.push(UnsentChange {
@@ -311,15 +314,24 @@ impl KeyTask<'_> {
         Ok(sites.is_some_and(|(origin, primary)| !origin.sites.contains(&primary)))
     }
 
+    async fn can_discard_acl(&self, version: &HistoryEntry) -> Result<bool, ReplicationError> {
+        let head = self.head(version).await?;
+        let is_unsent = head.is_some_and(|it| ReplicaAcl::is_unsent(&it.extensions));
+        Ok(is_unsent && self.link.can(Capability::Exact))
+    }
+
     /// Takes the primary's ACL in place of an unsent one, which could otherwise make the object public at the next switch.
     #[boxed]
-    async fn discard_acl(&self, version: &HistoryEntry) -> Result<(), ReplicationError> {
-        let head = self.head(version).await?;
-        if !head.is_some_and(|it| ReplicaAcl::is_unsent(&it.extensions)) {
-            return Ok(());
-        }
-        let object = self.object();
-        let name = (object.key.clone(), version.id.as_str().to_owned());
+    async fn discard_acl(
+        &self,
+        version: &HistoryEntry,
+        listed: &[ListedVersion],
+    ) -> Result<(), ReplicationError> {
+        // The primary's null version may be another object.
+        let mut entries = [VersionEntry::from(version)];
+        rename_null(&mut entries, &Vec::from_iter(listed.iter().map(to_entry)));
+        let ([entry], object) = (entries, self.object());
+        let name = (object.key.clone(), entry.id);
         let read = self.link.call("test", Message::ReadAcls(vec![name]), None);
         let mut there: Vec<Option<ReplicaAcl>> = read.await?;
         if let Some(acl) = there.pop().flatten() {

@@ -46,6 +46,9 @@ fn a_discarded_acl_gives_way_to_the_leaders() {
 
         let changes = list_unsent(&here, false, None).await.unwrap();
         assert_eq!(changes.len(), 2);
+        let spared = list_unsent(&here, false, Some(&[])).await.unwrap();
+        assert!(spared.iter().all(|it| it.error.is_some()));
+        assert!(is_public(&here, "private").await);
         list_unsent(&here, false, Some(&changes)).await.unwrap();
         assert_eq!(list_unsent(&here, false, None).await.unwrap(), []);
         here.replicator().keep_unsent("bucket").await.unwrap();
