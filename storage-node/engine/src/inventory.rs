@@ -38,8 +38,8 @@ pub(crate) struct Inventory {
     /// Whether the index has been moved from the data disk to a separate folder. If the data disk has an index file anyway, that
     /// file is used.
     pub(crate) is_index_moved: bool,
-    /// The segments that the disk needed when the inventory was written: those with live records, and the newest one. Segments
-    /// created since then are needed too, although they are not listed.
+    /// The segments that the disk needed when the inventory was written: those with live records, the newest one, and missing
+    /// ones whose removals have not been written again. Segments created since then are needed too, although they are not listed.
     ///
     /// A restore from a backup empties the list if it drops the index. The next start fills the list again.
     pub(crate) segments: Vec<u64>,
@@ -155,7 +155,9 @@ impl Store {
         let all = state.segments.iter();
         let newest = state.segments.keys().next_back();
         let needed = all.filter(|(number, it)| it.live_bytes > 0 || Some(*number) == newest);
-        inventory.segments = needed.map(|(number, _)| *number).collect();
+        let mut numbers = state.lost_removals.clone();
+        numbers.extend(needed.map(|(number, _)| *number));
+        inventory.segments = Vec::from_iter(numbers);
         drop(state);
         inventory.write(&*self.disk)
     }

@@ -96,6 +96,8 @@ pub struct State {
     /// How many times the stored metadata of a partition or bucket, such as an epoch, has changed since startup.
     pub fact_changes: u64,
     pub segments: Segments,
+    /// The missing segments that held removals, until compaction has written those again. The inventory goes on listing them.
+    pub(crate) lost_removals: BTreeSet<u64>,
     pub counts: TableCounts,
     /// Checksums of each partition's rows and chunks, which replicas compare to find their differences.
     pub digests: Digests,

@@ -36,6 +36,8 @@ impl Compactor {
             rest.next().map(|(_, segment)| Arc::clone(&segment.file))
         };
         let Some(segment) = next else {
+            let mut state = self.store.state.write();
+            state.lost_removals.retain(|missing| *missing > victim);
             return Ok(None);
         };
 

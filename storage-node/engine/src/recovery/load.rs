@@ -227,6 +227,7 @@ fn empty_state(stamp: Stamp, first_segment: u64) -> State {
         facts: Facts::default(),
         fact_changes: 0,
         segments: Segments::default(),
+        lost_removals: BTreeSet::new(),
         counts: Default::default(),
         digests: Digests::default(),
         sums: Sums::default(),

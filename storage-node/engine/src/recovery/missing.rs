@@ -44,12 +44,21 @@ impl Recovery {
 
     /// Makes compaction write the removals again that the missing segments held, so that a rebuild brings no deleted row back.
     /// Compaction does that for all older segments when it leaves a damaged one.
+    ///
+    /// Until then, the inventory lists those segments. So the next start resumes the work, and a rebuild finds a hole.
     pub(super) fn repeat_missing_removals(&self) {
+        let inventory = self.store.inventory.lock();
+        let is_listed = |number| inventory.iter().any(|it| it.segments.contains(number));
         let mut state = self.store.state.write();
-        if let Some((number, _)) = self.missing.iter().rfind(|(_, it)| it.removal_bytes > 0)
-            && let Some((&next, _)) = state.segments.range(number..).next()
-        {
-            state.segments.change(next, |it| it.is_to_be_left = true);
+        for number in &self.store.gone {
+            let had_removals = match self.missing.iter().find(|it| it.0 == *number) {
+                Some((_, entry)) => entry.removal_bytes > 0,
+                None => is_listed(number),
+            };
+            if had_removals && let Some((&next, _)) = state.segments.range(number..).next() {
+                state.segments.change(next, |it| it.is_to_be_left = true);
+                state.lost_removals.insert(*number);
+            }
         }
     }
 

@@ -179,3 +179,9 @@ fn a_wiped_record_does_not_pass_for_padding() {
 fn a_cut_record_does_not_pass_for_an_end_marker() {
     run_with_damage(1_886_295_760_569_026);
 }
+
+/// This seed removes a segment that holds a removal, and loses the index before compaction has written the removal again.
+#[test]
+fn a_missing_removal_does_not_bring_its_row_back() {
+    run_with_damage(1_886_375_456_539_154);
+}
