@@ -2,8 +2,11 @@
 //! as *rot* (damage to data that was already durable).
 
 use super::super::segment::file::{HEADER_LEN, SegmentFile};
-use super::super::segment::location::Position;
-use super::super::segment::record_format::{COMMIT_ALIGN, Entry, HEAD_LEN, MAGIC, RecordHeader};
+use super::super::segment::location::{Location, Position};
+use super::super::segment::record_format::{
+    COMMIT_ALIGN, Entry, FRAME_LEN, HEAD_LEN, MAGIC, RecordHeader, flipped_byte, frame_count,
+    frame_sum,
+};
 use super::super::segment::scan::{Record, ScanItem, Scanner};
 use super::super::types::EngineError;
 use super::holes::rest_of;
@@ -220,8 +223,8 @@ fn is_padding_at(disk: &dyn Disk, segment: &SegmentFile, offset: u64) -> io::Res
     )
 }
 
-/// Returns the rest of a damaged record's last sector, if that whole sector reads as zeros. The rest then looks like a commit's
-/// padding, but it may have held further records.
+/// Returns the rest of a damaged record's last sector, if that whole sector may have been wiped. The rest then looks like a
+/// commit's padding, but it may have held further records.
 pub(crate) fn wiped_after(
     disk: &dyn Disk,
     segment: &SegmentFile,
@@ -232,9 +235,45 @@ pub(crate) fn wiped_after(
     let mut sector = vec![0; usize::try_from(COMMIT_ALIGN).unwrap_or(0)];
     let is_wiped = to - from > HEAD_LEN as u64
         && read_unless_damaged(disk, &*segment.file, to - COMMIT_ALIGN, &mut sector)?
-        && sector.iter().all(|byte| *byte == 0);
+        && sector.iter().all(|byte| *byte == 0)
+        && !is_intact_from(disk, segment, &damaged.location, to - COMMIT_ALIGN)?;
     let segment = segment.number;
     Ok(is_wiped.then_some(CorruptLocation { segment, from, to }))
+}
+
+/// Whether the checksums show that a record's damage lies before `offset`: in an earlier frame, or in one earlier bit. Many
+/// payloads end in zeros, as every tar file does.
+fn is_intact_from(
+    disk: &dyn Disk,
+    segment: &SegmentFile,
+    record: &Location,
+    offset: u64,
+) -> io::Result<bool> {
+    let payload_at = record.position.offset + HEAD_LEN as u64 + u64::from(record.meta_len);
+    let mut end = payload_at + u64::from(record.payload_len);
+    let mut sum_at = payload_at;
+    for number in (0..frame_count(record.payload_len)).rev() {
+        if end <= offset {
+            break;
+        }
+        let start = payload_at + u64::from(number) * FRAME_LEN as u64;
+        let mut frame = vec![0; usize::try_from(end - start).unwrap_or(0)];
+        let mut sum = [0; 4];
+        sum_at -= sum.len() as u64;
+        if !read_unless_damaged(disk, &*segment.file, sum_at, &mut sum)?
+            || !read_unless_damaged(disk, &*segment.file, start, &mut frame)?
+        {
+            return Ok(false);
+        }
+        let sum = u32::from_le_bytes(sum);
+        if frame_sum(&frame) != sum
+            && flipped_byte(&frame, sum).is_none_or(|at| start + at as u64 >= offset)
+        {
+            return Ok(false);
+        }
+        end = start;
+    }
+    Ok(true)
 }
 
 /// Whether only padding and a damaged end marker follow `end`. No other record is as short, but a file may have been truncated

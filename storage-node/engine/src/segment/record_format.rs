@@ -142,6 +142,21 @@ pub(crate) fn frame_sum(frame: &[u8]) -> u32 {
     crc::append(0, frame)
 }
 
+/// Returns the offset of the byte in `frame` in which one flipped bit explains why the frame does not have the checksum `sum`.
+///
+/// Other damage passes for one bit with a probability of `8 * frame.len() / 2^32`: at most 1 in 8,192.
+pub(crate) fn flipped_byte(frame: &[u8], sum: u32) -> Option<usize> {
+    const POLYNOMIAL: u32 = 0x82f6_3b78;
+    // A CRC is linear: the change that a bit causes depends only on its distance from the end.
+    let difference = frame_sum(frame) ^ sum;
+    let mut change: u32 = 1;
+    let bit = (0..8 * frame.len()).rfind(|_| {
+        change = (change >> 1) ^ ((change & 1) * POLYNOMIAL);
+        change == difference
+    });
+    bit.map(|bit| bit / 8)
+}
+
 /// Returns a checksum for each 64 KiB frame of a payload, which is `first` followed by `second`.
 pub(crate) fn frame_sums(first: &[u8], second: &[u8]) -> Vec<u32> {
     let mut sums = Vec::with_capacity((first.len() + second.len()).div_ceil(FRAME_LEN));

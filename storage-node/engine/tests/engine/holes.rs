@@ -236,6 +236,65 @@ fn a_segment_that_returns_is_counted_and_read_again() {
 }
 
 #[test]
+fn a_missing_removal_is_written_again_or_else_is_a_hole() {
+    for is_compacted in [false, true] {
+        let disk = filled(true);
+        let (engine, _) = open(&disk, in_layout(1));
+        let (key, ballot) = (object("a"), ballot(10));
+        write(&engine, Mutation::DropRow { key, ballot }).unwrap();
+        let removal = segments(&disk).pop().unwrap();
+        engine.quiet();
+        drop(engine);
+
+        // The index covers the removal, then its segment goes missing, and then the disk restarts before any compaction.
+        for start in 0..3 {
+            if start == 1 {
+                disk.remove(&removal).unwrap();
+            }
+            let (engine, _) = open(&disk, in_layout(1));
+            now(engine.checkpoint()).unwrap();
+            if start == 2 && is_compacted {
+                compact_all(&engine);
+            }
+            assert!(!have_ended(&engine, 1));
+        }
+
+        put_index(&disk, None);
+        let (engine, _) = open(&disk, in_layout(1));
+        assert_eq!(have_ended(&engine, 1), !is_compacted);
+        assert_eq!(absent(&engine) == ["a"], is_compacted);
+    }
+}
+
+#[test]
+fn a_body_that_ends_in_zeros_does_not_pass_for_wiped() {
+    // One bit anywhere before the zeros, or two bits in an earlier frame. Two bits in the last frame could be a wiped sector.
+    for (places, is_hole) in [
+        (&[66_000][..], false),
+        (&[0, 9], false),
+        (&[66_000, 66_009], true),
+    ] {
+        let disk = filled(true);
+        let (engine, _) = open(&disk, in_layout(1));
+        let mut tar = row(&object("tar"), 70, 0);
+        if let Mutation::Row { body, .. } = &mut tar {
+            *body = [&pattern(71, 67_000)[..], &[0; 1_024]].concat().into();
+        }
+        write(&engine, tar).unwrap();
+        engine.quiet();
+        drop(engine);
+
+        let (name, at) = find(&disk, &pattern(71, 16)).remove(0);
+        for place in places {
+            flip(&disk, &(name.clone(), at + place));
+        }
+        let (engine, report) = open(&disk, in_layout(1));
+        assert_eq!(report.rot.len(), 1, "{places:?}");
+        assert_eq!(have_ended(&engine, 1), is_hole, "{places:?}");
+    }
+}
+
+#[test]
 fn a_start_finds_rot_in_a_small_index() {
     let disk = filled(true);
     let state = pattern(10, 40);
