@@ -135,10 +135,11 @@ impl BucketRecord {
     pub(super) fn access(&self) -> Result<BucketAccess, RecordError> {
         // A new field does not compile until it is copied or left out here.
         let Self {
-            id,
             owner,
             created_ms,
             extensions,
+            // It is the origin of a bucket that follows no other.
+            id: _,
             // It names the item.
             name: _,
             // Each site places and fences the bucket by itself.
@@ -147,8 +148,7 @@ impl BucketRecord {
             generation: _,
             phase: _,
         } = self;
-        let lineage = read_extension(extensions, LINEAGE, "its origin")?;
-        let (origin, is_closed) = lineage.unwrap_or((*id, false));
+        let (origin, is_closed) = self.lineage()?;
         let mut settings = Extensions::new();
         copy_access(extensions, &mut settings)?;
         Ok(BucketAccess {
@@ -158,6 +158,12 @@ impl BucketRecord {
             created_ms: *created_ms,
             settings,
         })
+    }
+
+    /// Returns the id of the bucket that this one follows, or else its own, and whether it is closed.
+    pub(super) fn lineage(&self) -> Result<(BucketId, bool), RecordError> {
+        let lineage = read_extension(&self.extensions, LINEAGE, "its origin")?;
+        Ok(lineage.unwrap_or((self.id, false)))
     }
 
     fn with_access(mut self, access: &BucketAccess) -> Result<Self, RecordError> {

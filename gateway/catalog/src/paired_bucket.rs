@@ -1,7 +1,6 @@
 //! What a bucket's record says about the pair of sites that it belongs to.
 
 use crate::bucket_register::raising;
-use crate::mirror::LINEAGE;
 use crate::record::{BucketRecord, RecordError, read_extension};
 use crate::settings::ENCRYPTION;
 use crate::{Bucket, BucketPairing, Catalog, CatalogError};
@@ -36,9 +35,8 @@ impl BucketRecord {
         let leader_lock = read_extension(&self.extensions, LEADER_LOCK, "its leader's lock")?;
         let copied = read_extension(&self.extensions, LEADER_ENCRYPTION, "its encryption")?;
         let own = read_extension(&self.extensions, ENCRYPTION, "its encryption")?;
-        let lineage = read_extension(&self.extensions, LINEAGE, "its origin")?;
         Ok(BucketPairing {
-            origin: lineage.map_or(self.id, |it| it.0),
+            origin: self.lineage()?.0,
             incarnation: read_extension(&self.extensions, INCARNATION, "its incarnation")?,
             has_leader_lock: leader_lock == self.lock()?,
             has_leader_encryption: own.is_none_or(|it| copied.unwrap_or_default().contains(&it)),
