@@ -327,7 +327,7 @@ impl Checkpointer {
             .collect();
         let entry = |number: u64| match state.segments.get(&number) {
             Some(segment) => Some(SegmentEntry {
-                end: segment.end,
+                end: if segment.has_returned { 0 } else { segment.end },
                 live_bytes: segment.live_bytes,
                 removal_bytes: segment.removal_bytes,
                 first_sequence: segment.file.first_sequence,

@@ -238,9 +238,11 @@ impl Engine {
             };
             closed.ok_or_else(crate::stopped)??;
 
-            // Pin every segment except the new active one.
+            // Pin every segment except the new active one. A copy is not whole while it lacks the removals of a missing segment.
             let mut segments: Vec<u64> = store.state.read().segments.keys().copied().collect();
             segments.pop();
+            segments.extend(&store.state.read().lost_removals);
+            segments.sort_unstable();
             // Record in the anchor file that the pinned segments are fully synced. If the node restarts during the backup,
             // recovery rewrites every end marker that is not known to be synced. That would change a file while the backup reads
             // it.

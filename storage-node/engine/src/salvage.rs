@@ -194,17 +194,20 @@ impl LogReader {
     pub fn missing_segments(&self) -> Result<Vec<u64>, String> {
         let there = self.segments.keys().copied().collect();
         let newest = self.segments.keys().next_back().copied().unwrap_or(0);
+        let inventory = Inventory::read(&*self.disk).ok().flatten();
         let by_index = self.index().and_then(|index| {
             let listed = index.segments().map_err(describe)?;
             Ok(match index.checkpoint().map_err(describe)? {
-                Some(checkpoint) => missing_segments(listed, &checkpoint, &there),
+                Some(checkpoint) => {
+                    missing_segments(listed, &checkpoint, inventory.as_ref(), &there)
+                }
                 // The index has no checkpoint yet. Compaction deletes nothing before the first one, so every gap in the numbers
                 // is a missing segment.
                 None => (1..newest).filter(|it| !there.contains(it)).collect(),
             })
         });
-        let mut missing = by_index.or_else(|why| match Inventory::read(&*self.disk) {
-            Ok(Some(inventory)) if !inventory.segments.is_empty() => Ok(inventory.missing(&there)),
+        let mut missing = by_index.or_else(|why| match inventory {
+            Some(inventory) if !inventory.segments.is_empty() => Ok(inventory.missing(&there)),
             _ => Err(why),
         })?;
         missing.extend(newest.saturating_add(1)..=self.synced.segment);

@@ -70,6 +70,8 @@ pub struct SegmentState {
     pub(crate) is_to_be_left: bool,
     /// Whether damage has been found in this segment since startup. New chunks must not share bytes that lie in such a segment.
     pub(crate) has_rot: bool,
+    /// Whether the segment was missing at an earlier start. Checkpoints go on storing its end as 0, so that every start knows.
+    pub(crate) has_returned: bool,
 }
 
 impl SegmentState {
@@ -84,6 +86,7 @@ impl SegmentState {
             is_damaged: false,
             is_to_be_left: false,
             has_rot: false,
+            has_returned: false,
         }
     }
 }

@@ -65,7 +65,9 @@ impl Recovery {
             !listed.any(|it| covers(it, hole) && !survey.healed.contains(it))
         };
         self.report.holes = survey.holes.iter().filter(is_new).copied().collect();
-        self.gives_up_all = !self.report.holes.is_empty() || !survey.healed.is_empty();
+        self.gives_up_all = !self.report.holes.is_empty()
+            || !survey.healed.is_empty()
+            || self.old_index.has_returned;
 
         let missing = &mut self.report.missing_segments;
         let files = self.report.holes.iter().filter(|it| it.from == 0);

@@ -50,7 +50,7 @@ impl Recovery {
         } = anchor.facts;
         let numbers: BTreeSet<u64> = names.iter().filter_map(|it| segment_number(it)).collect();
         let inventory = Inventory::read(&**disk)?;
-        let listed_holes =
+        let mut listed_holes =
             hole_list::read(&**disk).map_err(io_failure("read the list of holes"))?;
 
         let (place, has_index) = IndexPlace::find(disk, options, inventory.as_ref())?;
@@ -89,6 +89,12 @@ impl Recovery {
             segments.load_listed(&stored, &mut state)?;
             stored.load_into(&mut state);
         } else {
+            // A missing segment is a new hole for as long as its removals have not been written again.
+            let awaited = inventory
+                .as_ref()
+                .map(|it| it.missing(&numbers))
+                .unwrap_or_default();
+            listed_holes.retain(|it| !awaited.contains(&it.segment));
             // Continue the old index's numbers, so that the inventory can trust both indexes until the new one is in place.
             state.stored_stamp = old_index.stamp.unwrap_or(stamp);
             state.stamp.number = state.stored_stamp.number;

@@ -7,6 +7,7 @@
 
 use super::{Recovery, io_failure, lost};
 use crate::index::facts::{CheckpointFacts, SegmentEntry};
+use crate::inventory::Inventory;
 use crate::scrub::live_records;
 use crate::segment::record_format::Entry;
 use crate::segment::scan::ScanItem;
@@ -48,12 +49,14 @@ impl Recovery {
     /// Until then, the inventory lists those segments. So the next start resumes the work, and a rebuild finds a hole.
     pub(super) fn repeat_missing_removals(&self) {
         let inventory = self.store.inventory.lock();
-        let is_listed = |number| inventory.iter().any(|it| it.segments.contains(number));
         let mut state = self.store.state.write();
+        let there: BTreeSet<u64> = state.segments.keys().copied().collect();
+        let listed = inventory.as_ref().map(|it| it.missing(&there));
+        let listed = BTreeSet::from_iter(listed.unwrap_or_default());
         for number in &self.store.gone {
             let had_removals = match self.missing.iter().find(|it| it.0 == *number) {
                 Some((_, entry)) => entry.removal_bytes > 0,
-                None => is_listed(number),
+                None => listed.contains(number),
             };
             if had_removals && let Some((&next, _)) = state.segments.range(number..).next() {
                 state.segments.change(next, |it| it.is_to_be_left = true);
@@ -93,7 +96,10 @@ impl Recovery {
 
             // The removals of the segment's dead rows may be gone by now, so a rebuild must not see those rows.
             let mut state = self.store.state.write();
-            (state.segments).change(file.number, |it| it.is_to_be_left = true);
+            state.segments.change(file.number, |it| {
+                it.is_to_be_left = true;
+                it.has_returned = true;
+            });
         }
         Ok(())
     }
@@ -103,10 +109,15 @@ impl Recovery {
 pub(crate) fn missing_segments(
     listed: BTreeMap<u64, SegmentEntry>,
     checkpoint: &CheckpointFacts,
+    inventory: Option<&Inventory>,
     there: &BTreeSet<u64>,
 ) -> Vec<u64> {
-    // A segment without live records is not needed: compaction may have deleted it.
-    let listed = listed.into_iter().filter(|(_, entry)| entry.live_bytes > 0);
+    // A segment without live records is not needed: compaction may have deleted it. But one that went missing earlier is needed
+    // until its removals have been written again.
+    let is_awaited = |number| inventory.is_some_and(|it| it.segments.contains(&number));
+    let listed = listed
+        .into_iter()
+        .filter(|(number, entry)| entry.live_bytes > 0 || (entry.end == 0 && is_awaited(*number)));
     // Expect every segment number from the checkpoint's onwards, because compaction deletes only older segments.
     //
     // This does not hold for a checkpoint written during a rebuild of the index. Such a checkpoint lies in the middle of an

@@ -59,6 +59,8 @@ pub(super) struct OldIndex {
     pub(super) stamp: Option<Stamp>,
     /// The segments that it needs, but that have no file.
     pub(super) missing: Vec<u64>,
+    /// Whether a segment has returned after it was missing. Only this index knows which of its rows were deleted.
+    pub(super) has_returned: bool,
 }
 
 impl OldIndex {
@@ -76,14 +78,16 @@ impl OldIndex {
         Ok(own.map_or_else(Self::default, |stored| Self {
             trusted: (stored.reason_to_distrust(disk_id, inventory).is_none()).then_some(index),
             stamp: Some(stored.checkpoint.stamp),
-            missing: missing_segments(stored.segments, &stored.checkpoint, there),
+            has_returned: (stored.segments.iter())
+                .any(|(number, it)| it.end == 0 && there.contains(number)),
+            missing: missing_segments(stored.segments, &stored.checkpoint, inventory, there),
         }))
     }
 
     /// Removes the file if it is of no more use, and its successor may need the space.
     fn make_room(&self, place: &IndexPlace) -> io::Result<()> {
         let folder = &place.folder;
-        let is_needed = self.trusted.is_some() || !self.missing.is_empty();
+        let is_needed = self.trusted.is_some() || !self.missing.is_empty() || self.has_returned;
         if is_needed || folder.free_bytes()? / 2 >= folder.open(INDEX_NAME)?.len()? {
             return Ok(());
         }

@@ -253,9 +253,6 @@ fn is_intact_from(
     let mut end = payload_at + u64::from(record.payload_len);
     let mut sum_at = payload_at;
     for number in (0..frame_count(record.payload_len)).rev() {
-        if end <= offset {
-            break;
-        }
         let start = payload_at + u64::from(number) * FRAME_LEN as u64;
         let mut frame = vec![0; usize::try_from(end - start).unwrap_or(0)];
         let mut sum = [0; 4];
@@ -270,6 +267,10 @@ fn is_intact_from(
             && flipped_byte(&frame, sum).is_none_or(|at| start + at as u64 >= offset)
         {
             return Ok(false);
+        }
+        // Zeros that reach further back may be a larger wiped block.
+        if frame.iter().any(|byte| *byte != 0) {
+            break;
         }
         end = start;
     }

@@ -5,6 +5,7 @@ use crate::reclaim::compact_all;
 use crate::support::*;
 use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::simulated::SimulatedDisk;
+use ringfort_engine::salvage::LogReader;
 use ringfort_engine::testing::miscounted_segments;
 use ringfort_engine::{Engine, EngineOptions, KnownLayout, Mutation};
 use ringfort_ring::id::{Epoch, PartitionId};
@@ -235,29 +236,42 @@ fn a_segment_that_returns_is_counted_and_read_again() {
     }
 }
 
+/// Returns a stopped disk whose index covers the removal of "a", and the segment that holds the removal.
+fn with_removal() -> (SimulatedDisk, String) {
+    let disk = filled(true);
+    let (engine, _) = open(&disk, in_layout(1));
+    let (key, ballot) = (object("a"), ballot(10));
+    write(&engine, Mutation::DropRow { key, ballot }).unwrap();
+    let segment = segments(&disk).pop().unwrap();
+    now(engine.checkpoint()).unwrap();
+    engine.quiet();
+    (disk, segment)
+}
+
+/// Starts the disk, writes a checkpoint, and stops before any compaction.
+fn restart(disk: &SimulatedDisk) {
+    let (engine, _) = open(disk, in_layout(1));
+    now(engine.checkpoint()).unwrap();
+    engine.quiet();
+}
+
 #[test]
 fn a_missing_removal_is_written_again_or_else_is_a_hole() {
     for is_compacted in [false, true] {
-        let disk = filled(true);
-        let (engine, _) = open(&disk, in_layout(1));
-        let (key, ballot) = (object("a"), ballot(10));
-        write(&engine, Mutation::DropRow { key, ballot }).unwrap();
-        let removal = segments(&disk).pop().unwrap();
-        engine.quiet();
-        drop(engine);
+        let (disk, removal) = with_removal();
+        restart(&disk);
+        disk.remove(&removal).unwrap();
+        restart(&disk);
 
-        // The index covers the removal, then its segment goes missing, and then the disk restarts before any compaction.
-        for start in 0..3 {
-            if start == 1 {
-                disk.remove(&removal).unwrap();
-            }
-            let (engine, _) = open(&disk, in_layout(1));
-            now(engine.checkpoint()).unwrap();
-            if start == 2 && is_compacted {
-                compact_all(&engine);
-            }
-            assert!(!have_ended(&engine, 1));
+        let (engine, report) = Engine::rebuild_index(shared(&disk), in_layout(1)).unwrap();
+        assert!(report.is_index_kept && !have_ended(&engine, 1));
+        if is_compacted {
+            compact_all(&engine);
         }
+        drop(engine);
+        let log = LogReader::open(shared(&disk)).unwrap().unwrap();
+        assert_eq!(log.missing_segments().unwrap().is_empty(), is_compacted);
+        drop(log);
 
         put_index(&disk, None);
         let (engine, _) = open(&disk, in_layout(1));
@@ -267,18 +281,51 @@ fn a_missing_removal_is_written_again_or_else_is_a_hole() {
 }
 
 #[test]
+fn a_listed_hole_does_not_excuse_a_missing_removal() {
+    let (disk, removal) = with_removal();
+    disk.remove(&removal).unwrap();
+    let (engine, _) = open(&disk, in_layout(1));
+    assert!(have_ended(&engine, 1));
+    join(&engine, 2);
+    drop(engine);
+
+    put_index(&disk, None);
+    assert!(have_ended(&open(&disk, in_layout(2)).0, 2));
+}
+
+#[test]
+fn a_rebuild_does_not_trust_the_rows_of_a_returned_segment() {
+    let (disk, _) = with_removal();
+    let (name, _) = header_of(&disk, "a");
+    disk.rename(&name, "aside").unwrap();
+    restart(&disk);
+    disk.rename("aside", &name).unwrap();
+
+    for _ in 0..2 {
+        let (engine, report) = Engine::rebuild_index(shared(&disk), in_layout(1)).unwrap();
+        assert!(report.is_index_kept);
+        now(engine.checkpoint()).unwrap();
+    }
+    compact_all(&open(&disk, in_layout(1)).0);
+    let (engine, report) = Engine::rebuild_index(shared(&disk), in_layout(1)).unwrap();
+    assert!(!report.is_index_kept && absent(&engine) == ["a"]);
+}
+
+#[test]
 fn a_body_that_ends_in_zeros_does_not_pass_for_wiped() {
-    // One bit anywhere before the zeros, or two bits in an earlier frame. Two bits in the last frame could be a wiped sector.
-    for (places, is_hole) in [
-        (&[66_000][..], false),
-        (&[0, 9], false),
-        (&[66_000, 66_009], true),
+    // One bit anywhere before the zeros, or two bits in an earlier frame. Two bits in the frame where the zeros begin could be a
+    // wiped block.
+    for (len, places, is_hole) in [
+        (67_000, &[66_000][..], false),
+        (67_000, &[0, 9], false),
+        (67_000, &[66_000, 66_009], true),
+        (65_400, &[65_000, 65_009], true),
     ] {
         let disk = filled(true);
         let (engine, _) = open(&disk, in_layout(1));
         let mut tar = row(&object("tar"), 70, 0);
         if let Mutation::Row { body, .. } = &mut tar {
-            *body = [&pattern(71, 67_000)[..], &[0; 1_024]].concat().into();
+            *body = [&pattern(71, len)[..], &[0; 1_024]].concat().into();
         }
         write(&engine, tar).unwrap();
         engine.quiet();
