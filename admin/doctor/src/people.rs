@@ -24,6 +24,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     findings.extend(missing(evidence));
     findings.extend(unconfirmed_groups(evidence));
     findings.extend(imported(evidence));
+    findings.extend(missing_policy(evidence));
     findings.extend(pausing(evidence, status.at_ms));
 }
 
@@ -191,6 +192,18 @@ fn imported(evidence: &PeopleEvidence) -> Option<Finding> {
         count(people.len())
     );
     Some(note(FindingCode::PeopleKeysPausing, "import", what, steps))
+}
+
+/// A policy that only claims name is attached to nobody, so it looks unused.
+fn missing_policy(evidence: &PeopleEvidence) -> Option<Finding> {
+    let people = select(evidence, |it| it.has_keys && it.missing_policy.is_some());
+    let what = format!(
+        "The keys of {} are suspended, because their claim names a policy that does not exist, such as {:?}.",
+        count(people.len()),
+        people.first()?.missing_policy.as_ref()?
+    );
+    let remedy = "Create that policy again. Or remove it from the claim at the provider, and ask them to sign in to the console.";
+    Some(note(FindingCode::PeopleKeysPausing, "policy", what, remedy))
 }
 
 /// The keys of those who have left pause by design, so this note ends after a while.

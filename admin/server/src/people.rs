@@ -9,6 +9,7 @@ use ringfort_catalog::{
     CatalogError, DirectoryCheck, IdentityKind, LinkedGroups, Person, Provider, Suspension,
 };
 use ringfort_wire::task::boxed;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -102,6 +103,11 @@ async fn stored_evidence(state: &AdminState) -> Result<PeopleEvidence, CatalogEr
     let users = state.catalog.identities(&account, IdentityKind::User);
     let mut known = state.catalog.effective_people(&users.await?).await?;
     known.retain(|(user, _)| !user.is_disabled());
+    let mut missing = BTreeSet::new();
+    for name in BTreeSet::from_iter(known.iter().flat_map(|(_, it)| it.policies.clone())) {
+        let policy = state.catalog.claimed_policy(&account, &name).await?;
+        missing.extend(policy.is_none().then_some(name));
+    }
     let known = known.into_iter().map(|(user, person)| {
         let is_ldap = person.provider == Provider::Ldap;
         let pause_ms = person.keys_pause_ms(&user.id, facts.check.as_ref());
@@ -112,6 +118,7 @@ async fn stored_evidence(state: &AdminState) -> Result<PeopleEvidence, CatalogEr
             is_missing: person.suspension == Some(Suspension::Missing),
             is_unconfirmed: person.suspension == Some(Suspension::Unconfirmed),
             has_unconfirmed_group: facts.linked.has_match(&person, &person.unconfirmed_groups),
+            missing_policy: person.policies.into_iter().find(|it| missing.contains(it)),
             name: if is_ldap { person.login } else { user.name },
         }
     });

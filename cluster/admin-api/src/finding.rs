@@ -425,8 +425,8 @@ findings! {
     PeopleMissing = "people-missing", Cluster, [], "Correct the base DN or the filter for users. Delete the users of those who have left.";
     /// The search for groups misses some that people may still be in, so only their denials apply.
     PeopleGroupsUnconfirmed = "people-groups-unconfirmed", Cluster, [], "Correct the base DN or the filter for groups, or the link of a group that has moved.";
-    /// The keys of some imported people wait for their provider, or those of OpenID Connect people need a new sign-in.
-    PeopleKeysPausing = "people-keys-pausing", Cluster, [], "Ask those people to sign in to the console.";
+    /// The keys of some imported people wait for their provider, or those of OpenID Connect people need a new sign-in or a missing policy.
+    PeopleKeysPausing = "people-keys-pausing", Cluster, [], "Ask those people to sign in to the console, or create the policy that it names.";
     /// A claim of any kind needs action, and no other finding says why.
     ClaimUnmet = "claim-unmet", Cluster, [], "Read `ringfort status --verbose` and `ringfort jobs --errors`.";
 }

@@ -93,4 +93,6 @@ pub struct PersonEvidence {
     pub is_unconfirmed: bool,
     /// Whether they have a linked group of which only the denials apply.
     pub has_unconfirmed_group: bool,
+    /// A policy that their claim names, and that does not exist.
+    pub missing_policy: Option<String>,
 }

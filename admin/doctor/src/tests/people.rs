@@ -104,6 +104,15 @@ fn keys_from_openid_get_a_note_around_the_end_of_their_period() {
 }
 
 #[test]
+fn keys_that_wait_for_a_deleted_policy_get_a_note() {
+    let delete = |it: &mut PeopleEvidence| it.people[1].missing_policy = Some("closed".to_owned());
+    says(
+        &after(0, delete),
+        &["note people-keys-pausing", "1 person", "closed"],
+    );
+}
+
+#[test]
 fn people_who_cannot_be_read_are_not_fine() {
     let mut status = healthy();
     status.people = Some(Err("it took too long".to_owned()));
