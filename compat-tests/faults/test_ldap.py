@@ -9,7 +9,7 @@ import pytest
 from botocore.exceptions import ClientError
 from harness.clients import iam_client, s3_client
 from harness.cluster import FEW_PARTITIONS, Cluster, Keys
-from harness.directory import GROUPS, PASSWORD, PEOPLE, READER_PASSWORD, ROOT, Directory, SignInError, directory, sign_in  # noqa: F401
+from harness.directory import GROUPS, PASSWORD, PEOPLE, READER_PASSWORD, ROOT, Directory, SignInError, directory, ldif, sign_in  # noqa: F401
 from harness.events import Certificates
 from harness.people import (
     ALLOW,
@@ -234,3 +234,39 @@ def test_wrong_filters_delete_nothing_and_lift_no_denial(directory: Directory, s
         for member in (kim, newcomer):
             directory.leave(contractors, member)
         wait_for_upload([url(other)], denied, "done")
+
+
+@pytest.mark.parametrize("wrong", ["filter", "base"])
+def test_a_wrong_search_hides_no_denial_from_those_who_join_later(directory: Directory, tmp_path: Path, wrong: str) -> None:
+    direct, nested, free = (directory.add_person(f"{it}-{wrong}") for it in ("direct", "nested", "free"))
+    # The search finds this group, and no other.
+    allowed = directory.add_group(f"allowed-{wrong}", direct, nested, free)
+    search = {"group_filter": f"(&(cn=allowed-{wrong})(member=%d))"} if wrong == "filter" else {"group_base": allowed}
+    team = f"cn=team-{wrong},{PEOPLE}"
+    directory.apply(ldif(team, directory.group("team")))
+    unit = directory.add_group(f"unit, ({wrong})", team)
+    directory.join(team, unit)
+    barred = directory.add_group(f"barred-{wrong}", unit)
+    directory.add_group(f"choir-{wrong}", free)
+    with serving(tmp_path, directory.flags(nested_groups="true", **search)) as other:
+
+        def codes() -> list[str]:
+            return [it["code"] for it in other.ringfort("doctor", codes=(0, 1))["findings"]]
+
+        link_at(other, "allowed", allowed)
+        link_at(other, "barred", barred, DENY)
+        keys = [own_key(url(other), f"{it}-{wrong}") for it in ("direct", "nested", "free")]
+        wait_for_check(other, f"free-{wrong}")
+        assert [upload(url(other), it) for it in keys] == ["done"] * 3
+        assert "people-groups-unconfirmed" not in codes()
+
+        directory.join(barred, direct)
+        directory.join(team, nested)
+        assert upload(url(other), sign_in(url(other), f"nested-{wrong}")) == "AccessDenied"
+        wait_for_check(other, f"free-{wrong}")
+        assert [upload(url(other), it) for it in keys] == ["AccessDenied", "AccessDenied", "done"]
+        assert "people-groups-unconfirmed" in codes()
+        assert "Only the denials of the group barred" in json.dumps(other.ringfort("user", "test", f"nested-{wrong}")["warnings"])
+
+        directory.leave(team, nested)
+        wait_for_upload([url(other)], keys[1], "done")

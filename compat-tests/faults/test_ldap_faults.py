@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from harness.directory import GROUPS, PASSWORD, SignInError, Slapd, ldif, running, sign_in
+from harness.directory import GROUPS, PASSWORD, ROOT, SignInError, Slapd, ldif, running, sign_in
 from harness.imports import running_target
 from harness.people import DENY, STOPPED, link_at, own_key, restart, serving, upload, wait_for_check, wait_for_upload
 from harness.process import wait_until
@@ -93,6 +93,24 @@ def test_hidden_members_lift_no_denial(slapd: Slapd, tmp_path: Path) -> None:
         wait_for_check(store, "ann")
         assert store.ringfort("user", "test", "ann")["person"]["unconfirmed_groups"] == ["contractors"]
         assert upload(url, key) == "AccessDenied"
+        wait_until(lambda: "hides its members" in store.run("doctor").stdout, "the hidden members in doctor", 30, 0.5)
+
+
+def test_a_filter_may_hide_more_groups_than_the_server_returns(slapd: Slapd, tmp_path: Path) -> None:
+    ann = slapd.add_person("ann")
+    staff, contractors = slapd.add_group("s3-staff", ann), slapd.add_group("s3-contractors")
+    slapd.apply("".join(ldif(f"cn=g{n},{GROUPS}", [("objectClass", "groupOfNames"), ("member", ann)]) for n in range(1100)))
+    # Nor may the reader search from the top.
+    reconfigure(slapd, f"access to dn.base={ROOT} by * none")
+    with serving(tmp_path, slapd.flags(group_filter="(&(cn=s3-s*)(member=%d))")) as store:
+        url = f"http://{store.endpoint}"
+        link_at(store, "staff", staff)
+        link_at(store, "contractors", contractors, DENY)
+        key = own_key(url, "ann")
+        wait_for_check(store, "ann")
+        assert upload(url, key) == "done"
+        slapd.join(contractors, ann)
+        wait_for_upload([url], key, "AccessDenied")
 
 
 def test_groups_may_list_names_or_unique_members(slapd: Slapd, tmp_path: Path) -> None:
@@ -149,6 +167,8 @@ def test_a_check_of_5000_unchanged_people_writes_no_user(slapd: Slapd, tmp_path:
         # The first check confirms everybody. The audit log has a line for each write of a person.
         wait_until(lambda: audited("ConfirmUser") >= len(dns), "the first check", 180, 1)
 
+        for number in range(20):
+            link_at(store, f"other{number}", slapd.add_group(f"other{number}"), DENY)
         slapd.disable(dns[-1])
         began, cpu_seconds = time.time(), slapd.process.cpu_seconds()
         restart(store, slapd.flags())

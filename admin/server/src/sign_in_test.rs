@@ -140,8 +140,10 @@ async fn judge(state: &AdminState, found: &Found, test: &mut SignInTest) -> Resu
     let stored = user.as_ref().map(Identity::person).transpose()?.flatten();
     // An OpenID provider cannot be asked, so nothing newer than the stored person is known.
     let is_known = person.provider != Provider::Ldap
-        || stored
-            .is_some_and(|it| (&it.groups, it.suspension) == (&person.groups, person.suspension));
+        || stored.is_some_and(|it| {
+            (&it.groups, it.suspension) == (&person.groups, person.suspension)
+                && it.unconfirmed_groups == person.unconfirmed_groups
+        });
     let mut problem_if =
         |is_so: bool, what: &str| test.problems.extend(is_so.then(|| what.to_owned()));
     if let Some(why) = &info.suspension {

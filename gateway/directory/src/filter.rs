@@ -2,8 +2,9 @@
 //!
 //! Every value is escaped, and is never searched for placeholders itself.
 
-use crate::Entry;
+use crate::record::{BY_NAME, GROUP_CLASSES};
 use ldap3::{ldap_escape, parse_filter};
+use ringfort_catalog::dn_name;
 
 /// Active Directory's matching rule that follows a chain of memberships.
 const IN_CHAIN: &str = "1.2.840.113556.1.4.1941";
@@ -126,16 +127,26 @@ impl GroupFilter {
     }
 }
 
-/// Matches a group's entry if it lists the person. Where nested groups count, it may list one of their groups instead.
-pub(crate) fn listing(person: &Entry, is_nested: bool, is_active_directory: bool) -> String {
-    let by_dn = |dn: &String| fill("(member=%d)(uniqueMember=%d)", "", dn);
-    let mut clauses = vec![by_dn(&person.dn), fill("(memberUid=%s)", &person.login, "")];
-    match (is_nested, is_active_directory) {
-        (true, true) => clauses.push(fill(&format!("(member:{IN_CHAIN}:=%d)"), "", &person.dn)),
-        (true, false) => clauses.extend(person.groups.iter().map(by_dn)),
-        (false, _) => {}
-    }
-    any(clauses.into_iter())
+/// Matches the groups of any class that list this name, or one of these DNs. Each clause names its class, so that an attribute
+/// without an index does not make the server read all entries.
+pub(crate) fn listing(login: &str, dns: &[String]) -> String {
+    any(GROUP_CLASSES.into_iter().map(|(class, attribute)| {
+        let members = match attribute {
+            BY_NAME => equal(attribute, login),
+            _ => any(dns.iter().map(|dn| equal(attribute, dn))),
+        };
+        format!("(&(objectClass={class}){members})")
+    }))
+}
+
+/// Matches the entries with these DNs, and their namesakes elsewhere. No filter for a whole DN works on every server.
+pub(crate) fn named_like(dns: &[String]) -> String {
+    let clause = |dn: &String| Some(equal(dn.split_once('=')?.0.trim(), &dn_name(dn)?));
+    any(dns.iter().filter_map(clause))
+}
+
+fn equal(attribute: &str, value: &str) -> String {
+    format!("({attribute}={})", ldap_escape(value))
 }
 
 /// Matches an entry if the searcher may compare all these attributes. Otherwise a clause is neither true nor false.
@@ -173,15 +184,6 @@ fn fill(template: &str, login: &str, dn: &str) -> String {
 mod tests {
     use super::*;
 
-    fn person() -> Entry {
-        Entry {
-            login: "*".to_owned(),
-            dn: "cn=*".to_owned(),
-            groups: vec!["cn=inner".to_owned()],
-            ..Entry::default()
-        }
-    }
-
     #[test]
     fn values_stay_text() {
         let users = UserFilter::parse("(&(objectClass=person)(uid=%s))").unwrap();
@@ -198,10 +200,10 @@ mod tests {
             groups.of("a%d", &[r"cn=%s\, (b),dc=c".to_owned()]),
             r"(|(|(member=cn=%s\5c, \28b\29,dc=c)(memberUid=a%d)))"
         );
-        assert_eq!(
-            listing(&person(), false, false),
-            r"(|(member=cn=\2a)(uniqueMember=cn=\2a)(memberUid=\2a))"
-        );
+        let odd = [r"CN=*\, (b),dc=c".to_owned()];
+        assert_eq!(named_like(&odd), r"(|(CN=\2a, \28b\29))");
+        let lists = listing("*", &odd);
+        assert!(lists.contains(r"(memberUid=\2a)") && !lists.contains('*'));
     }
 
     #[test]
@@ -249,15 +251,8 @@ mod tests {
         assert_eq!(chain("(member=%d)", false), None);
         assert_eq!(chain("(uniqueMember=%d)", true), None);
 
-        let asks_for_inner = |text, is_nested| {
-            let filter = GroupFilter::parse(text, is_nested).unwrap();
-            listing(&person(), filter.counts_nested(), false).contains("cn=inner")
-        };
-        assert!(!asks_for_inner("(member=%d)", false));
-        assert!(asks_for_inner("(member=%d)", true));
-        assert!(asks_for_inner(
-            "(member:1.2.840.113556.1.4.1941:=%d)",
-            false
-        ));
+        let counts = |text, is_nested| GroupFilter::parse(text, is_nested).unwrap().counts_nested();
+        assert!(!counts("(member=%d)", false) && counts("(member=%d)", true));
+        assert!(counts("(member:1.2.840.113556.1.4.1941:=%d)", false));
     }
 }

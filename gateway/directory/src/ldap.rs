@@ -1,13 +1,13 @@
 //! Answers the questions of [`Directory`] with searches on an LDAP server.
 
 use crate::DirectoryError::{self, Incomplete, Unavailable};
-use crate::filter::{GroupFilter, UserFilter, listing, readable};
-use crate::record::{Record, id_filter, is_below};
+use crate::filter::{GroupFilter, UserFilter, listing, named_like, readable};
+use crate::record::{Record, id_filter, is_below, with_ancestors};
 use crate::server::{Server, ServerConfig};
 use crate::{Answer, Directory, Entry, EntryKey};
 use futures_util::FutureExt as _;
 use ldap3::Scope;
-use ringfort_catalog::PERSON_GROUPS_MAX;
+use ringfort_catalog::{PERSON_GROUPS_MAX, dn_key};
 use ringfort_wire::environment::Environment;
 use std::collections::BTreeSet;
 use std::panic::AssertUnwindSafe;
@@ -205,6 +205,22 @@ impl LdapDirectory {
             }
         }
     }
+
+    /// The highest entries that Ringfort may read above these groups and above their configured bases. Usually, that is one entry:
+    /// the top of the directory.
+    async fn tops(&self, groups: &[String]) -> Result<Vec<String>, DirectoryError> {
+        let bases = self.groups.iter().flat_map(|it| &it.bases);
+        let mut candidates = Vec::from_iter(bases.chain(groups).flat_map(|it| with_ancestors(it)));
+        candidates.sort_by_cached_key(|dn| dn_key(dn).map(|key| (key.len(), key)));
+        candidates.dedup_by_key(|dn| dn_key(dn));
+        let mut tops = Vec::new();
+        for dn in candidates {
+            if !is_below(dn, &tops) && self.read(dn, EVERY_ENTRY, NO_ATTRIBUTES).await?.is_some() {
+                tops.push(dn.to_owned());
+            }
+        }
+        Ok(tops)
+    }
 }
 
 impl Directory for LdapDirectory {
@@ -276,36 +292,46 @@ impl Directory for LdapDirectory {
         })
     }
 
-    /// The server compares the members, so a group's size does not matter.
-    fn lists<'a>(
+    /// It walks up from the person, and the server compares the members. So neither the number nor the size of the groups adds a
+    /// search.
+    fn listing<'a>(
         &'a self,
-        group: &'a str,
         person: &'a Entry,
+        groups: &'a [String],
         was_member: bool,
-    ) -> Answer<'a, Option<bool>> {
+    ) -> Answer<'a, Vec<String>> {
         self.ask(async move {
-            let Some(record) = self.read(group, EVERY_ENTRY, &["objectClass"]).await? else {
-                return Ok(None);
-            };
-            let is_nested = self
-                .groups
-                .as_ref()
-                .is_some_and(|it| it.filter.counts_nested());
-            let filter = listing(
-                person,
-                is_nested || was_member,
-                self.server.is_active_directory(),
-            );
-            if self.read(group, &filter, NO_ATTRIBUTES).await?.is_some() {
-                return Ok(Some(true));
+            let tops = self.tops(groups).await?;
+            let filter = self.groups.as_ref().map(|it| &it.filter);
+            let is_nested = was_member || filter.is_some_and(GroupFilter::counts_nested);
+            let mut members = vec![person.dn.clone()];
+            if !is_nested {
+                // The configured filter may exist to keep the person's other groups below the server's limit.
+                let lists = listing(&person.login, &members);
+                let filter = format!("(&{lists}{})", named_like(groups));
+                let found = self.search(&tops, &filter, NO_ATTRIBUTES).await?;
+                return Ok(Vec::from_iter(found.into_iter().map(|it| it.dn)));
             }
-            let attributes = record.member_attributes();
-            let is_readable = !attributes.is_empty()
-                && self
-                    .read(group, &readable(&attributes), NO_ATTRIBUTES)
-                    .await?
-                    .is_some();
-            Ok(is_readable.then_some(false))
+            // If the configured search has found every group, the first round finds no new one.
+            members.extend_from_slice(&person.groups);
+            let mut known = BTreeSet::from_iter(person.groups.clone());
+            while !members.is_empty() {
+                let filter = listing(&person.login, &members);
+                let found = self.search(&tops, &filter, NO_ATTRIBUTES).await?;
+                members = Vec::from_iter(found.into_iter().map(|it| it.dn));
+                members.retain(|dn| known.insert(dn.clone()));
+            }
+            Ok(Vec::from_iter(known))
+        })
+    }
+
+    fn shows_members<'a>(&'a self, group: &'a str) -> Answer<'a, bool> {
+        self.ask(async move {
+            let record = self.read(group, EVERY_ENTRY, &["objectClass"]).await?;
+            let attributes = record.map(|it| it.member_attributes()).unwrap_or_default();
+            let name = named_like(&[group.to_owned()]);
+            let filter = format!("(&{name}{})", readable(&attributes));
+            Ok(!attributes.is_empty() && self.read(group, &filter, NO_ATTRIBUTES).await?.is_some())
         })
     }
 }

@@ -74,14 +74,17 @@ pub trait Directory: Send + Sync {
     /// Returns a group's DN in the directory's spelling, if such an entry lies below a base DN for groups.
     fn find_group<'a>(&'a self, dn: &'a str) -> Answer<'a, Option<String>>;
 
-    /// Reads a group's own entry, without the configured filter and base DNs. Returns whether it lists the person, or one of
-    /// `person.groups` where nested groups count. Returns `None` if the group does not exist, or its members cannot be read.
+    /// Searches for the person's groups without the configured filter and base DNs. The answer has each of `groups` that lists the
+    /// person, also through other groups where nested groups count. It may have further groups of the person.
     ///
     /// If the person `was_member`, nested groups count whatever the settings say, because those may have been changed by mistake.
-    fn lists<'a>(
+    fn listing<'a>(
         &'a self,
-        group: &'a str,
         person: &'a Entry,
+        groups: &'a [String],
         was_member: bool,
-    ) -> Answer<'a, Option<bool>>;
+    ) -> Answer<'a, Vec<String>>;
+
+    /// Whether a group exists and its members can be read. Otherwise [`Directory::listing`] says nothing about it.
+    fn shows_members<'a>(&'a self, group: &'a str) -> Answer<'a, bool>;
 }

@@ -29,13 +29,15 @@ const LOCKS: [(&str, &str); 3] = [
     ("msDS-UserAccountDisabled", "true"),
     ("pwdAccountLockedTime", "000001010000Z"),
 ];
+/// The attribute that lists members by their names. The others list DNs.
+pub(crate) const BY_NAME: &str = "memberUid";
 /// The classes of groups, and the attribute in which each lists its members.
-const GROUP_CLASSES: [(&str, &str); 5] = [
+pub(crate) const GROUP_CLASSES: [(&str, &str); 5] = [
     ("group", "member"),
     ("groupOfNames", "member"),
     ("groupOfMembers", "member"),
     ("groupOfUniqueNames", "uniqueMember"),
-    ("posixGroup", "memberUid"),
+    ("posixGroup", BY_NAME),
 ];
 
 /// An entry, as a search has returned it.
@@ -178,12 +180,22 @@ pub(crate) fn is_below(dn: &str, bases: &[String]) -> bool {
     let Some(dn) = dn_key(dn) else {
         return false;
     };
-    // A comma after an odd number of backslashes belongs to a value.
-    let is_parts = |text: &str| (text.len() - text.trim_end_matches('\\').len()).is_multiple_of(2);
     let mut rests = bases
         .iter()
         .filter_map(|base| dn.strip_suffix(&dn_key(base)?));
     rests.any(|rest| rest.is_empty() || rest.strip_suffix(',').is_some_and(is_parts))
+}
+
+/// A DN, and the DNs of all entries above it.
+pub(crate) fn with_ancestors(dn: &str) -> Vec<&str> {
+    let commas = dn.match_indices(',').filter(|(at, _)| is_parts(&dn[..*at]));
+    let above = commas.map(|(at, _)| dn[at + 1..].trim_start());
+    above.chain([dn]).collect()
+}
+
+/// Whether a comma after this text ends a part of a DN. After an odd number of backslashes, it belongs to a value.
+fn is_parts(text: &str) -> bool {
+    (text.len() - text.trim_end_matches('\\').len()).is_multiple_of(2)
 }
 
 #[cfg(test)]
@@ -280,6 +292,8 @@ mod tests {
         ] {
             assert_eq!(is_below(dn, &bases), expected, "{dn}");
         }
+        let dn = r"cn=a\,b=c, ou=d,dc=e";
+        assert_eq!(with_ancestors(dn), ["ou=d,dc=e", "dc=e", dn]);
     }
 
     #[test]

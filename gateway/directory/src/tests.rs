@@ -241,26 +241,37 @@ async fn an_id_or_a_dn_finds_only_whom_the_filter_and_the_bases_admit() {
 async fn hidden_members_confirm_no_departure() {
     let script = |base: &str, filter: &str| match (base, filter) {
         ("cn=gone", _) => vec![done(32)],
-        (_, "objectClass") | ("cn=left", "member member") | ("cn=stayed", _) => {
+        (_, "objectClass") | ("cn=open", "cn open member member") => {
             vec![entry(base, &[("objectClass", "groupOfNames")]), done(0)]
         }
         _ => vec![done(0)],
     };
     let (directory, _) = start(script).await;
-    for (group, expected) in [
-        ("cn=stayed", Some(true)),
-        ("cn=left", Some(false)),
-        ("cn=hidden", None),
-        ("cn=gone", None),
-    ] {
-        assert_eq!(
-            directory
-                .lists(group, &crate::Entry::default(), false)
-                .await,
-            Ok(expected),
-            "{group}"
-        );
+    for (group, expected) in [("cn=open", true), ("cn=hidden", false), ("cn=gone", false)] {
+        let shown = directory.shows_members(group).await;
+        assert_eq!(shown, Ok(expected), "{group}");
     }
+}
+
+#[tokio::test]
+async fn groups_outside_the_bases_lead_to_a_linked_group() {
+    const TEAM: &str = "cn=team,ou=teams,dc=firm,dc=test";
+    const LINKED: &str = "cn=linked,ou=other,dc=firm,dc=test";
+    // Ann is in the team, which is in the linked group, which is in the team.
+    let script = |base: &str, filter: &str| {
+        let found = match (base, filter) {
+            ("dc=test" | "ou=groups", _) => return vec![done(32)],
+            (_, "objectClass") => base,
+            ("dc=firm,dc=test", _) if filter.contains(TEAM) => LINKED,
+            ("dc=firm,dc=test", _) => TEAM,
+            _ => return vec![done(0)],
+        };
+        vec![entry(found, &[]), done(0)]
+    };
+    let (directory, _) = start(script).await;
+    let (ann, asked) = (crate::Entry::default(), [LINKED.to_owned()]);
+    let found = directory.listing(&ann, &asked, false).await;
+    assert_eq!(found.unwrap(), [LINKED, TEAM]);
 }
 
 #[tokio::test]

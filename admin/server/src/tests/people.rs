@@ -42,8 +42,12 @@ impl Directory for OneEntry {
         ready(Ok(None)).boxed()
     }
 
-    fn lists<'a>(&'a self, _: &'a str, _: &'a Entry, _: bool) -> Answer<'a, Option<bool>> {
-        ready(Ok(None)).boxed()
+    fn listing<'a>(&'a self, _: &'a Entry, _: &'a [String], _: bool) -> Answer<'a, Vec<String>> {
+        ready(Ok(Vec::new())).boxed()
+    }
+
+    fn shows_members<'a>(&'a self, _: &'a str) -> Answer<'a, bool> {
+        ready(Ok(false)).boxed()
     }
 }
 
@@ -317,7 +321,9 @@ async fn a_deleted_policy_in_a_claim_shows_as_a_suspension() {
     };
     let catalog = &company.process.catalog;
     let created = catalog.create_person("firm", &person, None, IdentityRights::default());
-    created.await.unwrap();
+    let (user, new) = (created.await.unwrap(), NewKey::drawn(Role::ByPolicy));
+    let key = catalog.create_user_key("firm", &user.name, new, KeyTerms::default());
+    key.await.unwrap();
 
     let shown = async || {
         let list = company.call("GET identities/firm", Value::Null).await.body;
@@ -332,4 +338,6 @@ async fn a_deleted_policy_in_a_claim_shows_as_a_suspension() {
         assert_eq!(person["is_paused"], true, "{person}");
         says(&person["suspension"], "unknown policy");
     }
+    let report = company.call("GET doctor", Value::Null).await.body;
+    says(&report, "names a policy that does not exist");
 }

@@ -5,7 +5,7 @@
 //! accounts, because only an operator can create a list: see [`AccessKey::list_grants`].
 
 use ringfort_catalog::{AccessKey, Bucket, Principal, Role};
-use ringfort_policy::{AccessLevel, Caller, Request, Verdict, Who};
+use ringfort_policy::{AccessLevel, Caller, Policy, Request, Verdict, Who};
 
 /// How far a key's own rights go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,31 +70,32 @@ pub fn caller(key: &AccessKey) -> Caller<'_> {
     }
 }
 
-/// What the requester's policies say about a request.
-pub fn ask(key: &AccessKey, request: &Request<'_>) -> IdentityDecision {
+/// What one policy says about a request that this key has signed.
+///
+/// A person may or may not be in their unconfirmed groups, and a condition can test for those. So the stricter verdict counts.
+pub(crate) fn verdict(rules: &Policy, key: &AccessKey, request: &Request<'_>) -> Verdict {
+    let without = rules.judge(request);
     let person = principal_of(key).and_then(|it| it.person.as_deref());
-    if let Some(person) = person.filter(|it| !it.unconfirmed_groups.is_empty()) {
-        // The person may still be in these groups, so a denial that tests for one of them applies.
-        let mut context = request.context.clone();
-        for group in &person.unconfirmed_groups {
-            context.add("ldap:groups", group.as_str());
-        }
-        let context = &context;
-        let decision = judge(
-            key,
-            &Request {
-                context,
-                ..*request
-            },
-        );
-        if matches!(decision, IdentityDecision::Denied(_)) {
-            return decision;
-        }
+    let Some(person) = person.filter(|it| !it.unconfirmed_groups.is_empty()) else {
+        return without;
+    };
+    let mut context = request.context.clone();
+    for group in &person.unconfirmed_groups {
+        context.add("ldap:groups", group.as_str());
     }
-    judge(key, request)
+    let context = &context;
+    let with = rules.judge(&Request {
+        context,
+        ..*request
+    });
+    match (without, with) {
+        (Verdict::Denied(_), _) | (_, Verdict::Allowed(..)) => without,
+        _ => with,
+    }
 }
 
-fn judge(key: &AccessKey, request: &Request<'_>) -> IdentityDecision {
+/// What the requester's policies say about a request.
+pub fn ask(key: &AccessKey, request: &Request<'_>) -> IdentityDecision {
     let Some(principal) = principal_of(key) else {
         // A key that relies on policies but has none is allowed nothing.
         return match key.role {
@@ -111,7 +112,7 @@ fn judge(key: &AccessKey, request: &Request<'_>) -> IdentityDecision {
             policy,
             statement,
         };
-        match named.rules.judge(request) {
+        match verdict(&named.rules, key, request) {
             Verdict::Denied(statement) => return IdentityDecision::Denied(place(statement)),
             Verdict::Allowed(statement, _) if !is_limit => {
                 allowed.get_or_insert(place(statement));

@@ -2,7 +2,7 @@
 //! on the client.
 
 use super::context::request_to;
-use super::identity::{IdentityDecision, ask, may_administer, principal_of};
+use super::identity::{IdentityDecision, ask, may_administer, principal_of, verdict};
 use ringfort_catalog::identity_rules::{IMPORT_PATH_PREFIX, SELF_SERVICE_TAG};
 use ringfort_catalog::{AccessKey, Bucket};
 use ringfort_policy::{Context, Permission, Request, Verdict};
@@ -35,7 +35,9 @@ pub fn has_native_denial(key: &AccessKey, request: &Request<'_>) -> bool {
     let translated = usize::from(key.terms.policy.is_some() && is_from_minio(key));
     principal_of(key).is_some_and(|own| {
         let mut all = own.limits.iter().skip(translated).chain(&own.policies);
-        all.any(|it| !it.is_from_minio && matches!(it.rules.judge(request), Verdict::Denied(_)))
+        all.any(|it| {
+            !it.is_from_minio && matches!(verdict(&it.rules, key, request), Verdict::Denied(_))
+        })
     })
 }
 

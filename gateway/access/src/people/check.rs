@@ -1,11 +1,12 @@
 //! The shared job that asks the directory about every known person, and suspends those who have left.
 
 use super::config::millis;
+use super::ldap::Unreadable;
 use super::{LdapPeople, People, SignInError};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use ringfort_catalog::{
-    CatalogError, DIRECTORY_JOB_REGISTER, DirectoryCheck, GroupLink, Provider, Register, Stored,
+    CatalogError, DIRECTORY_JOB_REGISTER, DirectoryCheck, Provider, Register, Stored,
 };
 use ringfort_directory::DirectoryError;
 use ringfort_jobs::{
@@ -160,9 +161,15 @@ impl People {
         let last = catalog.directory_check(account).await?;
         let mut check = catalog.begin_directory_check(millis(ldap.keys_last))?;
         ldap.directory.probe().await?;
+        let mut unreadable = Unreadable::new();
+        for dn in self.linked_dns().await? {
+            if !ldap.directory.shows_members(&dn).await? {
+                unreadable.insert(dn);
+            }
+        }
 
         let mut has_written = false;
-        let outcome = self.check_all(ldap, last.as_ref(), &mut check, &mut has_written);
+        let outcome = self.check_all(&unreadable, last.as_ref(), &mut check, &mut has_written);
         let outcome = outcome.await;
         // An error cancels writes that may have happened.
         if has_written || outcome.is_err() {
@@ -172,26 +179,31 @@ impl People {
         catalog.finish_directory_check(account, &check).await?;
         match fault {
             Some(fault) => Ok(Some(fault)),
-            None => self.dangling_link(ldap).await,
+            None => self.dangling_link(ldap, &unreadable).await,
         }
     }
 
-    /// Describes a link to a group that the directory lacks. The denials of a misspelt or moved group would miss its members.
-    async fn dangling_link(&self, ldap: &LdapPeople) -> Result<Option<String>, SignInError> {
-        let linked = self.catalog.linked_groups(self.account()).await?;
-        for dn in Vec::from_iter(linked.links().filter_map(GroupLink::dn)) {
-            if ldap.directory.find_group(dn).await?.is_none() {
+    /// Describes a link to a group that the directory lacks or hides. The denials of such a group would miss those who join it.
+    async fn dangling_link(
+        &self,
+        ldap: &LdapPeople,
+        unreadable: &Unreadable,
+    ) -> Result<Option<String>, SignInError> {
+        for dn in self.linked_dns().await? {
+            if ldap.directory.find_group(&dn).await?.is_none() {
                 return Ok(Some(format!(
                     "a group links to {dn}, which does not exist below --ldap-group-base. If it has moved or is misspelt, first link the right DN, and then remove this link"
                 )));
             }
         }
-        Ok(None)
+        Ok(unreadable.first().map(|dn| {
+            format!("a group links to {dn}, which is no group or hides its members: let --ldap-bind-dn read them")
+        }))
     }
 
     async fn check_all(
         &self,
-        ldap: &LdapPeople,
+        unreadable: &Unreadable,
         last: Option<&DirectoryCheck>,
         check: &mut DirectoryCheck,
         has_written: &mut bool,
@@ -200,13 +212,7 @@ impl People {
         people.retain(|(_, person)| person.provider == Provider::Ldap);
         let total = people.len() as u64;
         let checks = people.into_iter().map(|known| {
-            async move {
-                (
-                    self.check_person(ldap.directory.as_ref(), &known).await,
-                    known,
-                )
-            }
-            .boxed()
+            async move { (self.check_person(&known, unreadable).await, known) }.boxed()
         });
         let mut outcomes = stream::iter(Vec::from_iter(checks)).buffer_unordered(AT_ONCE);
         let mut fault = None;

@@ -1,14 +1,16 @@
 //! Signs people in with their password at the directory, and brings their users up to date with it.
 
 use super::config::millis;
-use super::{LdapPeople, People, SignInError, SignedIn, has_same_rights, until_written};
+use super::{
+    LdapPeople, People, SignInError, SignedIn, has_same_groups, has_same_rights, until_written,
+};
 use ringfort_catalog::{
     CatalogError, GroupLink, Identity, IdentityKind, PERSON_GROUPS_MAX, PERSON_TEXT_BYTES_MAX,
     Person, Provider, Suspension, dn_key,
 };
-use ringfort_directory::{Directory, Entry, EntryKey};
+use ringfort_directory::{Entry, EntryKey};
 use ringfort_wire::task::boxed;
-use std::collections::HashSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 /// What a sign-in under some name would find.
@@ -20,6 +22,9 @@ pub struct Examination {
     /// Their user, if they have one already.
     pub user: Option<Identity>,
 }
+
+/// The [keys](dn_key) of the linked groups whose members a check has found unreadable. It need not ask again for each person.
+pub(super) type Unreadable = BTreeSet<String>;
 
 impl People {
     /// The directory.
@@ -52,7 +57,7 @@ impl People {
         let authenticate = async { Ok(ldap.directory.authenticate(login, password).await?) };
         let entry = self.throttle.run(client, login, authenticate).await?;
         let until_ms = self.now_ms().saturating_add(millis(ldap.keys_last));
-        let user = until_written(|| self.user_of(ldap, &entry, true)).await?;
+        let user = until_written(|| self.user_of(&entry, true)).await?;
         let signed_in = SignedIn::new(user, until_ms)?;
         let pause_ms = self
             .catalog
@@ -74,7 +79,7 @@ impl People {
         let Some(entry) = ldap.directory.find(EntryKey::Dn(dn)).await? else {
             return Ok(None);
         };
-        let user = until_written(|| self.user_of(ldap, &entry, false)).await?;
+        let user = until_written(|| self.user_of(&entry, false)).await?;
         Ok(Some(user))
     }
 
@@ -90,7 +95,8 @@ impl People {
             return Ok(None);
         };
         let (user, stored) = self.find(&entry).await?.unzip();
-        let person = self.describe(directory, stored.as_ref(), &entry).await?;
+        let unreadable = Unreadable::new();
+        let person = self.describe(stored.as_ref(), &entry, &unreadable).await?;
         Ok(Some(Examination {
             entry,
             person,
@@ -104,15 +110,10 @@ impl People {
     }
 
     /// The up-to-date user of an entry. `needs_rights`: whether to create it only if a linked group gives it something.
-    async fn user_of(
-        &self,
-        ldap: &LdapPeople,
-        entry: &Entry,
-        needs_rights: bool,
-    ) -> Result<Identity, SignInError> {
-        let (directory, found) = (ldap.directory.as_ref(), self.find(entry).await?);
+    async fn user_of(&self, entry: &Entry, needs_rights: bool) -> Result<Identity, SignInError> {
+        let (found, unreadable) = (self.find(entry).await?, Unreadable::new());
         let stored = found.as_ref().map(|(_, person)| person);
-        let current = self.describe(directory, stored, entry).await?;
+        let current = self.describe(stored, entry, &unreadable).await?;
         let Some((user, stored)) = found else {
             if needs_rights {
                 if let Some(why) = current.suspension {
@@ -129,7 +130,7 @@ impl People {
         }
         self.require_leader().await?;
         // The entry was read before the user, so it may be older than what a check has stored meanwhile.
-        let updated = self.refresh(directory, &user, &stored).await?;
+        let updated = self.refresh(&user, &stored, &unreadable).await?;
         self.catalog.settle_keys().await?;
         let user = updated.unwrap_or(user);
         match user
@@ -146,13 +147,13 @@ impl People {
     /// the keys.
     async fn refresh(
         &self,
-        directory: &dyn Directory,
         user: &Identity,
         stored: &Person,
+        unreadable: &Unreadable,
     ) -> Result<Option<Identity>, SignInError> {
         let key = (stored.subject.as_deref()).map_or(EntryKey::Dn(&stored.dn), EntryKey::Id);
-        let current = match directory.find(key).await? {
-            Some(entry) => self.describe(directory, Some(stored), &entry).await?,
+        let current = match self.require_ldap()?.directory.find(key).await? {
+            Some(entry) => self.describe(Some(stored), &entry, unreadable).await?,
             None => Person {
                 suspension: Some(Suspension::Missing),
                 ..stored.clone()
@@ -167,8 +168,8 @@ impl People {
     /// Like [`Self::refresh`], but starts again if a sign-in writes the same person. Returns whether it wrote the user.
     pub(super) async fn check_person(
         &self,
-        directory: &dyn Directory,
         (user, stored): &(Identity, Person),
+        unreadable: &Unreadable,
     ) -> Result<bool, SignInError> {
         let again = || async {
             let link = user.link();
@@ -179,10 +180,10 @@ impl People {
                 return Ok(None);
             };
             let stored = user.person()?.ok_or(CatalogError::Busy)?;
-            self.refresh(directory, &user, &stored).await
+            self.refresh(&user, &stored, unreadable).await
         };
-        let written = match self.refresh(directory, user, stored).await {
-            // Somebody has written, renamed or deleted the user since it was listed.
+        let written = match self.refresh(user, stored, unreadable).await {
+            // Somebody has written, renamed or deleted the user since it was listed, or has changed the entry since it was read.
             Err(SignInError::Identity(_)) => until_written(again).await?,
             outcome => outcome?,
         };
@@ -192,67 +193,84 @@ impl People {
     /// What to store about an entry, given what is stored now.
     async fn describe(
         &self,
-        directory: &dyn Directory,
         stored: Option<&Person>,
         entry: &Entry,
+        unreadable: &Unreadable,
     ) -> Result<Person, SignInError> {
         let mut person = identified(stored, entry);
         person.suspension = suspension_of(entry);
         // A suspended person keeps their groups, so that their return is checked like any other change.
-        if person.suspension.is_none() {
-            person.groups = sorted(entry.groups.clone());
-            person.unconfirmed_groups = self.unconfirmed_groups(directory, stored, entry).await?;
+        if person.suspension.is_some() {
+            return Ok(person);
+        }
+        person.groups = sorted(entry.groups.clone());
+        person.unconfirmed_groups = self.unconfirmed_groups(stored, entry, unreadable).await?;
+        // These are the answers to several searches. If the person was renamed in between, the later ones have found no group.
+        if !stored.is_some_and(|it| has_same_groups(it, &person)) {
+            let directory = &self.require_ldap()?.directory;
+            let again = directory.find(EntryKey::Id(&entry.id)).await?;
+            if again.as_ref() != Some(entry) {
+                return Err(CatalogError::Busy.into());
+            }
         }
         Ok(person)
     }
 
     /// The groups that the search has not found, although the person may be in them.
     ///
-    /// A wrong filter looks just like a person who has left every group, and would lift those groups' denials. So each group's own
-    /// entry must confirm the departure. Whoever is about to gain a right is looked for in every linked group.
+    /// A wrong filter or base looks just like a person who is not in a group, and would lift that group's denials. So the directory is
+    /// asked again without them: about the groups that the person had, and about all linked groups.
     async fn unconfirmed_groups(
         &self,
-        directory: &dyn Directory,
         stored: Option<&Person>,
         entry: &Entry,
+        unreadable: &Unreadable,
     ) -> Result<Vec<String>, SignInError> {
-        let linked = self.catalog.linked_groups(self.account()).await?;
-        let linked: HashSet<&String> = linked.links().filter_map(GroupLink::dn).collect();
-        let found: HashSet<_> = entry.groups.iter().filter_map(|it| dn_key(it)).collect();
-        let held = stored.map(|it| [&it.groups[..], &it.unconfirmed_groups].concat());
+        let directory = &self.require_ldap()?.directory;
+        let linked = self.linked_dns().await?;
+        let (found, mut others) = (by_key(&entry.groups), by_key(&linked));
+        let held = stored.map(|it| by_key(it.groups.iter().chain(&it.unconfirmed_groups)));
         let held = held.unwrap_or_default();
+        others.retain(|key, _| !held.contains_key(key));
         let is_gaining = stored.is_none_or(|it| {
             it.suspension.is_some() || entry.groups.iter().any(|dn| !it.groups.contains(dn))
         });
-        let others = linked.iter().filter(|_| is_gaining).map(|&dn| dn.clone());
-        let mut open = sorted(held.iter().cloned().chain(others).collect());
-        open.retain(|group| dn_key(group).is_some_and(|key| !found.contains(&key)));
 
-        let (mut asked, mut unconfirmed) = (entry.clone(), Vec::new());
-        loop {
-            let known = asked.groups.len();
-            for group in std::mem::take(&mut open) {
-                let is_linked = dn_key(&group).is_some_and(|key| linked.contains(&key));
-                match directory
-                    .lists(&group, &asked, held.contains(&group))
-                    .await?
+        let mut unconfirmed = Vec::new();
+        for (mut missed, was_member) in [(held, true), (others, false)] {
+            missed.retain(|key, _| !found.contains_key(key));
+            let asked = missed.iter().filter(|(key, _)| !unreadable.contains(*key));
+            let asked = Vec::from_iter(asked.map(|(_, dn)| dn.clone()));
+            let mut listing = match asked.is_empty() {
+                true => BTreeMap::new(),
+                false => by_key(&directory.listing(entry, &asked, was_member).await?),
+            };
+            for (key, dn) in missed {
+                if let Some(dn) = listing.remove(&key) {
+                    unconfirmed.push(dn);
+                } else if (was_member || is_gaining)
+                    && linked.contains(&key)
+                    && (unreadable.contains(&key) || !directory.shows_members(&dn).await?)
                 {
-                    Some(true) => {
-                        asked.groups.push(group.clone());
-                        unconfirmed.push(group);
-                    }
                     // It was moved, deleted or hidden. An administrator decides whether its denials end, by changing the link.
-                    None if is_linked => unconfirmed.push(group),
-                    None => {}
-                    Some(false) => open.push(group),
+                    unconfirmed.push(dn);
                 }
             }
-            // A group that still lists the person may itself be a member of one of the others.
-            if asked.groups.len() == known {
-                return Ok(sorted(unconfirmed));
-            }
         }
+        Ok(sorted(unconfirmed))
     }
+
+    /// The [keys](dn_key) of the directory's groups that have a link.
+    pub(super) async fn linked_dns(&self) -> Result<BTreeSet<String>, CatalogError> {
+        let linked = self.catalog.linked_groups(self.account()).await?;
+        Ok(linked.links().filter_map(GroupLink::dn).cloned().collect())
+    }
+}
+
+/// Each DN under its [key](dn_key).
+fn by_key<'a>(dns: impl IntoIterator<Item = &'a String>) -> BTreeMap<String, String> {
+    let keyed = |dn: &String| Some((dn_key(dn)?, dn.clone()));
+    dns.into_iter().filter_map(keyed).collect()
 }
 
 /// The stored person, or a new one, under the entry's id and names.

@@ -259,7 +259,12 @@ impl People {
 /// Whether a follower may admit a person on its stored description, which only the leader can change.
 fn has_same_rights(stored: &Person, current: &Person) -> bool {
     (&stored.subject, stored.suspension) == (&current.subject, current.suspension)
-        && (&stored.groups, &stored.policies) == (&current.groups, &current.policies)
+        && has_same_groups(stored, current)
+        && stored.policies == current.policies
+}
+
+fn has_same_groups(stored: &Person, current: &Person) -> bool {
+    stored.groups == current.groups && stored.unconfirmed_groups == current.unconfirmed_groups
 }
 
 /// Runs `attempt` again while it loses against a rival's write of the same person.

@@ -3,7 +3,7 @@
 use super::session_policies::{POLICY_CHARS_MAX, SessionPolicies};
 use super::token::{Claims, RoleSource, SessionSource, Trailer, fingerprint, sign};
 use super::{Credentials, session_arn};
-use crate::authorization::identity::{IdentityDecision, ask, caller, principal_of};
+use crate::authorization::identity::{IdentityDecision, ask, caller, principal_of, verdict};
 use crate::query_api::{QueryError, QueryParameters, QueryRequest, Reply};
 use ringfort_catalog::audit::{AuditEvent, excerpt};
 use ringfort_catalog::{AccessKey, Identity, IdentityKind, Role, read_role_arn};
@@ -303,7 +303,7 @@ pub(super) async fn assume_role(call: &QueryRequest, key: &AccessKey) -> Result<
         context: &context,
     };
     let is_admin = key.role == Role::Admin && key.buckets.is_none();
-    let trust = role.trust()?.judge(&request);
+    let trust = verdict(&role.trust()?, key, &request);
     let own = ask(key, &request);
     if !may_assume(trust, own, is_admin, key.owner == role.account) {
         return Err(denied());

@@ -75,8 +75,12 @@ impl Directory for FakeDirectory {
         self.answer(dn_key(dn).filter(|it| it.ends_with(",dc=example")))
     }
 
-    fn lists<'a>(&'a self, _: &'a str, _: &'a Entry, _: bool) -> Answer<'a, Option<bool>> {
-        self.answer(Some(false))
+    fn listing<'a>(&'a self, _: &'a Entry, _: &'a [String], _: bool) -> Answer<'a, Vec<String>> {
+        self.answer(Vec::new())
+    }
+
+    fn shows_members<'a>(&'a self, _: &'a str) -> Answer<'a, bool> {
+        self.answer(true)
     }
 }
 

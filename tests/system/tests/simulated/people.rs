@@ -18,8 +18,8 @@ use ringfort_tests::whole::restore::{Backup, await_service, options, recoverer, 
 use ringfort_tests::whole::settings::Settings;
 use ringfort_tests::whole::stores::people::Access::{Allowed, Denied, Stopped};
 use ringfort_tests::whole::stores::people::{
-    Access, Credentials, Desk, DirectoryTrouble, Employee, RESTRICTED, STAFF, SimulatedDirectory,
-    link_groups, people_config,
+    Access, Credentials, Desk, DirectoryTrouble, Employee, INTERNS, RESTRICTED, STAFF,
+    SimulatedDirectory, link_groups, people_config,
 };
 use ringfort_tests::whole::stores::wire::Wire;
 use ringfort_tests::whole::trace::Trace;
@@ -325,6 +325,25 @@ fn a_wrong_filter_hides_no_denial_from_somebody_who_gains_a_right() {
         for key in [&ann, &bob] {
             assert_eq!(site.access(key).await, Allowed);
             assert_eq!(site.desk().access(key, true).await, Ok(Denied));
+        }
+    });
+}
+
+#[test]
+fn a_wrong_filter_hides_no_denial_from_somebody_who_joins_its_group_later() {
+    on_cluster_with(1, small(6), async |cluster| {
+        let site = Site::start(cluster).await;
+        link_groups(&site.catalog()).await.unwrap();
+        let (ann, bob) = (hire(&[&site], "ann").await, hire(&[&site], "bob").await);
+        let eve = hire(&[&site], "eve").await;
+        let only_staff = DirectoryTrouble::WrongGroupFilter(Some(STAFF));
+        site.directory.set_trouble(Some(only_staff));
+        edit(&[&site], "ann", |it| it.groups.extend([RESTRICTED]));
+        edit(&[&site], "bob", |it| it.groups.extend([INTERNS]));
+        site.check().await;
+        for (key, secret) in [(&ann, Denied), (&bob, Denied), (&eve, Allowed)] {
+            assert_eq!(site.access(key).await, Allowed);
+            assert_eq!(site.desk().access(key, true).await, Ok(secret));
         }
     });
 }

@@ -112,21 +112,23 @@ impl Directory for FakeDirectory {
         self.answer(|state| Ok(Some(dn.to_owned()).filter(|it| !state.hidden.contains(it))))
     }
 
-    fn lists<'a>(
+    fn listing<'a>(
         &'a self,
-        group: &'a str,
         person: &'a Entry,
+        _: &'a [String],
         was_member: bool,
-    ) -> Answer<'a, Option<bool>> {
+    ) -> Answer<'a, Vec<String>> {
         self.answer(|state| {
-            let own = state.entries.iter().filter(|it| it.id == person.id);
-            let parents = person.groups.iter().filter_map(|it| state.parents.get(it));
-            let parents = parents.filter(|_| was_member || !state.is_flat);
-            let is_listed = own
-                .flat_map(|it| &it.groups)
-                .chain(parents)
-                .any(|it| it == group);
-            Ok(Some(is_listed).filter(|_| !state.hidden.iter().any(|it| it == group)))
+            let own = state.entries.iter().filter(|it| it.dn == person.dn);
+            let direct = own.flat_map(|it| &it.groups);
+            let parents = direct.clone().filter_map(|it| state.parents.get(it));
+            let all = direct.chain(parents.filter(|_| was_member || !state.is_flat));
+            let shown = all.filter(|it| !state.hidden.contains(it));
+            Ok(shown.cloned().collect())
         })
+    }
+
+    fn shows_members<'a>(&'a self, group: &'a str) -> Answer<'a, bool> {
+        self.answer(|state| Ok(!state.hidden.iter().any(|it| it == group)))
     }
 }

@@ -208,6 +208,89 @@ async fn a_wrong_group_filter_lifts_no_denial() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_wrong_filter_hides_no_group_that_somebody_joins_later() {
+    const TEAM: &str = "cn=team,dc=example";
+    let company = Company::new().await;
+    company.directory.add("bob", &[STAFF]);
+    let keys = [company.key_of("ann").await, company.key_of("bob").await];
+    {
+        let mut state = company.directory.0.lock();
+        state.filtered = vec![TEAM.to_owned(), INTERNS.to_owned()];
+        state.parents.insert(TEAM.to_owned(), INTERNS.to_owned());
+        state.entries[0].groups.push(INTERNS.to_owned());
+        state.entries[1].groups.push(TEAM.to_owned());
+    }
+    // A follower cannot store the denial.
+    company.site.is_following.store(true, Ordering::SeqCst);
+    assert_eq!(company.sign_in("ann").await, Err("AccessDenied"));
+    company.site.is_following.store(false, Ordering::SeqCst);
+
+    company.sign_in("ann").await.unwrap();
+    assert!(!company.reads(&keys[0], "secret").await);
+    company.check().await;
+    for key in &keys {
+        assert!(company.reads(key, "plain").await && !company.reads(key, "secret").await);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_filter_may_hide_groups_that_have_no_link() {
+    let company = Company::new().await;
+    company.directory.0.lock().filtered = vec!["cn=choir".to_owned()];
+    company.directory.add("bob", &[STAFF, "cn=choir"]);
+    let bob = company.key_of("bob").await;
+    company.check().await;
+    assert!(company.reads(&bob, "secret").await);
+    let (_, person) = company.catalog().people("root").await.unwrap().remove(0);
+    assert!(person.unconfirmed_groups.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rename_between_two_searches_lifts_no_denial() {
+    let company = Company::new().await;
+    company.directory.0.lock().filtered = vec![INTERNS.to_owned()];
+    company.directory.add("bob", &[STAFF, INTERNS]);
+    let (bob, directory) = (company.key_of("bob").await, company.directory.clone());
+    let rename = async move { directory.edit("bob", |it| it.dn = "uid=bob,ou=moved".to_owned()) };
+    company.directory.0.lock().meanwhile = Some(rename.boxed());
+    company.check().await;
+    assert!(company.reads(&bob, "plain").await && !company.reads(&bob, "secret").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_check_asks_about_each_person_and_each_group_but_not_about_each_pair() {
+    const EACH: usize = 8;
+    let (company, document) = (Company::new().await, policy("Deny", "s3:*", "*"));
+    for number in 0..EACH {
+        let dn = format!("cn={number}");
+        company.link(&format!("g{number}"), &dn, &document).await;
+        let moved = (number < EACH / 2).then_some(dn);
+        company.directory.0.lock().hidden.extend(moved);
+    }
+    for login in (0..EACH).map(|number| format!("p{number}")) {
+        company.directory.add(&login, &[STAFF]);
+        company.sign_in(&login).await.unwrap();
+    }
+    let before = company.directory.0.lock().questions;
+    company.service.people.check().await.unwrap();
+    let questions = company.directory.0.lock().questions - before;
+    assert!(questions <= 1 + 2 * EACH + 2 * (EACH + 2), "{questions}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wrong_filter_meets_no_condition_that_excludes_a_group() {
+    let company = Company::new().await;
+    let condition = json!({"ForAllValues:StringNotEquals": {"ldap:groups": INTERNS}});
+    let allowed = json!({"Statement": {"Effect": "Allow", "Action": "s3:*", "Resource": "*", "Condition": condition}});
+    company.link("all", "cn=all", &allowed.to_string()).await;
+    company.directory.0.lock().filtered = vec![INTERNS.to_owned()];
+    company.directory.add("bob", &["cn=all", INTERNS]);
+    company.directory.add("cy", &["cn=all"]);
+    let (bob, cy) = (company.key_of("bob").await, company.key_of("cy").await);
+    assert!(company.reads(&cy, "plain").await && !company.reads(&bob, "plain").await);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_denying_group_that_has_moved_frees_no_newcomer() {
     let company = Company::new().await;
     company.directory.0.lock().hidden.push(INTERNS.to_owned());

@@ -18,8 +18,6 @@ use tokio::time::timeout;
 
 /// The groups of the people who have a key before the faults begin. Their numbers come first.
 const FOUNDERS: [&[&str]; 4] = [&[STAFF, RESTRICTED], &[STAFF, INTERNS], &[STAFF], &[STAFF]];
-/// The one founder who is restricted through a nested group.
-pub(super) const INTERN: usize = 1;
 /// The numbers of the people from the OpenID provider.
 pub(super) const BY_TOKEN: [usize; 2] = [FOUNDERS.len(), FOUNDERS.len() + 1];
 /// A writer that lives has reached all gateways after this time, even if another's check ended first.
@@ -121,11 +119,10 @@ impl People {
     }
 
     pub(super) fn set_trouble(&self, run: Run<'_>, trouble: Option<DirectoryTrouble>) {
-        use DirectoryTrouble::{WrongGroupFilter, WrongUserFilter};
         Self::note(run, &format!("the directory's trouble: {trouble:?}"));
         self.directory.set_trouble(trouble);
         self.misfiltered_ms.set(match trouble {
-            Some(WrongGroupFilter(_) | WrongUserFilter) => u64::MAX,
+            Some(DirectoryTrouble::WrongUserFilter) => u64::MAX,
             _ => self.misfiltered_ms.get().min(Self::now_ms(run)),
         });
     }

@@ -191,14 +191,23 @@ impl Directory for SimulatedDirectory {
         self.ask(move |_| Ok(group_named(dn).map(str::to_owned)))
     }
 
-    fn lists<'a>(&'a self, group: &'a str, person: &'a Entry, _: bool) -> Answer<'a, Option<bool>> {
+    fn listing<'a>(
+        &'a self,
+        person: &'a Entry,
+        _: &'a [String],
+        _: bool,
+    ) -> Answer<'a, Vec<String>> {
         self.ask(move |state| {
-            let employee = state.employees.get(&person.id);
-            let is_intern = (person.groups.iter()).any(|it| group_named(it) == Some(INTERNS));
-            Ok(group_named(group).map(|group| {
-                employee.is_some_and(|it| it.groups.contains(group))
-                    || group == RESTRICTED && is_intern
-            }))
+            // Groups list DNs, so they do not know the old one of somebody who has just been renamed.
+            let mut employees = state.employees.values();
+            let listed = employees.find(|it| !it.is_removed && it.dn() == person.dn);
+            let mut groups = vec![STAFF, RESTRICTED, INTERNS];
+            groups.retain(|group| listed.is_some_and(|it| it.is_in(group)));
+            Ok(groups.into_iter().map(str::to_owned).collect())
         })
+    }
+
+    fn shows_members<'a>(&'a self, group: &'a str) -> Answer<'a, bool> {
+        self.ask(move |_| Ok(group_named(group).is_some()))
     }
 }

@@ -3,7 +3,7 @@
 use super::company::{BY_TOKEN, ON_STAFF, gateway_of};
 use super::desk::text;
 use super::history::Standing;
-use super::{Access, DirectoryTrouble, Employee, Held, People, SLACK_MS, STAFF};
+use super::{Access, DirectoryTrouble, Employee, Held, INTERNS, People, SLACK_MS, STAFF};
 use crate::random::Random;
 use crate::whole::admin::Admins;
 use crate::whole::part::Run;
@@ -39,18 +39,19 @@ impl People {
         self.await_check(run).await?;
         self.await_at_follower(run, &first, Access::Allowed).await?;
 
-        self.misfilter(run).await?;
+        self.misfilter(run, &third).await?;
         self.check_return(run).await?;
         self.replace_with_namesake(run, &first).await?;
         self.outage(run, &second, &third).await?;
         self.dismiss_all(run).await
     }
 
-    /// The histories judge that no denial is lost.
-    async fn misfilter(&self, run: Run<'_>) -> Result<(), String> {
+    /// The histories judge that no denial is lost, and that somebody who joins a nested group meanwhile gets its denial.
+    async fn misfilter(&self, run: Run<'_>, joins: &Held) -> Result<(), String> {
         let staff_only = DirectoryTrouble::WrongGroupFilter(Some(STAFF));
         let troubles = [staff_only, staff_only, DirectoryTrouble::WrongUserFilter];
         self.set_trouble(run, Some(Random::new(self.seed).pick(&troubles)));
+        self.change(run, joins.owner, |it| it.groups.extend([INTERNS]));
         self.await_check(run).await?;
         for (number, key) in self.lasting_keys().iter().enumerate() {
             self.ask(run, key, number % self.places(run), true).await?;

@@ -31,7 +31,7 @@ pub(super) struct Confirmation {
     pub(super) as_of_ms: u64,
     /// From when every gateway of the leader has to act on it.
     pub(super) binds_ms: u64,
-    /// Whether it could see all the person's groups. A wrong filter hides one that they have joined.
+    /// Whether it could see all the person's groups. A wrong filter for users hides the person, and so their groups.
     pub(super) has_all_groups: bool,
 }
 

@@ -74,7 +74,7 @@ pub(super) struct People {
     /// By the person's number.
     histories: RefCell<Vec<History>>,
     held: RefCell<Vec<Held>>,
-    /// When a filter was last wrong.
+    /// When the filter for users was last wrong.
     misfiltered_ms: Cell<u64>,
     faults: RefCell<Vec<Fault>>,
     probes: Cell<usize>,

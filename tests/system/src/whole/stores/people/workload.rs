@@ -1,6 +1,6 @@
 //! Amid the faults, the company changes, its directory fails, and people sign in and use whatever credentials they have ever had.
 
-use super::company::{BY_TOKEN, INTERN, gateway_of};
+use super::company::{BY_TOKEN, gateway_of};
 use super::desk::{PATIENCE, text};
 use super::history::Standing;
 use super::{DirectoryTrouble, Employee, INTERNS, People, RESTRICTED, STAFF};
@@ -66,7 +66,7 @@ impl People {
                 1 => self.change(run, person, |it| it.is_disabled = true),
                 2 => self.bring_back(run, person),
                 3 => toggle(STAFF),
-                4 if person == INTERN => toggle(INTERNS),
+                4 if person % 2 == 1 => toggle(INTERNS),
                 4 => toggle(RESTRICTED),
                 5 => self.change(run, person, |it| it.login = unused_name),
                 _ if self.histories.borrow().len() < PEOPLE_MAX => {
@@ -74,7 +74,8 @@ impl People {
                     let logins = self.employees().into_iter();
                     let mut logins = logins.map(|it| self.employee(it).login);
                     let free = logins.find(|it| !self.directory.has_login(it));
-                    let groups = random.pick(&[&[STAFF][..], &[STAFF, RESTRICTED], &[]]);
+                    let groups = [&[STAFF][..], &[STAFF, RESTRICTED], &[STAFF, INTERNS], &[]];
+                    let groups = random.pick(&groups);
                     self.arrive(run, Employee::new(&free.unwrap_or(unused_name), groups));
                 }
                 _ => {}
