@@ -82,6 +82,16 @@ impl Ledger {
         }
     }
 
+    /// Records that the estimate misses a write, so that the next write waits for a new count.
+    pub(super) fn expire(&mut self) {
+        self.began = None;
+    }
+
+    /// Whether no count has begun since the ledger was created, or since it [expired](Ledger::expire).
+    pub(super) fn is_expired(&self) -> bool {
+        self.began.is_none()
+    }
+
     pub(super) fn is_counted(&self) -> bool {
         self.counted.is_some()
     }

@@ -123,6 +123,9 @@ impl Quotas {
                         held,
                         bucket: bucket.reference,
                     });
+                } else if let Some(held) = self.held.lock().get(&holder) {
+                    // The quota has been removed, so nothing records this write. The next quota needs a new count.
+                    held.ledger.lock().expire();
                 }
             }
         }
@@ -220,15 +223,20 @@ impl Quotas {
     }
 
     /// Returns the total usage of an account's buckets, or `None` if it is not known yet. All accounts share one cached list of
-    /// buckets.
+    /// buckets. A list from before `listed_since` is not used.
     async fn account_usage(
         &self,
         account: &str,
         held: &ScopeUsage,
+        listed_since: Option<Instant>,
     ) -> Result<Option<Usage>, CatalogError> {
         let mut listed = self.listed.lock().await;
         let BucketListing { began, buckets, .. } = match &*listed {
-            Some(known) if known.ended.elapsed() < CACHE_TTL => known.clone(),
+            Some(known)
+                if known.ended.elapsed() < CACHE_TTL && Some(known.began) >= listed_since =>
+            {
+                known.clone()
+            }
             _ => {
                 let began = Instant::now();
                 let buckets = Arc::new(self.catalog.list_recorded_buckets().await?);
@@ -278,7 +286,7 @@ impl Quotas {
     async fn count(&self, limit: &QuotaLimit, good_for: Duration) {
         let asked = Instant::now();
         let _turn = limit.held.counting.lock().await;
-        {
+        let listed_since = {
             let mut ledger = limit.held.ledger.lock();
             let now = Instant::now();
             // If another task began a count while we waited for the lock, its result is fresh enough.
@@ -286,21 +294,26 @@ impl Quotas {
             if !ledger.is_older_than(good_for, now) {
                 return;
             }
+            // An account without a quota notes no buckets in `written_to`, so its first count needs a new list.
+            let listed_since = ledger.is_expired().then_some(asked);
             ledger.begin(now);
-        }
+            listed_since
+        };
 
         let counted = match &limit.holder {
             QuotaScope::Bucket(_) => {
                 let usage = self.catalog.coordinator().usage(&[limit.bucket]).await;
                 usage.into_iter().next().flatten()
             }
-            QuotaScope::Account(account) => match self.account_usage(account, &limit.held).await {
-                Ok(usage) => usage,
-                Err(error) => {
-                    tracing::warn!(account, %error, "cannot look up the buckets of an account with a quota; trying again");
-                    None
+            QuotaScope::Account(account) => {
+                match self.account_usage(account, &limit.held, listed_since).await {
+                    Ok(usage) => usage,
+                    Err(error) => {
+                        tracing::warn!(account, %error, "cannot look up the buckets of an account with a quota; trying again");
+                        None
+                    }
                 }
-            },
+            }
         };
         limit.held.ledger.lock().end(counted);
     }

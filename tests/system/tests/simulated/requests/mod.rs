@@ -9,6 +9,7 @@ mod examples;
 mod limited_keys;
 mod minio;
 mod notifications;
+mod quotas;
 mod replicas;
 mod rights;
 mod settings;
