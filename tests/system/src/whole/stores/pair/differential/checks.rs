@@ -18,6 +18,8 @@ use tokio::time::sleep;
 const REFUSALS_MAX: usize = 20;
 /// The pauses between two looks at a link that has not caught up.
 const PAUSES_S: [u64; 7] = [0, 2, 4, 8, 16, 32, 64];
+/// The reference promises that an account's new quota applies within this time.
+const ACCOUNT_QUOTA_DELAY: Duration = Duration::from_secs(5);
 
 impl Sites<'_> {
     /// Waits as the guide says. A copy that is confirmed must be equal, and only a retention may keep it from being confirmed.
@@ -76,6 +78,10 @@ impl Sites<'_> {
         // This gives new buckets their versioning.
         self.ends[0].sync_site(false).await?;
         let mut before = self.read(0).await?;
+        if before.has_account_quota() {
+            // Otherwise the old leader may seem to have room only because a new quota does not apply yet.
+            sleep(ACCOUNT_QUOTA_DELAY).await;
+        }
         let mut remedies = Remedies::default();
         let mut why = String::new();
         for _ in 0..REFUSALS_MAX {

@@ -29,7 +29,7 @@ use crate::whole::settings::Settings;
 use crate::whole::stores::site::Site;
 use crate::whole::stores::wire::Wire;
 use crate::whole::theme::Theme;
-use call::{ACCOUNTS, Call, LOCKED, RENTED, SHARED, tenant_key};
+use call::{ACCOUNTS, Call, LOCKED, RENTED, SHARED, Scene, tenant_key};
 use judge::Setup;
 use ringfort_admin_api::site::{
     AddSite, ExistingItems, InviteSite, PostSiteInvitation, PutSite, PutSiteMirror,
@@ -50,6 +50,8 @@ use workload::Workload;
 const SETUPS: [Setup; 3] = [Setup::Plain, Setup::Deletes, Setup::Mirror];
 /// Each ends with a planned switch.
 const ROUNDS: usize = 2;
+/// The interval of the follower's schedule.
+const SNAPSHOT_EVERY_S: u64 = 10;
 
 /// The settings of the first site.
 pub(in crate::whole) fn settings() -> Settings {
@@ -172,6 +174,9 @@ impl Sites<'_> {
         for _ in 0..ROUNDS {
             self.work(20).await?;
             self.suffer_incident().await?;
+            if self.workload.emphasis == Emphasis::Quotas && self.random.chance(600) {
+                self.rotate_dumps().await?;
+            }
             if !self.workload.past.has_diverged && self.random.chance(600) {
                 self.check_follower().await?;
             }
@@ -195,6 +200,21 @@ impl Sites<'_> {
         Ok(())
     }
 
+    /// A job replaces its dump under a quota with room for one more. If the follower has a schedule, its snapshots hold the old dump.
+    #[boxed(?Send)]
+    async fn rotate_dumps(&mut self) -> Result<(), String> {
+        self.note("a job rotates its dumps");
+        let (leader, workload) = (&self.ends[0], &mut self.workload);
+        let bucket = self.random.pick(&[LOCKED, SHARED, RENTED]);
+        workload
+            .change(leader, bucket, "a rotation", Scene::first_dump)
+            .await?;
+        sleep(Duration::from_secs(2 * SNAPSHOT_EVERY_S)).await;
+        workload
+            .change(leader, bucket, "a rotation", Scene::next_dump)
+            .await
+    }
+
     #[boxed(?Send)]
     async fn pair(&self) -> Result<(), String> {
         let [leader, follower] = &self.ends;
@@ -202,7 +222,7 @@ impl Sites<'_> {
         let version_deletes = setup != Setup::Plain;
         for end in self.ends.iter().filter(|_| version_deletes) {
             let body = SnapshotSchedule {
-                every_seconds: 10,
+                every_seconds: SNAPSHOT_EVERY_S,
                 keep: 100,
             };
             end.admins.insist(|| PutSiteSchedule { body }).await?;

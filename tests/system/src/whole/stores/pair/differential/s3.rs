@@ -1,7 +1,7 @@
 //! Draws the requests for an operation of S3. Pure.
 
 use super::super::view::{CUSTOMER_ENCRYPTED, VersionName, customer_key};
-use super::call::{Call, KMS_KEY, LOCKED, SHARED, Scene, owner_of};
+use super::call::{Call, KMS_KEY, LOCKED, RENTED, SHARED, Scene, owner_of};
 use ringfort_bench::encode;
 use ringfort_s3::operation::Operation::{self, *};
 use ringfort_s3::settings::Setting;
@@ -12,6 +12,7 @@ pub(super) const UPLOAD_ID: &str = "{upload}";
 pub(super) const ETAG: &str = "{etag}";
 
 const KEYS: [&str; 4] = ["a", "a/b", "ünï +%20", CUSTOMER_ENCRYPTED];
+const DUMP: &str = "dump";
 const BYPASS: &str = "x-amz-bypass-governance-retention";
 const ENCRYPTION: &str = "x-amz-server-side-encryption";
 
@@ -132,6 +133,32 @@ impl Scene {
             |name: &String| Call::admin(&format!("DELETE /buckets/{bucket}/snapshots/{name}"));
         let erasures = self.versions.iter().flat_map(|it| self.erasure(it));
         self.snapshots.iter().map(delete).chain(erasures).collect()
+    }
+
+    /// Sets a quota with room for two more objects, and writes one.
+    pub(super) fn first_dump(&mut self) -> Vec<Call> {
+        // Only the second account has a single bucket.
+        let holder = match self.bucket == RENTED && self.random.chance(500) {
+            true => format!("accounts/{}", owner_of(RENTED)),
+            false => format!("buckets/{}", self.bucket),
+        };
+        let quota = Call::admin(&format!("PUT /{holder}/quota"));
+        vec![
+            quota.body(json!({"objects": self.objects + 2})),
+            self.dump(),
+        ]
+    }
+
+    /// Erases the earlier dumps, and writes another.
+    pub(super) fn next_dump(&mut self) -> Vec<Call> {
+        let dumps = self.versions.iter().filter(|it| it.0 == DUMP);
+        let mut calls = Vec::from_iter(dumps.flat_map(|it| self.erasure(it)));
+        calls.push(self.dump());
+        calls
+    }
+
+    fn dump(&mut self) -> Call {
+        self.on_key("PUT", DUMP, "").body(self.contents())
     }
 
     /// As a clean-up script does it.

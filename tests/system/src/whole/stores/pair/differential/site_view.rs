@@ -73,6 +73,10 @@ impl SiteView {
         }
         Ok(site)
     }
+
+    pub(super) fn has_account_quota(&self) -> bool {
+        self.identities.keys().any(|it| it.starts_with("quota of "))
+    }
 }
 
 /// As both accounts list them.
