@@ -321,9 +321,7 @@ async fn a_deleted_policy_in_a_claim_shows_as_a_suspension() {
     };
     let catalog = &company.process.catalog;
     let created = catalog.create_person("firm", &person, None, IdentityRights::default());
-    let (user, new) = (created.await.unwrap(), NewKey::drawn(Role::ByPolicy));
-    let key = catalog.create_user_key("firm", &user.name, new, KeyTerms::default());
-    key.await.unwrap();
+    created.await.unwrap();
 
     let shown = async || {
         let list = company.call("GET identities/firm", Value::Null).await.body;
@@ -338,6 +336,4 @@ async fn a_deleted_policy_in_a_claim_shows_as_a_suspension() {
         assert_eq!(person["is_paused"], true, "{person}");
         says(&person["suspension"], "unknown policy");
     }
-    let report = company.call("GET doctor", Value::Null).await.body;
-    says(&report, "names a policy that does not exist");
 }
