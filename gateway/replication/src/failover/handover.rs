@@ -11,7 +11,7 @@ use crate::mirror::round::Delay;
 use crate::state::record::{LinkName, to_position};
 use crate::status::SurveyedLink;
 use crate::tasks::run_all;
-use crate::{Capability, ReplicationError, Replicator, SITE_REMOTE};
+use crate::{Capability, Obstacle, ReplicationError, Replicator, SITE_REMOTE};
 use futures_util::FutureExt as _;
 use ringfort_admin_api::failover::{Handover, HandoverOutcome, RoleChange};
 use ringfort_admin_api::feed::FeedPosition;
@@ -205,7 +205,7 @@ impl Replicator {
         let is_final = !link.info.is_mending() && !request.waives(&bucket.owner);
         let is_held = is_final && peer.remote == SITE_REMOTE && link.info.parked_keys > 0;
         if is_held && !self.has_parked_versions(&link.name).await? {
-            let obstacle = remedies::refused_by_locks(bucket, self.can_unlock(&link).await?);
+            let obstacle = self.lock_obstacle(&link).await?;
             return Ok(Some(Delay::Refused(vec![obstacle])));
         }
         let is_checked = link.info.has_sent(position);
@@ -500,19 +500,28 @@ impl Replicator {
         Ok(false)
     }
 
-    /// Whether accepting the leader's locks at the follower may free any of the failing keys. Checks only the first few.
-    async fn can_unlock(&self, of: &SurveyedLink) -> Result<bool, ReplicationError> {
+    /// Asks the follower about the first few keys that its locks make fail, to choose steps that can free them.
+    #[boxed]
+    async fn lock_obstacle(&self, of: &SurveyedLink) -> Result<Obstacle, ReplicationError> {
         let link = self.open_link(&of.bucket, &of.name.destination).await?;
         let queue = self.retry_queue(&of.name);
         queue.load().await?;
-        let is_exact = link.can(Capability::Exact);
+        let (mut can_unlock, mut unrecorded) = (false, Vec::new());
         for (hash, _) in queue.after(None).into_iter().take(remedies::KEYS_SHOWN) {
-            match queue.get(&hash).await? {
-                Some(it) if is_exact && link.meets_compliance(&it.work).await? => {}
-                _ => return Ok(true),
+            let entry = queue.get(&hash).await?;
+            match entry.and_then(|it| it.into_work(of.incarnation)) {
+                Some(work) if link.can(Capability::Exact) => {
+                    can_unlock |= !link.meets_compliance(&work).await?;
+                    unrecorded.extend(link.unrecorded_erasures(&work).await?);
+                }
+                _ => can_unlock = true,
             }
         }
-        Ok(false)
+        Ok(remedies::refused_by_locks(
+            &of.bucket,
+            can_unlock,
+            &unrecorded,
+        ))
     }
 
     async fn survey_link(

@@ -121,6 +121,20 @@ impl Link {
         Ok(locks.any(|(sent, held)| held.change(sent.retention, self.now_ms(), true).is_err()))
     }
 
+    /// The ids of a key's erased versions that the follower has, without a record of their arrival here. It takes them for unsent
+    /// writes, so it unlocks each only by its id. Any key can have a null version, so that id names none.
+    #[boxed]
+    pub(crate) async fn unrecorded_erasures(
+        &self,
+        work: &KeyWork,
+    ) -> Result<Vec<String>, ReplicationError> {
+        let ids = work.removed.keys().filter(|it| *it != "null");
+        let names = Vec::from_iter(ids.map(|id| (work.key.clone(), id.clone())));
+        let copies = self.inspect(&names).await?.into_iter().zip(names);
+        let unrecorded = copies.filter(|it| it.0.as_ref().is_some_and(|it| !it.was_exchanged));
+        Ok(unrecorded.map(|(_, (_, id))| id).collect())
+    }
+
     async fn compare_lock(
         &self,
         request: &UnsentRequest,

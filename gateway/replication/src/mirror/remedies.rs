@@ -3,6 +3,7 @@
 use super::differences::Differing;
 use crate::{Obstacle, SITE_REMOTE};
 use ringfort_admin_api::failover::lock_steps;
+use ringfort_admin_api::figures::quoted;
 use ringfort_admin_api::step::Step;
 use ringfort_admin_api::step::StepSite::{Follower, Leader};
 use ringfort_catalog::Bucket;
@@ -54,13 +55,24 @@ pub(super) fn full_quota(bucket: &Bucket) -> Obstacle {
     obstacle(bucket, "a quota is exhausted only at the follower", steps)
 }
 
-pub(crate) fn refused_by_locks(bucket: &Bucket, can_unlock: bool) -> Obstacle {
+/// `unrecorded`: the ids of erased versions that the follower unlocks only if a command names them.
+pub(crate) fn refused_by_locks(
+    bucket: &Bucket,
+    can_unlock: bool,
+    unrecorded: &[String],
+) -> Obstacle {
     let why = "the follower refuses erasures or weaker locks";
+    let name = bucket.name.as_str();
+    let named = unrecorded.iter().take(KEYS_SHOWN).map(|id| {
+        let flags = format!("--locks --version-id={} --discard", quoted(id));
+        let text = format!("Run `ringfort replication unsent {name} {flags}`.");
+        Follower.run(text).giving_up_data()
+    });
     let steps = match can_unlock {
-        true => lock_steps(bucket.name.as_str()),
+        true => lock_steps(name).into_iter().chain(named).collect(),
         false => vec![Leader.manual(MATCH_COMPLIANCE)],
     };
-    obstacle(bucket, why, [steps, repair(bucket.name.as_str())].concat())
+    obstacle(bucket, why, [steps, repair(name)].concat())
 }
 
 pub(super) fn obstacle(bucket: &Bucket, why: &str, steps: Vec<Step>) -> Obstacle {

@@ -31,6 +31,18 @@ pub(crate) struct RetryEntry {
 #[cfg(test)]
 ringfort_pins::pin!("replication-parked", types: [RetryEntry]);
 
+impl RetryEntry {
+    /// What is left for `link` to do; `None` if the entry is of an earlier bucket with this name.
+    ///
+    /// An earlier link's erasures have ended with it. The other site may have led since, and sent the version back or locked it.
+    pub(crate) fn into_work(mut self, link: LinkIncarnation) -> Option<KeyWork> {
+        if self.link_incarnation != link {
+            self.work.removed.clear();
+        }
+        (self.link_incarnation.bucket == link.bucket).then_some(self.work)
+    }
+}
+
 pub(crate) struct RetryQueue<'a> {
     catalog: &'a Catalog,
     folder: String,

@@ -363,17 +363,14 @@ impl LinkRun<'_> {
         let tasks = hashes.into_iter().map(|(hash, since_ms)| {
             let name = hash.clone();
             let task = async move {
-                match self.retry_queue.get(&hash).await? {
-                    Some(mut key)
-                        if key.link_incarnation.bucket == self.link_incarnation.bucket =>
-                    {
-                        if pass.will_copy(key.work.key.as_str()) {
-                            key.work.reason = SyncReason::Copy;
-                        }
-                        self.settle(key.work, Origin::Retry(since_ms)).await
-                    }
-                    stale => Ok(self.retry_queue.remove(&hash, stale.as_ref()).await?),
+                let (entry, link) = (self.retry_queue.get(&hash).await?, self.link_incarnation);
+                let Some(mut work) = entry.clone().and_then(|it| it.into_work(link)) else {
+                    return Ok(self.retry_queue.remove(&hash, entry.as_ref()).await?);
+                };
+                if pass.will_copy(work.key.as_str()) {
+                    work.reason = SyncReason::Copy;
                 }
+                self.settle(work, Origin::Retry(since_ms)).await
             };
             // A damaged entry stays in the queue, so the link still counts it as failing.
             (name, task.map(|done| skip_damaged(done).map(drop)).boxed())

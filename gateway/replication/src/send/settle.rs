@@ -122,8 +122,8 @@ impl LinkRun<'_> {
     #[boxed]
     pub(crate) async fn park_failed_transfers(&self) -> Result<(), ReplicationError> {
         for tickets in self.transfers.failed() {
-            let bucket = self.link_incarnation.bucket;
-            let Some(mut claim) = skip_damaged(self.transfers.read(&tickets, bucket).await)? else {
+            let link = self.link_incarnation;
+            let Some(mut claim) = skip_damaged(self.transfers.read(&tickets, link).await)? else {
                 continue;
             };
             if let Some(mut work) = claim.work.take() {
@@ -143,11 +143,11 @@ impl LinkRun<'_> {
         work: &mut KeyWork,
     ) -> Result<Option<RetryEntry>, ReplicationError> {
         let earlier = self.retry_queue.get(&hash_of(&work.key)).await?;
-        if let Some(earlier) = earlier
-            .as_ref()
-            .filter(|it| it.link_incarnation.bucket == self.link_incarnation.bucket)
-        {
-            work.add_queued(self.retry_queue.work_of(earlier).await?);
+        if let Some(mut entry) = earlier.clone() {
+            entry.work = self.retry_queue.work_of(&entry).await?;
+            if let Some(queued) = entry.into_work(self.link_incarnation) {
+                work.add_queued(queued);
+            }
         }
         Ok(earlier)
     }

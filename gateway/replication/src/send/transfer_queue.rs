@@ -7,13 +7,13 @@
 use crate::Replicator;
 use crate::link::key::KeyWork;
 use crate::send::retry_queue::{RECORD_BYTES_MAX, RetryEntry, split};
-use crate::state::record::{LinkName, hash_of};
+use crate::state::record::{LinkIncarnation, LinkName, hash_of};
 use parking_lot::Mutex;
 use ringfort_admin_api::feed::FeedPosition;
 use ringfort_catalog::{Catalog, CatalogError};
 use ringfort_ring::level;
 use ringfort_types::extensions::encode;
-use ringfort_types::id::{BucketId, ObjectKey};
+use ringfort_types::id::ObjectKey;
 use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -302,11 +302,10 @@ impl TransferQueue<'_> {
     async fn join(&self, ticket: &Ticket, entry: &RetryEntry) -> Result<bool, CatalogError> {
         let join = |slot: &mut Option<RetryEntry>| {
             let mut joined = entry.clone();
-            let bucket = entry.link_incarnation.bucket;
             if let Some(found) = slot.clone() {
                 joined.failed_ms = joined.failed_ms.max(found.failed_ms + 1);
-                if found.link_incarnation.bucket == bucket {
-                    joined.work = merge(joined.work, found.work);
+                if let Some(work) = found.into_work(entry.link_incarnation) {
+                    joined.work = merge(joined.work, work);
                 }
             }
             let fits = slot.is_none() || encode(&joined).len() <= RECORD_BYTES_MAX;
@@ -325,7 +324,7 @@ impl TransferQueue<'_> {
     pub(crate) async fn read(
         &self,
         tickets: &BTreeSet<Ticket>,
-        bucket: BucketId,
+        link: LinkIncarnation,
     ) -> Result<Claim, CatalogError> {
         let (mut work, mut error, mut entries) = (None, String::new(), Vec::new());
         for ticket in tickets {
@@ -337,12 +336,12 @@ impl TransferQueue<'_> {
             else {
                 continue;
             };
-            if entry.link_incarnation.bucket == bucket {
+            if let Some(more) = entry.clone().into_work(link) {
                 if !entry.error.is_empty() {
                     error.clone_from(&entry.error);
                 }
                 if !ticket.has_failed {
-                    work = work.into_iter().chain([entry.work.clone()]).reduce(merge);
+                    work = work.into_iter().chain([more]).reduce(merge);
                 }
             }
             entries.push((ticket.clone(), entry));
@@ -454,11 +453,14 @@ fn merge(mut one: KeyWork, other: KeyWork) -> KeyWork {
 mod tests {
     use super::*;
     use crate::link::reason::SyncReason;
-    use crate::state::record::LinkIncarnation;
     use ringfort_catalog::testing::OneNode;
     use ringfort_ring::id::Generation;
+    use ringfort_types::id::BucketId;
 
-    const BUCKET: BucketId = BucketId([1; 16]);
+    const LINK: LinkIncarnation = LinkIncarnation {
+        bucket: BucketId([1; 16]),
+        since: Generation(0),
+    };
 
     async fn add(queue: &TransferQueue<'_>, batch: u64, removed: usize) {
         let key = ObjectKey::parse("key").unwrap();
@@ -468,12 +470,8 @@ mod tests {
         work.removed = (0..removed)
             .map(|it| (format!("{batch}-{it:032}"), None))
             .collect();
-        let link_incarnation = LinkIncarnation {
-            bucket: BUCKET,
-            since: Generation(0),
-        };
         let entry = RetryEntry {
-            link_incarnation,
+            link_incarnation: LINK,
             work,
             error: String::new(),
             failed_ms: 0,
@@ -483,7 +481,7 @@ mod tests {
 
     async fn claim(queue: &TransferQueue<'_>) -> Claim {
         let tickets = queue.list().await.unwrap().0.into_values().next();
-        queue.read(&tickets.unwrap(), BUCKET).await.unwrap()
+        queue.read(&tickets.unwrap(), LINK).await.unwrap()
     }
 
     fn queue_in(catalog: &Catalog) -> TransferQueue<'_> {

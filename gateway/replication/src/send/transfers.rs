@@ -346,7 +346,7 @@ impl Transfers<'_> {
         if has_failed(&tickets) {
             tickets.clear();
         }
-        let mut claim = self.queue.read(&tickets, self.incarnation.bucket).await?;
+        let mut claim = self.queue.read(&tickets, self.incarnation).await?;
         let mut failure = None;
         if let Some(mut work) = claim.work.take() {
             let (link, record) = self.open(ANSWER_AGE_MAX).await?;

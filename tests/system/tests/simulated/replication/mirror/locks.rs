@@ -227,6 +227,74 @@ fn an_erasure_lifts_no_lock_that_was_never_sent() {
 }
 
 #[test]
+fn a_refused_erasure_ends_with_its_term() {
+    on_sites(false, async |here, there| {
+        put_locked(&here, "key", Some(SOFT)).await;
+        pair_with(&here, &there, true).await;
+        purge(&here, &["key"]).await;
+        expect_refused(&here, 1).await;
+        promote(&there).await;
+        pass_seconds(20).await;
+        settle(&there).await;
+        there.act(LinkAction::Repair).await;
+        switch(&there, false).await.unwrap();
+        assert_eq!(here.read("key").await, "key");
+
+        // Both sites have the same lock again, so no step could end a refusal. With consent, the copy would be erased.
+        assert!(accept(&there, None).await.is_empty());
+        expect_refused(&here, 0).await;
+        consent(&there).await;
+        expect_refused(&here, 0).await;
+        assert_eq!(here.history().await, there.history().await);
+    });
+}
+
+#[test]
+fn a_refusal_names_an_erased_version_whose_arrival_was_never_recorded() {
+    on_sites(false, async |here, there| {
+        pair_with(&here, &there, true).await;
+        let mut has_arrived = false;
+        here.wire.misbehave(move |line| {
+            if has_arrived {
+                return Fate::Dropped;
+            }
+            has_arrived = line.contains("/bucket/key");
+            match has_arrived {
+                true => Fate::Unanswered,
+                false => Fate::Answered,
+            }
+        });
+        let held = [("x-amz-object-lock-legal-hold", "ON")];
+        here.send_with("PUT /bucket/key", &held, "key").await;
+        pass_seconds(20).await;
+        let id = there.header("key", "x-amz-version-id").await;
+        promote(&there).await;
+        here.wire.mend();
+        pass_seconds(20).await;
+        settle(&there).await;
+        purge(&there, &["key"]).await;
+        expect_refused(&there, 1).await;
+        keep_unsent(&here).await;
+
+        assert!(accept(&here, None).await.is_empty());
+        let step =
+            format!("`ringfort replication unsent bucket --locks --version-id={id} --discard`");
+        expect_refusal(&there, &[&step]).await;
+        let request = UnsentRequest {
+            locks: true,
+            discard: true,
+            version_id: Some(id),
+            ..UnsentRequest::default()
+        };
+        let page = here.replicator().unsent_page("bucket", &request).await;
+        assert_eq!(page.unwrap().changes.len(), 1);
+        there.act(LinkAction::Repair).await;
+        switch(&there, false).await.unwrap();
+        assert_eq!(here.read("key").await, "NoSuchKey");
+    });
+}
+
+#[test]
 fn an_unsent_compliance_retention_gets_a_step_that_works() {
     on_sites(false, async |here, there| {
         here.send("PUT /bucket/key", "x").await;
