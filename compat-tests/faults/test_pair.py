@@ -3,6 +3,7 @@
 RINGFORT_PURGED_OBJECTS sets how many objects the purge erases.
 """
 
+import json
 import os
 import re
 import subprocess
@@ -204,7 +205,12 @@ def test_a_refused_switch_succeeds_after_its_remedy(tmp_path: Path) -> None:
         assert "replication-keys-differ" in [it["code"] for it in first.ringfort("doctor")["findings"]]
         refused = first.run("replication", "failover", "--all")
         assert refused.returncode == 1 and f"unsent {BUCKET} --erased" in refused.stderr, refused
-        (copy,) = second.ringfort("replication", "unsent", "--all", "--erased", "--fetch", tmp_path / "saved", "--discard")["changes"]
+        # A preview saves nothing, and this may be the last copy.
+        listing = ("replication", "unsent", "--all", "--erased")
+        preview = json.loads(second.run(*listing).stdout)["preview"]
+        unsaved = second.run(*listing, "--discard", "--preview", preview)
+        assert unsaved.returncode == 2 and "--fetch FOLDER" in unsaved.stderr, unsaved
+        (copy,) = second.ringfort(*listing, "--fetch", tmp_path / "saved", "--discard", "--preview", preview)["changes"]
         assert (tmp_path / "saved" / BUCKET / copy["file"]).read_bytes() == b"bad"
         assert first.ringfort("replication", "failover", "--all")["warnings"] == []
         assert read_all(second.s3(), BUCKET, ["key"]) == ["good"]

@@ -60,6 +60,13 @@ pub(crate) struct UnsentArgs {
     admin: AdminArgs,
 }
 
+impl UnsentArgs {
+    /// Whether `--discard` needs `--fetch`, because it may delete the last copies of writes that the leader has lost.
+    const fn must_fetch(&self) -> bool {
+        self.erased && !self.locks
+    }
+}
+
 #[derive(Serialize)]
 struct Entry {
     bucket: String,
@@ -126,7 +133,12 @@ pub(super) async fn run(args: UnsentArgs) -> Result<ExitCode, Failure> {
         outln!("{what}: {}", entries.len());
         print_roles(&roles);
         if !is_handled {
-            print_bound_command("--discard", &id);
+            let fetch = if args.must_fetch() {
+                "--fetch FOLDER "
+            } else {
+                ""
+            };
+            print_bound_command(&format!("{fetch}--discard"), &id);
         }
     })?;
     Ok(success_if(is_handled && is_clean(&entries)))
@@ -167,7 +179,8 @@ async fn list(
 ) -> Result<Vec<Entry>, Failure> {
     // 0.4.0 gives no receipts, and takes none.
     let has_receipts = |all: &[Entry]| all.iter().any(|it| !it.change.receipt.is_empty());
-    let is_bound = args.fetch.is_some() || args.preview.is_some();
+    // The server takes a receipt as proof that a kept copy is saved.
+    let is_bound = args.fetch.is_some() || (args.preview.is_some() && !args.must_fetch());
     let fetched = earlier.filter(|all| is_bound && has_receipts(all));
     let request = UnsentRequest {
         discard: earlier.is_some(),
