@@ -19,6 +19,7 @@ use ringfort_admin_api::site::{
     SiteDifference, SiteDifferenceKind, SiteInfo, SiteOptions, SiteRole, SiteStatus, SyncSite,
 };
 use ringfort_admin_api::snapshot::SnapshotSchedule;
+use ringfort_site::Revocation;
 use ringfort_wire::task::boxed;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -337,16 +338,15 @@ async fn sync(
 fn revivals(status: &SiteStatus) -> Vec<String> {
     let all = status.site.iter().flat_map(|it| &it.differences);
     all.filter_map(|it| {
-        let (name, is_key) = (&it.name, it.name.starts_with("key/"));
-        let is_revocable = is_key || name.contains("/user/") || name.contains("/role/");
-        match &*it.detail {
-            "deleted" | "disabled" if is_revocable => Some(format!(
+        let name = &it.name;
+        match Revocation::of(it)? {
+            Revocation::Deleted | Revocation::Disabled => Some(format!(
                 "this revives {name} at the follower, unless you revoke it here too"
             )),
-            "edited" if is_key => Some(format!(
+            Revocation::Rotated => Some(format!(
                 "if {name} got a new secret at the follower, this revives its old one, unless you rotate it here too"
             )),
-            _ => None,
+            Revocation::Unknown => None,
         }
     })
     .collect()

@@ -25,6 +25,7 @@ mod writable;
 mod write;
 
 pub use error::SiteError;
+pub use obstacles::Revocation;
 pub use protocol::{MESSAGE_BYTES_MAX, PATH};
 
 use futures_util::future::BoxFuture;

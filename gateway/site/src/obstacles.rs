@@ -80,7 +80,7 @@ pub(crate) fn explain(difference: &SiteDifference, all: &[SiteDifference]) -> (S
                     .take(REVOCATIONS_SHOWN),
             );
             if steps.is_empty() {
-                let is_key = |it: &SiteDifference| it.kind == Changed && kind_of(&it.name) == "key";
+                let is_key = |it| Revocation::of(it) == Some(Revocation::Rotated);
                 let mut step = Leader.run(OVERWRITE).giving_up_data();
                 step.text.extend(all.iter().any(is_key).then_some(ROTATE));
                 steps.push(step);
@@ -99,17 +99,44 @@ pub(crate) fn explain(difference: &SiteDifference, all: &[SiteDifference]) -> (S
     (format!("{name} {what}"), steps)
 }
 
-/// The step that repeats a change at the leader, if it may be the revocation of a key, a user or a role.
-fn repeat_revocation(difference: &SiteDifference) -> Option<Step> {
-    let SiteDifference { kind, name, detail } = difference;
-    let can_be_revoked = matches!(kind_of(name), "key" | "user" | "role" | UNLISTED);
-    match detail.as_str() {
-        _ if *kind != Changed || !can_be_revoked => None,
-        DELETED => Some(Leader.run(command("delete", name)?)),
-        DISABLED => Some(Leader.run(command("disable", name)?)),
-        "" => Some(Leader.manual(format!("Repeat the follower's change of {name}."))),
-        _ => None,
+/// A change at the follower that `site sync --overwrite` must not undo unnoticed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Revocation {
+    /// A key, a user or a role was deleted.
+    Deleted,
+    /// One was disabled.
+    Disabled,
+    /// A key was edited, so it may have a new secret.
+    Rotated,
+    /// A follower of 0.5.0 does not say what has changed.
+    Unknown,
+}
+
+impl Revocation {
+    /// What a difference may have revoked.
+    #[must_use]
+    pub fn of(difference: &SiteDifference) -> Option<Self> {
+        let SiteDifference { kind, name, detail } = difference;
+        let can_be_revoked = matches!(kind_of(name), "key" | "user" | "role" | UNLISTED);
+        match detail.as_str() {
+            _ if *kind != Changed || !can_be_revoked => None,
+            DELETED => Some(Self::Deleted),
+            DISABLED => Some(Self::Disabled),
+            "" => Some(Self::Unknown),
+            _ => (kind_of(name) == "key").then_some(Self::Rotated),
+        }
     }
+}
+
+/// The step that repeats a revocation at the leader. No command can repeat a rotation exactly, so that gets only a warning.
+fn repeat_revocation(difference: &SiteDifference) -> Option<Step> {
+    let name = &difference.name;
+    Some(match Revocation::of(difference)? {
+        Revocation::Deleted => Leader.run(command("delete", name)?),
+        Revocation::Disabled => Leader.run(command("disable", name)?),
+        Revocation::Rotated => return None,
+        Revocation::Unknown => Leader.manual(format!("Repeat the follower's change of {name}.")),
+    })
 }
 
 fn command(verb: &str, item: &str) -> Option<String> {
