@@ -224,7 +224,7 @@ impl Recovery {
             self.record_run()?;
             self.close_segments(&segments, &survey, cut)?;
             self.recount_returned()?;
-            self.repeat_missing_removals();
+            self.note_lost_removals();
         }
         let tail = self.replay(&segments, &survey, cut)?;
         self.name_rot(&survey)?;
@@ -284,9 +284,13 @@ impl Recovery {
         if !survey.healed.is_empty() {
             self.list_holes(&survey.healed)?;
         }
-        if self.is_inventory_outdated || self.report.index_rebuilt.is_some() {
+        if self.is_inventory_outdated
+            || self.report.index_rebuilt.is_some()
+            || !self.report.missing_segments.is_empty()
+        {
             self.store.update_inventory()?;
         }
+        self.store.state.write().schedule_lost_removals(0);
         self.protect_holes();
         self.report.lost_partitions = lost_partitions(&self.store);
         Ok(())
@@ -333,10 +337,13 @@ impl Recovery {
             if !is_closed && !survey.holes.iter().any(is_rest) {
                 let offset = end.next_multiple_of(COMMIT_ALIGN);
                 let sequence = self.store.state.read().next_sequence;
+                // A file that ends before the synced position has lost its end, so keep the padding of a synced commit.
+                let is_synced = segment.at(offset) <= survey.known;
+                let kept = if is_synced { offset } else { end };
                 let close_segment = || {
                     let segment = segment.to_write(&*self.store.disk)?;
                     // Sync the truncation first: an end marker must never be on disk after torn bytes.
-                    segment.file.set_len(end)?;
+                    segment.file.set_len(kept)?;
                     segment.file.sync()?;
                     write_end_marker(&segment, offset, sequence, survey.known)
                 };

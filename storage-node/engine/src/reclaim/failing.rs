@@ -44,12 +44,8 @@ impl Compactor {
             it.has_rot = true;
             self.aside.lock().kept.insert(number, it.live_bytes);
         });
-        // The removals of a missing segment must not wait for this one: the next segment's compaction writes them instead.
-        if state.lost_removals.first().is_some_and(|it| *it < number)
-            && let Some((&next, _)) = state.segments.range(number + 1..).next()
-        {
-            state.segments.change(next, |it| it.is_to_be_left = true);
-        }
+        // The removals of a missing segment must not wait for this one.
+        state.schedule_lost_removals(number);
     }
 
     /// Schedules the segments in which any read has found a new bad sector, because such damage tends to spread. Also releases

@@ -9,12 +9,25 @@ use crate::recovery::io_failure;
 use crate::segment::location::Position;
 use crate::segment::record_format::Entry;
 use crate::segment::scan::{Record, ScanItem, Scanner};
+use crate::store::State;
 use crate::types::EngineError;
 use bytes::Bytes;
 use std::sync::Arc;
 
 /// The number of rows that one call of `repeat_removals` looks up in the index before it returns.
 const ROWS_A_PIECE: usize = 10_000;
+
+impl State {
+    /// Has compaction write the removals of missing segments again. It does that when it leaves a later segment, so this marks
+    /// the first one that is also later than `after`.
+    pub(crate) fn schedule_lost_removals(&mut self, after: u64) {
+        if let Some(&missing) = self.lost_removals.last()
+            && let Some((&next, _)) = self.segments.range(missing.max(after) + 1..).next()
+        {
+            self.segments.change(next, |it| it.is_to_be_left = true);
+        }
+    }
+}
 
 impl Compactor {
     /// Writes new removal records for deleted rows, because the originals may have been in the damaged segment `victim`.

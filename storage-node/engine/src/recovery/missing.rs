@@ -43,11 +43,10 @@ impl Recovery {
         Ok(missing)
     }
 
-    /// Makes compaction write the removals again that the missing segments held, so that a rebuild brings no deleted row back.
-    /// Compaction does that for all older segments when it leaves a damaged one.
+    /// Notes the missing segments whose removals compaction must write again, so that a rebuild brings no deleted row back.
     ///
     /// Until then, the inventory lists those segments. So the next start resumes the work, and a rebuild finds a hole.
-    pub(super) fn repeat_missing_removals(&self) {
+    pub(super) fn note_lost_removals(&self) {
         let inventory = self.store.inventory.lock();
         let mut state = self.store.state.write();
         let there: BTreeSet<u64> = state.segments.keys().copied().collect();
@@ -58,8 +57,7 @@ impl Recovery {
                 Some((_, entry)) => entry.removal_bytes > 0,
                 None => listed.contains(number),
             };
-            if had_removals && let Some((&next, _)) = state.segments.range(number..).next() {
-                state.segments.change(next, |it| it.is_to_be_left = true);
+            if had_removals {
                 state.lost_removals.insert(*number);
             }
         }

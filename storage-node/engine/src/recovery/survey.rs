@@ -141,7 +141,12 @@ impl Recovery {
                 survey.bad.retain(|it| it.0 != number || it.1 < end);
                 continue;
             }
-            let is_short = number == known.segment && next < known.offset;
+            // The synced position is rounded up to a sector, so the last synced sector may have lost a record too.
+            let is_short = number == known.segment
+                && end < known.offset
+                && (next < known.offset
+                    || !is_padding_at(&*self.store.disk, segment, end)
+                        .map_err(io_failure("read a segment"))?);
             let has_checkpoint = !self.is_rebuild && number == self.from.segment;
             if lacks_marker
                 || is_short

@@ -141,6 +141,39 @@ fn no_power_loss_hides_a_lost_end() {
 }
 
 #[test]
+fn no_power_loss_hides_a_lost_record_in_the_last_sector() {
+    for fault in ["none", "flip", "cut"] {
+        let original = filled(false);
+        let (engine, _) = open(&original, in_layout(1));
+        let rows = ["g", "h"].map(|name| row(&object(name), 10, 0));
+        ringfort_engine::testing::write(&engine, rows);
+        engine.quiet();
+        drop(engine);
+
+        let place = header_of(&original, "h");
+        assert_eq!(place.1 / 512, header_of(&original, "g").1 / 512);
+        let file = original.open(&place.0).unwrap();
+        match fault {
+            "flip" => flip(&original, &place),
+            "cut" => file.set_len(place.1 / 64 * 64 - 64).unwrap(),
+            _ => {}
+        }
+        file.sync().unwrap();
+        for after in 1.. {
+            let disk = original.copy_of_synced();
+            disk.crash_after(after);
+            let is_done = Engine::open(shared(&disk), in_layout(1)).is_ok();
+            disk.crash();
+            let has_ended = have_ended(&open(&disk, in_layout(1)).0, 1);
+            assert_eq!(has_ended, fault != "none", "{fault} {after}");
+            if is_done {
+                break;
+            }
+        }
+    }
+}
+
+#[test]
 fn compaction_leaves_a_hole_alone_while_the_disk_votes_nowhere() {
     let disk = filled(false);
     let (name, _) = header_of(&disk, "c");

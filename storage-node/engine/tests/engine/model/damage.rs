@@ -185,3 +185,9 @@ fn a_cut_record_does_not_pass_for_an_end_marker() {
 fn a_missing_removal_does_not_bring_its_row_back() {
     run_with_damage(1_886_375_456_539_154);
 }
+
+/// This seed removes the newest segment, which the inventory does not list yet.
+#[test]
+fn a_missing_newest_segment_ends_the_identities_only_once() {
+    run_with_damage(1_886_383_116_386_803);
+}
