@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from harness.directory import GROUPS, PASSWORD, ROOT, SignInError, Slapd, ldif, running, sign_in
+from harness.directory import GROUPS, PASSWORD, PEOPLE, ROOT, SignInError, Slapd, ldif, running, sign_in
 from harness.imports import running_target
 from harness.people import DENY, STOPPED, link_at, own_key, restart, serving, upload, wait_for_check, wait_for_upload
 from harness.process import wait_until
@@ -110,6 +110,37 @@ def test_a_filter_may_hide_more_groups_than_the_server_returns(slapd: Slapd, tmp
         wait_for_check(store, "ann")
         assert upload(url, key) == "done"
         slapd.join(contractors, ann)
+        wait_for_upload([url], key, "AccessDenied")
+
+
+def test_a_filter_that_is_too_wide_gives_no_right(slapd: Slapd, tmp_path: Path) -> None:
+    staff, ann = slapd.add_group("staff", slapd.add_person("bob")), slapd.add_person("ann")
+    others = slapd.add_group("others", ann)
+    with serving(tmp_path, slapd.flags()) as store:
+        url = f"http://{store.endpoint}"
+        link_at(store, "staff", staff)
+        store.ringfort("group", "create", "others")
+        store.ringfort("group", "add-user", "others", "--link", f"ldap:{others}")
+        key = own_key(url, "ann")
+        restart(store, slapd.flags(group_filter="(|(objectClass=groupOfNames)(member=%d))"))
+        with pytest.raises(SignInError, match="503"):
+            sign_in(url, "ann")
+        wait_until(lambda: "for anybody" in store.run("doctor").stdout, "the wide filter in doctor", 30, 0.5)
+        assert upload(url, key) == "AccessDenied"
+
+
+@pytest.mark.parametrize("limit", ["sizelimit 5", f"access to dn.base={ROOT} by * auth"])
+def test_leaving_a_group_takes_effect_where_the_second_search_is_limited(slapd: Slapd, tmp_path: Path, limit: str) -> None:
+    ann = slapd.add_person("ann")
+    staff = slapd.add_group("staff", ann)
+    slapd.apply("".join(ldif(f"cn=g{n},{PEOPLE}", [("objectClass", "groupOfNames"), ("member", ann)]) for n in range(6)))
+    reconfigure(slapd, limit)
+    with serving(tmp_path, slapd.flags()) as store:
+        url = f"http://{store.endpoint}"
+        link_at(store, "staff", staff)
+        key = own_key(url, "ann")
+        assert upload(url, key) == "done"
+        slapd.leave(staff, ann)
         wait_for_upload([url], key, "AccessDenied")
 
 

@@ -164,6 +164,8 @@ fn unconfirmed_groups(evidence: &PeopleEvidence) -> Option<Finding> {
         manual(
             "Correct --ldap-group-base, --ldap-group-filter or --ldap-nested-groups, and restart the gateways.",
         ),
+        manual("Raise the directory's size limit for --ldap-bind-dn.")
+            .only_if("a gateway logs that it cannot confirm that a person has left a group"),
         manual("Link its new DN with `ringfort group add-user --link`.")
             .only_if("the group was moved or renamed"),
         manual(

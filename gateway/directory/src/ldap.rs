@@ -3,7 +3,7 @@
 use crate::DirectoryError::{self, Incomplete, Unavailable};
 use crate::filter::{GroupFilter, UserFilter, listing, named_like, readable};
 use crate::record::{Record, id_filter, is_below, with_ancestors};
-use crate::server::{Server, ServerConfig};
+use crate::server::{EVERY_ENTRY, NO_ATTRIBUTES, Server, ServerConfig};
 use crate::{Answer, Directory, Entry, EntryKey};
 use futures_util::FutureExt as _;
 use ldap3::Scope;
@@ -16,9 +16,8 @@ use tokio::time::timeout;
 
 /// For a whole question, with all its connections and searches.
 const ANSWER_WITHIN: Duration = Duration::from_secs(20);
-const EVERY_ENTRY: &str = "(objectClass=*)";
-/// Asks for entries without their attributes.
-const NO_ATTRIBUTES: &[&str] = &["1.1"];
+/// A name that nobody has.
+const NOBODY: &str = "ringfort-unknown-name";
 
 /// Where to search, and with which filter.
 #[derive(Clone, Debug)]
@@ -169,8 +168,25 @@ impl LdapDirectory {
         };
         if let Some(groups) = self.groups.as_ref().filter(|_| !entry.is_disabled) {
             entry.groups = self.groups_of(groups, &entry).await?;
+            self.refuse_wide_filter(groups).await?;
         }
         Ok(entry)
+    }
+
+    fn dn_of_nobody(&self) -> String {
+        format!("cn={NOBODY},{}", self.users.bases[0])
+    }
+
+    /// Fails if the filter finds a group for somebody who does not exist. It would give that group's rights to everybody.
+    async fn refuse_wide_filter(&self, groups: &Search<GroupFilter>) -> Result<(), DirectoryError> {
+        let filter = groups.filter.of(NOBODY, &[self.dn_of_nobody()]);
+        let found = self.search(&groups.bases, &filter, NO_ATTRIBUTES).await?;
+        found.first().map_or(Ok(()), |group| {
+            Err(Unavailable(format!(
+                "--ldap-group-filter finds {} for anybody: make it match only the groups that list the person, as in (&(objectClass=groupOfNames)(member=%d))",
+                group.dn
+            )))
+        })
     }
 
     /// Searches once for each level of nesting. It stops early if there are more groups than a person may have.
@@ -215,7 +231,7 @@ impl LdapDirectory {
         candidates.dedup_by_key(|dn| dn_key(dn));
         let mut tops = Vec::new();
         for dn in candidates {
-            if !is_below(dn, &tops) && self.read(dn, EVERY_ENTRY, NO_ATTRIBUTES).await?.is_some() {
+            if !is_below(dn, &tops) && self.server.shows(dn).await? {
                 tops.push(dn.to_owned());
             }
         }
@@ -257,7 +273,7 @@ impl Directory for LdapDirectory {
             };
             let Some(record) = found else {
                 // An unknown name takes the same steps as a wrong password, and meets the same faults.
-                let nobody = format!("cn=ringfort-unknown-name,{}", self.users.bases[0]);
+                let nobody = self.dn_of_nobody();
                 return self.server.accepts(&nobody, "none").await.map(|_| None);
             };
             if !self.server.accepts(&record.dn, password).await? {

@@ -30,6 +30,9 @@ const IDLE_MAX: usize = 16;
 const PAGE_ENTRIES: i32 = 500;
 /// More than any question needs.
 const ENTRIES_MAX: usize = 10_000;
+pub(crate) const EVERY_ENTRY: &str = "(objectClass=*)";
+/// Asks for entries without their attributes.
+pub(crate) const NO_ATTRIBUTES: &[&str] = &["1.1"];
 /// The capability by which Active Directory names itself.
 const ACTIVE_DIRECTORY: &str = "1.2.840.113556.1.4.800";
 /// The StartTLS request (RFC 4511, section 4.14).
@@ -42,6 +45,8 @@ const NEEDS_TLS: [u32; 2] = [8, 13];
 const REFERRAL: u32 = 10;
 const NO_SUCH_ENTRY: [u32; 2] = [32, 34];
 const INVALID_CREDENTIALS: u32 = 49;
+/// How servers refuse an entry above those that they hold or show.
+const REFUSED: [u32; 3] = [1, 50, 53];
 
 /// How connections are protected.
 #[derive(Clone)]
@@ -130,6 +135,25 @@ impl Server {
         filter: &str,
         attributes: &[&str],
     ) -> Result<Option<Vec<Record>>, DirectoryError> {
+        let (records, result) = self.exchange(base, scope, filter, attributes).await?;
+        Ok(self.has_base(base, &result)?.then_some(records))
+    }
+
+    /// Whether this server has the entry `dn`, and lets Ringfort search there.
+    pub(crate) async fn shows(&self, dn: &str) -> Result<bool, DirectoryError> {
+        let asked = self.exchange(dn, Scope::Base, EVERY_ENTRY, NO_ATTRIBUTES);
+        let (records, result) = asked.await?;
+        Ok(!REFUSED.contains(&result.rc) && self.has_base(dn, &result)? && !records.is_empty())
+    }
+
+    /// Runs one search on an idle or a new connection.
+    async fn exchange(
+        &self,
+        base: &str,
+        scope: Scope,
+        filter: &str,
+        attributes: &[&str],
+    ) -> Result<(Vec<Record>, LdapResult), DirectoryError> {
         let (mut ldap, opened) = match self.take_idle() {
             Some(idle) => idle,
             None => (self.sign_in().await?, Instant::now()),
@@ -157,7 +181,7 @@ impl Server {
         scope: Scope,
         filter: &str,
         attributes: &[&str],
-    ) -> Result<Option<Vec<Record>>, DirectoryError> {
+    ) -> Result<(Vec<Record>, LdapResult), DirectoryError> {
         let attributes = Vec::from_iter(attributes.iter().map(ToString::to_string));
         let stream = match scope {
             Scope::Base => ldap.streaming_search(base, scope, filter, attributes).await,
@@ -181,9 +205,7 @@ impl Server {
                 )));
             }
         }
-        Ok(self
-            .has_base(base, &stream.finish().await)?
-            .then_some(records))
+        Ok((records, stream.finish().await))
     }
 
     /// Judges the end of a search.
@@ -220,13 +242,12 @@ impl Server {
         }
         let name = "supportedCapabilities";
         let about = self
-            .search_on(&mut ldap, "", Scope::Base, "(objectClass=*)", &[name])
+            .search_on(&mut ldap, "", Scope::Base, EVERY_ENTRY, &[name])
             .await;
         // Other servers may hide this entry. A broken connection fails the next search.
         if about
             .iter()
-            .flatten()
-            .flatten()
+            .flat_map(|(records, _)| records)
             .any(|it| it.has(name, ACTIVE_DIRECTORY))
         {
             self.is_active_directory.store(true, Ordering::Relaxed);

@@ -131,7 +131,7 @@ fn usual(base: &str, filter: &str) -> Vec<Vec<u8>> {
     let found = match base {
         "ou=people" if filter.ends_with("uid ann") => ann(),
         "ou=groups" if filter.ends_with("cn=a") => entry("cn=b", &[]),
-        "ou=groups" => entry("cn=a", &[]),
+        "ou=groups" if !filter.contains("unknown-name") => entry("cn=a", &[]),
         _ => return vec![done(0)],
     };
     vec![
@@ -228,13 +228,27 @@ async fn an_id_or_a_dn_finds_only_whom_the_filter_and_the_bases_admit() {
     for key in [EntryKey::Id("entryUUID:1"), EntryKey::Dn(ANN)] {
         assert_eq!(directory.find(key).await, Ok(None));
     }
-    let (directory, _) = start(|_, _| vec![ann(), done(0)]).await;
+    let everywhere = |base: &str, _: &str| match base {
+        "ou=groups" => vec![done(0)],
+        _ => vec![ann(), done(0)],
+    };
+    let (directory, _) = start(everywhere).await;
     assert!(directory.find(EntryKey::Dn(ANN)).await.unwrap().is_some());
     assert_eq!(
         directory.find(EntryKey::Dn("uid=ann,ou=former")).await,
         Ok(None)
     );
     assert_eq!(directory.find_group(ANN).await, Ok(None));
+}
+
+#[tokio::test]
+async fn a_filter_that_finds_a_group_for_anybody_signs_nobody_in() {
+    let wide = |base: &str, filter: &str| match base {
+        "ou=groups" => vec![entry("cn=admins", &[]), done(0)],
+        _ => usual(base, filter),
+    };
+    let answer = start(wide).await.0.authenticate("ann", PASSWORD).await;
+    assert!(matches!(answer, Err(Unavailable(why)) if why.contains("cn=admins for anybody")));
 }
 
 #[tokio::test]
@@ -260,7 +274,8 @@ async fn groups_outside_the_bases_lead_to_a_linked_group() {
     // Ann is in the team, which is in the linked group, which is in the team.
     let script = |base: &str, filter: &str| {
         let found = match (base, filter) {
-            ("dc=test" | "ou=groups", _) => return vec![done(32)],
+            ("dc=test", _) => return vec![done(50)],
+            ("ou=groups", _) => return vec![done(32)],
             (_, "objectClass") => base,
             ("dc=firm,dc=test", _) if filter.contains(TEAM) => LINKED,
             ("dc=firm,dc=test", _) => TEAM,

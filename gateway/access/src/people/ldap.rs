@@ -8,7 +8,7 @@ use ringfort_catalog::{
     CatalogError, GroupLink, Identity, IdentityKind, PERSON_GROUPS_MAX, PERSON_TEXT_BYTES_MAX,
     Person, Provider, Suspension, dn_key,
 };
-use ringfort_directory::{Entry, EntryKey};
+use ringfort_directory::{DirectoryError, Entry, EntryKey};
 use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -243,7 +243,14 @@ impl People {
             let asked = Vec::from_iter(asked.map(|(_, dn)| dn.clone()));
             let mut listing = match asked.is_empty() {
                 true => BTreeMap::new(),
-                false => by_key(&directory.listing(entry, &asked, was_member).await?),
+                false => match directory.listing(entry, &asked, was_member).await {
+                    // The person may have left these groups. Their rights must end, although nothing confirms that.
+                    Err(DirectoryError::Incomplete(error)) if was_member => {
+                        tracing::warn!(?error, "cannot confirm that a person has left a group");
+                        by_key(&asked)
+                    }
+                    answer => by_key(&answer?),
+                },
             };
             for (key, dn) in missed {
                 if let Some(dn) = listing.remove(&key) {

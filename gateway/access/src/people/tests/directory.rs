@@ -25,6 +25,8 @@ pub(super) struct State {
     pub(super) hidden: Vec<String>,
     /// People about whom every answer is truncated.
     pub(super) truncated: Vec<String>,
+    /// Whether the search for a person's former groups is truncated.
+    pub(super) is_listing_truncated: bool,
     /// Whether nested groups are turned off.
     pub(super) is_flat: bool,
     pub(super) is_down: bool,
@@ -119,6 +121,9 @@ impl Directory for FakeDirectory {
         was_member: bool,
     ) -> Answer<'a, Vec<String>> {
         self.answer(|state| {
+            if state.is_listing_truncated && was_member {
+                return Err(DirectoryError::Incomplete("it is cut short".to_owned()));
+            }
             let own = state.entries.iter().filter(|it| it.dn == person.dn);
             let direct = own.flat_map(|it| &it.groups);
             let parents = direct.clone().filter_map(|it| state.parents.get(it));

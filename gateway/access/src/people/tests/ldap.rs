@@ -304,6 +304,18 @@ async fn a_denying_group_that_has_moved_frees_no_newcomer() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn leaving_a_group_ends_its_rights_even_if_nothing_confirms_it() {
+    let company = Company::new().await;
+    company.directory.add("bob", &[STAFF]);
+    let bob = company.key_of("bob").await;
+    assert!(company.reads(&bob, "plain").await);
+    company.directory.edit("bob", |it| it.groups.clear());
+    company.directory.0.lock().is_listing_truncated = true;
+    company.check().await;
+    assert!(!company.reads(&bob, "plain").await);
+}
+
+#[tokio::test(start_paused = true)]
 async fn turning_nested_groups_off_lifts_no_denial() {
     const TEAM: &str = "cn=team,dc=example";
     let company = Company::new().await;
