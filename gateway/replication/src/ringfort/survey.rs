@@ -6,6 +6,7 @@ use crate::protocol::message::{Message, VersionEntry};
 use crate::protocol::survey::{KeySurvey, ORIGINS_MAX};
 use ringfort_objects::history::Clocks;
 use ringfort_ring::ballot::Ballot;
+use ringfort_s3::names::VersionId;
 use ringfort_types::merge::Origin;
 use std::collections::BTreeMap;
 
@@ -23,6 +24,7 @@ impl Link {
     }
 
     /// The origins of the newest of these versions at the destination. An object that was written there has none.
+    /// A null version has no id that could mark it as a replica, so only its origin tells.
     pub(crate) async fn origins(
         &self,
         key: &str,
@@ -31,7 +33,7 @@ impl Link {
         let asked = versions
             .iter()
             .rev()
-            .filter(|it| it.is_replica || it.object.is_none());
+            .filter(|it| it.is_replica || it.object.is_none() || it.id == VersionId::Null.as_str());
         let asked: Vec<_> = asked.take(ORIGINS_MAX).map(|it| it.position).collect();
         if asked.is_empty() {
             return Ok(BTreeMap::new());

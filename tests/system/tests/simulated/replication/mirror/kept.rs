@@ -28,6 +28,22 @@ fn kept_copies_block_a_switch_until_they_are_discarded() {
     });
 }
 
+/// The follower's clock is behind, so by the corrected dates its copy would be the later write.
+#[test]
+fn a_new_write_covers_the_kept_copy_of_a_null_version() {
+    on_sites(false, async |here, there| {
+        here.cluster.set_clocks(600_000);
+        here.send("DELETE /bucket", "").await;
+        here.send("PUT /bucket", "").await;
+        here.send("PUT /bucket/key", "erased").await;
+        pair(&here, &there).await;
+        erase(&here, "key", "null").await;
+        here.send("PUT /bucket/key", "new").await;
+        here.catch_up().await;
+        assert_eq!(there.read("key").await, "new");
+    });
+}
+
 #[test]
 fn a_version_that_the_follower_has_erased_returns_only_by_a_repair() {
     let mut settings = Settings::calm();
