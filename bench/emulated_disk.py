@@ -44,14 +44,23 @@ def when_free(action: Callable[[], T]) -> T:
 
 
 class Disk:
-    def __init__(self, device: str, path: Path, shared: mmap.mmap) -> None:
-        self.device, self.path, self.shared = device, path, shared
+    def __init__(self, device: str, path: Path, shared: mmap.mmap, emulator: "subprocess.Popen[bytes]") -> None:
+        self.device, self.path, self.shared, self.emulator = device, path, shared, emulator
 
     def set_kind(self, kind: str) -> None:
         struct.pack_into("q", self.shared, 0, KINDS.index(kind))
 
     def counts(self) -> Counter[str]:
         return Counter(dict(zip(COUNTERS, struct.unpack_from(f"{len(COUNTERS)}q", self.shared, 8), strict=True)))
+
+    @contextmanager
+    def hung(self) -> Iterator[None]:
+        """The device answers nothing. Afterwards, it completes every request."""
+        try:
+            self.emulator.send_signal(signal.SIGSTOP)
+            yield
+        finally:
+            self.emulator.send_signal(signal.SIGCONT)
 
     def mount(self) -> None:
         self.path.mkdir()
@@ -78,7 +87,9 @@ def loop_device(file: Path) -> Iterator[str]:
 
 
 @contextmanager
-def emulated_disk(kind: str, image_bytes: int = IMAGE_BYTES, mkfs_flags: Sequence[str] = ()) -> Iterator[Disk]:
+def emulated_disk(
+    kind: str, image_bytes: int = IMAGE_BYTES, mkfs_flags: Sequence[str] = (), cc_arguments: Sequence[str | Path] = ()
+) -> Iterator[Disk]:
     if os.geteuid() != 0:
         sys.exit("an emulated disk needs mounts and a loop device: run this as root")
     with tempfile.TemporaryDirectory(prefix="ringfort-disk-") as folder, ExitStack() as undo:
@@ -86,7 +97,8 @@ def emulated_disk(kind: str, image_bytes: int = IMAGE_BYTES, mkfs_flags: Sequenc
         for path, size in (served, 0), (image, image_bytes), (counters, mmap.PAGESIZE):
             path.touch()
             os.truncate(path, size)
-        run("cc", "-O1", "-Wall", "-Wextra", "-o", program, *Path(__file__).with_name("emulator").glob("*.c"), "-lm")
+        sources = Path(__file__).with_name("emulator")
+        run("cc", "-O1", "-Wall", "-Wextra", "-I", sources, "-o", program, *sources.glob("*.c"), *cc_arguments, "-lm")
         run("mkfs.ext4", "-q", "-m0", "-b4096", "-E", "lazy_itable_init=1,lazy_journal_init=1", *mkfs_flags, image)
         # In its own session, so that it outlives a Ctrl-C until the file system is unmounted.
         emulator = undo.enter_context(subprocess.Popen([program, served, image, counters], stdout=subprocess.PIPE, start_new_session=True))
@@ -98,7 +110,7 @@ def emulated_disk(kind: str, image_bytes: int = IMAGE_BYTES, mkfs_flags: Sequenc
         for name, value in ("scheduler", "mq-deadline"), ("rotational", int(kind == "spinning")), ("read_ahead_kb", 128):
             Path("/sys/block", Path(device).name, "queue", name).write_text(str(value))
         with counters.open("r+b") as file:
-            disk = Disk(device, Path(folder, "mount"), undo.enter_context(mmap.mmap(file.fileno(), 0)))
+            disk = Disk(device, Path(folder, "mount"), undo.enter_context(mmap.mmap(file.fileno(), 0)), emulator)
         disk.mount()
         undo.callback(disk.unmount)
         disk.set_kind(kind)

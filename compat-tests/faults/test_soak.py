@@ -1,19 +1,25 @@
 """The soak test's own judges: each must pass what is right, and fail what is wrong."""
 
+import errno
 import os
 import random
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from harness.made import made_bytes
+from soak.disks import SECTOR_BYTES, SpinningDisk
 from soak.doctor import false_reports
 from soak.extraction import differences, unexplained_gaps
-from soak.journal import Disturbance
+from soak.faults import DEVICE_FAULTS, FAULTS, draw_order
+from soak.journal import Disturbance, Journal
 from soak.level import trend
 from soak.model import DOUBT_SECONDS, MARKER, Key, Version, Violation
 from soak.notes import is_explained
+from soak.remedies import Operator, due_commands
 
 HOUR = 3600
 OLD, NEW = Version("old", id="1"), Version("new")
@@ -107,6 +113,105 @@ def test_a_closed_disk_needs_the_right_node_and_reason() -> None:
     ]
     assert false_reports(disks, [Disturbance("kill-node", ["disk-closed"], "n2", 0)]) == disks[1:]
     assert false_reports(disks, [Disturbance("wipe-disk", ["disk-gone", "disk-closed"], "n2", 0)]) == disks[2:]
+    assert false_reports(disks, [Disturbance("hang-disk", ["disk-closed"], "n2", 0)]) == [*disks[:2], disks[3]]
+
+
+def test_rot_must_be_on_the_disk_that_was_hit():
+    rot = [{"code": "rot-unmended", "what": f"Disk 1 of node {node} has 2 damaged places", "is_problem": True} for node in ("n3", "n1")]
+    assert false_reports(rot, [Disturbance("bad-sectors", ["rot-unmended"], "n3", 0)]) == rot[1:]
+
+
+def step(kind, command=None, is_fallback=False, gives_up_data=False):
+    return dict(action={"kind": kind}, text=kind, command=command, is_fallback=is_fallback, gives_up_data=gives_up_data)
+
+
+def problem(*steps):
+    return dict(code="disk-out", what="out", is_problem=True, steps=steps)
+
+
+USE = step("change", "ringfort layout apply --use 'a b'")
+
+
+def test_the_operator_runs_only_the_commands_that_come_first():
+    assert due_commands(problem(USE, step("wait"), USE)) == [USE]
+    assert due_commands(problem(USE, step("recover", "ringfort unsafe-recover", is_fallback=True, gives_up_data=True))) == [USE]
+    assert not due_commands(problem(step("reconnect"), USE))
+    assert not due_commands(problem(USE) | {"code": "import-waiting", "is_problem": False})
+    with pytest.raises(Violation):
+        due_commands(problem(USE, step("accept", "ringfort damage accept", gives_up_data=True)))
+
+
+@pytest.mark.parametrize("helps", [True, False])
+def test_the_operator_runs_a_printed_command_once_and_it_must_help(helps):
+    ran = []
+    cluster = SimpleNamespace(admin=lambda *words, **_: ran.append(words))
+    doctor = SimpleNamespace(journal=Journal(), cluster=cluster, ask=lambda _: [] if ran and helps else [problem(USE)])
+    with doctor.journal.checking("healing"):
+        Operator(doctor).obey_until(lambda findings: not findings, ["n1", "n2"], "health", 0)
+    assert ran == [("layout", "apply", "--use", "a b", "--yes")]
+    assert bool(doctor.journal.failures) != helps
+
+
+def test_the_faults_of_the_device_come_early():
+    for seed in range(100):
+        order = draw_order(list(FAULTS), random.Random(seed))
+        assert sorted(order) == sorted(FAULTS) and set(DEVICE_FAULTS) <= set(order[:8])
+
+
+def test_a_fault_of_the_device_is_refused_without_one():
+    argv = [sys.executable, "-m", "soak", "--faults", "kill-node", "hang-disk"]
+    done = subprocess.run(argv, cwd=Path(__file__).parents[1], capture_output=True, text=True, check=False)
+    assert done.returncode == 2 and "add --spinning: only an emulated disk can have hang-disk" in done.stderr
+
+
+@pytest.fixture
+def disk(tmp_path):
+    if os.geteuid() != 0 or not (Path("/dev/fuse").exists() and Path("/dev/loop-control").exists()):
+        pytest.skip("needs root, FUSE and loop devices")
+    disk = SpinningDisk(tmp_path / "disk", 256)
+    yield disk
+    disk.unmount()
+
+
+def write_sectors(disk, body, first=0):
+    with open(os.open(disk.folder / "segment-1", os.O_WRONLY | os.O_CREAT), "wb", buffering=0) as file:
+        os.pwrite(file.fileno(), body * SECTOR_BYTES, first * SECTOR_BYTES)
+        os.fsync(file.fileno())
+
+
+def read_sector(disk, number):
+    disk.drop_cache()
+    with open(disk.folder / "segment-1", "rb", buffering=0) as file:
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_RANDOM)
+        return os.pread(file.fileno(), 1, number * SECTOR_BYTES)
+
+
+def test_a_bad_sector_fails_until_it_is_written(disk):
+    write_sectors(disk, b"abc")
+    disk.spoil(disk.folder / "segment-1", SECTOR_BYTES + 9)
+    with pytest.raises(OSError) as raised:
+        read_sector(disk, 1)
+    assert raised.value.errno == errno.EIO and disk.errors()
+    assert read_sector(disk, 0) and read_sector(disk, 2)
+    write_sectors(disk, b"d", first=1)
+    assert read_sector(disk, 1) == b"d"
+
+
+def test_a_hung_disk_completes_its_writes_later(disk):
+    with ThreadPoolExecutor(1) as pool, disk.device.hung():
+        write = pool.submit(write_sectors, disk, b"a")
+        assert not wait([write], timeout=1).done
+    write.result()
+    assert read_sector(disk, 0) == b"a"
+
+
+def test_an_unplugged_disk_returns_with_what_was_synced(disk):
+    write_sectors(disk, b"a")
+    disk.unplug()
+    with pytest.raises(OSError):
+        write_sectors(disk, b"b")
+    disk.plug_in()
+    assert read_sector(disk, 0) == b"a"
 
 
 @pytest.mark.parametrize(

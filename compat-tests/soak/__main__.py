@@ -12,6 +12,7 @@ import sys
 import tempfile
 import threading
 import time
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -22,14 +23,16 @@ from .chores import Chores
 from .deployment import PLAIN, Deployment, running_deployment
 from .doctor import Doctor
 from .extraction import check_extraction
-from .faults import FAULTS, suffer, wait_for_health
+from .faults import DEVICE_FAULTS, FAULTS, draw_order, restore_health, suffer
 from .journal import Journal
+from .remedies import Operator
 from .samples import Samples
 from .witness import witness
 from .workload import WORKERS, Workload
 
 # Ballast is added only in the first part of a run: later, it would hide or feign a leak. Garbage adds to its share.
 FILLING_SHARE, FILLED_AT_FIRST, FILLED_AT_LAST = 0.35, 0.4, 0.66
+HOUR_SECONDS = 3600
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -39,8 +42,8 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1 << 32), help="default: a fresh one")
     parser.add_argument("--disk-mib", type=int, default=768, help="the size of each of the three disks, in memory (default: 768)")
     parser.add_argument("--spinning", action="store_true", help="put one node on an emulated spinning disk: see bench/emulated_disk.py")
-    parser.add_argument("--faults", nargs="+", choices=FAULTS, default=list(FAULTS), metavar="FAULT", help=f"of {', '.join(FAULTS)}")
-    parser.add_argument("--fault-seconds", type=float, help="from one fault to the next (default: a tenth of the run, from 10 to 120)")
+    parser.add_argument("--faults", nargs="+", choices=FAULTS, metavar="FAULT", help=f"of {', '.join(FAULTS)}")
+    parser.add_argument("--fault-seconds", type=float, help="from one fault to the next (default: a tenth of the run, from 10 to 100)")
     parser.add_argument("--reports", type=Path, help="where the logs and samples go (default: a new temporary folder)")
     parser.add_argument(
         "--sabotage", action="store_true", help="a control: delete an object behind the model's back, so that the run fails"
@@ -48,6 +51,12 @@ def parse_arguments() -> argparse.Namespace:
     options = parser.parse_args()
     if min(options.minutes, options.rate) <= 0 or options.disk_mib < 512:
         parser.error("--minutes and --rate must be positive, and --disk-mib at least 512")
+    possible = [it for it in FAULTS if options.spinning or it not in DEVICE_FAULTS]
+    if impossible := [it for it in options.faults or () if it not in possible]:
+        parser.error(f"add --spinning: only an emulated disk can have {', '.join(impossible)}")
+    if not (options.faults or options.spinning):
+        print(f"Without --spinning, this run leaves out {', '.join(DEVICE_FAULTS)}.")
+    options.faults = options.faults or possible
     return options
 
 
@@ -75,12 +84,13 @@ def in_background(workload: Workload, doctor: Doctor, samples: Samples, options:
 def soak(deployment: Deployment, journal: Journal, options: argparse.Namespace) -> None:
     duration, draws = options.minutes * 60, random.Random(options.seed)
     # An hour meets every fault once in each half. A round that takes longer delays the next one.
-    interval = options.fault_seconds or min(120, max(10, duration / 10))
+    interval = options.fault_seconds or min(HOUR_SECONDS / 2 / len(FAULTS), max(10, duration / 10))
     # Both halves have the same victims. A process keeps some memory from its first fault of a kind, which would look like growth.
-    names = draws.sample(options.faults, len(options.faults))
+    names = draw_order(options.faults, draws)
     faults = itertools.cycle([(name, draws.choice(FAULTS[name].victims)) for name in names])
     workload, doctor = Workload(deployment, journal, options.seed), Doctor(deployment, journal)
     samples, chores = Samples(deployment, workload, journal), Chores(deployment, workload, journal)
+    operator, suffered = Operator(doctor), Counter[str]()
     journal.say("writing every key, and filling the disks")
     workload.write_every_key()
     workload.fill_disks(FILLED_AT_FIRST)
@@ -102,13 +112,18 @@ def soak(deployment: Deployment, journal: Journal, options: argparse.Namespace) 
             with chores.running(), journal.checking("a round"):
                 # A fault on top of another may lose data without breaking a promise.
                 if not has_healed:
-                    wait_for_health(deployment, doctor)
+                    restore_health(deployment, operator)
                 has_healed = False
-                suffer(*next(faults), deployment, doctor, journal, draws, interval / 6)
+                name, victim = next(faults)
+                suffered[name] += 1
+                suffer(name, victim, deployment, operator, draws, interval / 6)
                 has_healed = True
     cores, own = ((now - then) / journal.now() for now, then in zip(cpu_seconds(deployment), cpu_began, strict=True))
     rate = journal.counts["operations"] / journal.now()
     journal.say(f"clients stop: {rate:.1f} operations a second took {cores:.2f} cores, of which the test itself took {own:.2f}")
+    journal.say("faults: " + ", ".join(f"{suffered[it]} {it}" for it in names))
+    if duration >= HOUR_SECONDS and (missed := [it for it in names if not suffered[it]]):
+        journal.fail("faults that never happened", f"the rounds were too slow for {', '.join(missed)}")
     if disk := deployment.spinning_disk:
         journal.say(disk.describe_load())
     audit(deployment, workload, journal)

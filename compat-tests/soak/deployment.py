@@ -3,7 +3,7 @@
 import shutil
 import threading
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -80,7 +80,9 @@ class Deployment:
     def keep_cache_cold(self, stopped: threading.Event) -> None:
         while not stopped.wait(CACHED_SECONDS):
             if disk := self.spinning_disk:
-                disk.drop_cache()
+                # The disk may be unplugged.
+                with suppress(OSError):
+                    disk.drop_cache()
 
     def used_bytes(self, node: str) -> int:
         return self.disk_bytes - int(self.disks[node].free_bytes())

@@ -13,9 +13,13 @@ from .notes import is_explained
 Finding = dict[str, Any]
 
 PERIOD_SECONDS = 5
-# Why a disk may be closed for a moment. No fault of the soak makes one fail or hang.
+# Why a disk may be closed: for a moment after its start, or by a fault.
 STARTING = ("is still being opened", "waiting for the control set to confirm")
-WIPED = (*STARTING, "the node does not have this disk")
+CLOSED_BY = {
+    "wipe-disk": (*STARTING, "the node does not have this disk"),
+    "hang-disk": ("the disk hangs",),
+    "unplug-disk": (*STARTING, "Input/output error", "Read-only file system"),
+}
 
 
 def false_reports(findings: Iterable[Finding], disturbances: Sequence[Disturbance]) -> list[Finding]:
@@ -23,11 +27,11 @@ def false_reports(findings: Iterable[Finding], disturbances: Sequence[Disturbanc
 
     def explains(disturbance: Disturbance, finding: Finding) -> bool:
         code, victim = finding["code"], disturbance.process
-        reasons = WIPED if "disk-gone" in disturbance.problems else STARTING
+        reasons = CLOSED_BY.get(disturbance.name, STARTING)
         if code == "disk-closed" and not any(it in finding["what"] for it in reasons):
             return False
         is_about_another = code.startswith("node-") and victim != finding["about"]
-        is_about_another |= code.startswith("disk-") and f" of node {victim} " not in finding["what"]
+        is_about_another |= code.startswith(("disk-", "rot-")) and f" of node {victim} " not in finding["what"]
         return code in disturbance.problems and (victim == EACH or not is_about_another)
 
     return [it for it in findings if it["is_problem"] and not any(explains(disturbance, it) for disturbance in disturbances)]
@@ -60,9 +64,6 @@ class Doctor:
                 self.shown_notes.add(finding["code"])
                 self.journal.say(f"a note between faults, {finding['code']}: {finding['what']}")
         return findings
-
-    def is_quiet(self) -> bool:
-        return not any(finding["is_problem"] for process in self.addresses for finding in self.ask(process))
 
     def watch(self, stopped: threading.Event) -> None:
         """Asks all processes in turn."""
