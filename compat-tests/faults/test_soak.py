@@ -135,6 +135,7 @@ USE = step("change", "ringfort layout apply --use 'a b'")
 def test_the_operator_runs_only_the_commands_that_come_first():
     assert due_commands(problem(USE, step("wait"), USE)) == [USE]
     assert due_commands(problem(USE, step("recover", "ringfort unsafe-recover", is_fallback=True, gives_up_data=True))) == [USE]
+    assert due_commands(problem(step("inspect", "ringfort trace"), USE)) == [USE]
     assert not due_commands(problem(step("reconnect"), USE))
     assert not due_commands(problem(USE) | {"code": "import-waiting", "is_problem": False})
     with pytest.raises(Violation):

@@ -19,8 +19,8 @@ REPEAT_SECONDS = 30
 REMEDIES_MAX = 6
 # The other notes are about the chores, or end by themselves.
 OBEYED_NOTES = ("disk-gone",)
-# For each kind of step that is a command: the operator's consent, and the exit codes that pass.
-COMMANDS: dict[str, tuple[list[str], tuple[int, ...]]] = {"change": (["--yes"], (0,)), "run": ([], (0,)), "inspect": ([], (0, 1))}
+# The kinds of step that the operator runs, each with the flags that give consent.
+CONSENT = {"change": ["--yes"], "run": []}
 
 
 def needs_operator(finding: Finding) -> bool:
@@ -43,7 +43,10 @@ def due_commands(finding: Finding) -> list[Step]:
     """The commands that need no wait and no physical work before them."""
     steps = []
     for step in first_alternative(finding) if needs_operator(finding) else []:
-        if step["action"]["kind"] not in COMMANDS or not step["command"]:
+        # An inspection cures nothing, and `ringfort trace` never ends.
+        if step["action"]["kind"] == "inspect":
+            continue
+        if step["action"]["kind"] not in CONSENT or not step["command"]:
             break
         steps.append(step)
     return steps
@@ -83,9 +86,9 @@ class Operator:
     def _obey(self, finding: Finding) -> None:
         for step in due_commands(finding):
             command, began = step["command"], self.journal.now()
-            consent, codes = COMMANDS[step["action"]["kind"]]
+            consent = CONSENT[step["action"]["kind"]]
             with self.journal.checking(f"the printed remedy of {finding['code']}"):
-                self.doctor.cluster.admin(*shlex.split(command)[1:], *consent, codes=codes, timeout_seconds=PASS_SECONDS)
+                self.doctor.cluster.admin(*shlex.split(command)[1:], *consent, timeout_seconds=PASS_SECONDS)
             self.ended_at[command] = self.journal.now()
             self.journal.count("printed commands")
             self.journal.say(f"{finding['code']} printed `{command}`, which took {self.journal.now() - began:.0f} s")
