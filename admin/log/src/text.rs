@@ -1,11 +1,11 @@
-//! The time and the fields of a text line, byte for byte as `tracing_subscriber` writes them.
+//! The time and the fields of a text line, as `tracing_subscriber` writes them, but with control characters escaped.
 //!
 //! Every request logs a dozen fields, and the library formats and styles each name and value even if there are no colours. Here
 //! they are copied. Colours, messages and errors are left to the library.
 
 use ringfort_s3::time::iso8601;
 use std::error::Error;
-use std::fmt;
+use std::fmt::{self, Write as _};
 use std::time::{Duration, UNIX_EPOCH};
 use tracing::field::{Field, Visit};
 use tracing_subscriber::field::{RecordFields, VisitOutput as _};
@@ -97,7 +97,21 @@ impl Visit for Line<'_> {
             return self.delegate(field, |visitor| visitor.record_debug(field, value));
         }
         self.push_name(field);
-        self.result = self.result.and_then(|()| write!(self.writer, "{value:?}"));
+        let mut escaped = Escaped(self.writer.by_ref());
+        self.result = self.result.and_then(|()| write!(escaped, "{value:?}"));
+    }
+}
+
+/// Escapes control characters. Otherwise an object's key could end the line and forge the next, or make `grep` take the log for binary.
+struct Escaped<'a>(Writer<'a>);
+
+impl fmt::Write for Escaped<'_> {
+    fn write_str(&mut self, mut text: &str) -> fmt::Result {
+        while let Some(at) = text.bytes().position(|it| it.is_ascii_control()) {
+            write!(self.0, "{}{}", &text[..at], text[at..=at].escape_debug())?;
+            text = &text[at + 1..];
+        }
+        self.0.write_str(text)
     }
 }
 
@@ -119,6 +133,7 @@ mod tests {
     fn lines(
         fields: impl for<'a> FormatFields<'a> + Send + Sync + 'static,
         has_colours: bool,
+        events: impl FnOnce(),
     ) -> String {
         let file = tempfile::NamedTempFile::new().unwrap();
         let log = tracing_subscriber::fmt()
@@ -127,26 +142,36 @@ mod tests {
             .fmt_fields(fields)
             .with_writer(file.reopen().unwrap())
             .finish();
-        tracing::subscriber::with_default(log, || {
-            for character in ('\0'..='\u{ff}').chain(['\u{301}', '\u{2028}']) {
-                let text = format!("a{character}b");
-                let error = std::io::Error::other(text.clone());
-                let _span = tracing::info_span!("span", text).entered();
-                tracing::info!(text, shown = %text, empty = "", count = 7, tls = true, "{text}");
-                tracing::info!(log.line = 1, r#type = text, message = text);
-                tracing::info!(error = &error as &(dyn Error + 'static), ?text);
-            }
-        });
+        tracing::subscriber::with_default(log, events);
         std::io::read_to_string(file).unwrap()
+    }
+
+    fn log_every_character() {
+        for character in ('\0'..='\u{ff}').chain(['\u{301}', '\u{2028}']) {
+            let text = format!("a{character}b");
+            let shown = text.replace(|it: char| it.is_ascii_control(), "");
+            let error = std::io::Error::other(text.clone());
+            let _span = tracing::info_span!("span", text).entered();
+            tracing::info!(text, %shown, empty = "", count = 7, tls = true, "{text}");
+            tracing::info!(log.line = 1, r#type = text, message = text);
+            tracing::info!(error = &error as &(dyn Error + 'static), ?text);
+        }
     }
 
     #[test]
     fn fields_are_written_as_the_library_writes_them() {
         for has_colours in [false, true] {
-            let expected = lines(DefaultFields::new(), has_colours);
+            let expected = lines(DefaultFields::new(), has_colours, log_every_character);
             assert!(expected.contains(r#""a\nb""#));
-            assert_eq!(lines(Fields, has_colours), expected);
+            assert_eq!(lines(Fields, has_colours, log_every_character), expected);
         }
+    }
+
+    #[test]
+    fn a_key_cannot_forge_a_line() {
+        let key = "ü\n INFO forged\0\x1b";
+        let line = lines(Fields, false, || tracing::warn!(%key));
+        assert!(line.ends_with("key=ü\\n INFO forged\\0\\u{1b}\n"), "{line}");
     }
 
     #[test]
