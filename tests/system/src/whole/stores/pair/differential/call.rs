@@ -21,6 +21,8 @@ pub(super) const BUCKETS: [&str; 4] = [LOCKED, SHARED, RENTED, SPARE];
 pub(super) const ACCOUNTS: [&str; 2] = ["root", "tenant"];
 /// Both sites have a KMS key of this name.
 pub(super) const KMS_KEY: &str = "payroll";
+/// A KMS key that neither site has.
+pub(super) const MISTYPED_KEY: &str = "mistyped";
 
 pub(super) fn owner_of(bucket: &str) -> &'static str {
     ACCOUNTS[usize::from(bucket == RENTED)]

@@ -1,7 +1,7 @@
 //! Draws the requests for an operation of S3. Pure.
 
 use super::super::view::{CUSTOMER_ENCRYPTED, VersionName, customer_key};
-use super::call::{Call, KMS_KEY, LOCKED, RENTED, SHARED, Scene, owner_of};
+use super::call::{Call, KMS_KEY, LOCKED, MISTYPED_KEY, RENTED, SHARED, Scene, owner_of};
 use ringfort_bench::encode;
 use ringfort_s3::operation::Operation::{self, *};
 use ringfort_s3::settings::Setting;
@@ -113,7 +113,7 @@ fn setting(operation: Operation, scene: &mut Scene) -> Option<(&'static str, Str
             "<IgnorePublicAcls>{}</IgnorePublicAcls><RestrictPublicBuckets>{}</RestrictPublicBuckets>",
             random.chance(500), random.chance(500))),
         PutSetting(Setting::BucketEncryption) => {
-            let key = random.pick(&[KMS_KEY, KMS_KEY, KMS_KEY, "mistyped"]);
+            let key = random.pick(&[KMS_KEY, KMS_KEY, KMS_KEY, MISTYPED_KEY]);
             let kms = format!("<SSEAlgorithm>aws:kms</SSEAlgorithm><KMSMasterKeyID>{key}</KMSMasterKeyID>");
             ("encryption", "ServerSideEncryptionConfiguration", format!(
                 "<Rule><ApplyServerSideEncryptionByDefault>{}</ApplyServerSideEncryptionByDefault>{}</Rule>",

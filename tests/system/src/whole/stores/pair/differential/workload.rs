@@ -3,7 +3,8 @@
 use super::super::ends::End;
 use super::super::view::{Retention, VersionName, customer_key};
 use super::call::{
-    BUCKETS, Call, LOCKED, RENTED, SHARED, SPARE, Scene, client, element, get_json, owner_of,
+    BUCKETS, Call, LOCKED, MISTYPED_KEY, RENTED, SHARED, SPARE, Scene, client, element, get_json,
+    owner_of,
 };
 use super::judge::{Past, Setup};
 use super::routes::{Emphasis, Route};
@@ -250,13 +251,23 @@ async fn list(end: &End, bucket: &str) -> Result<Option<Listing>, String> {
     Ok(Some(listing))
 }
 
-/// As `--wait` does.
+/// As `--wait` does. A rewrite waits for a KMS key that does not exist, so the operator cancels it once it has named the typo.
 async fn await_jobs(end: &End, kind: &str) -> Result<(), String> {
     repeat(async || {
         let listed = get_json(end, &format!("/{kind}")).await?;
         let mut jobs = items(&listed, kind).iter();
         match jobs.find(|it| it["state"] == "waiting" || it["state"] == "running") {
-            Some(job) => Err(format!("a job does not end: {job}")),
+            Some(job) => {
+                let why = job["last_error"].as_str().unwrap_or_default();
+                if kind == "rewrites" && why.contains(&format!("key {MISTYPED_KEY} does not exist"))
+                {
+                    let name = job["bucket"].as_str().unwrap_or_default();
+                    Call::admin(&format!("DELETE /rewrites/{name}"))
+                        .demand(end)
+                        .await?;
+                }
+                Err(format!("a job does not end: {job}"))
+            }
             None => Ok(()),
         }
     })
