@@ -213,7 +213,7 @@ const DIFFERENCES: [(SiteDifferenceKind, FindingCode, &str, &str); 4] = [
         SiteDifferenceKind::Conflict,
         FindingCode::SiteConflict,
         "These do not follow, because the follower has something else under their names",
-        "Save what you need from the follower's, and delete it there; a bucket's snapshots go first, with `ringfort snapshot delete`. Then run `ringfort site sync` at the leading site.",
+        "At the follower, `ringfort site sync --move-aside BUCKET` closes its bucket, and keeps it under a new name. Or save what you need, and delete it there. Then run `ringfort site sync` at the leading site.",
     ),
     (
         SiteDifferenceKind::Changed,

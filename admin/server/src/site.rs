@@ -50,6 +50,16 @@ pub(crate) async fn sync(
     caller: Caller,
     PostSiteSync { body }: PostSiteSync,
 ) -> Result<SiteStatus, ApiError> {
+    if let Some(bucket) = &body.move_aside {
+        caller.require(Right::Restore)?;
+        if body.overwrite {
+            let why = "only the leader overwrites, and only the follower moves a bucket aside";
+            return Err(SiteError::Invalid(why.to_owned()).into());
+        }
+        state.sites.move_aside(bucket).await?;
+        caller.changed("", "MoveBucketAside", bucket, "");
+        return Ok(state.sites.status().await?);
+    }
     if body.overwrite {
         caller.require(Right::ManageAccounts)?;
         // A comparison that fails may have overwritten some items.

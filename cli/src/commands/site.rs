@@ -56,6 +56,9 @@ pub(crate) enum SiteCommand {
         /// Undo the changes that were made at the follower, also revocations
         #[arg(long)]
         overwrite: bool,
+        /// At the follower instead: free this name for the leader's bucket. The follower's own is closed, and kept under a new name
+        #[arg(long, value_name = "BUCKET", conflicts_with = "overwrite")]
+        move_aside: Option<String>,
         #[command(flatten)]
         admin: AdminArgs,
     },
@@ -154,7 +157,14 @@ pub(crate) async fn run(command: SiteCommand) -> Result<ExitCode, Failure> {
             let status = admin.call_strict(GetSite {}).await?;
             show(&admin, &status)
         }
-        SiteCommand::Sync { overwrite, admin } => sync(&admin, &admin.client()?, overwrite).await,
+        SiteCommand::Sync {
+            overwrite,
+            move_aside,
+            admin,
+        } => match move_aside {
+            Some(bucket) => make_room(&admin, bucket).await,
+            None => sync(&admin, &admin.client()?, overwrite).await,
+        },
         SiteCommand::Schedule {
             every, keep, admin, ..
         } => {
@@ -312,7 +322,10 @@ async fn sync(
 ) -> Result<ExitCode, Failure> {
     let request = |overwrite| {
         client.call(PostSiteSync {
-            body: SyncSite { overwrite },
+            body: SyncSite {
+                overwrite,
+                move_aside: None,
+            },
         })
     };
     if overwrite {
@@ -332,6 +345,19 @@ async fn sync(
             "{count} buckets got no link: see `ringfort doctor`, then run `ringfort site sync`"
         ))),
     }
+}
+
+async fn make_room(admin: &AdminArgs, bucket: String) -> Result<ExitCode, Failure> {
+    let done = format!(
+        "moved {bucket} aside: `ringfort bucket list` shows its new name. Now run `ringfort site sync` at the leader"
+    );
+    let body = SyncSite {
+        overwrite: false,
+        move_aside: Some(bucket),
+    };
+    let status = admin.call_strict(PostSiteSync { body }).await?;
+    admin.print(&status, |_| outln!("{done}"))?;
+    Ok(ExitCode::SUCCESS)
 }
 
 /// A warning for each key, user or role that was revoked only at the follower, and for each key that may have a new secret there.

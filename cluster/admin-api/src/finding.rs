@@ -259,7 +259,7 @@ findings! {
     /// The comparison of the sites is late.
     SiteCheckOverdue = "site-check-overdue", RemoteCopy, [], "Run `ringfort site sync` at the leading site.";
     /// The follower has something else under the same name.
-    SiteConflict = "site-conflict", RemoteCopy, [], "Save it, delete it there, and run `ringfort site sync`.";
+    SiteConflict = "site-conflict", RemoteCopy, [], "At the follower, run `ringfort site sync --move-aside BUCKET`, or save it and delete it. Then run `ringfort site sync` at the leader.";
     /// Something was changed only at the follower.
     SiteChanged = "site-changed", RemoteCopy, [], "Repeat the change at the leading site, or run `ringfort site sync --overwrite`.";
     /// Both sites had changed the same item, and the leader's change has won.

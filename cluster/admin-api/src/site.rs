@@ -126,6 +126,10 @@ pub struct AddSite {
 pub struct SyncSite {
     /// Whether to undo the changes that were made at the follower, revocations included.
     pub overwrite: bool,
+    /// At the follower, in place of a comparison: a bucket that has the name of another one at the leader. It is closed, and moves
+    /// to a new name with all that it holds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub move_aside: Option<String>,
 }
 
 /// This site's part in a pair.

@@ -1,15 +1,22 @@
-//! Settles the copies that are still closed under their old names, and reports those that have moved.
+//! Moves buckets aside, and reports those that have moved.
 //!
-//! Such copies date from below feature level 6, or from an interrupted offer. A switch may have followed, so both sites do this.
+//! Copies that are still closed under their old names date from below feature level 6, or from an interrupted offer. A switch may have
+//! followed, so both sites settle them.
 
 use crate::inventory::{BUCKET, Inventory, Scan, State};
 use crate::record::Pair;
 use crate::work::difference;
+use crate::write::bucket_name;
 use crate::{SiteError, Sites};
 use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
-use ringfort_admin_api::site::{SiteDifference, SiteDifferenceKind};
+use ringfort_admin_api::site::SiteDifference;
+use ringfort_admin_api::site::SiteDifferenceKind::{Closed, Conflict};
+use ringfort_catalog::{Bucket, CatalogError, RoleState};
+use ringfort_ring::level;
 use ringfort_types::catalog::KEPT_INFIX;
+use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
+use std::sync::Arc;
 
 impl Sites {
     /// Like [`Self::scan`], but first settles the closed copies.
@@ -26,18 +33,61 @@ impl Sites {
         self.scan(pair).await
     }
 
+    /// Frees a name for the leader's bucket. The follower's own bucket is closed, and kept like the copy of a deleted one. Deleting
+    /// it would not do, because its locks may last for years.
+    ///
+    /// # Errors
+    /// `Invalid` unless the last comparison has found that bucket in the way; or if a register could not be changed.
+    #[boxed]
+    pub async fn move_aside(&self, name: &str) -> Result<(), SiteError> {
+        let (pairing, item) = (self.pair().await?.pairing, format!("{BUCKET}{name}"));
+        if pairing.standing().check_leads().is_ok() {
+            let why = "only the follower moves a bucket aside: run this command there";
+            return Err(SiteError::invalid(why));
+        }
+        let needed = ExtensionTag::BUCKET_KEPT.level();
+        level::require("moving a bucket aside", needed, self.catalog.level())
+            .map_err(CatalogError::from)?;
+        let found = self.catalog.bucket_fresh(&bucket_name(&item)?).await?;
+        let is_conflict = |it: &SiteDifference| it.kind == Conflict && it.name == item;
+        // The report may be older than the copy that has taken the name since.
+        let is_copy = |it: &Arc<Bucket>| it.role_state() == Some(RoleState::Secondary);
+        if !pairing.report.differences.iter().any(is_conflict) || found.iter().any(is_copy) {
+            return Err(SiteError::Invalid(format!(
+                "{name} is not in the way of a bucket at the leader: see `ringfort site show`"
+            )));
+        }
+        let Some(bucket) = found else {
+            return Ok(());
+        };
+        if bucket.owner == OPERATORS_ACCOUNT || bucket.is_closed() {
+            return Err(SiteError::Invalid(format!(
+                "{name} belongs to the operators, or an import or a clone is filling it: delete it, or exclude its name"
+            )));
+        }
+        // If this is interrupted, the next comparison moves the closed bucket.
+        let closing = self.catalog.prepare_closing(&bucket).await?;
+        self.catalog.commit_mirrored(closing).await?;
+        self.release(&bucket.name).await?;
+        Ok(self.settle(name).await?)
+    }
+
     /// Returns whether it has succeeded. A failure must not hold up revocations, so the copy stays closed until the next comparison.
     #[boxed]
     pub(crate) async fn settle_copy(&self, name: &str) -> bool {
-        let catalog = &self.catalog;
-        let settled = match catalog.bucket_named(name).await {
-            Ok(Some(copy)) => catalog.settle_closed_copy(&copy, OPERATORS_ACCOUNT).await,
-            other => other.map(drop),
-        };
+        let settled = self.settle(name).await;
         if let Err(why) = &settled {
             tracing::warn!("cannot move the closed bucket {name}: {why}");
         }
         settled.is_ok()
+    }
+
+    async fn settle(&self, name: &str) -> Result<(), CatalogError> {
+        let catalog = &self.catalog;
+        match catalog.bucket_named(name).await? {
+            Some(copy) => catalog.settle_closed_copy(&copy, OPERATORS_ACCOUNT).await,
+            None => Ok(()),
+        }
     }
 }
 
@@ -47,7 +97,7 @@ pub(crate) fn kept_copies(inventory: &Inventory, site: &str) -> Vec<SiteDifferen
     local
         .filter(|name| name.contains(KEPT_INFIX))
         .map(|name| format!("{site}{BUCKET}{name}"))
-        .map(|item| difference(SiteDifferenceKind::Closed, &item, String::new()))
+        .map(|item| difference(Closed, &item, String::new()))
         .collect()
 }
 

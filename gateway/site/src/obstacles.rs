@@ -57,13 +57,7 @@ pub(crate) fn is_kept(difference: &SiteDifference, term: u64) -> bool {
 pub(crate) fn explain(difference: &SiteDifference, all: &[SiteDifference]) -> (String, Vec<Step>) {
     let SiteDifference { kind, name, detail } = difference;
     let (what, steps) = match kind {
-        Conflict => {
-            let text = format!("Save what you need from {name}, and delete it.");
-            (
-                "is another one at the follower",
-                vec![Follower.manual(text)],
-            )
-        }
+        Conflict => ("is another one at the follower", make_room(name)),
         Refused => {
             let site = name.strip_prefix("leader/").map_or(Follower, |_| Leader);
             let text = "Define the missing KMS key, target or tier, or mend what `ringfort doctor` reports.";
@@ -97,6 +91,19 @@ pub(crate) fn explain(difference: &SiteDifference, all: &[SiteDifference]) -> (S
         }
     };
     (format!("{name} {what}"), steps)
+}
+
+/// The steps that free the name of an item at the follower. A bucket moves aside, because locks may prevent its deletion.
+fn make_room(item: &str) -> Vec<Step> {
+    let delete = Follower.manual(format!("Save what you need from {item}, and delete it."));
+    let Some(bucket) = item.strip_prefix(BUCKET) else {
+        return vec![delete];
+    };
+    let text = format!(
+        "Run `ringfort site sync --move-aside {bucket}`. That closes the bucket to its clients, and keeps all that it holds under a new name."
+    );
+    let moved = Follower.run(text).giving_up_data();
+    vec![moved, delete.only_if("that is refused")]
 }
 
 /// A change at the follower that `site sync --overwrite` must not undo unnoticed.

@@ -25,9 +25,9 @@ fn on_pair(test: impl AsyncFnOnce(Site, Site) + Send + 'static) {
     });
 }
 
-async fn pair_up(here: &Site, there: &Site, existing: site::ExistingItems) {
+async fn pair_up(here: &Site, there: &Site, existing: impl Into<Option<site::ExistingItems>>) {
     let request = InviteSite {
-        existing: Some(existing),
+        existing: existing.into(),
     };
     let invited = there.gateway().sites().invite(&request).await.unwrap();
     let request = AddSite {

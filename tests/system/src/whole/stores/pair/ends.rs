@@ -85,7 +85,10 @@ impl End {
     /// `ringfort site sync`.
     pub(super) async fn sync_site(&self, overwrite: bool) -> Result<SiteInfo, String> {
         repeat(async || {
-            let body = SyncSite { overwrite };
+            let body = SyncSite {
+                overwrite,
+                move_aside: None,
+            };
             match self.admins.call(PostSiteSync { body }).await?.site {
                 Some(site) if site.buckets_unlinked == 0 && site.error.is_none() => Ok(site),
                 site => Err(format!("not all buckets follow: {site:?}")),

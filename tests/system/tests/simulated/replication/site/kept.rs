@@ -67,6 +67,53 @@ fn a_recreated_bucket_follows_and_the_old_copy_is_kept() {
 }
 
 #[test]
+fn a_locked_bucket_of_the_old_leader_moves_out_of_the_way() {
+    on_sites(false, async |here, there| {
+        pair_up(&here, &there, None).await;
+        here.wire.cut();
+        there.wire.cut();
+        let lock = [("x-amz-bucket-object-lock-enabled", "true")];
+        for name in ["twice", "once"] {
+            here.send_with(&format!("PUT /{name}"), &lock, "").await;
+        }
+        here.send("PUT /twice/key", "unsent").await;
+        here.send("PUT /twice/key?retention", &retention("COMPLIANCE", 2100))
+            .await;
+        there.gateway().sites().promote().await.unwrap();
+        there.send("PUT /twice", "").await;
+        here.wire.mend();
+        there.wire.mend();
+        there.sync().await;
+        let conflict = (
+            site::SiteDifferenceKind::Conflict,
+            "bucket/twice".to_owned(),
+        );
+        assert_eq!(there.problems().await, [conflict]);
+
+        let own = here.gateway().catalog().require_bucket("twice").await;
+        for (site, name, why) in [
+            (&there, "twice", "only the follower"),
+            (&here, "once", "not in the way"),
+            (&here, "bucket", "not in the way"),
+        ] {
+            let refused = site.gateway().sites().move_aside(name).await.unwrap_err();
+            assert!(refused.to_string().contains(why), "{refused}");
+        }
+        for _ in 0..2 {
+            here.gateway().sites().move_aside("twice").await.unwrap();
+        }
+        let kept = here.kept_copy("twice").await.unwrap();
+        assert_eq!(kept.reference.id, own.unwrap().reference.id);
+
+        there.sync().await;
+        assert_eq!(there.problems().await, []);
+        there.send("PUT /twice/key", "new").await;
+        let has_arrived = async || here.ask("GET /twice/key", &[], "").await.body == "new";
+        eventually("the copy", has_arrived).await;
+    });
+}
+
+#[test]
 fn a_late_replica_stays_out_of_the_next_bucket_of_that_name() {
     on_pair(async |here, there| {
         here.sync().await;
