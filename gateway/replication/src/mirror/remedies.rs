@@ -52,6 +52,8 @@ pub(super) fn full_quota(bucket: &Bucket) -> Obstacle {
     let mut steps = discard(bucket);
     let raise = Leader.manual("Raise the quota of the bucket, or of its account.");
     steps.push(raise.only_if("that does not help"));
+    let own = Follower.manual("Raise or remove that quota.");
+    steps.push(own.only_if("the account has a quota that the leader lacks"));
     obstacle(bucket, "a quota is exhausted only at the follower", steps)
 }
 

@@ -83,6 +83,11 @@ pub(super) async fn carry_out(
             )
             .await?;
         }
+    } else if step.contains("raise or remove that quota") {
+        for Reason { account, .. } in reasons(why, "quota is exhausted") {
+            let path = format!("accounts/{account}/quota");
+            send(follower, Method::PUT, &path, "{}").await?;
+        }
     } else if let Some(account) = between(step, "remove account/", ".") {
         send(
             follower,
