@@ -1,7 +1,7 @@
-//! The time and the fields of a text line, as `tracing_subscriber` writes them, but with control characters escaped.
+//! The time and the fields of a text line, as `tracing_subscriber` writes them.
 //!
 //! Every request logs a dozen fields, and the library formats and styles each name and value even if there are no colours. Here
-//! they are copied. Colours, messages and errors are left to the library.
+//! they are copied, with control characters escaped. Colours, messages and errors are left to the library.
 
 use ringfort_s3::time::iso8601;
 use std::error::Error;

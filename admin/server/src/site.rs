@@ -56,8 +56,9 @@ pub(crate) async fn sync(
             let why = "only the leader overwrites, and only the follower moves a bucket aside";
             return Err(SiteError::Invalid(why.to_owned()).into());
         }
-        state.sites.move_aside(bucket).await?;
-        caller.changed("", "MoveBucketAside", bucket, "");
+        if let Some(new_name) = state.sites.move_aside(bucket).await? {
+            caller.changed("", "MoveBucketAside", bucket, &new_name);
+        }
         return Ok(state.sites.status().await?);
     }
     if body.overwrite {

@@ -34,15 +34,16 @@ impl Sites {
     }
 
     /// Frees a name for the leader's bucket. The follower's own bucket is closed, and kept like the copy of a deleted one. Deleting
-    /// it would not do, because its locks may last for years.
+    /// it would not do, because its locks may last for years. Returns its new name, or `None` if it had gone already.
     ///
     /// # Errors
     /// `Invalid` unless the last comparison has found that bucket in the way; or if a register could not be changed.
     #[boxed]
-    pub async fn move_aside(&self, name: &str) -> Result<(), SiteError> {
+    pub async fn move_aside(&self, name: &str) -> Result<Option<String>, SiteError> {
         let (pairing, item) = (self.pair().await?.pairing, format!("{BUCKET}{name}"));
-        if pairing.standing().check_leads().is_ok() {
-            let why = "only the follower moves a bucket aside: run this command there";
+        pairing.standing().check_intact()?;
+        if pairing.is_leading {
+            let why = "only the follower moves a bucket aside: run `ringfort site sync` at the leader, and then this command at the follower";
             return Err(SiteError::invalid(why));
         }
         let needed = ExtensionTag::BUCKET_KEPT.level();
@@ -58,7 +59,7 @@ impl Sites {
             )));
         }
         let Some(bucket) = found else {
-            return Ok(());
+            return Ok(None);
         };
         if bucket.owner == OPERATORS_ACCOUNT || bucket.is_closed() {
             return Err(SiteError::Invalid(format!(
@@ -69,7 +70,12 @@ impl Sites {
         let closing = self.catalog.prepare_closing(&bucket).await?;
         self.catalog.commit_mirrored(closing).await?;
         self.release(&bucket.name).await?;
-        Ok(self.settle(name).await?)
+        self.settle(name).await?;
+        let moved = self
+            .catalog
+            .bucket_with_id(name, bucket.reference.id)
+            .await?;
+        Ok(moved.map(|it| it.name.as_str().to_owned()))
     }
 
     /// Returns whether it has succeeded. A failure must not hold up revocations, so the copy stays closed until the next comparison.

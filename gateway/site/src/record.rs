@@ -188,16 +188,23 @@ impl Pairing {
 }
 
 impl Standing {
+    /// Refuses if what this site knows of the pair may be out of date.
+    pub(crate) fn check_intact(&self) -> Result<(), SiteError> {
+        let why = "this site was recovered or rolled back: see `ringfort doctor`";
+        match self.is_rolled_back {
+            true => Err(SiteError::invalid(why)),
+            false => Ok(()),
+        }
+    }
+
     /// Refuses unless this site may send items.
     pub(crate) fn check_leads(&self) -> Result<(), SiteError> {
-        let why = if self.is_rolled_back {
-            "this site was recovered or rolled back: see `ringfort doctor`"
-        } else if !self.is_leading {
-            "this site follows the other: run the command there, or promote this one"
-        } else {
-            return Ok(());
-        };
-        Err(SiteError::invalid(why))
+        self.check_intact()?;
+        let why = "this site follows the other: run the command there, or promote this one";
+        match self.is_leading {
+            true => Ok(()),
+            false => Err(SiteError::invalid(why)),
+        }
     }
 
     /// Refuses unless items may flow from this site to `follower`.

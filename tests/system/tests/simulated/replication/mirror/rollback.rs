@@ -102,6 +102,8 @@ fn a_short_rollback_of_the_leader_is_noticed() {
         // A new write must not cover up the loss.
         let refusal = here.gateway().sites().announce().await.unwrap_err();
         assert!(refusal.contains("rolled back"), "{refusal}");
+        let moved = here.gateway().sites().move_aside("bucket").await;
+        assert!(moved.unwrap_err().to_string().contains("rolled back"));
         there.wire.mend();
         let refusal = unsent(&there, true).await.unwrap_err();
         assert!(refusal.contains("rolled back"), "{refusal}");

@@ -99,10 +99,11 @@ fn a_locked_bucket_of_the_old_leader_moves_out_of_the_way() {
             let refused = site.gateway().sites().move_aside(name).await.unwrap_err();
             assert!(refused.to_string().contains(why), "{refused}");
         }
-        for _ in 0..2 {
-            here.gateway().sites().move_aside("twice").await.unwrap();
-        }
+        let gateway = here.gateway();
+        let new_name = gateway.sites().move_aside("twice").await.unwrap();
+        assert_eq!(gateway.sites().move_aside("twice").await.unwrap(), None);
         let kept = here.kept_copy("twice").await.unwrap();
+        assert_eq!(new_name.as_deref(), Some(kept.name.as_str()));
         assert_eq!(kept.reference.id, own.unwrap().reference.id);
 
         there.sync().await;
