@@ -95,7 +95,9 @@ impl Sites<'_> {
             let handover = handover_in(&output)?;
             if output.is_success {
                 self.ends.reverse();
-                let filled = &full_buckets(&self.ends[0]).await? - &full;
+                let mut filled = &full_buckets(&self.ends[0]).await? - &full;
+                // No client has written to a bucket that the old leader lacked. The views judge whether it may appear.
+                filled.retain(|it| before.buckets.contains_key(it));
                 self.require(
                     Promise::SwitchInvisible,
                     filled
