@@ -237,6 +237,14 @@ def test_a_copy_with_a_customer_key_is_discarded_once_its_owner_has_saved_it(tmp
         assert "Versions" not in second.s3().list_object_versions(Bucket=BUCKET)
 
 
+def test_a_pair_without_buckets_switches(tmp_path: Path) -> None:
+    with running_target(tmp_path / "first") as first, running_target(tmp_path / "second") as second:
+        assert first.run("replication", "failover", "--all").returncode == 1
+        pair(first, second)
+        first.ringfort("replication", "failover", "--all")
+        assert [it.ringfort("site", "show")["site"]["role"] for it in (first, second)] == ["following", "leading"]
+
+
 def test_a_full_mirror_without_snapshots_warns(tmp_path: Path) -> None:
     with running_target(tmp_path / "first") as first, running_target(tmp_path / "second") as second:
         consent = ("--peer-data", second.data, "--peer-admin-endpoint", f"http://{second.admin}")

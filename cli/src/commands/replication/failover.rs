@@ -96,7 +96,7 @@ pub(super) async fn stand_by(args: StandbyArgs) -> Result<ExitCode, Failure> {
 pub(super) async fn promote(args: SwitchArgs) -> Result<ExitCode, Failure> {
     let body = args.buckets.with_peer(args.to);
     let bucket = body.bucket.clone();
-    let is_of_site = body.all && body.peer.as_deref().is_none_or(|it| it == SITE_REMOTE);
+    let is_of_site = is_of_site(&body);
     let list = args.admin.call_strict(PostPromotion { body }).await?;
     let status = args.admin.client()?.call(GetSite {}).await;
     let site = status.as_ref().ok().and_then(|it| it.site.as_ref());
@@ -176,9 +176,28 @@ pub(super) async fn fail_over(
             steps: handover.steps.clone(),
             ..Failure::failed(printable(why))
         }),
-        None if handover.roles.is_empty() => Err(Failure::failed(NONE_APPLIES)),
+        None if handover.roles.is_empty() => {
+            if !is_of_site(&body) || !follows_without_buckets(&client).await? {
+                return Err(Failure::failed(NONE_APPLIES));
+            }
+            if !args.admin.json {
+                outln!("the other site leads; there was no bucket to switch");
+            }
+            Ok(ExitCode::SUCCESS)
+        }
         None => Ok(ExitCode::SUCCESS),
     }
+}
+
+/// Whether a change applies to a paired site as a whole.
+fn is_of_site(change: &RoleChange) -> bool {
+    change.all && change.peer.as_deref().is_none_or(|it| it == SITE_REMOTE)
+}
+
+async fn follows_without_buckets(client: &AdminClient) -> Result<bool, AdminError> {
+    let site = client.call(GetSite {}).await?.site;
+    Ok(site.is_some_and(|it| it.role == SiteRole::Following)
+        && client.call(GetBucketRoles {}).await?.roles.is_empty())
 }
 
 fn print_switch(handover: &Handover) {
