@@ -1,7 +1,7 @@
 //! Says which differences in identities and settings stop a switch, and what ends each of them. Pure.
 
-use crate::inventory::BUCKET;
-use crate::plan::{DELETED, DISABLED, kind_of};
+use crate::inventory::{BUCKET, bucket_of};
+use crate::plan::{DELETED, DISABLED, LOCK_STAYS, kind_of};
 use crate::protocol::Outcome;
 use crate::work::difference;
 use ringfort_admin_api::figures::quoted;
@@ -61,10 +61,12 @@ pub(crate) fn explain(difference: &SiteDifference, all: &[SiteDifference]) -> (S
         Refused => {
             let site = name.strip_prefix("leader/").map_or(Follower, |_| Leader);
             let text = "Define the missing KMS key, target or tier, or mend what `ringfort doctor` reports.";
-            return (
-                format!("{name} differs: {}", detail.trim_end_matches('.')),
-                vec![site.manual(text)],
-            );
+            let step = match bucket_of(name).filter(|_| detail == LOCK_STAYS) {
+                Some(bucket) => Leader.manual(format!("Enable object lock for {bucket}.")),
+                None => site.manual(text),
+            };
+            let why = format!("{name} differs: {}", detail.trim_end_matches('.'));
+            return (why, vec![step]);
         }
         Changed => {
             // Overwriting covers all accounts, so it has to wait until the leader has every revocation.

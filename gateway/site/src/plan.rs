@@ -10,6 +10,8 @@ use ringfort_admin_api::site::SiteDifferenceKind;
 /// The details of a revocation at the follower. The leader reads them, so they never change.
 pub(crate) const DELETED: &str = "deleted";
 pub(crate) const DISABLED: &str = "disabled";
+/// The detail of a refusal that only the leader can end.
+pub(crate) const LOCK_STAYS: &str = "only the follower has object lock, which nobody can turn off";
 
 /// All that is known of one item.
 #[derive(Clone, Copy, Default)]

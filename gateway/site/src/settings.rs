@@ -1,5 +1,6 @@
 //! A bucket's settings other than its access, which travel as `ringfort export` writes them and arrive as `ringfort apply` sets them.
 
+use crate::plan::LOCK_STAYS;
 use crate::protocol::Offer;
 use crate::{SiteError, Sites};
 use ringfort_catalog::Bucket;
@@ -86,7 +87,10 @@ impl Sites {
                 .mark_own_quota(&bucket, sent.has_own_quota)
                 .await?;
         }
-        self.save_refused(bucket, &sent.setup, refusals).await
+        let refused = self.save_refused(bucket, &sent.setup, refusals).await?;
+        let bucket = self.catalog.require_bucket(bucket.as_str()).await?;
+        let keeps_lock = bucket.lock.is_some() && sent.setup.object_lock.is_none();
+        Ok(refused.or_else(|| keeps_lock.then(|| LOCK_STAYS.to_owned())))
     }
 
     pub(crate) async fn match_settings(

@@ -1,7 +1,7 @@
 //! What ends each difference between a bucket and its copy at the follower. Pure.
 
 use super::differences::Differing;
-use crate::{Obstacle, SITE_REMOTE};
+use crate::{Obstacle, ReplicationError, SITE_REMOTE};
 use ringfort_admin_api::failover::lock_steps;
 use ringfort_admin_api::figures::quoted;
 use ringfort_admin_api::step::Step;
@@ -55,6 +55,13 @@ pub(super) fn full_quota(bucket: &Bucket) -> Obstacle {
     let own = Follower.manual("Raise or remove that quota.");
     steps.push(own.only_if("the account has a quota that the leader lacks"));
     obstacle(bucket, "a quota is exhausted only at the follower", steps)
+}
+
+pub(super) fn unusable_key(bucket: &Bucket, error: &ReplicationError) -> Obstacle {
+    let step = Leader
+        .manual("Correct the bucket's default encryption, or provide its KMS key at both sites.");
+    let why = format!("its default KMS key is unusable: {error}");
+    obstacle(bucket, &why, vec![step])
 }
 
 /// `unrecorded`: the ids of erased versions that the follower unlocks only if a command names them.

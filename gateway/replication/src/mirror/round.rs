@@ -10,6 +10,8 @@ use crate::status::SurveyedLink;
 use crate::{Capability, Obstacle, ReplicationError, Replicator};
 use ringfort_admin_api::step::StepSite::Leader;
 use ringfort_catalog::Bucket;
+use ringfort_objects::System;
+use ringfort_objects::history::Mismatch;
 use ringfort_wire::task::boxed;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -88,8 +90,9 @@ impl Replicator {
             let unlike = self.unlike_after_drain(&link, &page).await?;
             round.has_extras |=
                 page.has_extras() || unlike.as_ref().is_some_and(|it| !it.is_empty());
+            let first = self.hinders_rewrites(bucket, unlike.as_ref()).await;
             if let Some(delay) = verdict(bucket, unlike) {
-                return Ok(Some(delay));
+                return Ok(first.into_iter().chain([delay]).reduce(Delay::and));
             }
             (round.after, round.continued) = (page.next.clone().or(round.after), Instant::now());
             self.rounds.lock().insert(name.clone(), round.clone());
@@ -120,6 +123,20 @@ impl Replicator {
             true => link.unlike(&viewed, now_ms).await.map(Some),
             false => Ok(None),
         }
+    }
+
+    /// Refuses if these differences call for a rewrite that would wait for the bucket's default KMS key.
+    #[boxed]
+    async fn hinders_rewrites(
+        &self,
+        bucket: &Bucket,
+        differing: Option<&Differing>,
+    ) -> Option<Delay> {
+        let needs_rewrite = |it: Mismatch| matches!(it, Mismatch::Unencrypted | Mismatch::KmsKey);
+        let (key, _) = differing?.iter().find(|it| needs_rewrite(it.1))?;
+        let object = self.objects.object(&System, bucket, key);
+        let why = object.check_default_key().await.err()?.into();
+        Some(Delay::Refused(vec![remedies::unusable_key(bucket, &why)]))
     }
 
     /// Refuses if a quota is exhausted only at the follower. The second look follows the erasures that were on their way.

@@ -20,6 +20,7 @@ use ringfort_ring::change::LayoutChange;
 use ringfort_ring::level::Level;
 
 const WITH_ACLS: &str = "<OwnershipControls><Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule></OwnershipControls>";
+const MISTYPED_KEY: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>aws:kms</SSEAlgorithm><KMSMasterKeyID>typo</KMSMasterKeyID></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
 
 async fn pair(leader: &Site, follower: &Site) {
     pair_with(leader, follower, false).await;

@@ -14,6 +14,7 @@ use ringfort_wire::task::boxed;
 /// How a refusal names the keys that differ.
 pub(super) const NAMES_KEYS: &str = "keys such as ";
 const KMS_DEFAULT: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>aws:kms</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
+const LOCK_ENABLED: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>";
 
 /// One of the reasons that a refusal gives.
 struct Reason<'a> {
@@ -63,6 +64,15 @@ pub(super) async fn carry_out(
                 .await?;
             }
         }
+    } else if step.contains("correct the bucket's default encryption") {
+        for Reason { bucket, .. } in reasons(why, "KMS key is unusable") {
+            let path = format!("s3/{bucket}?encryption");
+            send(leader, Method::PUT, &path, KMS_DEFAULT).await?;
+        }
+        leader.sync_site(false).await?;
+    } else if let Some(bucket) = between(step, "enable object lock for ", ".") {
+        let path = format!("s3/{bucket}?object-lock");
+        send(leader, Method::PUT, &path, LOCK_ENABLED).await?;
     } else if step.contains("raise the quota") {
         for Reason {
             bucket, account, ..

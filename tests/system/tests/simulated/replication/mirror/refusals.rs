@@ -222,11 +222,24 @@ fn a_lock_that_only_the_follower_has_stops_a_switch() {
 }
 
 #[test]
+fn object_lock_that_only_the_follower_has_gets_a_step_that_works() {
+    const ENABLED: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>";
+    on_sites(false, async |here, there| {
+        here.send("PUT /plain", "").await;
+        pair(&here, &there).await;
+        there.send("PUT /plain?object-lock", ENABLED).await;
+        here.gateway().sites().sync(true).await.unwrap();
+        expect_refusal(&here, &["At the leader, enable object lock for plain."]).await;
+        here.send("PUT /plain?object-lock", ENABLED).await;
+        switch(&here, false).await.unwrap();
+    });
+}
+
+#[test]
 fn a_kms_key_that_both_sites_lack_stops_no_switch() {
-    const TYPO: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>aws:kms</SSEAlgorithm><KMSMasterKeyID>typo</KMSMasterKeyID></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
     on_sites(false, async |here, there| {
         pair(&here, &there).await;
-        here.send("PUT /bucket?encryption", TYPO).await;
+        here.send("PUT /bucket?encryption", MISTYPED_KEY).await;
         switch(&here, false).await.unwrap();
         let copied = there.ask("GET /bucket?encryption", &[], "").await;
         assert!(String::from_utf8_lossy(&copied.body).contains("typo"));

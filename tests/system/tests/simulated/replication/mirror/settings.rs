@@ -72,6 +72,10 @@ fn a_rewrite_at_the_leader_blocks_a_switch_until_the_follower_has_had_one() {
         pair(&here, &there).await;
         encrypt(&here).await;
         expect_refusal(&here, &["rewrite encrypt bucket"]).await;
+        here.send("PUT /bucket?encryption", MISTYPED_KEY).await;
+        expect_refusal(&here, &["KMS key is unusable", "typo does not exist"]).await;
+        here.send("DELETE /bucket?encryption", "").await;
+        settle(&here).await;
         encrypt(&there).await;
         let kms = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>aws:kms</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
         here.send("PUT /bucket?encryption", kms).await;

@@ -96,7 +96,7 @@ impl Sites<'_> {
             if output.is_success {
                 self.ends.reverse();
                 let mut filled = &full_buckets(&self.ends[0]).await? - &full;
-                // No client has written to a bucket that the old leader lacked. The views judge whether it may appear.
+                // The old leader has promised no room in a bucket that it lacked. The views judge whether it may appear.
                 filled.retain(|it| before.buckets.contains_key(it));
                 self.require(
                     Promise::SwitchInvisible,
