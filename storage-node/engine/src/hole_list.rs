@@ -4,7 +4,9 @@
 //! holes := "RFHOLES1", (segment 8, from 8, to 8) for each hole, crc32c 4
 //! ```
 //!
-//! Losing the file is safe: a start that meets the holes again just ends the disk's identities once more.
+//! An entry from 0 to 0 names a segment that went missing without leaving a hole, because the index covered it.
+//!
+//! If the file is lost, a start that meets the holes again ends the disk's identities once more.
 
 use crate::disk::Disk;
 use crate::pin::replace_file;

@@ -33,6 +33,12 @@ pub(super) fn rest_of(segment: u64, from: u64) -> CorruptLocation {
     CorruptLocation { segment, from, to }
 }
 
+/// Returns the empty hole that stands for a missing segment whose records the index has named. It excuses no damage.
+pub(super) fn placeholder(segment: u64) -> CorruptLocation {
+    let (from, to) = (0, 0);
+    CorruptLocation { segment, from, to }
+}
+
 fn covers(outer: &CorruptLocation, inner: &CorruptLocation) -> bool {
     outer.segment == inner.segment && outer.from <= inner.from && inner.to <= outer.to
 }
@@ -116,18 +122,23 @@ impl Recovery {
     }
 
     /// Adds the new holes to the disk's list, and removes those in `healed`. The identities must have ended durably.
+    ///
+    /// Also lists the missing segments that are no holes. If one returns when the index is lost, the rebuild must not trust it.
     pub(super) fn list_holes(&self, healed: &[CorruptLocation]) -> Result<(), EngineError> {
-        if !self.gives_up_all || self.store.options.layout.level < level::HOLE_LISTS {
+        let has_news = self.gives_up_all || !self.missing.is_empty();
+        if !has_news || self.store.options.layout.level < level::HOLE_LISTS {
             return Ok(());
         }
         let mut holes = self.listed_holes.clone();
         holes.retain(|it| it.from == 0 || self.store.segment(it.segment).is_some());
         holes.retain(|it| !healed.contains(it));
         holes.extend(&self.report.holes);
+        let placeholders = self.missing.iter().map(|it| placeholder(it.0));
+        holes.extend(placeholders.filter(|it| !self.listed_holes.contains(it)));
         match hole_list::write(&*self.store.disk, &holes) {
             // Deletes can free space only once the disk is open.
             Err(error) if is_full(&error) => {
-                tracing::warn!(%error, "cannot list the log's holes, so a later start may stop the disk from voting again");
+                tracing::warn!(%error, "cannot list the log's holes, so a later start may stop the disk from voting again, or trust a segment that returns");
                 Ok(())
             }
             written => written.map_err(io_failure("list the log's holes")),
@@ -139,7 +150,8 @@ impl Recovery {
     pub(super) fn protect_holes(&self) {
         let votes = !self.store.has_lost_every_vote();
         let mut state = self.store.state.write();
-        for hole in self.listed_holes.iter().chain(&self.report.holes) {
+        let holes = self.listed_holes.iter().chain(&self.report.holes);
+        for hole in holes.filter(|it| **it != placeholder(it.segment)) {
             state.segments.change(hole.segment, |segment| {
                 segment.has_rot = true;
                 segment.is_damaged = !votes;

@@ -3,6 +3,7 @@
 //! This phase reads two more files. The anchor holds the disk's ids and the log's synced position. The inventory lists the
 //! segments that must exist.
 
+use super::holes::rest_of;
 use super::rebuild::{OldIndex, Rebuild};
 use super::removals::{ContestedKeys, Removals};
 use super::{Recovery, Stop, io_failure, lost};
@@ -20,7 +21,7 @@ use crate::index::table::Memtable;
 use crate::index::{Index, IndexError};
 use crate::inventory::{Inventory, mismatch};
 use crate::pin::remove_if_there;
-use crate::scrub::check_small_index;
+use crate::scrub::{CorruptLocation, check_small_index};
 use crate::segment::file::{HEADER_LEN, SegmentFile, segment_name, segment_number};
 use crate::segment::location::Position;
 use crate::segment::record_format::FactKey;
@@ -82,7 +83,8 @@ impl Recovery {
             if let Some(why) = stored.reason_to_distrust(disk_id, inventory.as_ref()) {
                 return Err(Stop::Doubt(why.to_owned()));
             }
-            if (listed_holes.iter()).any(|it| it.from == 0 && numbers.contains(&it.segment)) {
+            let is_whole_file = |it: &&CorruptLocation| **it == rest_of(it.segment, 0);
+            if (listed_holes.iter().filter(is_whole_file)).any(|it| numbers.contains(&it.segment)) {
                 return Err(Stop::Doubt("a missing segment has returned".to_owned()));
             }
             check_small_index(&index)?;

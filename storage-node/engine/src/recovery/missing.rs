@@ -5,6 +5,7 @@
 //!
 //! If the index covers a missing segment, it names the lost records (`rot.rs`). Any other missing segment is a hole (`holes.rs`).
 
+use super::holes::placeholder;
 use super::{Recovery, io_failure, lost};
 use crate::index::facts::{CheckpointFacts, SegmentEntry};
 use crate::inventory::Inventory;
@@ -63,13 +64,14 @@ impl Recovery {
         }
     }
 
-    /// Takes back the segments that were missing at an earlier start. The index lists them as empty, and has forgotten their
-    /// chunks, but may still point at their rows.
+    /// Takes back the segments that were missing at an earlier start. If a checkpoint has followed, the index lists them as empty,
+    /// and has forgotten their chunks, but may still point at their rows.
     pub(super) fn recount_returned(&mut self) -> Result<(), EngineError> {
         let returned = {
             let state = self.store.state.read();
             let below = state.segments.range(..self.from.segment);
-            let returned = below.filter(|(_, it)| it.end == 0);
+            let is_listed = |number| self.listed_holes.contains(&placeholder(number));
+            let returned = below.filter(|(number, it)| it.end == 0 || is_listed(**number));
             Vec::from_iter(returned.map(|(_, it)| it.file.clone()))
         };
         for file in returned {

@@ -103,7 +103,7 @@ impl Recovery {
     /// partition's epoch) and links (pointers to another chunk's bytes).
     pub(super) fn name_missing(&mut self) -> Result<Vec<QueuedRecord>, EngineError> {
         const PAGE: usize = 10_000;
-        let missing: HashMap<u64, SegmentEntry> = self.missing.drain(..).collect();
+        let missing: HashMap<u64, SegmentEntry> = self.missing.iter().copied().collect();
         if missing.is_empty() {
             return Ok(Vec::new());
         }

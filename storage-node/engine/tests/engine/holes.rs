@@ -328,20 +328,49 @@ fn a_listed_hole_does_not_excuse_a_missing_removal() {
 
 #[test]
 fn a_rebuild_does_not_trust_the_rows_of_a_returned_segment() {
+    for has_checkpoint in [true, false] {
+        let (disk, _) = with_removal();
+        let (name, _) = header_of(&disk, "a");
+        disk.rename(&name, "aside").unwrap();
+        match has_checkpoint {
+            true => restart(&disk),
+            false => open(&disk, in_layout(1)).0.quiet(),
+        }
+        disk.rename("aside", &name).unwrap();
+
+        for _ in 0..2 {
+            let (engine, report) = Engine::rebuild_index(shared(&disk), in_layout(1)).unwrap();
+            assert!(report.is_index_kept);
+            now(engine.checkpoint()).unwrap();
+        }
+        compact_all(&open(&disk, in_layout(1)).0);
+        let (engine, report) = Engine::rebuild_index(shared(&disk), in_layout(1)).unwrap();
+        assert!(!report.is_index_kept && absent(&engine) == ["a"]);
+    }
+}
+
+#[test]
+fn a_segment_that_returns_while_the_index_is_lost_ends_every_identity() {
     let (disk, _) = with_removal();
     let (name, _) = header_of(&disk, "a");
     disk.rename(&name, "aside").unwrap();
-    restart(&disk);
-    disk.rename("aside", &name).unwrap();
+    let (engine, _) = open(&disk, in_layout(1));
+    join(&engine, 2);
+    compact_all(&engine);
+    drop(engine);
 
-    for _ in 0..2 {
-        let (engine, report) = Engine::rebuild_index(shared(&disk), in_layout(1)).unwrap();
-        assert!(report.is_index_kept);
-        now(engine.checkpoint()).unwrap();
-    }
-    compact_all(&open(&disk, in_layout(1)).0);
-    let (engine, report) = Engine::rebuild_index(shared(&disk), in_layout(1)).unwrap();
-    assert!(!report.is_index_kept && absent(&engine) == ["a"]);
+    put_index(&disk, None);
+    assert!(!have_ended(&open(&disk, in_layout(2)).0, 2));
+
+    put_index(&disk, None);
+    disk.rename("aside", &name).unwrap();
+    let (engine, _) = open(&disk, in_layout(2));
+    assert!(have_ended(&engine, 2));
+    join(&engine, 3);
+    drop(engine);
+
+    put_index(&disk, None);
+    assert!(!have_ended(&open(&disk, in_layout(3)).0, 3));
 }
 
 #[test]

@@ -5,6 +5,7 @@ use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_engine::{CorruptContent, Engine, EngineError, EngineOptions, Mutation};
 use ringfort_ring::id::PartitionId;
+use std::sync::Arc;
 
 fn is_lost(result: Result<impl Sized, EngineError>) -> bool {
     matches!(result, Err(EngineError::Corrupt { .. }))
@@ -526,11 +527,26 @@ fn check_compacted(disk: &SimulatedDisk, case: &str) {
 /// after that point, and the next start must not report those as missing.
 #[test]
 fn a_power_loss_at_any_step_of_a_rebuild_costs_nothing() {
-    let original = compacted();
+    interrupt_at_every_step(&compacted(), Engine::rebuild_index);
+}
+
+/// With no index to protect, a start builds the new one under its final name.
+#[test]
+fn a_power_loss_while_a_lost_index_is_rebuilt_costs_nothing() {
+    let disk = compacted();
+    disk.remove("index.redb").unwrap();
+    disk.sync_directory().unwrap();
+    interrupt_at_every_step(&disk, Engine::open);
+}
+
+fn interrupt_at_every_step<T>(
+    original: &SimulatedDisk,
+    rebuild: impl Fn(Arc<dyn Disk>, EngineOptions) -> Result<T, EngineError>,
+) {
     for after in 1..5_000 {
         let disk = original.copy_of_synced();
         disk.crash_after(after);
-        let rebuilt = Engine::rebuild_index(shared(&disk), early_checkpoints());
+        let rebuilt = rebuild(shared(&disk), early_checkpoints());
         let is_over = !disk.is_down();
         assert!(rebuilt.is_ok() || !is_over, "step {after}");
         drop(rebuilt);
