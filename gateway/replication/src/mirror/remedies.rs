@@ -49,11 +49,10 @@ pub(super) fn of_keys(bucket: &Bucket, differing: &Differing) -> Vec<Obstacle> {
 }
 
 pub(super) fn full_quota(bucket: &Bucket) -> Obstacle {
-    let mut steps = discard(bucket);
+    let own = "Check whether the account has a quota that the leader lacks. If so, raise or remove that quota, and skip the other steps.";
+    let mut steps = [vec![Follower.manual(own)], discard(bucket)].concat();
     let raise = Leader.manual("Raise the quota of the bucket, or of its account.");
     steps.push(raise.only_if("that does not help"));
-    let own = Follower.manual("Raise or remove that quota.");
-    steps.push(own.only_if("the account has a quota that the leader lacks"));
     obstacle(bucket, "a quota is exhausted only at the follower", steps)
 }
 

@@ -7,6 +7,7 @@ use crate::clients::document::Element;
 use crate::whole::cluster::Cluster;
 use crate::whole::stores::commands::repeat;
 use http::Method;
+use ringfort_admin_api::quota::GetAccounts;
 use ringfort_admin_api::snapshot::GetSnapshots;
 use ringfort_bench::encode::component;
 use ringfort_wire::task::boxed;
@@ -95,8 +96,10 @@ pub(super) async fn carry_out(
         }
     } else if step.contains("raise or remove that quota") {
         for Reason { account, .. } in reasons(why, "quota is exhausted") {
-            let path = format!("accounts/{account}/quota");
-            send(follower, Method::PUT, &path, "{}").await?;
+            if has_quota(follower, account).await? && !has_quota(leader, account).await? {
+                let path = format!("accounts/{account}/quota");
+                send(follower, Method::PUT, &path, "{}").await?;
+            }
         }
     } else if let Some(account) = between(step, "remove account/", ".") {
         send(
@@ -145,6 +148,12 @@ fn reasons<'a>(why: &'a str, words: &str) -> Vec<Reason<'a>> {
 
 fn between<'a>(text: &'a str, start: &str, end: &str) -> Option<&'a str> {
     Some(text.split_once(start)?.1.split_once(end)?.0)
+}
+
+async fn has_quota(end: &End, account: &str) -> Result<bool, String> {
+    let accounts = end.admins.insist(|| GetAccounts {}).await?.accounts;
+    let found = accounts.iter().find(|it| it.name == account);
+    Ok(found.is_some_and(|it| it.quota.objects.or(it.quota.bytes).is_some()))
 }
 
 async fn set_again(end: &End, path: &str) -> Result<(), String> {

@@ -21,10 +21,14 @@ async fn try_once(leader: &Site, body: RoleChange) -> Handover {
 
 /// Checks that a switch is refused, with exactly this command before the fallbacks.
 async fn expect_step(leader: &Site, site: StepSite, command: &str) {
+    expect_steps(leader, &[(Some(site), Some(command))]).await;
+}
+
+async fn expect_steps(leader: &Site, expected: &[(Option<StepSite>, Option<&str>)]) {
     let refusal = try_once(leader, all(false)).await;
     let steps = refusal.steps.iter().take_while(|it| !it.is_fallback);
     let steps = Vec::from_iter(steps.map(|it| (it.site, it.command.as_deref())));
-    assert_eq!(steps, [(Some(site), Some(command))], "{refusal:?}");
+    assert_eq!(steps, expected, "{refusal:?}");
 }
 
 fn waiving(accounts: &[&str]) -> RoleChange {
@@ -199,7 +203,9 @@ fn a_quota_that_kept_copies_exhaust_stops_a_switch() {
         pair(&here, &there).await;
         erase(&here, "key", &id).await;
         let command = "ringfort replication unsent bucket --erased --fetch FOLDER --discard";
-        expect_step(&here, StepSite::Follower, command).await;
+        // A look at the follower's own quota comes before anything is deleted.
+        let follower = Some(StepSite::Follower);
+        expect_steps(&here, &[(follower, None), (follower, Some(command))]).await;
         unsent(&there, true).await.unwrap();
         switch(&here, false).await.unwrap();
         there.send("PUT /bucket/key", "x").await;
