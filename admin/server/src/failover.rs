@@ -32,7 +32,7 @@ pub(crate) async fn stand_by(
     caller: Caller,
     PostStandby { body: request }: PostStandby,
 ) -> Result<BucketRoleList, ApiError> {
-    if is_of_site(&request) {
+    if request.is_of_site() {
         state.sites.stand_by().await?;
     }
     let roles = state.replicator.stand_by(&request).await;
@@ -58,7 +58,7 @@ pub(crate) async fn hand_over(
     if handover.paused_ms.is_some() {
         audit(&caller, "FailOver", &request, true);
     }
-    if is_of_site(&request)
+    if request.is_of_site()
         && handover.outcome == HandoverOutcome::Done
         && let Err(why) = state.sites.hand_over().await
     {
@@ -67,7 +67,7 @@ pub(crate) async fn hand_over(
             "the buckets are switched, but identities do not flow back yet, so repeat the command: {why}"
         ));
     }
-    if handover.outcome == HandoverOutcome::Done && is_of_site(&request) {
+    if handover.outcome == HandoverOutcome::Done && request.is_of_site() {
         handover.warnings.extend(warnings);
         let left = state.sites.buckets_to_switch().await?;
         let names = Vec::from_iter(left.iter().map(|it| it.name.as_str())).join(", ");
@@ -103,7 +103,7 @@ pub(crate) async fn promote(
     PostPromotion { body: mut request }: PostPromotion,
 ) -> Result<BucketRoleList, ApiError> {
     name_paired_site(&state, &mut request).await?;
-    if is_of_site(&request) {
+    if request.is_of_site() {
         state.sites.promote().await?;
     }
     let roles = state.replicator.promote(&request).await;
@@ -161,20 +161,13 @@ pub(crate) async fn keep(
 
 /// A paired site switches with its peer. Its links with others, such as a backup store, must not change hands by default.
 async fn name_paired_site(state: &AdminState, request: &mut RoleChange) -> Result<(), ApiError> {
-    if is_of_site(request)
+    if request.is_of_site()
         && let Some(site) = state.sites.status().await?.site
         && site.role != SiteRole::Invited
     {
         request.peer = Some(SITE_REMOTE.to_owned());
     }
     Ok(())
-}
-
-/// Whether it switches a paired site as a whole, and so reverses the flow of identities and settings too.
-fn is_of_site(request: &RoleChange) -> bool {
-    request.all
-        && request.bucket.is_none()
-        && request.peer.as_deref().is_none_or(|it| it == SITE_REMOTE)
 }
 
 /// A change to all buckets that has failed may have changed some.

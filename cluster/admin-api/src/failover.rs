@@ -3,6 +3,7 @@
 use crate::client::REMOTE_TIMEOUT;
 use crate::endpoints;
 use crate::figures::moment;
+use crate::site::SITE_REMOTE;
 use crate::step::{Step, StepSite};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -64,6 +65,12 @@ impl RoleChange {
     #[must_use]
     pub fn waives(&self, account: &str) -> bool {
         self.force || self.force_accounts.iter().any(|it| it == account)
+    }
+
+    /// Whether it switches a paired site as a whole, and so reverses the flow of identities and settings too.
+    #[must_use]
+    pub fn is_of_site(&self) -> bool {
+        self.all && self.bucket.is_none() && self.peer.as_deref().is_none_or(|it| it == SITE_REMOTE)
     }
 }
 

@@ -68,8 +68,7 @@ impl Sites {
         }
         // If this is interrupted, the next comparison moves the closed bucket.
         let closing = self.catalog.prepare_closing(&bucket).await?;
-        self.catalog.commit_mirrored(closing).await?;
-        self.release(&bucket.name).await?;
+        self.close(closing, &bucket.name).await?;
         self.settle(name).await?;
         let moved = self
             .catalog

@@ -81,15 +81,14 @@ impl Sites {
         {
             return Err(SiteError::Failed(why));
         }
+        let matched = self.catalog.require_bucket(bucket.as_str()).await?;
         if refusals.iter().all(|(it, _)| *it != BucketSetting::Quota) {
-            let bucket = self.catalog.require_bucket(bucket.as_str()).await?;
             self.catalog
-                .mark_own_quota(&bucket, sent.has_own_quota)
+                .mark_own_quota(&matched, sent.has_own_quota)
                 .await?;
         }
         let refused = self.save_refused(bucket, &sent.setup, refusals).await?;
-        let bucket = self.catalog.require_bucket(bucket.as_str()).await?;
-        let keeps_lock = bucket.lock.is_some() && sent.setup.object_lock.is_none();
+        let keeps_lock = matched.lock.is_some() && sent.setup.object_lock.is_none();
         Ok(refused.or_else(|| keeps_lock.then(|| LOCK_STAYS.to_owned())))
     }
 

@@ -161,8 +161,7 @@ impl Sites {
                 written
             }
             Step::Retire(write, bucket, is_replaced) => {
-                self.catalog.commit_mirrored(write).await?;
-                self.release(&bucket.name).await?;
+                self.close(write, &bucket.name).await?;
                 let deleted = match bucket.snapshots.list.is_empty() {
                     true => self.catalog.delete_bucket(&bucket).await,
                     false => Err(CatalogError::BucketNotEmpty),
@@ -200,6 +199,16 @@ impl Sites {
         };
         audit(self.catalog.audit_log(), name, &written);
         Ok(written)
+    }
+
+    /// Commits the write that closes a bucket to clients, and ends its part in the pair.
+    pub(crate) async fn close(
+        &self,
+        closing: MirrorWrite,
+        name: &BucketName,
+    ) -> Result<(), SiteError> {
+        self.catalog.commit_mirrored(closing).await?;
+        self.release(name).await
     }
 
     /// Ends a bucket's link to the other site, and the role that names it.

@@ -11,7 +11,7 @@ use ringfort_admin_api::failover::{
     BucketRoleInfo, BucketRoleList, GetBucketRoles, Handover, HandoverOutcome, PostHandover,
     PostPromotion, PostRoleRemoval, PostStandby, RoleChange,
 };
-use ringfort_admin_api::site::{GetSite, SITE_REMOTE, SiteRole};
+use ringfort_admin_api::site::{GetSite, SiteRole};
 use std::process::ExitCode;
 
 const NONE_APPLIES: &str = "this applies to no bucket: see `ringfort replication show`";
@@ -96,7 +96,7 @@ pub(super) async fn stand_by(args: StandbyArgs) -> Result<ExitCode, Failure> {
 pub(super) async fn promote(args: SwitchArgs) -> Result<ExitCode, Failure> {
     let body = args.buckets.with_peer(args.to);
     let bucket = body.bucket.clone();
-    let is_of_site = is_of_site(&body);
+    let is_of_site = body.is_of_site();
     let list = args.admin.call_strict(PostPromotion { body }).await?;
     let status = args.admin.client()?.call(GetSite {}).await;
     let site = status.as_ref().ok().and_then(|it| it.site.as_ref());
@@ -177,7 +177,7 @@ pub(super) async fn fail_over(
             ..Failure::failed(printable(why))
         }),
         None if handover.roles.is_empty() => {
-            if !is_of_site(&body) || !follows_without_buckets(&client).await? {
+            if !body.is_of_site() || !follows_without_buckets(&client).await? {
                 return Err(Failure::failed(NONE_APPLIES));
             }
             if !args.admin.json {
@@ -187,11 +187,6 @@ pub(super) async fn fail_over(
         }
         None => Ok(ExitCode::SUCCESS),
     }
-}
-
-/// Whether a change applies to a paired site as a whole.
-fn is_of_site(change: &RoleChange) -> bool {
-    change.all && change.peer.as_deref().is_none_or(|it| it == SITE_REMOTE)
 }
 
 async fn follows_without_buckets(client: &AdminClient) -> Result<bool, AdminError> {
