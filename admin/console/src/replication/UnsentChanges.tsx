@@ -12,7 +12,7 @@ import { Button } from "../ui/Button";
 import { Loaded } from "../ui/states";
 import { Pager, Table } from "../ui/Table";
 
-const KINDS = { object: "Object", "delete-marker": "Delete marker", labels: "Tags or lock" };
+const KINDS = { object: "Object", "delete-marker": "Delete marker", labels: "Tags, lock or ACL" };
 
 const page = (bucket: string, after: string | null, discard = false) =>
   unwrap(

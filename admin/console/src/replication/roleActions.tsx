@@ -8,7 +8,7 @@ import { given } from "../services/fields";
 import { pause, Remark, showResult } from "../services/parts";
 import { openAction } from "../ui/Action";
 import { Field, Select } from "../ui/fields";
-import { type Role, useRemotes, useReplicated } from "./state";
+import { type Role, SITE_REMOTE, useRemotes, useReplicated } from "./state";
 
 const selection = (bucket?: string, peer?: string) => ({ bucket, all: !bucket, peer });
 const command = (verb: string, bucket: string | undefined, flags: Flags) =>
@@ -16,6 +16,13 @@ const command = (verb: string, bucket: string | undefined, flags: Flags) =>
 
 function expectSome({ roles }: Received<"BucketRoleList">) {
   if (roles.length === 0) throw new Error("This applies to no bucket.");
+}
+
+/** Whether a change was meant for a paired site as a whole, and the site has that role now. A pair needs no buckets to switch. */
+async function hasSwitchedSite({ all, peer }: ReturnType<typeof selection>, role: "leading" | "following") {
+  if (!all || (peer && peer !== SITE_REMOTE)) return false;
+  const { site } = await unwrap(admin.GET("/admin/v1/site"));
+  return site?.role === role;
 }
 
 export function completeness({ complete_before_ms, is_partial }: Pick<Role, "complete_before_ms" | "is_partial">) {
@@ -61,8 +68,8 @@ export const handOver = (bucket?: string, destinations?: string[]) =>
     ),
     command: (values) => command("failover", bucket, { to: given(values, "peer") }),
     async onSubmit(values, progress) {
-      const ask = () =>
-        unwrap(admin.POST("/admin/v1/failover/handover", { body: selection(bucket, given(values, "peer")) }));
+      const body = selection(bucket, given(values, "peer"));
+      const ask = () => unwrap(admin.POST("/admin/v1/failover/handover", { body }));
       let answer = await ask();
       while (answer.outcome === "waiting") {
         await pause();
@@ -71,6 +78,17 @@ export const handOver = (bucket?: string, destinations?: string[]) =>
       }
       // Another try could stop the writers again, so that is the operator's choice.
       if (answer.outcome === "blocked") throw new Error(inConsoleTerms(answer.why ?? "The switch is held up."));
+      const warnings = answer.warnings?.map((text) => <Remark key={text} tone="warn" text={text} />);
+      if (answer.roles.length === 0 && (await hasSwitchedSite(body, "following"))) {
+        showResult(
+          "The other site leads",
+          <>
+            <p>{inConsoleTerms(answer.why ?? "There was no bucket to switch.")}</p>
+            {warnings}
+          </>,
+        );
+        return;
+      }
       expectSome(answer);
       const { roles, staying, paused_ms } = answer;
       const peers = new Set(roles.map(({ peer }) => (bucket ? peer : peer?.split("/")[0])));
@@ -82,9 +100,7 @@ export const handOver = (bucket?: string, destinations?: string[]) =>
             clients at {[...peers].join(", ")}.
             {paused_ms !== null && ` Writes were stopped for ${number(paused_ms / 1000)} s.`}
           </p>
-          {answer.warnings?.map((text) => (
-            <Remark key={text} tone="warn" text={text} />
-          ))}
+          {warnings}
           {staying.length > 0 && (
             <Remark tone="warn" text={`Not switched, because they are not replicated there: ${staying.join(", ")}.`} />
           )}
@@ -110,10 +126,12 @@ export const promote = (role?: Role) =>
       </>
     ),
     command: (values) => command("promote", role?.bucket, { to: given(values, "peer") }),
-    onSubmit: (values) =>
-      unwrap(admin.POST("/admin/v1/failover/promote", { body: selection(role?.bucket, given(values, "peer")) })).then(
-        expectSome,
-      ),
+    async onSubmit(values) {
+      const body = selection(role?.bucket, given(values, "peer"));
+      const answer = await unwrap(admin.POST("/admin/v1/failover/promote", { body }));
+      if (answer.roles.length === 0 && (await hasSwitchedSite(body, "leading"))) return;
+      expectSome(answer);
+    },
   });
 
 /** Of several buckets, the one that is furthest behind counts. */
