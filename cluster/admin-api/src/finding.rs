@@ -206,7 +206,7 @@ findings! {
     /// Fewer disks have a weight than there are replicas.
     TooFewDisksUsed = "too-few-disks-used", Redundant, [], "Run `ringfort layout apply --use`.";
     /// An erasure code needs more disks, nodes or zones than are left.
-    CodeDoesNotFit = "code-does-not-fit", Redundant, [Any(&[NodeOut, DiskOut])], "Replace what is out, or choose a narrower code.";
+    CodeDoesNotFit = "code-does-not-fit", Redundant, [Any(&[NodeOut, DiskOut, DiskClosed])], "Replace what is out, or choose a narrower code.";
     /// Objects may still have an earlier erasure code.
     CodeRetired = "code-retired", Redundant, [], "Convert them with `ringfort rewrite relocate`.";
     /// An erasure code has too few partitions to fill the disks evenly.

@@ -215,7 +215,7 @@ fn broken_links(status: &ClusterStatus) -> impl Iterator<Item = Step> {
         let name = &node.name;
         let text = match node.is_reachable {
             true => format!("Repair the network from {other} to {name} ({}): check firewalls, routes and name servers.", node.address),
-            false => format!("Repair the network between this process and {name}, which {other} has heard from in the last seconds."),
+            false => format!("Repair the network between this process and {name}, which {other} has heard from in the last seconds. If {name} has only just stopped, ask again in a minute."),
         };
         Some(reconnect(name, None, text))
     })
