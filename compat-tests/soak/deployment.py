@@ -29,6 +29,8 @@ WITNESSES = ("n1", "g1")
 # With `--spinning`, this node has the spinning disk. Every fault of a node can hit it.
 SPINNING_NODE = "n3"
 CACHED_SECONDS = 10
+# While a scrub takes its jobs' time, a spinning disk gathers minutes of garbage. On disks this small, that is half their size.
+SPINNING_SIZE_FACTOR = 2
 
 # What takes hours or days by default must happen many times in a run.
 STORAGE = {"disk-reserve-mib": str(RESERVE_MIB), "gc-interval": "30s", "tombstone-age": "3m", "orphan-age": "3m"}
@@ -69,8 +71,14 @@ class Deployment:
         return s3_client(self.cluster.endpoints[0], self.cluster.keys, retries={"total_max_attempts": 1})
 
     def mount_disk(self, node: str) -> None:
-        kind = SpinningDisk if self.has_spinning_disk and node == SPINNING_NODE else MemoryDisk
-        self.disks[node] = kind(self.folder / node / "disk1", self.disk_bytes // MIB)
+        kind = SpinningDisk if self.spins(node) else MemoryDisk
+        self.disks[node] = kind(self.folder / node / "disk1", self.total_bytes(node) // MIB)
+
+    def spins(self, node: str) -> bool:
+        return self.has_spinning_disk and node == SPINNING_NODE
+
+    def total_bytes(self, node: str) -> int:
+        return self.disk_bytes * (SPINNING_SIZE_FACTOR if self.spins(node) else 1)
 
     @property
     def spinning_disk(self) -> SpinningDisk | None:
@@ -85,7 +93,7 @@ class Deployment:
                     disk.drop_cache()
 
     def used_bytes(self, node: str) -> int:
-        return self.disk_bytes - int(self.disks[node].free_bytes())
+        return self.total_bytes(node) - int(self.disks[node].free_bytes())
 
     def is_replicated(self) -> bool:
         return bool(self.cluster.status()["replication"]["is_whole"])

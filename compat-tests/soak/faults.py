@@ -175,8 +175,8 @@ NODE_FAILS = (*NODE_AWAY, "node-cut-off", "job-failing", "process-crashing")
 NODE_RESTARTS = (*NODE_FAILS, "disk-closed")
 DISK_REFUSES = ("partitions-short", "repair-stalled", "job-failing")
 DISK_AWAY = ("partitions-short", "garbage-waits", "job-failing")
-# A failed fsync takes a disk out, which leaves two disks for the code 2+1.
-DISK_OUT = ("disk-out", "code-does-not-fit")
+# A failed fsync takes a disk out, which leaves two disks for the code 2+1, and none to which its partitions could move.
+DISK_OUT = ("disk-out", "code-does-not-fit", "moves-stalled")
 # Only the emulated disk can have these faults.
 DEVICE_FAULTS = {
     "bad-sectors": Fault(with_bad_sectors, [SPINNING_NODE], ["rot-unmended"]),
