@@ -262,6 +262,7 @@ impl KeyTask<'_> {
         let mut unsent = Vec::new();
         // A marker does not record its arrival. But versions go in order, so it has arrived if a later one from here has.
         let mut has_later_arrived = false;
+        let mut is_below_unsent_marker = false;
         for (version, entry) in history.versions.iter().zip(&here).rev() {
             let is_there = present.contains(&summary(entry));
             let kind = if version.object.is_none() {
@@ -291,6 +292,12 @@ impl KeyTask<'_> {
                     Some(known) if !is_there && is_locked && known != labels => {
                         Some(UnsentKind::Object)
                     }
+                    // The primary's rules may have expired this object, and then the marker above it. Without that marker, the
+                    // object would become current here again.
+                    Some(_) if is_below_unsent_marker && listed.is_empty() => {
+                        unsent.pop();
+                        None
+                    }
                     Some(known) => (is_there && known != labels).then_some(UnsentKind::Labels),
                     None if is_there || self.is_skipped(&head) => None,
                     None => self
@@ -300,6 +307,7 @@ impl KeyTask<'_> {
             } else {
                 None
             };
+            is_below_unsent_marker = kind == Some(UnsentKind::DeleteMarker);
             has_later_arrived |= is_there && !self.is_replica(version).await?;
             unsent.extend(kind.map(|kind| (version, kind)));
         }

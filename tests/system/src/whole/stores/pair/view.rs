@@ -338,3 +338,27 @@ impl View {
         view
     }
 }
+
+/// The follower's markers that `replication unsent` neither lists nor discards: each hides an erased object, of a key that the
+/// leader lacks altogether.
+pub(super) async fn markers_that_stay(
+    [mut leader, mut follower]: [BucketClient; 2],
+    is_erased: impl Fn(&VersionName) -> bool,
+) -> Result<Vec<Question>, String> {
+    let (here, mut markers) = (leader.listing().await?, Vec::new());
+    for (key, entries) in follower.listing().await? {
+        for (hidden, marker) in entries.iter().zip(entries.iter().skip(1)) {
+            let hides_object = hidden.object.is_some() && marker.object.is_none();
+            if hides_object
+                && !here.contains_key(&key)
+                && is_erased(&(key.clone(), hidden.id.clone()))
+            {
+                markers.push(Question::Version(
+                    (key.clone(), marker.id.clone()),
+                    Aspect::Listed,
+                ));
+            }
+        }
+    }
+    Ok(markers)
+}

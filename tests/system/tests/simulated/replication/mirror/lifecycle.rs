@@ -221,3 +221,28 @@ fn a_copy_sends_no_expiry_that_was_kept_back() {
         assert_eq!(here.read("key").await, "NoSuchKey");
     });
 }
+
+/// The leader's rules remove an object and then its marker in the same way.
+#[test]
+fn a_discard_brings_back_no_object_that_the_new_leader_has_removed() {
+    on_sites(false, async |here, there| {
+        pair(&here, &there).await;
+        let object = here.send("PUT /bucket/key", "expired").await;
+        let marker = here.send("DELETE /bucket/key", "").await;
+        here.catch_up().await;
+        there.wire.cut();
+        promote(&there).await;
+        let gateway = there.gateway();
+        for id in [&object, &marker] {
+            crate::stamps::erase(gateway.objects(), "key", id)
+                .await
+                .unwrap();
+        }
+        assert_eq!(there.history().await.len(), 0);
+        there.wire.mend();
+        pass_seconds(20).await;
+
+        assert_eq!(list_unsent(&here, false, None).await.unwrap(), []);
+        assert_eq!(here.read("key").await, "NoSuchKey");
+    });
+}

@@ -2,7 +2,7 @@
 
 use super::super::ends::HOSTS;
 use super::super::refusals::type_in;
-use super::super::view::{Aspect, Question, View};
+use super::super::view::{Aspect, Question, View, markers_that_stay};
 use super::Sites;
 use super::call::{BUCKETS, Call, client, get_json, owner_of};
 use super::judge::Setup;
@@ -117,6 +117,10 @@ impl Sites<'_> {
                 }
             })
             .await?;
+            let clients = [leader, follower].map(|end| client(end, owner_of(bucket), bucket));
+            let past = past.of(bucket);
+            let staying = markers_that_stay(clients, |it| past.erased.contains(it)).await?;
+            past.unsent.extend(staying);
         }
         if self.random.chance(500) {
             // It fails for a version that is locked.

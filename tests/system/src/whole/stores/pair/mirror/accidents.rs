@@ -2,7 +2,7 @@
 
 use super::super::Pair;
 use super::super::ends::HOSTS;
-use super::super::view::{Aspect, Question};
+use super::super::view::{Aspect, Question, markers_that_stay};
 use super::identities::{USER_ITEM, user};
 use super::remedies::{BY_LOCK, BY_SNAPSHOT};
 use super::{Mirror, whole_site};
@@ -147,6 +147,9 @@ impl Mirror<'_> {
             }
         })
         .await?;
+        let is_erased = |it: &_| self.erased.contains(it) || self.causes.kept.contains(it);
+        let staying = markers_that_stay([self.leader().main(), follower.main()], is_erased).await?;
+        self.causes.unsent.extend(staying);
         // An older change that stays keeps all later ones of its key.
         let mut held_keys = BTreeSet::new();
         for change in repeat(async || follower.unsent(MAIN, discards).await).await? {
