@@ -4,7 +4,7 @@
 //! with the store's own word, and a version that still has the body afterwards.
 
 use super::Tiers;
-use super::ledger::{EntryVerdict, LedgerEntry};
+use super::ledger::{EntryVerdict, LedgerEntry, retry_conflicts};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use ringfort_admin_api::damage::DamageCause;
 use ringfort_catalog::failure::OperationError;
@@ -176,7 +176,8 @@ impl Tiers {
             }
             Err(ReadError::Corrupt(_)) => {
                 // A deletion or a move takes the objects with it.
-                if !matches!(self.judge(&body.entry).await?, EntryVerdict::Needed(_)) {
+                let verdict = retry_conflicts(|| self.judge(&body.entry).boxed()).await?;
+                if !matches!(verdict, EntryVerdict::Needed(_)) {
                     return Ok(BodyState::Excused);
                 }
                 self.report_suspicion(body).await;

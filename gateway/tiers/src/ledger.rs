@@ -3,7 +3,7 @@
 //! An entry is written while its hidden upload is open, and before its first byte is sent. It is removed after its last object.
 
 use super::Tiers;
-use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::failure::{OperationError, RetryScope};
 use ringfort_catalog::{Bucket, CatalogError, LedgerRegister};
 use ringfort_objects::{ObjectHandle, ObjectVersion, System};
 use ringfort_ring::ballot::Ballot;
@@ -96,6 +96,22 @@ impl LedgerEntry {
         matches!(&self.version, NamedVersion::Adopted { id, .. } if id == version.as_str())
             && self.address == KeyAddress::of(object)
     }
+}
+
+/// Repeats a check that a change of its bucket or its key has interrupted, such as a snapshot. That is no failure of the tier.
+pub(crate) async fn retry_conflicts<T, Check>(
+    check: impl Fn() -> Check,
+) -> Result<T, OperationError>
+where
+    Check: Future<Output = Result<T, OperationError>>,
+{
+    for _ in 1..ringfort_objects::ATTEMPTS_MAX {
+        match check().await {
+            Err(error) if matches!(error.retry_scope(), RetryScope::Key | RetryScope::Bucket) => {}
+            outcome => return outcome,
+        }
+    }
+    check().await
 }
 
 impl Tiers {

@@ -4,7 +4,9 @@ use super::{AT_ONCE, PAGE, Phase, Progress, ScanCursor, TierScan};
 use crate::TaskKind;
 use crate::abandoned::BusyReason;
 use crate::compare::NeededBody;
-use crate::ledger::{EntryVerdict, LedgerEntry, NamedVersion, bodies_prefix, parse_name};
+use crate::ledger::{
+    EntryVerdict, LedgerEntry, NamedVersion, bodies_prefix, parse_name, retry_conflicts,
+};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
@@ -127,7 +129,9 @@ impl TierScan {
         let entries: Vec<_> = names.iter().filter_map(|name| parse_name(name)).collect();
         let checks: Vec<_> = entries
             .iter()
-            .map(|&(id, size)| self.check_entry(client, id, size).boxed())
+            .map(|&(id, size)| {
+                retry_conflicts(move || self.check_entry(client, id, size).boxed()).boxed()
+            })
             .collect();
         let results: Vec<_> = stream::iter(checks)
             .buffered(AT_ONCE)

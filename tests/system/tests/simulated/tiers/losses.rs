@@ -56,6 +56,28 @@ fn a_scan_finds_each_kind_of_loss_and_deletes_nothing() {
 }
 
 #[test]
+fn snapshots_during_a_scan_are_no_failure_of_the_tier() {
+    on_store(LONG_DAY_S, async |store| {
+        for number in 0..40 {
+            store.put_in_tier(&format!("key{number}"), CHUNKED).await;
+        }
+        let gateway = store.gateway();
+        let catalog = gateway.catalog();
+        for _ in 0..5 {
+            store.tiers().request_scan(TIER).await.unwrap();
+            while store.status().await.is_scanning {
+                let bucket = store.bucket().await;
+                let snapshot = catalog.create_snapshot(&bucket, "one", false, None);
+                let generation = snapshot.await.unwrap().generation;
+                catalog.delete_snapshot(&bucket, generation).await.unwrap();
+            }
+            let status = store.status().await;
+            assert_eq!((status.failed, status.last_error), (0, None));
+        }
+    });
+}
+
+#[test]
 fn a_loss_ends_with_its_version() {
     on_store(LONG_DAY_S, async |store| {
         let version = store.put_in_tier("key", CHUNKED).await;
