@@ -390,7 +390,7 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
                     self.withdraw();
                     // Once an Accept has been sent, we cannot be sure that nothing was written.
                     return Ok(Err(match self.proposer.first_accept() {
-                        Some(_) => WriteError::OutcomeUnknown(error.to_string()),
+                        Some(_) => WriteError::OutcomeUnknown(error.into()),
                         None => error,
                     }));
                 }

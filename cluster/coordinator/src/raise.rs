@@ -3,7 +3,7 @@
 
 use super::list::{claims_by_disk, places_of};
 use super::retry_budget::RetryBudget;
-use super::{BucketRef, Change, Coordinator, WriteError};
+use super::{BucketRef, Change, Coordinator, Interruption, WriteError};
 use crate::congestion::round_deadline;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
@@ -143,7 +143,9 @@ impl Coordinator {
             // With `Reach::All`, give up after one attempt. Waiting for a replica that is down would delay the caller's work on
             // other buckets.
             if reach == Reach::All || !self.may_try_again(&mut budget).await {
-                return Err(WriteError::OutcomeUnknown(errors.join("; ")));
+                return Err(WriteError::OutcomeUnknown(Interruption::Fault(
+                    errors.join("; "),
+                )));
             }
         }
     }

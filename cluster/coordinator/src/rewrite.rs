@@ -19,7 +19,8 @@ pub use relocate::{Relocation, inline_as_chunk};
 pub use swap::{BodySwap, ClassChange, SwapOutcome};
 
 use crate::{
-    BucketRef, Change, Coordinator, Edited, InlineBody, Proposed, Seen, VersionEdit, WriteError,
+    BucketRef, Change, Coordinator, Edited, InlineBody, Interruption, Proposed, Seen, VersionEdit,
+    WriteError,
 };
 use ringfort_ring::ballot::Ballot;
 use ringfort_types::id::{RowKey, UploadId};
@@ -185,9 +186,9 @@ impl Coordinator {
         });
         match Box::pin(edited).await? {
             Edited::Done(outcome) => Ok(outcome),
-            Edited::Repeated(_) => Err(WriteError::OutcomeUnknown(
+            Edited::Repeated(_) => Err(WriteError::OutcomeUnknown(Interruption::Contention(
                 "an earlier attempt was applied".to_owned(),
-            )),
+            ))),
         }
     }
 

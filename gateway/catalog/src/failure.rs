@@ -2,7 +2,7 @@
 //! S3's.
 
 use crate::CatalogError;
-use ringfort_coordinator::{ReadError, WriteError};
+use ringfort_coordinator::{Interruption, ReadError, WriteError};
 use ringfort_jobs::Interrupted;
 use ringfort_kms::KmsError;
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -40,17 +40,19 @@ impl OperationError {
     /// Whether a job skips the object, or waits.
     #[must_use]
     pub fn retry_scope(&self) -> RetryScope {
-        use {CatalogError as C, ReadError as R, WriteError as W};
+        use {CatalogError as C, Interruption as I, ReadError as R, WriteError as W};
         match self {
             Self::Refused(error) => match error.code {
                 ErrorCode::SlowDown | ErrorCode::ConditionalRequestConflict => RetryScope::Key,
                 ErrorCode::ServiceUnavailable => RetryScope::Job,
                 _ => RetryScope::Never,
             },
-            Self::Write(W::Conflict) | Self::Catalog(C::Busy) => RetryScope::Key,
-            Self::BucketChanged | Self::Write(W::BucketChanged) | Self::Read(R::BucketChanged) => {
-                RetryScope::Bucket
-            }
+            // A job's write may always be repeated, so only the cause of an unknown outcome counts.
+            Self::Write(W::Conflict | W::OutcomeUnknown(I::Contention(_)))
+            | Self::Catalog(C::Busy) => RetryScope::Key,
+            Self::BucketChanged
+            | Self::Write(W::BucketChanged | W::OutcomeUnknown(I::BucketChanged))
+            | Self::Read(R::BucketChanged) => RetryScope::Bucket,
             Self::Catalog(error) if error.is_secret_lost() => RetryScope::Never,
             Self::Write(W::Corrupt(_) | W::Locked)
             | Self::Read(R::Corrupt(_))
@@ -61,7 +63,9 @@ impl OperationError {
             // A register that cannot be read is not the object's fault, even if it is damaged.
             Self::Catalog(C::Read(_) | C::Write(_) | C::Record { .. })
             | Self::Catalog(C::Kms(_) | C::NoSuchBucket)
-            | Self::Write(W::NotEnoughReplicas(_) | W::OutcomeUnknown(_) | W::Full | W::TooOld)
+            | Self::Write(
+                W::NotEnoughReplicas(_) | W::OutcomeUnknown(I::Fault(_)) | W::Full | W::TooOld,
+            )
             | Self::Read(R::NotEnoughReplicas(_) | R::TierUnavailable(_)) => RetryScope::Job,
         }
     }
@@ -110,7 +114,7 @@ impl OperationError {
         match self {
             Self::Write(error) => CatalogError::Write(error).after_write().into(),
             Self::Catalog(error) => error.after_write().into(),
-            other => WriteError::OutcomeUnknown(other.describe()).into(),
+            other => WriteError::OutcomeUnknown(Interruption::Fault(other.describe())).into(),
         }
     }
 }
@@ -118,14 +122,15 @@ impl OperationError {
 impl CatalogError {
     /// Like [`OperationError::after_write`]. An error that says how the change has ended, such as `BucketNotEmpty`, stays.
     pub(crate) fn after_write(self) -> Self {
-        let why = match self {
-            Self::Write(WriteError::OutcomeUnknown(why)) => why,
-            Self::Write(WriteError::Full) => Obstacle::DisksFull.record(),
-            Self::Write(WriteError::Conflict) | Self::Busy => Obstacle::Contention.record(),
-            Self::Write(error) => error.to_string(),
+        let cause = match self {
+            Self::Write(WriteError::Full) => Interruption::Fault(Obstacle::DisksFull.record()),
+            Self::Write(WriteError::Conflict) | Self::Busy => {
+                Interruption::Contention(Obstacle::Contention.record())
+            }
+            Self::Write(error) => error.into(),
             other => return other,
         };
-        Self::Write(WriteError::OutcomeUnknown(why))
+        Self::Write(WriteError::OutcomeUnknown(cause))
     }
 }
 
@@ -271,13 +276,16 @@ mod tests {
     fn a_job_skips_only_what_waiting_cannot_help() {
         use RetryScope::{Bucket, Job, Key, Never};
         let why = String::new;
-        let cases: [(OperationError, RetryScope); 14] = [
+        let unknown = |cause| WriteError::OutcomeUnknown(cause).into();
+        let cases: [(OperationError, RetryScope); 16] = [
             (WriteError::Conflict.into(), Key),
             (ErrorCode::SlowDown.into(), Key),
             (CatalogError::Busy.into(), Key),
             (ReadError::BucketChanged.into(), Bucket),
             (WriteError::Full.into(), Job),
-            (WriteError::OutcomeUnknown(why()).into(), Job),
+            (unknown(Interruption::Contention(why())), Key),
+            (unknown(Interruption::BucketChanged), Bucket),
+            (unknown(Interruption::Fault(why())), Job),
             (ReadError::TierUnavailable(why()).into(), Job),
             (CatalogError::Kms(KmsError::Unavailable(why())).into(), Job),
             (CatalogError::Read(ReadError::Corrupt(why())).into(), Job),
@@ -295,7 +303,7 @@ mod tests {
     #[test]
     fn a_write_that_may_have_happened_is_never_a_4xx() {
         for error in [
-            WriteError::OutcomeUnknown(String::new()),
+            WriteError::OutcomeUnknown(Interruption::BucketChanged),
             WriteError::NotEnoughReplicas(String::new()),
             WriteError::Full,
             WriteError::Conflict,
@@ -314,7 +322,7 @@ mod tests {
             ErrorCode::SlowDown
         );
         let unknown = refusal(&OperationError::of_conditional(WriteError::OutcomeUnknown(
-            String::new(),
+            Interruption::Contention(String::new()),
         )));
         assert_eq!(unknown.status(), 503);
     }
@@ -327,7 +335,7 @@ mod tests {
             (KmsError::KeyMissing(said()), "key is missing"),
             (KmsError::Cluster(said()), "replicas"),
             (
-                KmsError::Write(WriteError::OutcomeUnknown(said())),
+                KmsError::Write(WriteError::OutcomeUnknown(Interruption::Fault(said()))),
                 "replicas",
             ),
         ] {

@@ -1,6 +1,6 @@
 //! Handles the end of a proposal's attempt: returns a result, returns an error, or waits before the next attempt.
 
-use super::super::{Proposed, RegisterState, WriteError};
+use super::super::{Interruption, Proposed, RegisterState, WriteError};
 use super::{PendingOutcome, Proposal};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::ballots::Failed;
@@ -98,9 +98,9 @@ impl<S: RegisterState> Proposal<'_, S> {
                     outcome == Outcome::Unknown,
                     "the proposer's outcome, {outcome:?}, matches the operation's decision"
                 );
-                Err(WriteError::OutcomeUnknown(
+                Err(WriteError::OutcomeUnknown(Interruption::Contention(
                     Obstacle::Contention.record() + ", and no record of an earlier attempt remains",
-                ))
+                )))
             }
         }
     }
@@ -145,17 +145,16 @@ impl<S: RegisterState> Proposal<'_, S> {
         if let Some(refusal) = failure.why {
             match refusal.reason {
                 Reason::Generation if has_sent_accept => {
-                    return Some(WriteError::OutcomeUnknown(
-                        Obstacle::Other("the bucket has changed").record(),
-                    ));
+                    Obstacle::Other("the bucket has changed").record();
+                    return Some(WriteError::OutcomeUnknown(Interruption::BucketChanged));
                 }
                 Reason::Generation => return Some(WriteError::BucketChanged),
                 Reason::Bound => {
                     self.coordinator.note_bound(refusal.bound);
                     return Some(if has_sent_accept {
-                        WriteError::OutcomeUnknown(
+                        WriteError::OutcomeUnknown(Interruption::Fault(
                             Obstacle::Other("the operation took too long").record(),
-                        )
+                        ))
                     } else {
                         WriteError::TooOld
                     });
@@ -179,7 +178,7 @@ impl<S: RegisterState> Proposal<'_, S> {
             // failure is certain only if there was just one Accept, and every replica refused it.
             let is_definite = self.sent.is_empty() && failure.is_refused_by_all;
             return Some(if has_sent_accept && !is_definite {
-                WriteError::OutcomeUnknown(Obstacle::DisksFull.record())
+                WriteError::OutcomeUnknown(Interruption::Fault(Obstacle::DisksFull.record()))
             } else {
                 WriteError::Full
             });
@@ -239,7 +238,10 @@ impl<S: RegisterState> Proposal<'_, S> {
             None => "no majority answered in time".to_owned(),
         };
         match self.proposer.give_up() {
-            Ok(_) => WriteError::OutcomeUnknown(why),
+            Ok(_) if failure.is_by_rival() => {
+                WriteError::OutcomeUnknown(Interruption::Contention(why))
+            }
+            Ok(_) => WriteError::OutcomeUnknown(Interruption::Fault(why)),
             Err(_) if failure.is_by_rival() => WriteError::Conflict,
             Err(_) => WriteError::NotEnoughReplicas(why),
         }

@@ -1,6 +1,7 @@
 //! Why a read or a write fails.
 
 use ringfort_wire::cause::FailureCause::{DisksFull, NoQuorum};
+use ringfort_wire::timeline::Obstacle;
 
 /// Why a write failed, or has no known outcome.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -17,7 +18,7 @@ pub enum WriteError {
     TooOld,
     /// The write may or may not have been applied. It is never applied twice.
     #[error("the outcome is unknown: {0}")]
-    OutcomeUnknown(String),
+    OutcomeUnknown(Interruption),
     /// Nothing was written: the bucket has changed since the request was checked. Look the bucket up again.
     #[error("the bucket has changed")]
     BucketChanged,
@@ -30,6 +31,20 @@ pub enum WriteError {
     /// Nothing was written: the stored data is damaged or in an unknown format, or the new data is inconsistent.
     #[error("cannot read stored data: {0}")]
     Corrupt(String),
+}
+
+/// What ended a write after some replicas may have accepted it.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Interruption {
+    /// The bucket has changed, for example by a snapshot.
+    #[error("the bucket has changed")]
+    BucketChanged,
+    /// Another write to the same key got in between.
+    #[error("{0}")]
+    Contention(String),
+    /// The cluster has failed the write.
+    #[error("{0}")]
+    Fault(String),
 }
 
 /// Why a read failed.
@@ -47,6 +62,17 @@ pub enum ReadError {
     /// The tier (external store) that holds the body cannot be reached.
     #[error("{0}")]
     TierUnavailable(String),
+}
+
+impl From<WriteError> for Interruption {
+    fn from(error: WriteError) -> Self {
+        match error {
+            WriteError::OutcomeUnknown(cause) => cause,
+            WriteError::BucketChanged => Self::BucketChanged,
+            WriteError::Conflict => Self::Contention(Obstacle::Contention.to_string()),
+            other => Self::Fault(other.to_string()),
+        }
+    }
 }
 
 impl From<WriteError> for ReadError {

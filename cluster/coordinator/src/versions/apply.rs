@@ -3,8 +3,8 @@
 use super::edit::{EditContext, IdsBelow, Missing, VersionEdit};
 use super::{is_untidy, row_key};
 use crate::{
-    BucketFollower, BucketRef, Change, Coordinator, InlineBody, OperationContext, Proposed,
-    ReadError, Seen, WriteError,
+    BucketFollower, BucketRef, Change, Coordinator, InlineBody, Interruption, OperationContext,
+    Proposed, ReadError, Seen, WriteError,
 };
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
@@ -239,11 +239,11 @@ impl Coordinator {
                 if error == WriteError::BucketChanged {
                     Obstacle::Other("the bucket has changed").record();
                 }
-                return Err(WriteError::OutcomeUnknown(error.to_string()));
+                return Err(WriteError::OutcomeUnknown(error.into()));
             }
             Ok(Proposed::Refused(_)) if was_in_place => {
-                let why = "the version changed between two attempts";
-                return Err(WriteError::OutcomeUnknown(why.to_owned()));
+                let why = "the version changed between two attempts".to_owned();
+                return Err(WriteError::OutcomeUnknown(Interruption::Contention(why)));
             }
             Ok(Proposed::Refused(NoWriteReason::Unchanged(result))) => {
                 return Ok(Ok(Edited::Done(result)));

@@ -78,6 +78,35 @@ fn snapshots_during_a_scan_are_no_failure_of_the_tier() {
 }
 
 #[test]
+fn snapshots_during_moves_are_no_failure_of_the_tier() {
+    on_store(LONG_DAY_S, async |store| {
+        let gateway = store.gateway();
+        let catalog = gateway.catalog();
+        let puts = async {
+            for number in 0..150 {
+                store
+                    .put(&format!("key{number}"), CHUNKED, &[IN_TIER])
+                    .await;
+            }
+        };
+        let snapshots = async {
+            loop {
+                let bucket = store.bucket().await;
+                let snapshot = catalog.create_snapshot(&bucket, "one", false, None);
+                let generation = snapshot.await.unwrap().generation;
+                catalog.delete_snapshot(&bucket, generation).await.unwrap();
+                assert_eq!(store.status().await.last_error, None);
+            }
+        };
+        tokio::select! {
+            biased;
+            () = puts => {}
+            () = snapshots => {}
+        }
+    });
+}
+
+#[test]
 fn a_loss_ends_with_its_version() {
     on_store(LONG_DAY_S, async |store| {
         let version = store.put_in_tier("key", CHUNKED).await;
