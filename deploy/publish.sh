@@ -11,7 +11,7 @@ version=$1 repository=$2 image=ghcr.io/${2,,}
 cd "$3"
 sha256sum --check --quiet SHA256SUMS
 for file in "ringfort-$version"-{{image,minimal}-{amd64,arm64}.tar,source.tar.gz}; do
-  [ -f "$file" ] || { echo "publish: $3 lacks $file: run deploy/release.sh $version for both architectures" >&2; exit 1; }
+  [ -f "$file" ] || { echo "publish: $3 lacks $file: run deploy/release.sh $version --built FOLDER --image $image with both architectures" >&2; exit 1; }
 done
 
 # The files go first, into a draft: no binary or image may be public without its sources, and an immutable release takes no more files.

@@ -110,6 +110,13 @@ def test_rpm(machine, next_release):
     life_of_a_package(machine, install, blocks("Install another version", "upgrade.md")[1], remove)
 
 
+def test_first_node(machine):
+    machine.run(blocks("Debian and Ubuntu")[0].splitlines()[0])
+    machine.run("echo 127.0.0.1 n1.example.net >>/etc/hosts; sed -i 's/n2/n1/; s/rack-b/rack-a/' /etc/ringfort/node.toml")
+    machine.run(blocks("Nodes and gateways")[0])
+    machine.wait_for("ringfort status --data /var/lib/ringfort --json | grep rack-a", "the first node")
+
+
 def test_node_and_gateway(machine):
     """Joins the cluster of another node on the same machine."""
     machine.run(blocks("Debian and Ubuntu")[0].splitlines()[0])
@@ -118,7 +125,7 @@ def test_node_and_gateway(machine):
     machine.run("ringfort node --data /srv/first >/run/first.log 2>&1 &")
     (token,) = json.loads(machine.run("cat /run/made.json"))["join_tokens"]["nodes"]
     machine.run("echo 127.0.0.1 n2.example.net >>/etc/hosts")
-    join, join_gateway = blocks("Nodes and gateways")
+    _, join, join_gateway = blocks("Nodes and gateways")
     machine.run(f"{{ {join}\n}} <<<{token}")
     ready = "curl -fs http://127.0.0.1:9011/health/ready"
     machine.wait_for(ready, "the node of the package")
