@@ -6,11 +6,12 @@ init containers and applications. It has only today's verbs, so `alias set`, `an
 
 import os
 import shlex
+import shutil
 from dataclasses import dataclass, field
 
 import pytest
 from harness.packages import is_dynamic
-from harness.peers import program
+from harness.peers import minio, program
 
 ROOT, APP = ("the-root", "the-root-password"), ("the-app", "the-app-password")
 WITH_CONSOLE = "server /data --console-address :9001"
@@ -150,6 +151,30 @@ def test_only_the_image_changes(engine, tmp_path, name):
     if it.is_for_browsers:
         preflight = "-X OPTIONS -H 'Origin: http://app.test' -H 'Access-Control-Request-Method: PUT'"
         assert "Access-Control-Allow-Origin: http://app.test" in engine.run(f"curl -fsi {preflight} http://127.0.0.1:{it.port}/files/b")
+
+
+@pytest.mark.parametrize("place", ["data", "old"])
+def test_the_image_takes_over_a_volume(engine, tmp_path, place):
+    """MinIO's drive is the container's /data, or lies beside it, as the guide advises if there is no room."""
+    with minio(tmp_path / "minio") as peer:
+        s3 = peer.client()
+        s3.create_bucket(Bucket="files")
+        s3.put_bucket_versioning(Bucket="files", VersioningConfiguration={"Status": "Enabled"})
+        first = s3.put_object(Bucket="files", Key="old", Body=b"first")["VersionId"]
+        s3.put_object(Bucket="files", Key="old", Body=b"second", ServerSideEncryption="AES256")
+        peer.mc("admin", "user", "add", "peer", *APP)
+        peer.mc("admin", "policy", "attach", "peer", "readwrite", "--user", APP[0])
+    shutil.copytree(peer.folder / "data", engine.folder / "data/srv" / place)
+
+    variables = {name: peer.env[name] for name in ("MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD", "MINIO_KMS_SECRET_KEY")}
+    if place == "data":
+        engine.start(WITH_CONSOLE, HOST_FOLDER, **variables)
+    else:
+        engine.start(f"{WITH_CONSOLE} --takeover-from /old", f"{VOLUME} -v /srv/old:/old", **variables)
+    engine.wait_until_ready()
+    done = beside(engine, tmp_path, f"mc cat --version-id {first} it/files/old; mc cat it/files/old", key=APP)
+    assert done.stdout.endswith("firstsecond"), f"{done.stdout}{done.stderr}\n{engine.logs()}"
+    put_and_get(engine, tmp_path, key=APP)
 
 
 def test_the_stand_in_sets_up_the_server_of_its_container(engine, tmp_path):
