@@ -84,9 +84,11 @@ fn snapshots_during_moves_are_no_failure_of_the_tier() {
         let catalog = gateway.catalog();
         let puts = async {
             for number in 0..150 {
-                store
-                    .put(&format!("key{number}"), CHUNKED, &[IN_TIER])
-                    .await;
+                let line = format!("PUT /bucket/key{number}");
+                let answer = store.try_ask(1, &line, &[IN_TIER], body(CHUNKED));
+                // A snapshot can interrupt the client's write too.
+                let status = answer.await.unwrap().status().as_u16();
+                assert!(matches!(status, 200 | 503), "{line}: {status}");
             }
         };
         let snapshots = async {
