@@ -12,6 +12,13 @@ fn mean_ms(it: &DiskLatency) -> u64 {
     it.total_us / it.calls.max(1) / 1_000
 }
 
+/// Whether a node's `own` figures for a disk can explain what a caller has seen. They cover all callers, and one caller's few calls may
+/// have been the slowest of them.
+fn accounts_for(own: &DiskLatency, seen: &DiskLatency) -> bool {
+    mean_ms(seen) < 3 * mean_ms(own)
+        || (own.slow_calls >= seen.slow_calls && own.total_us >= seen.total_us)
+}
+
 /// Returns the name of a process that is short of CPU time, and that is `caller` or runs `node`.
 fn busy_end<'a>(status: &'a ClusterStatus, caller: &str, node: &NodeState) -> Option<&'a str> {
     let mut busy = super::processes::running(status).filter(|it| it.report.is_short_of_cpu());
@@ -25,7 +32,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         for it in process.report.latencies.iter().filter(|it| it.calls > 0) {
             let equals = series.entry((!it.is_at_node, &it.kind)).or_default();
             equals.push((&process.name, it));
-            at_node.extend(it.is_at_node.then(|| ((it.disk, &it.kind), mean_ms(it))));
+            at_node.extend(it.is_at_node.then_some(((it.disk, &it.kind), it)));
         }
     }
     let mut add = |code: FindingCode, about: &str, what| {
@@ -47,17 +54,18 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 nodes.find_map(|node| Some(node).zip(node.disks.iter().find(|it| it.id == id)));
             let Some((node, disk)) = found else { continue };
             let figures = format!("a {kind} takes {mean} ms, against {usual} ms elsewhere");
-            let own = at_node.get(&(it.disk, kind)).copied().unwrap_or(0);
+            let own = at_node.get(&(it.disk, kind));
+            let is_disk = own.is_some_and(|own| accounts_for(own, it));
             if it.is_at_node && named.insert(it.disk) {
                 let what = format!("{} is slow: {figures}.", disks::name(node, disk));
                 add(DiskLagging, &id, what);
-            } else if !named.contains(&it.disk) && mean >= 3 * own && *caller != node.name {
+            } else if !named.contains(&it.disk) && !is_disk && *caller != node.name {
                 if let Some(name) = busy_end(status, caller, node) {
                     busy.insert(name, format!("From {caller} to {}, {figures}.", node.name));
                     continue;
                 }
                 let (is_disk_timed, seen) = links.entry(&node.name).or_default();
-                *is_disk_timed |= at_node.contains_key(&(it.disk, kind));
+                *is_disk_timed |= own.is_some();
                 seen.push(format!("From {caller}, {figures}."));
             }
         }

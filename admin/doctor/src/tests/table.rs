@@ -372,6 +372,14 @@ fn only_a_nodes_own_figures_clear_its_disk() {
         total_us: 9_000,
     });
     assert!(clears(&status));
+
+    // The caller's nine calls may be the slow ones among these.
+    let own = &mut status.processes.last_mut().unwrap().report.latencies[0];
+    (own.calls, own.total_us) = (300, 3_000_000);
+    assert!(clears(&status));
+    status.processes.last_mut().unwrap().report.latencies[0].slow_calls = 9;
+    let findings = report(&status).findings;
+    assert!(findings.iter().all(|it| it.code != LinkLagging));
 }
 
 #[test]
