@@ -246,7 +246,7 @@ impl Replication {
         Ok(())
     }
 
-    /// Deletes the copies of erased SSE-KMS versions that pause their keys (docs/internals/design/replication.md#other-stores).
+    /// Deletes the copies of erased versions that pause their keys, because they have other ETags (docs/reference/upgrades.md).
     async fn delete_forgotten(&self, run: Run<'_>, link: &LinkInfo) -> Result<(), String> {
         if self.rule.is_exact || run.settings.level >= Level(4) {
             return Ok(());
@@ -273,13 +273,15 @@ impl Replication {
                 continue;
             };
             let read = there.get(key, &[("versionId", id.as_str())]).await?;
-            if read.header("x-amz-server-side-encryption") != Some("aws:kms") {
+            let multipart = run.model.multipart_bodies(&link.bucket, key);
+            let is_joined = !read.etag().contains('-') && multipart.contains(&read.body);
+            if !is_joined && read.header("x-amz-server-side-encryption") != Some("aws:kms") {
                 continue;
             }
             let kept = here(run, &link.bucket).contents().await?.remove(key);
             let mut kept = kept.into_iter().flatten().filter_map(|it| it.object);
             if !kept.any(|it| it.digest == copy.digest && it.metadata == copy.metadata)
-                && Exemption::KmsCopyForgottenAtOldLevel.excuses()
+                && Exemption::CopyForgottenAtOldLevel.excuses()
             {
                 if copy.has_hold {
                     there.release_hold(key, Some(&id)).await?;
