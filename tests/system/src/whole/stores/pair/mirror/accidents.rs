@@ -66,7 +66,7 @@ impl Mirror<'_> {
         self.note("the second site is rolled back");
         self.pair.second.restore(image).await?;
         self.causes.kept.extend(kept.into_iter().chain(erased));
-        self.causes.shared.clear();
+        self.causes.note_unpaired();
         (self.lacks, self.may_retry) = (lacks, true);
 
         if self.leader == 1 {

@@ -40,6 +40,13 @@ impl Causes {
         self.shared.clear();
     }
 
+    /// Until a rolled-back site is paired again, its own rules spare nothing, and the link does not resend what they remove.
+    pub(super) fn note_unpaired(&mut self) {
+        self.shared.clear();
+        let written = std::mem::take(&mut self.of_this_term).into_iter();
+        self.of_this_term = written.filter(|it| !self.may_expire(&it.0)).collect();
+    }
+
     /// Notes versions that both sites have. No earlier erasure or expiry explains it if one of them goes missing.
     pub(super) fn note_shared(&mut self, names: BTreeSet<VersionName>) {
         self.kept.retain(|it| !names.contains(it));
