@@ -66,7 +66,7 @@ async fn await_writes(
             .keys()
             .any(|it| it.destroys() || *it == Fault::ReturningDisk)
         {
-            await_rest(cluster, true).await?;
+            await_balance(cluster).await?;
         }
         cluster.machines[0].lock().crash(false);
         served = register.write_all(WITHIN).await;
@@ -74,6 +74,19 @@ async fn await_writes(
     }
     report.check(Promise::SurvivesClocks, served);
     Ok(())
+}
+
+/// Replicas begin to move only a moment after a disk has come back in. Until then, one node may hold most replicas of a partition.
+async fn await_balance(cluster: &Cluster) -> Result<(), String> {
+    let version = || cluster.layout().map(|it| it.version);
+    loop {
+        await_rest(cluster, true).await?;
+        let at_rest = version();
+        sleep(Duration::from_secs(1)).await;
+        if version() == at_rest {
+            return Ok(());
+        }
+    }
 }
 
 /// The whole cluster runs with a date far ahead, long enough to write and to collect garbage, and restarts with the right one.
