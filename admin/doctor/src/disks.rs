@@ -116,7 +116,9 @@ fn writes(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<
 
 fn out_but_working(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Finding {
     let name = name(node, disk);
-    let (what, risk) = match disk.partitions {
+    let failure = disk.scrub_failure();
+    let (mut what, risk) = match disk.partitions {
+        0 if failure.is_some() => (format!("{name} is out, and has no partitions left."), ""),
         0 => (
             format!("{name} works, but is out, and has no partitions left."),
             "",
@@ -126,6 +128,9 @@ fn out_but_working(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -
             "The cluster does not rely on it, so it may be unable to rebuild another disk that fails.",
         ),
     };
+    if let Some(why) = failure {
+        what += &format!(" Its last scrub could not read all of it: {why}.");
+    }
     problem(FindingCode::DiskOut, &disk.id, what, planned(status)).risking(risk)
 }
 

@@ -128,6 +128,7 @@ pub fn fingerprint(status: &ClusterStatus) -> u64 {
             disk.is_absent,
             is_nearly_full(disk),
             is_slow(disk),
+            disk.scrub_failure().is_some(),
         )
             .hash(&mut hasher);
     }

@@ -7,6 +7,7 @@ use crate::advice::{manual, wait};
 use crate::redundancy::moves_stalled_s;
 use ringfort_admin_api::change::WantedChange;
 use ringfort_admin_api::figures::quoted;
+use ringfort_admin_api::message::DiskState;
 use ringfort_admin_api::step::{Step, StepAction};
 use ringfort_ring::capacity::Access;
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding, Row};
@@ -159,6 +160,7 @@ impl Trial<'_> {
             let raise = vec![WantedChange::Level { to: DISK_RETURNS.0 }];
             self.change(raise, "so that disks can return. That rules out a rollback");
         }
+        self.restart_after_failed_checks();
         let is_spare = self.access(None) == Access::Whole
             && self.status.capacity.bodies.iter().all(|it| it.members > 1)
             && !self.status.may_need_old_disks()
@@ -174,6 +176,26 @@ impl Trial<'_> {
             changes,
             &format!("to check and bring back in each disk that is out but works. {otherwise}"),
         )
+    }
+
+    /// A disk that is out may get no writes, so a failed read does not close it. If it is broken, it stays closed after a restart.
+    fn restart_after_failed_checks(&mut self) {
+        for node in &self.status.nodes {
+            let has_failed = |it: &&DiskState| it.can_return(node) && it.scrub_failure().is_some();
+            let failed = node.disks.iter().filter(has_failed);
+            let ids = Vec::from_iter(failed.map(DiskState::short_id)).join(" and ");
+            if ids.is_empty() {
+                continue;
+            }
+
+            let name = node.name.clone();
+            let text = format!(
+                "The last scrub of disk {ids} has failed. Unless you have done so since, check the device and its mount, and restart {name}."
+            );
+            let mut restart = [Step::new(StepAction::Restart { node: name }, text)];
+            self.warn_of_outages(&mut restart);
+            restart.into_iter().for_each(|it| self.push(it));
+        }
     }
 
     /// Takes out the lost disks that no new disk has replaced.

@@ -22,7 +22,7 @@ pub(crate) fn bad_disks(nodes: &[NodeState]) -> Vec<BadDisk> {
                 why.push("is gone: its data is being rebuilt".to_owned());
             } else if let Some(closed) = &disk.writes_closed {
                 why.push(format!("takes no writes: {closed}"));
-            } else if disk.can_return(node) {
+            } else if disk.can_return(node) && disk.scrub_failure().is_none() {
                 why.push("is out, but works".to_owned());
             } else if disk.standing == "out" {
                 why.push("is out".to_owned());

@@ -326,6 +326,13 @@ impl DiskState {
             && self.writes_closed.is_none()
     }
 
+    /// The error that kept its last scrub from reading all of it. Only the text tells that from damage that is not repaired yet.
+    #[must_use]
+    pub fn scrub_failure(&self) -> Option<&str> {
+        let trouble = self.scrub.as_ref()?.last.as_ref()?.trouble.as_ref()?;
+        trouble.strip_suffix("; the scrub is incomplete")
+    }
+
     /// Whether it was replaced or lost, and no partition names it any more.
     #[must_use]
     pub fn is_forgotten(&self) -> bool {
