@@ -3,7 +3,7 @@
 //! Left out: failovers, and steady writes at both sites. Those are the subject of `pair`.
 
 use super::commands::{self, Mishap};
-use super::contents::{BucketClient, Contents};
+use super::contents::{BucketClient, Contents, Object};
 use super::copy::{Circumstances, CopyTerms};
 use super::outside::{LATE_MAX_MS, Trouble};
 use super::site::Site;
@@ -246,10 +246,11 @@ impl Replication {
         Ok(())
     }
 
-    /// Deletes the copies of erased versions that pause their keys, because they have other ETags (docs/reference/upgrades.md).
-    async fn delete_forgotten(&self, run: Run<'_>, link: &LinkInfo) -> Result<(), String> {
+    /// Deletes the copies of erased versions that the link takes for a client's, because they have other ETags
+    /// (docs/reference/upgrades.md). Returns whether there were any.
+    async fn delete_forgotten(&self, run: Run<'_>, link: &LinkInfo) -> Result<bool, String> {
         if self.rule.is_exact || run.settings.level >= Level(4) {
-            return Ok(());
+            return Ok(false);
         }
         let request = || GetRetryQueue {
             bucket: link.bucket.clone(),
@@ -258,38 +259,48 @@ impl Replication {
                 after: None,
             },
         };
-        let parked = Admins::of(run.cluster).insist(request).await?.keys;
-        for paused in parked
-            .iter()
-            .filter(|it| it.error.contains("so it is paused"))
-        {
-            let (key, mut there) = (paused.key.as_str(), self.there(&link.bucket)?);
-            let copies = there.contents().await?.remove(key).unwrap_or_default();
-            let newest = copies
-                .into_iter()
-                .rev()
-                .find_map(|it| Some((it.id, it.object?)));
-            let Some((id, copy)) = newest else {
+        let mut paused = Admins::of(run.cluster).insist(request).await?.keys;
+        paused.retain(|it| it.error.contains("so it is paused"));
+        let differs = (link.evidence.as_ref()).is_some_and(|it| it.faults.different_keys > 0);
+        let kept = here(run, &link.bucket).contents().await?;
+        let mut there = self.there(&link.bucket)?;
+
+        let mut has_deleted = false;
+        for (key, copies) in there.contents().await? {
+            // A key that has nothing to send is not paused. The link only reports that it differs.
+            let is_shown = copies.last().is_some_and(|it| it.object.is_some());
+            let may_differ = differs && is_shown && kept.contains_key(&key);
+            if !may_differ && paused.iter().all(|it| it.key != key) {
+                continue;
+            }
+            let is_erased = |copy: &Object| {
+                let kept = kept.get(&key).into_iter().flatten();
+                let mut objects = kept.filter_map(|it| it.object.as_ref());
+                !objects.any(|it| it.digest == copy.digest && it.metadata == copy.metadata)
+            };
+            let objects = copies.into_iter().rev();
+            let objects = objects.filter_map(|it| Some((it.id, it.object?)));
+            let erased = Vec::from_iter(objects.take_while(|it| is_erased(&it.1)));
+            let Some((newest, _)) = erased.first() else {
                 continue;
             };
-            let read = there.get(key, &[("versionId", id.as_str())]).await?;
-            let multipart = run.model.multipart_bodies(&link.bucket, key);
+
+            let read = there.get(&key, &[("versionId", newest.as_str())]).await?;
+            let multipart = run.model.multipart_bodies(&link.bucket, &key);
             let is_joined = !read.etag().contains('-') && multipart.contains(&read.body);
-            if !is_joined && read.header("x-amz-server-side-encryption") != Some("aws:kms") {
-                continue;
-            }
-            let kept = here(run, &link.bucket).contents().await?.remove(key);
-            let mut kept = kept.into_iter().flatten().filter_map(|it| it.object);
-            if !kept.any(|it| it.digest == copy.digest && it.metadata == copy.metadata)
-                && Exemption::CopyForgottenAtOldLevel.excuses()
-            {
-                if copy.has_hold {
-                    there.release_hold(key, Some(&id)).await?;
+            let is_kms = read.header("x-amz-server-side-encryption") == Some("aws:kms");
+            if (is_joined || is_kms) && Exemption::CopyForgottenAtOldLevel.excuses() {
+                // Deleting the newest would make the next of them current.
+                for (id, copy) in erased {
+                    if copy.has_hold {
+                        there.release_hold(&key, Some(&id)).await?;
+                    }
+                    there.delete_version(&key, &id).await?;
                 }
-                there.delete_version(key, &id).await?;
+                has_deleted = true;
             }
         }
-        Ok(())
+        Ok(has_deleted)
     }
 
     /// Runs the commands that `doctor` names for a bucket, but each only after a fault that calls for it. Any other problem stays.
@@ -321,6 +332,9 @@ impl Replication {
                     LinkAction::Retry
                 }
                 LinkProblem::Faults if link.is_mending() => continue,
+                LinkProblem::Faults if self.delete_forgotten(run, &link).await? => {
+                    LinkAction::Resync
+                }
                 LinkProblem::Faults if has_lost => {
                     if has_resynced.replace(true)
                         && !self.can_insert(run)
