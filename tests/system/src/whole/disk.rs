@@ -53,13 +53,14 @@ impl MachineDisk {
         }
     }
 
-    /// The disk as the engine gets it.
+    /// The disk as the engine of one process gets it.
     #[must_use]
-    pub fn opened(&self, number: u8, trace: Trace) -> Arc<dyn Disk> {
+    pub fn opened(&self, number: u8, trace: Trace, life: Life) -> Arc<dyn Disk> {
         Arc::new(Watched {
             disk: self.clone(),
             number,
             trace,
+            life,
         })
     }
 
@@ -204,6 +205,7 @@ struct Watched {
     disk: MachineDisk,
     number: u8,
     trace: Trace,
+    life: Life,
 }
 
 impl std::fmt::Debug for Watched {
@@ -225,6 +227,14 @@ impl Watched {
         self.trace.note(what, &of, tell);
     }
 
+    /// Tasks of a dead process may still run. Its open files fail by themselves, but it must not delete those of its successor.
+    fn folder(&self) -> io::Result<&SimulatedDisk> {
+        match self.life.is_over() {
+            true => Err(io::Error::other("the process is dead")),
+            false => self.disk.connected(),
+        }
+    }
+
     fn file(&self, name: &str, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
         Arc::new(WatchedFile {
             disk: self.clone(),
@@ -237,32 +247,32 @@ impl Watched {
 impl Disk for Watched {
     fn create(&self, name: &str, len_bytes: u64) -> io::Result<Arc<dyn DiskFile>> {
         self.note("create", name, [0, len_bytes]);
-        let file = self.disk.connected()?.create(name, len_bytes)?;
+        let file = self.folder()?.create(name, len_bytes)?;
         Ok(self.file(name, file))
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        let file = self.disk.connected()?.open(name)?;
+        let file = self.folder()?.open(name)?;
         Ok(self.file(name, file))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        self.disk.connected()?.list()
+        self.folder()?.list()
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
         self.note("remove", name, [0; 2]);
-        self.disk.connected()?.remove(name)
+        self.folder()?.remove(name)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         self.note("rename", from, [0; 2]);
-        self.disk.connected()?.rename(from, to)
+        self.folder()?.rename(from, to)
     }
 
     fn sync_directory(&self) -> io::Result<()> {
         self.note("sync folder", "", [0; 2]);
-        self.disk.connected()?.sync_directory()
+        self.folder()?.sync_directory()
     }
 
     fn free_bytes(&self) -> io::Result<u64> {

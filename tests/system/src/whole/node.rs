@@ -281,7 +281,7 @@ impl Machine {
             garbage: world.limits.garbage,
         };
         let open = OpenNode::open_on(
-            self.opener(),
+            self.opener(&process.life),
             &folder,
             config,
             environment.clone(),

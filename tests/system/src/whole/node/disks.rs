@@ -4,6 +4,7 @@ use super::Machine;
 use crate::random::{Random, mix};
 use crate::whole::disk::MachineDisk;
 use crate::whole::index_folder::IndexFolder;
+use crate::whole::network::Life;
 use crate::whole::settings;
 use ringfort_engine::Engine;
 use ringfort_engine::disk::Disk;
@@ -87,9 +88,13 @@ impl Machine {
     }
 
     /// Opens the folder of a disk. Any other folder is for the index of the disk that was opened last.
-    pub(super) fn opener(&self) -> OpenDisk {
+    pub(super) fn opener(&self, life: &Life) -> OpenDisk {
         let open = |(slot, disk): (u8, &MachineDisk)| {
-            disk.opened(self.id.0[15] + 20 * slot, self.world.trace.clone())
+            disk.opened(
+                self.id.0[15] + 20 * slot,
+                self.world.trace.clone(),
+                life.clone(),
+            )
         };
         let disks = Vec::from_iter((0..).zip(self.disks()).map(open));
         let folders = self.disk_folders();
