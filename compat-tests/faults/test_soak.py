@@ -153,6 +153,18 @@ def test_the_operator_runs_a_printed_command_once_and_it_must_help(helps):
     assert bool(doctor.journal.failures) != helps
 
 
+@pytest.mark.parametrize(
+    ("mended", "trouble", "fails"),
+    [(3, None, False), (2, "No other disk has 1 of them", False), (1, "No other disk has 1 of them", True), (3, "incomplete", True)],
+)
+def test_a_printed_scrub_may_leave_only_what_no_disk_has(mended, trouble, fails):
+    reports = iter([[problem({**USE, "command": "ringfort scrub --wait"})], []])
+    cluster = SimpleNamespace(admin=lambda *_, **__: [{"found": 3, "mended": mended, "trouble": trouble}])
+    doctor = SimpleNamespace(journal=Journal(), cluster=cluster, ask=lambda _: next(reports))
+    Operator(doctor).obey_until(lambda findings: not findings, ["n1"], "health", 0)
+    assert bool(doctor.journal.failures) == fails
+
+
 def test_the_faults_of_the_device_come_early():
     for seed in range(100):
         order = draw_order(list(FAULTS), random.Random(seed))

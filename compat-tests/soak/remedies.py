@@ -88,7 +88,18 @@ class Operator:
             command, began = step["command"], self.journal.now()
             consent = CONSENT[step["action"]["kind"]]
             with self.journal.checking(f"the printed remedy of {finding['code']}"):
-                self.doctor.cluster.admin(*shlex.split(command)[1:], *consent, timeout_seconds=PASS_SECONDS)
+                self._run(*shlex.split(command)[1:], *consent)
             self.ended_at[command] = self.journal.now()
             self.journal.count("printed commands")
             self.journal.say(f"{finding['code']} printed `{command}`, which took {self.journal.now() - began:.0f} s")
+
+    def _run(self, *words: str) -> None:
+        if words[0] != "scrub":
+            self.doctor.cluster.admin(*words, timeout_seconds=PASS_SECONDS)
+            return
+
+        # A scrub cannot repair garbage that the other disks have deleted, and then exits with 1. The report must still clear.
+        for disk in self.doctor.cluster.admin(*words, timeout_seconds=PASS_SECONDS, codes=(0, 1)):
+            left, trouble = disk["found"] - disk["mended"], disk["trouble"]
+            if (left or trouble) and f"No other disk has {left} of them" not in (trouble or ""):
+                raise Violation(f"the scrub has left damage: {disk}")

@@ -275,6 +275,12 @@ fn rot(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<Fin
         let remedy = "Nothing: the damage of accepted losses goes when their versions are deleted.";
         return Some(note(FindingCode::RotUnmended, &disk.id, what, remedy));
     }
+    if is_only_garbage_left(disk, &why, left) {
+        let remedy = "Wait: no object is known to need these chunks, and another scrub cannot repair them. Garbage collection deletes \
+                      them once they are older than --orphan-age, and their upload has ended.";
+        let finding = problem(FindingCode::RotUnmended, &disk.id, what, wait(None, remedy));
+        return Some(finding.caused_by(FindingCode::VersionsLost, ""));
+    }
     let scrub = format!("`ringfort scrub --node {} --wait`", quoted(&node.name));
     let remedy = match last.is_mending {
         true => format!(
@@ -290,4 +296,11 @@ fn rot(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<Fin
         true => finding.caused_by(FindingCode::VersionsLost, ""),
         false => finding,
     })
+}
+
+/// Whether all `left` places are chunks that no other disk has and no object needs, or lie beside those. Only the scrub's `trouble` says so.
+fn is_only_garbage_left(disk: &DiskState, trouble: &str, left: u64) -> bool {
+    let is_hopeless = trouble.contains(&format!("No other disk has {left} of them"))
+        || trouble.contains("disappear with these chunks");
+    is_hopeless && disk.backlog.as_ref().is_some_and(|it| it.lost_chunks == 0)
 }

@@ -490,6 +490,23 @@ fn damage_on_a_full_disk_matters_only_until_it_is_drained() {
 }
 
 #[test]
+fn no_scrub_is_advised_for_damaged_garbage() {
+    for (left, lost_chunks, is_advised) in [(1, 0, false), (2, 0, true), (1, 1, true)] {
+        let mut status = healthy();
+        let disk = &mut status.nodes[0].disks[0];
+        disk.backlog.get_or_insert_default().lost_chunks = lost_chunks;
+        let last = disk.scrub.as_mut().unwrap().last.as_mut().unwrap();
+        (last.found, last.is_mending) = (last.mended + left, true);
+        last.trouble = Some("No other disk has 1 of them, which are chunks".into());
+
+        let mut findings = Vec::new();
+        crate::disks::look(&status, &mut findings);
+        let rot = findings.iter().find(|it| it.code == "rot-unmended");
+        assert_eq!(rot.unwrap().remedy.contains("ringfort scrub"), is_advised);
+    }
+}
+
+#[test]
 fn clocks_are_held_against_each_other_and_against_the_one_who_asks() {
     let ahead = |ms: [i64; 3], error_ms: u64| {
         move |status: &mut ClusterStatus| {
