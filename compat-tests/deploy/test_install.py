@@ -114,7 +114,8 @@ def test_first_node(machine):
     machine.run(blocks("Debian and Ubuntu")[0].splitlines()[0])
     machine.run("echo 127.0.0.1 n1.example.net >>/etc/hosts; sed -i 's/n2/n1/; s/rack-b/rack-a/' /etc/ringfort/node.toml")
     machine.run(blocks("Nodes and gateways")[0])
-    machine.wait_for("ringfort status --data /var/lib/ringfort --json | grep rack-a", "the first node")
+    # The node runs, and waits for the other two.
+    machine.wait_for("(ringfort status --data /var/lib/ringfort || true) | grep 'not all expected nodes'", "the first node")
 
 
 def test_node_and_gateway(machine):
