@@ -260,6 +260,27 @@ fn a_full_disk_is_relieved_only_by_disks_with_room() {
 }
 
 #[test]
+fn a_disk_that_has_failed_its_check_is_looked_at_before_the_next() {
+    for trouble in [None, Some("it broke; the scrub is incomplete")] {
+        let status = after(|it| {
+            it.nodes.push(node(4));
+            let disk = &mut it.nodes[3].disks[0];
+            (disk.standing, disk.partitions) = ("out".into(), 0);
+            let last = disk.scrub.as_mut().unwrap().last.as_mut().unwrap();
+            last.trouble = trouble.map(str::to_owned);
+        });
+        let text = in_words(&status.steps);
+        let restarts = matches!(status.steps[0].action, StepAction::Restart { .. });
+        assert_eq!(restarts, trouble.is_some(), "{text}");
+        assert!(text.contains("--use"), "{text}");
+
+        let findings = report(&status).findings;
+        let out = findings.iter().find(|it| it.code == "disk-out").unwrap();
+        assert_eq!(out.what.contains("works"), trouble.is_none());
+    }
+}
+
+#[test]
 fn a_larger_replacement_is_offered_its_whole_size() {
     let mut status = after(|it| it.nodes[0].disks[0].weight_bytes /= 2);
     assert_eq!(

@@ -69,28 +69,6 @@ fn a_loose_cable_and_a_dead_disk_cost_no_data() {
     });
 }
 
-/// The advice was to bring the disk back in, again and again, because it "works".
-#[test]
-fn a_disk_that_dies_while_it_is_out_is_replaced() {
-    on_cluster_with(1, store(4, 1, ""), async |cluster| {
-        let strike = |breakage, pause_s| Strike {
-            breakage,
-            disk: 3,
-            pause_s,
-        };
-        let strikes = [
-            strike(Breakage::ReturnedDisk, 20),
-            strike(Breakage::DeadDisk, 0),
-        ];
-        let mut report = Report::default();
-        let steps = check(&cluster, &strikes, &mut report).await;
-        assert_eq!(report.violations, [], "{steps:#?}");
-        let adds_disk = |it: &Step| matches!(it.action, StepAction::AddHardware { .. });
-        assert!(steps.iter().any(adds_disk), "{steps:#?}");
-        assert!(steps.iter().all(|it| !it.gives_up_data), "{steps:#?}");
-    });
-}
-
 /// The advice was a drain, although the code needs all six nodes.
 #[test]
 fn a_dead_node_that_the_code_needs_is_replaced() {
