@@ -192,7 +192,8 @@ def test_the_stand_in_names_a_way_out_that_works(engine, tmp_path, name):
     engine.wait_until_ready()
     refused = engine.run(inside, check=False)
     # After a refusal within an && list, the shell goes on, and a later command fails with its own code.
-    assert refused.returncode != 0 and "/usr/local/bin/mc" in refused.stderr, refused
+    code = 1 if name == "wundergraph" else 2
+    assert refused.returncode == code and "/usr/local/bin/mc" in refused.stderr, refused
     engine.clear()
 
     if is_dynamic(program("mc")) and not is_dynamic(os.environ["RINGFORT_BIN"]):
