@@ -277,14 +277,7 @@ impl KeyTask<'_> {
         }
         let mut attempts = 0;
         let error = loop {
-            let outcome = if link.can(Capability::Merge) {
-                self.sync_merged(attempts > 0).await
-            } else if link.is_exact() {
-                self.sync_exact(attempts > 0).await
-            } else {
-                self.sync_plain().await
-            };
-            let Err(error) = outcome else {
+            let Err(error) = self.sync(attempts > 0).await else {
                 return Ok(None);
             };
             match &error {
@@ -317,5 +310,18 @@ impl KeyTask<'_> {
             tracing::debug!(%error, "cannot mark a version as failed; its key is queued for a retry all the same");
         }
         Ok(Some(error))
+    }
+
+    /// `is_whole`: compare all versions, not only the newest.
+    async fn sync(&mut self, is_whole: bool) -> Result<(), ReplicationError> {
+        // If the newest version is damaged, the older ones still need their copies.
+        skip_damaged(self.decide_earlier_write().await)?;
+        if self.link.can(Capability::Merge) {
+            self.sync_merged(is_whole).await
+        } else if self.link.is_exact() {
+            self.sync_exact(is_whole).await
+        } else {
+            self.sync_plain().await
+        }
     }
 }

@@ -288,30 +288,36 @@ fn a_long_step_ends_despite_clocks_and_a_kill() {
     check_long_transfer(true);
 }
 
+/// Lets a request reach only the first of three replicas, and stops that node.
+async fn leave_on_one_replica(site: &Site, line: &str, body: &str) {
+    let (network, machines) = (&site.cluster.world.network, &site.cluster.machines);
+    network.delay("Accept", Duration::from_millis(200));
+    let reach_one_replica = async {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        let gateway = site.cluster.gateways.0[1].lock().id();
+        for machine in &machines[1..] {
+            network.cut(gateway, machine.lock().id);
+        }
+        pass_seconds(1).await;
+    };
+    tokio::select! {
+        answer = site.ask(line, &[], body) => panic!("{answer:?}"),
+        () = reach_one_replica => {}
+    }
+    machines[0].lock().crash(false);
+    site.restart_gateways().await;
+    network.mend();
+    pass_seconds(3).await;
+}
+
 /// A write from before the link has no event. If only one replica has it, the first copy misses it too, and the key's next change
 /// makes it part of the history.
 #[test]
 fn a_write_that_the_first_copy_has_missed_arrives_with_the_next() {
     on_sites(true, async |here, there| {
-        let (network, machines) = (&here.cluster.world.network, &here.cluster.machines);
+        let machines = &here.cluster.machines;
         here.send("PUT /bucket/other", "one").await;
-        network.delay("Accept", Duration::from_millis(200));
-        let reach_one_replica = async {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-            let gateway = here.cluster.gateways.0[1].lock().id();
-            for machine in &machines[1..] {
-                network.cut(gateway, machine.lock().id);
-            }
-            pass_seconds(1).await;
-        };
-        tokio::select! {
-            answer = here.ask("PUT /bucket/key", &[], "two") => panic!("{answer:?}"),
-            () = reach_one_replica => {}
-        }
-        machines[0].lock().crash(false);
-        here.restart_gateways().await;
-        network.mend();
-        pass_seconds(3).await;
+        leave_on_one_replica(&here, "PUT /bucket/key", "two").await;
         here.replicate(rule()).await;
         assert_eq!(there.read("key").await, "NoSuchKey");
         machines[1].lock().crash(false);
@@ -322,5 +328,28 @@ fn a_write_that_the_first_copy_has_missed_arrives_with_the_next() {
         let versions = here.contents(&["ETag"]).await;
         assert_eq!(versions.len(), 3);
         assert_eq!(there.contents(&["ETag"]).await, versions);
+    });
+}
+
+/// The erasure has no event either, so nothing would remove the marker at the destination.
+#[test]
+fn an_erasure_from_before_the_link_cannot_remove_what_the_copy_has_sent() {
+    on_sites(false, async |here, there| {
+        let machines = &here.cluster.machines;
+        here.define_remote("root", true).await;
+        here.send("DELETE /bucket/key", "").await;
+        let marker = here.send("DELETE /bucket/key", "").await;
+        leave_on_one_replica(&here, &format!("DELETE /bucket/key?versionId={marker}"), "").await;
+        let mut rule = rule();
+        rule.version_deletes = true;
+        here.replicate(rule).await;
+        assert_eq!(there.history().await.len(), 2);
+
+        machines[1].lock().crash(false);
+        machines[0].lock().start().unwrap();
+        here.send("PUT /bucket/key", "new").await;
+        machines[1].lock().start().unwrap();
+        here.catch_up().await;
+        assert_eq!(there.history().await, here.history().await);
     });
 }
