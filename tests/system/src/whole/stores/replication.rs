@@ -262,6 +262,9 @@ impl Replication {
         let mut paused = Admins::of(run.cluster).insist(request).await?.keys;
         paused.retain(|it| it.error.contains("so it is paused"));
         let differs = (link.evidence.as_ref()).is_some_and(|it| it.faults.different_keys > 0);
+        if paused.is_empty() && !differs {
+            return Ok(false);
+        }
         let kept = here(run, &link.bucket).contents().await?;
         let mut there = self.there(&link.bucket)?;
 
