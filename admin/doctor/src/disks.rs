@@ -14,6 +14,7 @@ use ringfort_admin_api::message::{ClusterStatus, DiskState, NodeState};
 use ringfort_admin_api::step::Step;
 use ringfort_ring::id::DiskId;
 use ringfort_wire::message::{DiskFault, ProcessState};
+use ringfort_wire::scrub_trouble::is_beyond_repair;
 
 const FEWER_COPIES: &str = "Its data has one replica or fragment less until it is back or rebuilt.";
 /// How many disks get advice whose cost grows with the layout. All disks of a large cluster can be full, or have a small weight.
@@ -275,7 +276,8 @@ fn rot(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<Fin
         let remedy = "Nothing: the damage of accepted losses goes when their versions are deleted.";
         return Some(note(FindingCode::RotUnmended, &disk.id, what, remedy));
     }
-    if is_only_garbage_left(disk, &why, left) {
+    let is_needed_by_none = disk.backlog.as_ref().is_some_and(|it| it.lost_chunks == 0);
+    if is_needed_by_none && is_beyond_repair(&why, left) {
         let remedy = "Wait: no object is known to need these chunks, and another scrub cannot repair them. Garbage collection deletes \
                       them once they are older than --orphan-age, and their upload has ended.";
         let finding = problem(FindingCode::RotUnmended, &disk.id, what, wait(None, remedy));
@@ -296,11 +298,4 @@ fn rot(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<Fin
         true => finding.caused_by(FindingCode::VersionsLost, ""),
         false => finding,
     })
-}
-
-/// Whether all `left` places are chunks that no other disk has and no object needs, or lie beside those. Only the scrub's `trouble` says so.
-fn is_only_garbage_left(disk: &DiskState, trouble: &str, left: u64) -> bool {
-    let is_hopeless = trouble.contains(&format!("No other disk has {left} of them"))
-        || trouble.contains("disappear with these chunks");
-    is_hopeless && disk.backlog.as_ref().is_some_and(|it| it.lost_chunks == 0)
 }

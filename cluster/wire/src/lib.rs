@@ -24,6 +24,7 @@ pub mod locks;
 pub mod message;
 pub mod metrics;
 pub mod release;
+pub mod scrub_trouble;
 pub mod seal;
 pub mod server;
 mod socket;

@@ -9,6 +9,7 @@ use crate::health::{
 use crate::redundancy::{DiskBacklogState, RepairProgress};
 use crate::replication::LinkInfo;
 use ringfort_wire::message::{DiskFault, ProcessState};
+use ringfort_wire::scrub_trouble;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -326,11 +327,11 @@ impl DiskState {
             && self.writes_closed.is_none()
     }
 
-    /// The error that kept its last scrub from reading all of it. Only the text tells that from damage that is not repaired yet.
+    /// The error that kept its last scrub from reading all of it.
     #[must_use]
     pub fn scrub_failure(&self) -> Option<&str> {
         let trouble = self.scrub.as_ref()?.last.as_ref()?.trouble.as_ref()?;
-        trouble.strip_suffix("; the scrub is incomplete")
+        scrub_trouble::failure_in(trouble)
     }
 
     /// Whether it was replaced or lost, and no partition names it any more.

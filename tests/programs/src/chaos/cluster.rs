@@ -129,11 +129,7 @@ impl Pass {
         let left = self.found.saturating_sub(self.mended);
         match &self.trouble {
             None => left == 0,
-            Some(why) => {
-                let all_chunks = format!("No other disk has {left} of them, which are chunks");
-                left > 0
-                    && (why.contains(&all_chunks) || why.ends_with("disappear with these chunks"))
-            }
+            Some(why) => left > 0 && ringfort_wire::scrub_trouble::is_beyond_repair(why, left),
         }
     }
 }

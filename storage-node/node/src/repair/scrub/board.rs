@@ -10,13 +10,12 @@ use ringfort_engine::EngineError;
 use ringfort_engine::scrub::ScrubCursor;
 use ringfort_ring::id::DiskId;
 use ringfort_wire::message::{DiskScrub, ScrubCounts, ScrubPass};
+use ringfort_wire::scrub_trouble::{failure_in, incomplete};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// How soon a pass that ran into trouble is repeated, in milliseconds.
 const AGAIN_MS: u64 = 3_600_000;
-/// Ends the trouble of a pass that has skipped some of its work. Only another pass can clear such trouble.
-const INCOMPLETE: &str = "; the scrub is incomplete";
 
 /// A pass in progress, with its position.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,15 +40,13 @@ impl UnderWay {
             .pass
             .trouble
             .clone()
-            .filter(|it| it.ends_with(INCOMPLETE));
+            .filter(|it| failure_in(it).is_some());
         failure.map_or(Ok(()), Err)
     }
 
     /// Records that a step has failed, unless the pass already has trouble to report.
     pub(crate) fn note_failure(&mut self, error: &EngineError) {
-        self.pass
-            .trouble
-            .get_or_insert_with(|| format!("{error}{INCOMPLETE}"));
+        self.pass.trouble.get_or_insert_with(|| incomplete(error));
     }
 
     pub(crate) fn cursor(&self) -> ScrubCursor {
@@ -231,7 +228,7 @@ impl ScrubBoard {
         if let Some(last) = &mut entry.kept.last {
             last.counts.mended += mended;
             if last.counts.unmended() == 0 {
-                last.trouble.take_if(|it| !it.ends_with(INCOMPLETE));
+                last.trouble.take_if(|it| failure_in(it).is_none());
             }
         }
         entry.kept.clone()

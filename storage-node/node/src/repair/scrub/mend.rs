@@ -19,6 +19,7 @@ use ringfort_engine::scrub::{CorruptRecord, Corruption};
 use ringfort_types::damage::{FoundBy, Suspicion};
 use ringfort_types::id::RowKey;
 use ringfort_wire::message::ScrubCounts;
+use ringfort_wire::scrub_trouble;
 use std::collections::BTreeMap;
 
 /// Rows rewritten at the same time.
@@ -79,11 +80,11 @@ impl PendingRepairs {
         self.open.iter().filter(is_hopeless).collect()
     }
 
-    /// Describes the damage that a pass has left, as [`describe_unmended`] does, and adds the lost rows.
+    /// Describes the damage that a pass has left, as [`scrub_trouble::unmended`] does, and adds the lost rows.
     pub(super) fn describe(&self, disk: &DiskReplica, left: u64, pinned: u64) -> String {
         let mut chunks = self.unrecoverable(disk);
         chunks.retain(|it| matches!(it.record, CorruptRecord::Chunk { .. }));
-        let text = describe_unmended(left, chunks.len() as u64, pinned);
+        let text = scrub_trouble::unmended(left, chunks.len() as u64, pinned);
         match self.lost_rows.len() {
             0 => text,
             rows => format!(
@@ -213,23 +214,4 @@ impl PendingRepairs {
         self.open = still;
         outcome
     }
-}
-
-/// Returns a message for the operator about unrepaired damage.
-///
-/// `left` counts all damaged places, and includes the other two numbers. `unrecoverable` counts the damaged chunks that no other
-/// disk has. `pinned` counts the places that hold no live data, but must stay because their segment holds an unrecoverable chunk.
-fn describe_unmended(left: u64, unrecoverable: u64, pinned: u64) -> String {
-    let places = if left == 1 { "place" } else { "places" };
-    let mut text = format!("{left} damaged {places} could not be repaired yet");
-    if unrecoverable > 0 {
-        text += &format!(
-            ". No other disk has {unrecoverable} of them, which are chunks: those of unfinished writes disappear by themselves; \
-             objects that need the others cannot be read"
-        );
-    }
-    if pinned > 0 && left == unrecoverable + pinned {
-        text += ". The remaining places hold no data, and disappear with these chunks";
-    }
-    text
 }
