@@ -190,7 +190,8 @@ findings! {
     /// A disk's scrub cannot finish in its period.
     ScrubTooSlow = "scrub-too-slow", Redundant, [SameSubject(DISK_DEAD)], "Use `--index-dir`, or raise `--background-floor-mib` or `--scrub-interval`.";
     /// A scrub has found damage, and has not repaired it.
-    RotUnmended = "rot-unmended", Redundant, [Named(&[VersionsLost])], "Run `ringfort scrub` while all nodes are up.";
+    RotUnmended = "rot-unmended", Redundant, [Named(&[VersionsLost])],
+        "Run `ringfort scrub` while all nodes are up. If no object needs the damaged chunks, wait: they are deleted after `--orphan-age`.";
     /// A disk takes no writes.
     DiskClosed = "disk-closed", Redundant, [Named(&[FolderUnwritable, ControlWithoutMajority])],
         "Do what the finding says: the disk may be intact, or hold the last copy of some data.";
