@@ -282,6 +282,17 @@ impl<'a> VersionEdit<'a> {
         }
     }
 
+    /// Writes the value of a key that has versions even if nothing changes. Afterwards, no write that has failed earlier can still be
+    /// chosen. Full disks refuse to store an inline body again.
+    pub fn rewrite(&mut self) {
+        self.is_changed |= self.state.versions().newest.is_some();
+        self.needs_room |= self
+            .state
+            .head
+            .as_ref()
+            .is_some_and(|it| it.inline_len() > 0);
+    }
+
     /// Moves pending changes out of the key's value. Returns whether any change could be moved.
     ///
     /// When an older version is changed or removed, that is first recorded only in the key's value. This function applies those

@@ -4,9 +4,10 @@ use super::pieces::is_customers;
 use super::{CopyCursor, ReplicaBody, ReplicaObject, ReplicationState};
 use crate::{KeyUse, ObjectHandle, ObjectVersion, object_encryption, stored_chunks};
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::{BodyStream, export_chunks};
+use ringfort_coordinator::{BodyStream, WriteError, export_chunks};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::condition::WriteCondition;
+use ringfort_types::manifest::KeyState;
 use ringfort_wire::task::boxed;
 use std::ops::Range;
 
@@ -74,6 +75,26 @@ impl ObjectHandle<'_> {
         let chunks = list.chunks[within(list.chunks.len())].to_vec();
         let (length, stored) = stored_chunks::export(coordinator, chunks);
         Ok((length, self.watched(&version.head, stored)))
+    }
+
+    /// Decides every failed write to the key for good, even if the only replica that has it is down.
+    ///
+    /// On full disks this does nothing, so that a bucket can still be copied off them.
+    #[boxed]
+    pub async fn decide_failed_writes(&self) -> Result<(), OperationError> {
+        // A write would give up an inline body that no replica can read at the moment.
+        let (coordinator, row) = (self.coordinator(), self.row());
+        coordinator
+            .read::<KeyState>(self.bucket.reference, &row, true)
+            .await?;
+        let edited = self.commit_edit(coordinator.operation(None), &WriteCondition::None, |edit| {
+            edit.rewrite();
+            Ok(())
+        });
+        match edited.await {
+            Err(OperationError::Write(WriteError::Full)) => Ok(()),
+            edited => edited.map(drop),
+        }
     }
 
     /// Applies `change` to the replication state of the version with the internal id `position`, if that version still exists. If

@@ -13,13 +13,12 @@ use ringfort_objects::history::{
 };
 use ringfort_objects::{ObjectHandle, ObjectVersion, System};
 use ringfort_ring::ballot::Ballot;
-use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::register::stamp::Stamp;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::replication::ReplicationRule;
 use ringfort_s3::versioning::{id_text, stored_id};
 use ringfort_types::event::{Cause, Event, EventKind};
-use ringfort_types::id::{ObjectKey, RowKey};
+use ringfort_types::id::ObjectKey;
 use ringfort_types::manifest::{KeyState, ObjectHead};
 use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
@@ -182,27 +181,30 @@ impl<'a> KeyTask<'a> {
 
     /// Makes sure that no write from before the link replaces what a full copy is about to send. Such a write has no event, so if it
     /// failed on a minority and is chosen later, the destination would keep a version that it erased.
-    ///
-    /// Writing the key's value again decides that write for good, even while the replica that has it is down.
     #[boxed]
     pub(crate) async fn decide_earlier_write(&self) -> Result<(), OperationError> {
-        let link = self.link;
+        let (link, object) = (self.link, self.object());
         if !link.is_settling || self.work.reason != SyncReason::Copy {
             return Ok(());
         }
-        let (coordinator, bucket) = (link.objects.coordinator(), link.bucket.reference);
-        let row = RowKey::object(bucket.id, self.work.key.clone());
-        let current = coordinator.read::<KeyState>(bucket, &row, false).await?;
+        let (coordinator, row) = (link.objects.coordinator(), object.row());
+        let current = coordinator.read::<KeyState>(link.bucket.reference, &row, false);
         // A refill or a switch would otherwise write every key of the bucket.
-        let head = current.state.and_then(|it| it.head);
-        let state = head.map(|it| ReplicationState::of(&it.extensions));
-        if state.is_some_and(|it| {
-            it.has_reached(link.id()) || (link.is_pair() && it.received.is_some())
-        }) {
-            return Ok(());
+        match current.await?.state.and_then(|it| it.head) {
+            Some(head) if self.is_known_there(&head) => Ok(()),
+            _ => object.decide_failed_writes().await,
         }
-        let written = coordinator.write_with_bound::<KeyState>(bucket, &row, Timestamp::ZERO);
-        Ok(written.await.map(drop)?)
+    }
+
+    /// Whether an object records that it was sent to the destination as that is now, or that it came from the paired site.
+    fn is_known_there(&self, head: &ObjectHead) -> bool {
+        let (link, state) = (self.link, ReplicationState::of(&head.extensions));
+        let site = state
+            .delivery(link.id())
+            .and_then(|it| it.version_id.as_deref());
+        let is_same_site = !link.can(Capability::Merge) || site == link.incarnation();
+        (state.has_reached(link.id()) && is_same_site)
+            || (link.is_pair() && state.received.is_some())
     }
 
     /// The key's newest versions, from before the first that has changed, and how many were asked for. So an event costs the same,

@@ -254,7 +254,9 @@ impl Transfers<'_> {
         let bucket = bucket.ok_or(OperationError::BucketChanged)?;
         let opening = replicator.open_for_sending(&bucket, (name, self.incarnation), answer_age);
         let mut link = opening.await?;
-        link.is_settling = record.progress.settling.is_some();
+        // The run that begins a copy saves that only when it ends.
+        let is_unsaved = record.progress.rules != Some(rules_digest(&bucket, &name.destination));
+        link.is_settling = is_unsaved || record.progress.settling.is_some();
         link.refills = replicator.is_refill(&link, name, self.incarnation).await?;
         Ok((link, record))
     }

@@ -353,3 +353,26 @@ fn an_erasure_from_before_the_link_cannot_remove_what_the_copy_has_sent() {
         assert_eq!(there.history().await, here.history().await);
     });
 }
+
+#[test]
+fn a_first_copy_rescues_small_objects_from_full_disks() {
+    on_sites(false, async |here, there| {
+        here.send("PUT /bucket/key", "small").await;
+        here.cluster.leave_free(Settings::calm().reserve_bytes);
+        // A disk learns that it is full when it grows.
+        let body = "x".repeat(50_000);
+        for number in 0.. {
+            let answer = here
+                .ask(&format!("PUT /bucket/other{number}"), &[], &body)
+                .await;
+            if !answer.head.status.is_success() {
+                break;
+            }
+            assert!(number < 1_000, "{answer:?}");
+            pass_seconds(1).await;
+        }
+        here.replicator().add_rule("bucket", &rule()).await.unwrap();
+        pass_seconds(20).await;
+        assert_eq!(there.read("key").await, "small");
+    });
+}
