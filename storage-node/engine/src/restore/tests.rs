@@ -200,7 +200,8 @@ fn damage_is_listed_and_never_passes_for_the_pin() {
         assert_eq!(copy.operations(), writes);
         assert!(restore(&copy, CopyKind::Live).unwrap()[0].contains(name));
         assert!(restore(&copy, CopyKind::Pinned).is_err());
-        let restored = open(&copy).unwrap();
+        let (restored, report) = Engine::open(Arc::new(copy), options()).unwrap();
+        assert_eq!(report.holes, []);
         assert!(lost.contains(&(ROWS - first_values(&restored))));
         assert!(churn(&restored, 2) > 0);
     };

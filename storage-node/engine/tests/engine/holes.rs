@@ -60,11 +60,12 @@ fn filled(is_indexed: bool) -> SimulatedDisk {
 }
 
 /// Returns the file and the offset of the key in a row's header.
-fn header_of(disk: &SimulatedDisk, name: &str) -> (String, u64) {
-    find(disk, &[&BUCKET.0[..], &[1, 0], name.as_bytes()].concat()).remove(0)
+pub(crate) fn header_of(disk: &SimulatedDisk, name: &str) -> (String, u64) {
+    let len = u16::try_from(name.len()).unwrap().to_le_bytes();
+    find(disk, &[&BUCKET.0[..], &len, name.as_bytes()].concat()).remove(0)
 }
 
-fn flip(disk: &SimulatedDisk, place: &(String, u64)) {
+pub(crate) fn flip(disk: &SimulatedDisk, place: &(String, u64)) {
     assert!(disk.flip_bit(&place.0, place.1, 0));
 }
 
@@ -328,23 +329,35 @@ fn a_listed_hole_does_not_excuse_a_missing_removal() {
 
 #[test]
 fn a_rebuild_does_not_trust_the_rows_of_a_returned_segment() {
-    for has_checkpoint in [true, false] {
+    // Below level 6, no list of holes remembers the segment. Only the index does.
+    for (has_checkpoint, level) in [
+        (true, Level::NEWEST),
+        (false, Level::NEWEST),
+        (true, Level(5)),
+    ] {
+        let options = || {
+            let mut options = in_layout(1);
+            options.layout.level = level;
+            options
+        };
         let (disk, _) = with_removal();
         let (name, _) = header_of(&disk, "a");
         disk.rename(&name, "aside").unwrap();
-        match has_checkpoint {
-            true => restart(&disk),
-            false => open(&disk, in_layout(1)).0.quiet(),
+        let (engine, _) = open(&disk, options());
+        if has_checkpoint {
+            now(engine.checkpoint()).unwrap();
         }
+        engine.quiet();
+        drop(engine);
         disk.rename("aside", &name).unwrap();
 
         for _ in 0..2 {
-            let (engine, report) = Engine::rebuild_index(shared(&disk), in_layout(1)).unwrap();
+            let (engine, report) = Engine::rebuild_index(shared(&disk), options()).unwrap();
             assert!(report.is_index_kept);
             now(engine.checkpoint()).unwrap();
         }
-        compact_all(&open(&disk, in_layout(1)).0);
-        let (engine, report) = Engine::rebuild_index(shared(&disk), in_layout(1)).unwrap();
+        compact_all(&open(&disk, options()).0);
+        let (engine, report) = Engine::rebuild_index(shared(&disk), options()).unwrap();
         assert!(!report.is_index_kept && absent(&engine) == ["a"]);
     }
 }

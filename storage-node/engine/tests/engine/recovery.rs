@@ -1,4 +1,5 @@
 //! Tests of recovery: which torn writes it cuts off, which damage it reports, and when it gives up a disk.
+use crate::holes::{flip, header_of};
 use crate::reclaim::compact_all;
 use crate::support::*;
 use ringfort_engine::disk::Disk;
@@ -84,6 +85,12 @@ fn damage_is_recorded_before_any_checkpoint_however_long_the_log_is() {
     let (engine, report) = open(&disk, options);
     assert!(matches!(report.rot[0].held, CorruptContent::Row { .. }));
     assert_eq!(engine.stats().checkpoints, 0);
+
+    // A hole makes recovery append records. The only checkpoint follows them.
+    let (disk, options) = long_log(55);
+    flip(&disk, &header_of(&disk, "k3"));
+    let (engine, report) = open(&disk, options);
+    assert_eq!((report.holes.len(), engine.stats().checkpoints), (1, 1));
 }
 
 #[test]
@@ -199,15 +206,15 @@ fn rot_in_the_last_commit_is_no_tear_with_either_anchor_slot() {
 ///
 /// Recovery then learns from the remaining slot how far the log was synced. So neither slot may point into a deleted segment.
 ///
-/// To provoke that, the test restarts a few times. Each start creates an empty segment, which compaction then deletes.
+/// To provoke that, the test fills the segment that the start has recorded with garbage, and compacts it before the disk is idle.
 #[test]
 fn a_bad_anchor_slot_and_a_lost_index_cost_nothing_after_compaction() {
     for slot in [0, 4096] {
         let disk = written();
-        for _ in 0..2 {
-            drop(open(&disk, options()));
-        }
         let (engine, _) = open(&disk, options());
+        for time in 40..60 {
+            write(&engine, row(&object("a"), time, 3000)).unwrap();
+        }
         let before = engine.stats().segments;
         compact_all(&engine);
         assert!(engine.stats().segments < before);

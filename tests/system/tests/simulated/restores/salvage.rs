@@ -180,7 +180,10 @@ fn the_objects_of_a_vanished_bucket_can_still_be_extracted() {
         let mut problems = report.findings.iter().filter(|it| it.is_problem);
         assert!(problems.any(|it| it.code == "bucket-vanished"));
 
-        // Garbage collection has time to delete both rows and chunks.
+        // Without the hold, garbage collection has time to delete both rows and chunks.
+        ringfort_tests::whole::hold::release(&cluster)
+            .await
+            .unwrap();
         sleep(Duration::from_secs(150)).await;
         let disks = copy_disks(&cluster);
         let extracted = extraction::run(&cluster, &disks, all_keys(&cluster)).await;

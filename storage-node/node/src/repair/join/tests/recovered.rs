@@ -326,7 +326,7 @@ async fn a_recovered_member_that_has_not_begun_keeps_its_rows() {
     assert!(has_row());
     // Run only the first step of `join`. The later steps would copy the row again, and so hide that it was wrongly deleted.
     let activated = joiner.activate_memberships(disk, &growing, &copying);
-    activated.await.unwrap();
+    assert!(activated.await.unwrap(), "it has tried to join, and failed");
     assert!(has_row());
     let learning = disk.learning(&growing);
     assert!(learning.iter().any(|one| disk.must_adopt(one)));
