@@ -553,8 +553,10 @@ def test_a_copy_from_before_a_reinstall_gets_the_new_identity(tmp_path: Path) ->
 
 
 @pytest.mark.long
-def test_a_reinstall_of_the_catalogs_only_holder_says_what_helps(tmp_path: Path) -> None:
+@pytest.mark.parametrize("control", ["n1", "n3"])
+def test_a_reinstall_of_the_catalogs_only_holder_says_what_helps(tmp_path: Path, control: str) -> None:
     with filled_cluster(tmp_path, 3, disks=2, replicas=1) as (cluster, s3):
+        cluster.admin("layout", "apply", "--yes", "--wait", "--control", control)
         cluster.admin("layout", "apply", "--yes", "--wait", "--drain", "n1", "--drain", "n2")
         node, data = cluster.nodes[2], tmp_path / "n3"
         node.kill()

@@ -30,6 +30,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 
+const MAY_BE_NEEDED: &str = ". Start all other nodes. If this lasts a minute, the cluster needs this node's files, and no join can work. \
+                             `ringfort doctor` on a running node then lists the steps around `ringfort cluster restore --atomic`";
+
 /// A token's use, to be claimed: the SHA-256 of its secret, and who uses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Claim {
@@ -213,10 +216,18 @@ impl Admission {
         if authority.is_over(&request.secret, self.environment.now_ms()) {
             return Ok(refused(&name, OVER));
         }
+        // The node that is replaced may have held the only copy of the catalog, or the control set's majority.
+        let is_replacement = replaced(&layout, &request).is_some();
+        let advise = |mut error: NodeError| {
+            if is_replacement {
+                error.message += MAY_BE_NEEDED;
+            }
+            error
+        };
         let layout = match request.role {
             Role::Gateway => layout,
             // A node that has just joined elsewhere is only in the newest layout.
-            Role::Node => self.newest_layout().await?,
+            Role::Node => self.newest_layout().await.map_err(advise)?,
         };
         if let Err(why) = self.check(&request, &layout) {
             return Ok(refused(&name, why));
@@ -248,11 +259,7 @@ impl Admission {
         {
             return Ok(refused(&name, why));
         }
-        let mut claimed = decided((self.claim)(claim)).await;
-        if let (Err(error), Some(_)) = (&mut claimed, old) {
-            error.message += ". Start all other nodes. If this lasts a minute, the check needs this node's disks, and no join can work. \
-                              `ringfort doctor` on a running node then lists the steps around `ringfort cluster restore --atomic`";
-        }
+        let claimed = decided((self.claim)(claim)).await.map_err(advise);
         if !claimed? {
             return Ok(refused(
                 &name,
