@@ -371,10 +371,10 @@ def test_jobs_restore_the_volumes_once(tmp_path):
             done = pods.run_job(restoring, number)
             assert done.returncode == 0 and ("damaged" in done.stdout) == (number == 1), done.stdout
         pods.start(lost=list(pods.addresses))
-        merge, doctor = blocks("With Helm", "restore-services.md")[2].replace(" -it", "").splitlines()
-        # A node that runs may not have been dialled again yet.
-        machine.wait_for(pods.kubectl(f"{merge} --dry-run --json | grep -F '\"obstacles\": []'"), "all nodes")
-        machine.run(pods.kubectl(f"{merge} --confirm {cluster}"))
+        for number in range(3):
+            machine.wait_for(f"curl -s http://store-node-{number}:9011/admin/v1/status -w '%{{http_code}}' | grep 401$", "the admin API")
+        merge, doctor = blocks("With Helm", "restore-services.md")[2].splitlines()
+        machine.run(pods.kubectl(f"{merge.replace(' -it', '')} --confirm {cluster}"))
         for pod in pods.addresses:
             pods.wait_ready(pod)
         pods.client("get")

@@ -51,6 +51,10 @@ def obey_doctor(store):
                 consent = ("--confirm", cluster) if kind == "recover" else ("--yes",)
                 done = store.run(*shlex.split(step["command"])[1:], *consent, timeout_seconds=180)
                 assert done.returncode == 0, (step, done.stderr)
+            # With one replica, a bucket's record may be on the lost disk, and its object on the other. Nobody needs that object.
+            if kind == "release" and finding["code"] == "bucket-vanished":
+                done = store.run(*shlex.split(step["command"])[1:])
+                assert done.returncode == 0, (step, done.stderr)
     return False
 
 
