@@ -15,6 +15,8 @@ use ringfort_ring::recover::{
 };
 use ringfort_ring::restore::{earliest_era, is_restored, restore};
 use ringfort_ring::salvage::stranded;
+use ringfort_wire::client::Reconnect;
+use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
     ControlStandingReply, ControlStandingRequest, SurveyRecoveryReply, SurveyRecoveryRequest,
     SyncStatusRequest,
@@ -149,7 +151,7 @@ impl Recoverer {
                 let request = SurveyRecoveryRequest {
                     known: place(&layout),
                 };
-                async move { Some((node.id, self.ask(node.id, request).await.ok()?)) }
+                async move { Some((node.id, self.ask_twice(node.id, request).await.ok()?)) }
             });
             let answers = futures_util::future::join_all(asked).await;
             let survey: Survey = answers.into_iter().flatten().collect();
@@ -165,6 +167,20 @@ impl Recoverer {
             kept.await.map_err(|error| error.to_string())?;
         }
         Err("the layout keeps changing: try again".to_owned())
+    }
+
+    /// Calls to a node that was down fail at once until it is dialled again. So a node that has just started would look lost.
+    async fn ask_twice(
+        &self,
+        node: NodeId,
+        request: SurveyRecoveryRequest,
+    ) -> Result<SurveyRecoveryReply, CallError> {
+        let first = self.ask(node, request.clone()).await;
+        if matches!(first, Ok(_) | Err(CallError::TimedOut)) {
+            return first;
+        }
+        tokio::time::sleep(Reconnect::default().interval_max * 2).await;
+        self.ask(node, request).await
     }
 
     /// How those that answer stand in the control register.

@@ -184,6 +184,18 @@ async fn what_answers_is_not_given_up_and_what_is_silent_holds_it_up() {
     assert_eq!(cluster.place_at(3), (0, 1));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_node_that_has_just_started_is_not_taken_for_lost() {
+    let cluster = five_nodes();
+    cluster.silence(&[4]);
+    let redial = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        cluster.wake(4);
+    };
+    let (done, ()) = tokio::join!(cluster.give_up(1, &[4], false), redial);
+    assert!(done.unwrap_err().contains("n4 answers"));
+}
+
 /// Some have taken it when the node that carries it out stops. Nothing is in effect; the same command finishes it, at
 /// another node and after restarts, with the same outcome.
 #[tokio::test(start_paused = true)]
