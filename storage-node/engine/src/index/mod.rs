@@ -183,6 +183,8 @@ pub trait Index: Send + Sync + Debug {
     /// Pieces have a fixed size, and `piece` is the number of the one to check. Returns `None` if that piece lies past the end of
     /// the file. Returns `Some(false)` also if the piece cannot be read, or if the file has the older, unaligned format.
     fn is_piece_whole(&self, piece: usize) -> Option<bool>;
+    /// Tries an empty commit whose writes stay in memory. That reads redb's own tables, which no snapshot shows. Blocks.
+    fn try_commit(&self) -> Result<(), IndexError>;
     /// The length of the file, and whether it is [aligned].
     fn file_facts(&self) -> Result<(u64, bool), IndexError>;
     /// [Prefetches](prefetch) the given entries, which must be sorted. With `None`, reads the whole file if it is small. Blocks.

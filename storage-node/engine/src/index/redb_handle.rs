@@ -208,7 +208,7 @@ impl DatabaseHandle {
 
     /// Frees the pages that the last commit replaced, so that the next commit can reuse them. Readers needed those pages until
     /// that commit had ended, and redb frees pages only at the end of a commit.
-    fn free_replaced_pages(&self) -> Result<(), IndexError> {
+    pub(super) fn free_replaced_pages(&self) -> Result<(), IndexError> {
         self.commit("free pages", |_| Ok(()))
     }
 

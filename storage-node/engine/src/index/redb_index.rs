@@ -315,6 +315,12 @@ impl Index for RedbIndex {
         checked.unwrap_or(Some(false))
     }
 
+    fn try_commit(&self) -> Result<(), IndexError> {
+        let _writing = self.writing.lock();
+        let overlay = self.handle_to_read()?.reread(self.cache_bytes)?;
+        overlay.free_replaced_pages()
+    }
+
     fn file_facts(&self) -> Result<(u64, bool), IndexError> {
         let handle = self.handle_to_read()?;
         let len = handle.file_len().map_err(failed("measure its file"))?;

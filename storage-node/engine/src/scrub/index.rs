@@ -84,7 +84,7 @@ pub(crate) fn check_small_index(index: &dyn Index) -> Result<(), IndexError> {
     while !matches!(walk.stage, Stage::Done) {
         walk.step()?;
     }
-    Ok(())
+    index.try_commit()
 }
 
 impl IndexScan {

@@ -428,6 +428,22 @@ fn a_start_finds_rot_in_a_small_index() {
 }
 
 #[test]
+fn no_rot_in_a_small_index_outlasts_a_start_to_fail_a_checkpoint() {
+    let whole = filled(true);
+    let index = whole.bytes(INDEX).unwrap();
+    for (block, bytes) in (0..).zip(index.chunks(4096)) {
+        let Some(at) = bytes.iter().position(|it| *it != 0) else {
+            continue;
+        };
+        let disk = whole.copy_of_synced();
+        assert!(disk.flip_bit(INDEX, block * 4096 + at as u64, 0));
+        let (engine, _) = open(&disk, in_layout(1));
+        write(&engine, row(&object("g"), 10, 40)).unwrap();
+        assert!(now(engine.checkpoint()).is_ok(), "block {block}");
+    }
+}
+
+#[test]
 fn a_bad_sector_just_below_the_checkpoint_is_no_hole() {
     let disk = filled(true);
     let name = segments(&disk).pop().unwrap();
