@@ -245,9 +245,7 @@ def suffer(name: str, victim: str, deployment: Deployment, operator: Operator, d
                 told = f"reported after {journal.now() - began:.0f} s, "
             time.sleep(max(0, began + max(seconds, fault.seconds_min) - journal.now()))
         ended = journal.now()
-        # Damaged garbage goes only after the orphan age.
-        limit = HEALING_SECONDS if "rot-unmended" in fault.findings else REPORT_SECONDS
-        operator.obey_until(is_cured, [asked], f"the end of the alarm about {name}", limit)
+        operator.obey_until(is_cured, [asked], f"the end of the alarm about {name}", REPORT_SECONDS)
         restore_health(deployment, operator)
     journal.count("faults")
     journal.say(f"{name} {victim}: {told}ended after {ended - began:.0f} s, healthy {journal.now() - ended:.0f} s later")
