@@ -187,6 +187,7 @@ impl<'a> KeyTask<'a> {
         if !link.is_settling || self.work.reason != SyncReason::Copy {
             return Ok(());
         }
+        // This read leaves out an inline body, so a key that has arrived does not wait for a replica that can serve one.
         let (coordinator, row) = (link.objects.coordinator(), object.row());
         let current = coordinator.read::<KeyState>(link.bucket.reference, &row, false);
         // A refill or a switch would otherwise write every key of the bucket.

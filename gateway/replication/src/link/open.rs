@@ -45,6 +45,8 @@ pub(crate) struct Link {
     pub(crate) site: SiteId,
     /// When the destination answered, in milliseconds since 1970.
     opened_ms: u64,
+    /// The same moment, by a clock that nobody can set.
+    opened: Instant,
     /// The destination's lifecycle rules.
     lifecycle: OnceCell<Lifecycle>,
     /// The versions whose loss here the paired site would notice.
@@ -103,6 +105,7 @@ impl Replicator {
             refills: false,
             site: site_id(&incarnation(&self.catalog, bucket)),
             opened_ms: self.now_ms(),
+            opened: Instant::now(),
             lifecycle: OnceCell::new(),
             announced: Mutex::default(),
         };
@@ -156,6 +159,14 @@ impl Link {
             skew_ms,
             receiver_ms: self.now_ms().saturating_add_signed(skew_ms),
         }
+    }
+
+    /// The time by which to judge whether a retention has ended: the earlier of the clock here and the store's. A clock that is
+    /// ahead would otherwise leave a copy without its lock for good.
+    pub(crate) fn retention_now_ms(&self) -> u64 {
+        let age_ms = u64::try_from(self.opened.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let opened_there_ms = self.opened_ms.saturating_add_signed(self.clocks().skew_ms);
+        self.now_ms().min(opened_there_ms.saturating_add(age_ms))
     }
 
     /// Whether keys can record what was last written at a store that is no Ringfort.

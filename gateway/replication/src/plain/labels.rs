@@ -66,7 +66,7 @@ impl KeyTask<'_> {
             TagsThere::of(&head.extensions, &tags),
         );
         let held = object_lock::from_headers(&there.headers, 0).unwrap_or_default();
-        let now_ms = self.link.now_ms();
+        let now_ms = self.link.retention_now_ms();
         let lock = running(
             labels
                 .keeping_hold(held, may_release)

@@ -52,7 +52,7 @@ impl KeyTask<'_> {
         self.sending = Some(entry.position);
         let replica = self.object().describe_replica(&mut version).await?;
         let (headers, version) = (
-            headers_of(&replica, rule, self.link.now_ms())?,
+            headers_of(&replica, rule, self.link.retention_now_ms())?,
             Arc::new(version),
         );
         // The copy of an encrypted object may not be told by its ETag, so the key must know beforehand that it is on its way.

@@ -11,7 +11,7 @@ use crate::link::reason::SyncReason;
 use crate::plain::upload_record::uploads_folder;
 use crate::send::run::ANSWER_AGE_MAX;
 use crate::send::transfer_queue::{Ticket, Tickets, TransferQueue, bytes_of, has_failed};
-use crate::state::record::{LinkIncarnation, LinkName, LinkRecord, MINUTE_MS, rules_digest};
+use crate::state::record::{LinkIncarnation, LinkName, LinkRecord, MINUTE_MS};
 use crate::state::wakeups::Task;
 use crate::{ReplicationError, Replicator, metrics};
 use ::metrics::counter;
@@ -255,7 +255,7 @@ impl Transfers<'_> {
         let opening = replicator.open_for_sending(&bucket, (name, self.incarnation), answer_age);
         let mut link = opening.await?;
         // The run that begins a copy saves that only when it ends.
-        let is_unsaved = record.progress.rules != Some(rules_digest(&bucket, &name.destination));
+        let is_unsaved = !record.progress.has_rules_of(&bucket, &name.destination);
         link.is_settling = is_unsaved || record.progress.settling.is_some();
         link.refills = replicator.is_refill(&link, name, self.incarnation).await?;
         Ok((link, record))
@@ -355,7 +355,7 @@ impl Transfers<'_> {
             let progress = &record.progress;
             // Older versions go first, so this does the work of a copy that is yet to come.
             if record.wants_copy
-                || progress.rules != Some(rules_digest(&link.bucket, &name.destination))
+                || !progress.has_rules_of(&link.bucket, &name.destination)
                 || progress.incarnation.as_deref() != link.incarnation()
                 || progress
                     .pass

@@ -188,6 +188,15 @@ impl Pass {
 }
 
 impl Progress {
+    /// Whether the last copy began for the rules that `bucket` now has for this destination.
+    pub(crate) fn has_rules_of(
+        &self,
+        bucket: &Bucket,
+        destination: &ReplicationDestination,
+    ) -> bool {
+        self.rules == Some(rules_digest(bucket, destination))
+    }
+
     pub(crate) fn is_copying(&self) -> bool {
         self.pass.as_ref().is_some_and(|it| it.is_copy)
     }

@@ -163,8 +163,11 @@ impl ScrubBoard {
         }
 
         // If the last pass is dated in the future, the clock was wrong then. Start a pass now, instead of waiting for that date.
-        let last = entry.kept.last.as_ref();
-        let is_misdated = last.is_some_and(|it| it.started_ms > now_ms.saturating_add(AGAIN_MS));
+        // A small error is not worth a pass: up to an hour, but never more than the interval.
+        let is_misdated = entry.kept.last.as_ref().is_some_and(|last| {
+            let interval_ms = entry.next_ms.saturating_sub(last.started_ms);
+            last.started_ms.saturating_sub(now_ms) > interval_ms.min(AGAIN_MS)
+        });
         if entry.next_ms > now_ms && !is_misdated {
             return NextAction::Wait(entry.next_ms - now_ms);
         }
@@ -291,6 +294,18 @@ mod tests {
             assert_eq!((kept.number, kept.interrupted), (1, None));
             assert_eq!(board.next(disk, 600), NextAction::Wait(EVERY - 500));
             assert_eq!(run(board.next(disk, 100 + EVERY)).pass.number, 2);
+        }
+    }
+
+    #[test]
+    fn a_clock_that_was_ahead_delays_a_pass_by_at_most_an_hour_or_the_interval() {
+        for (every_ms, tolerated_ms) in [(EVERY, EVERY), (10 * AGAIN_MS, AGAIN_MS)] {
+            let mut board = ScrubBoard::default();
+            let begun = run(board.next(ONE, 100 + tolerated_ms));
+            board.end(ONE, begun.pass, every_ms);
+            let wait = NextAction::Wait(tolerated_ms + every_ms);
+            assert_eq!(board.next(ONE, 100), wait);
+            assert_eq!(run(board.next(ONE, 99)).pass.number, 2);
         }
     }
 

@@ -9,9 +9,10 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use ringfort_http_client::{HttpClient, HttpError, Limits, ResponseFuture};
 use ringfort_s3::replication::{CAPABILITIES_HEADER, INCARNATION_HEADER, OBJECT_LOCK_HEADER};
+use ringfort_wire::environment::Environment;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// What happens to a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -43,6 +44,8 @@ pub struct Wire {
     /// Whether the cluster passes for any other S3 store.
     is_plain: bool,
     is_old: AtomicBool,
+    /// The clock that dates the answers. Without one, they have no date.
+    clock: Mutex<Option<Environment>>,
     fault: Mutex<Fault>,
     held: Mutex<Vec<Request<Bytes>>>,
     /// The line of each request.
@@ -57,6 +60,7 @@ impl Wire {
             gateways,
             is_plain,
             is_old: AtomicBool::new(false),
+            clock: Mutex::default(),
             fault: Mutex::new(Box::new(|_| Fate::Answered)),
             held: Mutex::default(),
             requests: Mutex::default(),
@@ -66,6 +70,11 @@ impl Wire {
     /// From now on, the cluster passes for a Ringfort without capabilities, or for another store without conditional writes.
     pub fn pass_for_old(&self) {
         self.is_old.store(true, Ordering::Relaxed);
+    }
+
+    /// From now on, answers have a `Date` by this clock.
+    pub fn date_by(&self, clock: Environment) {
+        *self.clock.lock() = Some(clock);
     }
 
     /// From now on, `fault` decides about each request.
@@ -113,6 +122,10 @@ impl Wire {
         let (mut head, body) = sender.send_request(request).await.ok()?.into_parts();
         // It shows the real time, by which the sender would correct its simulated clock.
         head.headers.remove("date");
+        if let Some(clock) = &*self.clock.lock() {
+            let date = httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_millis(clock.now_ms()));
+            head.headers.insert("date", date.parse().ok()?);
+        }
         if self.is_old.load(Ordering::Relaxed) {
             head.headers.remove(CAPABILITIES_HEADER);
         }

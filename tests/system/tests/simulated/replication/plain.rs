@@ -28,6 +28,28 @@ fn the_copy_has_the_same_versions_in_the_same_order() {
 }
 
 #[test]
+fn a_clock_that_is_ahead_costs_no_copy_its_retention() {
+    const UNTIL: &str = "x-amz-object-lock-retain-until-date";
+    on_sites(true, async |here, there| {
+        here.wire.date_by(there.cluster.client_clock.environment(0));
+        here.send("PUT /bucket/sent", "x").await;
+        here.replicate(rule()).await;
+        here.wire.cut();
+        here.send("PUT /bucket/unsent", "x").await;
+        for key in ["sent", "unsent"] {
+            let line = format!("PUT /bucket/{key}?retention");
+            here.send(&line, &retention("COMPLIANCE", 2028)).await;
+        }
+        here.cluster.set_clocks(400 * 86_400_000);
+        here.wire.mend();
+        here.catch_up().await;
+        for key in ["sent", "unsent"] {
+            assert_eq!(there.header(key, UNTIL).await, "2028-01-01T00:00:00.000Z");
+        }
+    });
+}
+
+#[test]
 fn a_lost_answer_does_not_double_a_version() {
     on_sites(true, async |here, there| {
         here.replicate(rule()).await;
