@@ -33,6 +33,8 @@ OLD, NEW = Version("old", id="1"), Version("new")
         pytest.param(lambda at: 100 + at % 200 / 5, True, id="garbage that is collected"),
         pytest.param(lambda at: 400 if 3100 < at < 3200 else 100, True, id="a spike"),
         pytest.param(lambda at: 200 - at / 36, True, id="a decline"),
+        pytest.param(lambda at: 80 if 1800 < at < 2400 else 100, True, id="a dip"),
+        pytest.param(lambda at: (80 if 1800 < at < 2400 else 100) + 30 * at / HOUR, False, id="a leak with a dip"),
         pytest.param(lambda at: 100 + 30 * at / HOUR, False, id="a leak"),
         pytest.param(lambda at: 100 + at, False, id="a fast leak"),
         pytest.param(lambda at: 100 + at // 180, False, id="a leak at each fault"),
