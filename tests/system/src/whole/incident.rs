@@ -1,6 +1,6 @@
 //! What some themes do to a cluster at rest. As nothing else is wrong, they can demand progress, which random faults cannot.
 
-use super::cluster::Cluster;
+use super::cluster::{Bay, Cluster};
 use super::exemption::Exemption;
 use super::health::Checker;
 use super::network::Weather;
@@ -117,7 +117,11 @@ impl<'a> Incident<'a> {
     async fn hang_disk(&mut self) -> Result<(), String> {
         create_bucket(self.clients, BUCKET).await?;
         let bays = self.cluster.bays();
-        let bay = self.random.pick(&bays);
+        // A disk that joined while a fault had shrunk it keeps that weight, and may hold nothing. No request would meet its hang.
+        let is_used =
+            |bay: &Bay| (self.cluster.id_in(*bay)).is_some_and(|it| self.holds_replicas(it));
+        let used = Vec::from_iter(bays.iter().copied().filter(is_used));
+        let bay = self.random.pick(&used);
         let hung = self.cluster.id_in(bay).ok_or("a disk is empty")?;
         let mut others = Vec::from_iter(bays.iter().filter_map(|it| self.cluster.id_in(*it)));
         others.retain(|it| *it != hung && !is_out(self.cluster, *it));
