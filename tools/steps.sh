@@ -69,5 +69,9 @@ stop_if_failed() {
 # Prints the totals, and exits.
 finish() {
   wait
+  if [ ! -d "$step_reports" ]; then
+    echo "$step_reports is gone, and this run's results with it. A plain ./run-tests deletes that folder: run one at a time." >&2
+    exit 1
+  fi
   exec python3 tools/count_results.py "$step_reports"
 }
