@@ -26,7 +26,7 @@ use ringfort_tests::whole::restore::{
     self, Backup, Source, await_service, options, recoverer, start_from,
 };
 use ringfort_tests::whole::settings::Settings;
-use ringfort_types::id::BucketId;
+use ringfort_types::id::{BucketId, ObjectKey, RowKey};
 use ringfort_types::manifest::KeyState;
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -307,6 +307,49 @@ fn a_former_member_keeps_its_rows_until_the_merge_has_ended() {
         assert_eq!(rows(), before);
         cluster.world.network.mend();
         until(|| rows() == 0).await;
+    });
+}
+
+#[test]
+fn a_former_member_supplies_a_row_that_the_merged_members_have_lost() {
+    on_cluster_with(14, of(4, ""), async |cluster| {
+        weigh(&cluster, &[3], 0).await;
+        let client = fill(&cluster).await;
+        send(&client, Method::PUT, "/plain/frail", "body").await;
+        let plain = catalog(&cluster).require_bucket("plain").await.unwrap();
+        let key = RowKey::object(plain.reference.id, ObjectKey::parse("frail").unwrap());
+        let (before, mut backups) = (served(&cluster).await, snapshots(&cluster, [0, 3]));
+        weigh(&cluster, &[3], 1 << 30).await;
+        weigh(&cluster, &[0], 0).await;
+        backups.extend(snapshots(&cluster, [1, 2]));
+        start_from(&cluster, &backups, false).await.unwrap();
+
+        // Three disks have the same ballot, but only the former member has its value.
+        for machine in 0..3 {
+            let engine = engine(&cluster, machine);
+            let held = engine.row(&key).unwrap().unwrap();
+            let (state, body) = match machine {
+                0 => (held.state.clone(), engine.body(&held).await.unwrap()),
+                _ => Default::default(),
+            };
+            let row = Mutation::Row {
+                partition: held.partition,
+                epoch: held.epoch,
+                key: key.clone(),
+                ballot: Ballot::last_at(held.ballot.time),
+                state,
+                body,
+            };
+            engine.submit(row).await.unwrap();
+        }
+        // Only the new member has rows to fetch, so the others finish first.
+        cluster.world.network.lose_answers("FetchRows");
+        recover(&cluster, options()).await.unwrap();
+        sleep(Duration::from_secs(30)).await;
+        cluster.world.network.mend();
+        until(|| engine(&cluster, 3).row(&key).unwrap().is_some()).await;
+        await_service(&cluster).await.unwrap();
+        assert_eq!(served(&cluster).await, before);
     });
 }
 

@@ -47,6 +47,8 @@ struct Merge<'a> {
 #[derive(Default)]
 struct Survey {
     copies: BTreeMap<PartitionId, Vec<PartitionCopy>>,
+    /// The former members whose copies are not merged. They may still have the only intact record of a row.
+    left_out: BTreeMap<PartitionId, Vec<DiskId>>,
     /// Where the other disks differ from this disk. There is one entry for each partition on each disk.
     differing: BTreeMap<(PartitionId, DiskId), DifferingLeaves>,
     adoptions: BTreeMap<PartitionId, Adoption>,
@@ -233,7 +235,10 @@ impl Merge<'_> {
 
         for (id, copies) in &mut survey.copies {
             if self.layout.pool_of(*id).is_none() {
+                let mut left_out = Vec::from_iter(copies.iter().map(|it| it.disk));
                 choose_copies(&self.partitions[id].old, copies);
+                left_out.retain(|disk| copies.iter().all(|it| it.disk != *disk));
+                survey.left_out.insert(*id, left_out);
             }
         }
         Ok(survey)

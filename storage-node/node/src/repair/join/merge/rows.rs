@@ -1,10 +1,11 @@
 //! Merges the rows of disks that were restored from backups. It scans all of them in key order, and keeps the newest value of
 //! each row.
 
-use super::{Merge, MergeResult, PIECE, Survey, any};
+use super::{Merge, MergeResult, PIECE, Survey, UNREADABLE, any};
 use futures_util::future::try_join_all;
 use ringfort_coordinator::RegisterState as _;
 use ringfort_engine::compare::row_order_key;
+use ringfort_jobs::report;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_ring::restore::{ANY_EPOCH, is_perhaps_deleted};
@@ -13,6 +14,7 @@ use ringfort_types::catalog::{UNCONFIRMED_PREFIX as ASIDE, set_aside};
 use ringfort_types::id::{BucketId, Payload, RowKey};
 use ringfort_types::lost::is_lost;
 use ringfort_types::manifest::KeyState;
+use ringfort_wire::error::CallError;
 use ringfort_wire::message::{FetchRowsRequest, FetchedRow, RestoreMark, ScanRowsRequest};
 use std::collections::BTreeMap;
 
@@ -23,6 +25,13 @@ struct Listed {
     key: RowKey,
     partition: PartitionId,
     held: Vec<(Ballot, DiskId)>,
+}
+
+impl Listed {
+    fn request(&self, disk: DiskId) -> FetchRowsRequest {
+        let rows = vec![(any(disk), self.partition, ANY_EPOCH, self.key.clone())];
+        FetchRowsRequest { rows }
+    }
 }
 
 impl Merge<'_> {
@@ -80,7 +89,9 @@ impl Merge<'_> {
 
     async fn take_rows(&self, rows: &[Listed], surveys: [&Survey; 2]) -> MergeResult<()> {
         let is_doubted = |row: &Listed| surveys.iter().all(|it| self.is_doubted(it, row));
-        let fetches = rows.iter().map(|it| self.fetch(it, is_doubted(it)));
+        let fetches = rows
+            .iter()
+            .map(|it| self.fetch(surveys[0], it, is_doubted(it)));
         let fetched = try_join_all(Vec::from_iter(fetches)).await?;
 
         let mut doubted = Vec::new();
@@ -127,20 +138,20 @@ impl Merge<'_> {
     /// the caller needs the value to decide whether to report the row.
     async fn fetch(
         &self,
+        survey: &Survey,
         listed: &Listed,
         is_doubted: bool,
     ) -> MergeResult<Option<(FetchedRow, Payload)>> {
         let Listed { key, held, .. } = listed;
         let mut damaged: Option<FetchedRow> = None;
-        for &(ballot, disk) in held.iter().rev() {
+        for (index, &(ballot, disk)) in held.iter().enumerate().rev() {
             if damaged.as_ref().is_some_and(|it| it.accepted > ballot) {
                 break;
             }
             if !is_doubted && held.contains(&(ballot, self.disk.id())) {
                 break;
             }
-            let rows = vec![(any(disk), listed.partition, ANY_EPOCH, key.clone())];
-            let (mut reply, body) = self.ask(disk, FetchRowsRequest { rows }).await?;
+            let (mut reply, body) = self.ask(disk, listed.request(disk)).await?;
             if let Some(row) = reply.rows.pop().flatten() {
                 if is_whole(key, &row) {
                     return Ok(Some((row, body)));
@@ -150,8 +161,41 @@ impl Merge<'_> {
                 }
             }
             tracing::error!(%disk, ?key, "a restored row cannot be read; trying its other copies");
+            let is_last_holder = held[..index].last().is_none_or(|it| it.0 < ballot);
+            if is_last_holder
+                && let Some(found) = self.fetch_left_out(survey, listed, ballot).await?
+            {
+                return Ok(Some(found));
+            }
         }
         Ok(damaged.map(|row| (row, Payload::new())))
+    }
+
+    /// Fetches the value with this ballot from a former member. A ballot identifies its value, so this brings back nothing stale.
+    async fn fetch_left_out(
+        &self,
+        survey: &Survey,
+        listed: &Listed,
+        ballot: Ballot,
+    ) -> MergeResult<Option<(FetchedRow, Payload)>> {
+        for &disk in survey.left_out.get(&listed.partition).into_iter().flatten() {
+            let node = self.layout.node_of(disk).ok_or("a disk has no node")?;
+            let (mut reply, body) = match self.joiner.ask(node.id, listed.request(disk)).await {
+                // The merge does not need this disk, so its damage must not hold the merge up.
+                Err(CallError::Refused(why)) if UNREADABLE.contains(&why.code) => {
+                    report::error(why);
+                    continue;
+                }
+                answer => answer?,
+            };
+            if let Some(row) = reply.rows.pop().flatten()
+                && row.accepted == ballot
+                && is_whole(&listed.key, &row)
+            {
+                return Ok(Some((row, body)));
+            }
+        }
+        Ok(None)
     }
 
     fn is_doubted(&self, survey: &Survey, listed: &Listed) -> bool {
