@@ -1,7 +1,8 @@
 //! Kinds of request that a store can refuse while it serves the others, as it does for a key with too few rights.
 
 use bytes::Bytes;
-use http::{Method, Request, Response, StatusCode};
+use http::{HeaderMap, Method, Request, Response, StatusCode};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// What a store refuses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +54,12 @@ pub fn access_denied() -> Response<Bytes> {
 pub fn error(status: u16, code: &str, message: &str) -> Response<Bytes> {
     let body = format!("<Error><Code>{code}</Code><Message>{message}</Message></Error>");
     respond(status, body.into())
+}
+
+/// Dates an answer. A gateway whose clock is wrong corrects its signatures by that date.
+pub(super) fn set_date(headers: &mut HeaderMap, now_ms: u64) {
+    let date = httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_millis(now_ms));
+    headers.insert("date", date.parse().expect("a date is ASCII"));
 }
 
 pub(super) fn respond(status: u16, body: Bytes) -> Response<Bytes> {

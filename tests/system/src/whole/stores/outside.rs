@@ -2,7 +2,7 @@
 //!
 //! Faults that concern a store's contents are only noted here. The part that owns the store carries them out.
 
-use super::denial::{Denial, access_denied, error};
+use super::denial::{Denial, access_denied, error, set_date};
 use super::tier_store::decode;
 use crate::random::{Random, mix};
 use crate::whole::clock::SimulatedClock;
@@ -15,7 +15,7 @@ use ringfort_http_client::{HttpClient, HttpError, Limits, ResponseFuture};
 use ringfort_wire::environment::WallClock as _;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -209,11 +209,11 @@ impl Outside {
         let status = response.as_ref().map(Response::status);
         let tell = || format!("{status:?} {line}");
         self.trace.note("outside", &[line.as_bytes()], tell);
-        // A gateway whose clock is wrong corrects its signatures by this.
-        let now =
-            UNIX_EPOCH + Duration::from_millis(self.clock.now_ms().saturating_add_signed(error_ms));
-        let (mut response, date) = (response?, httpdate::fmt_http_date(now));
-        response.headers_mut().insert("date", date.parse().ok()?);
+        let mut response = response?;
+        set_date(
+            response.headers_mut(),
+            self.clock.now_ms().saturating_add_signed(error_ms),
+        );
         Some(response)
     }
 }

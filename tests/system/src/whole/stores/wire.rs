@@ -1,6 +1,6 @@
 //! The way from one simulated cluster to another, which a test can make misbehave.
 
-use super::denial::{access_denied, error};
+use super::denial::{access_denied, error, set_date};
 use crate::clients::reach::Reach;
 use bytes::Bytes;
 use http::{Request, Response};
@@ -12,7 +12,7 @@ use ringfort_s3::replication::{CAPABILITIES_HEADER, INCARNATION_HEADER, OBJECT_L
 use ringfort_wire::environment::Environment;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 /// What happens to a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -123,8 +123,7 @@ impl Wire {
         // It shows the real time, by which the sender would correct its simulated clock.
         head.headers.remove("date");
         if let Some(clock) = &*self.clock.lock() {
-            let date = httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_millis(clock.now_ms()));
-            head.headers.insert("date", date.parse().ok()?);
+            set_date(&mut head.headers, clock.now_ms());
         }
         if self.is_old.load(Ordering::Relaxed) {
             head.headers.remove(CAPABILITIES_HEADER);
