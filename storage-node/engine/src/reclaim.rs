@@ -269,8 +269,7 @@ impl Compactor {
         };
 
         match next {
-            // The unreadable bytes may hold the only copy of a write, and nobody has accepted that loss yet.
-            Some(CompactionStage::Remove(_)) if self.store.has_lost_every_vote() => {
+            Some(CompactionStage::Remove(_)) if self.store.must_keep_holes() => {
                 *cursor = None;
                 report.has_more = self.next_segment().is_some();
             }
@@ -368,7 +367,7 @@ impl Compactor {
         let options = &self.store.options;
         let free = self.store.ask_free_bytes();
         let room = free.saturating_sub(options.left_by_compaction());
-        let may_erase_holes = !self.store.has_lost_every_vote();
+        let may_erase_holes = !self.store.must_keep_holes();
         let state = self.store.state.read();
         let emptied = self.emptied.lock();
         let fits = |it: &SegmentState| {

@@ -158,6 +158,8 @@ pub struct Store {
     /// The writer takes this lock before it checks a commit's links, and holds it until the commit is in the index. So after
     /// compaction has set this field, it can find every link into the segment in the index.
     pub(crate) compacting: Mutex<Option<u64>>,
+    /// Whether the cluster expects nothing of this disk. See [`crate::Engine::set_spare`].
+    pub(crate) is_spare: AtomicBool,
     pub synced: Mutex<Position>,
     pub anchor: Mutex<Anchor>,
     /// The disk's record of which segments it needs and which index it trusts. Is `None` below feature level 5. Lock it before

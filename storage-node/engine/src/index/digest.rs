@@ -77,6 +77,11 @@ impl Digests {
         self.trees.keys().copied()
     }
 
+    /// Whether no partition has a row or a chunk.
+    pub fn is_empty(&self) -> bool {
+        self.partitions().all(|it| self.of(it) == Digest::default())
+    }
+
     pub fn set(&mut self, partition: PartitionId, digest: Digest) {
         *self.change(partition) = digest;
     }

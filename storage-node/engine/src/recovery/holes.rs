@@ -23,6 +23,7 @@ use crate::types::{CorruptContent, EngineError};
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::level;
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 
 /// More sequence numbers than a hole at the end of the log can hide.
 const HIDDEN_SEQUENCES_MAX: u64 = 1 << 40;
@@ -53,8 +54,16 @@ impl Store {
         joined.chain(state.digests.partitions()).collect()
     }
 
+    /// Whether unreadable bytes may hold the only copy of a write, and nobody has accepted that loss yet. A spare disk that has
+    /// handed over all its data has no such write.
+    pub(crate) fn must_keep_holes(&self) -> bool {
+        let is_unneeded =
+            self.is_spare.load(Ordering::Relaxed) && self.state.read().digests.is_empty();
+        !is_unneeded && self.has_lost_every_vote()
+    }
+
     /// Whether the disk has ended its identity in every partition, and has joined none since.
-    pub(crate) fn has_lost_every_vote(&self) -> bool {
+    fn has_lost_every_vote(&self) -> bool {
         let partitions = self.known_partitions();
         !partitions.is_empty()
             && partitions

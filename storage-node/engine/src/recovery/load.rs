@@ -126,6 +126,7 @@ impl Recovery {
             state: RwLock::new(state),
             apply_gate: Mutex::new(()),
             compacting: Mutex::new(None),
+            is_spare: false.into(),
             synced: Mutex::new(known),
             anchor: Mutex::new(anchor),
             inventory: Mutex::new(inventory),

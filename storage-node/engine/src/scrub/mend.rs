@@ -7,6 +7,7 @@ use crate::segment::record_format::Entry;
 use crate::types::{CachePolicy, EngineError};
 use crate::{Commit, Engine};
 use bytes::Bytes;
+use std::sync::atomic::Ordering;
 use tokio::sync::oneshot;
 
 impl Engine {
@@ -77,6 +78,12 @@ impl Engine {
             done: Some(sender),
         });
         Ok(Some(Commit { done }))
+    }
+
+    /// Says whether this disk is a spare: in service, but without a partition. Such a disk never votes again by itself, so
+    /// compaction need not wait for that to drop the holes of an empty spare.
+    pub fn set_spare(&self, is_spare: bool) {
+        self.inner.store.is_spare.store(is_spare, Ordering::Relaxed);
     }
 
     /// Tells compaction to empty and remove these segments, and any with bad sectors. The active segment is closed first if it is

@@ -478,6 +478,35 @@ fn an_unlisted_hole_outlasts_a_restart_until_the_disk_joins_again() {
 }
 
 #[test]
+fn a_spare_disk_drops_its_holes_once_it_is_empty() {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, options());
+    join(&engine, 1);
+    write(&engine, row(&object("c"), 10, 4_000)).unwrap();
+    let place = header_of(&disk, "c");
+    for time in 10..30 {
+        write(&engine, row(&object("d"), time, 4_000)).unwrap();
+    }
+    drop(engine);
+    put_index(&disk, None);
+    flip(&disk, &place);
+    let (engine, _) = open(&disk, options());
+    let keeps_hole = |is_spare| {
+        engine.set_spare(is_spare);
+        now(engine.leave_segments(&Vec::from_iter(0..=engine.newest_segment()))).unwrap();
+        compact_all(&engine);
+        segments(&disk).contains(&place.0)
+    };
+
+    assert!(keeps_hole(true), "the disk has a row");
+    let key = object("d");
+    let ballot = engine.row(&key).unwrap().unwrap().ballot;
+    write(&engine, Mutation::DropRow { key, ballot }).unwrap();
+    assert!(keeps_hole(false), "the disk has a partition");
+    assert!(!keeps_hole(true));
+}
+
+#[test]
 fn only_the_last_commit_of_a_busy_disk_can_pass_for_a_torn_write() {
     for (name, is_idle, is_hole) in [("x", false, true), ("y", true, true), ("y", false, false)] {
         let running = SimulatedDisk::new(1);

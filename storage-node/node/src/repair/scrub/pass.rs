@@ -49,6 +49,17 @@ impl Pass<'_> {
         self.under_way.pass.is_mending
     }
 
+    /// Whether the disk is in service, but has no partition.
+    fn is_spare(&self) -> bool {
+        let id = self.disk.id();
+        self.scrubber.coordinator.layout().is_some_and(|layout| {
+            let is_in_service = layout
+                .disk(id)
+                .is_some_and(|(_, it)| !layout.is_disk_out(it));
+            is_in_service && !layout.has_partitions(id)
+        })
+    }
+
     pub(super) async fn run(&mut self) -> Result<PassEnd, EngineError> {
         // A disk that is to come back in may have had a failed fsync. The page cache then holds bytes that the device lacks.
         let is_check = self.scrubber.board.lock().has_check(self.disk.id());
@@ -382,6 +393,7 @@ impl Pass<'_> {
         self.mending
             .record_losses(&self.scrubber.coordinator, &numbers)
             .await;
+        self.engine().set_spare(self.is_spare());
         self.engine().leave_segments(&numbers).await?;
         let mut idle = 0;
         while self.engine().segments_left(&numbers) > 0 && idle < IDLE_MAX {
@@ -397,6 +409,7 @@ impl Pass<'_> {
             self.show();
             self.pace(report.bytes_copied).await;
         }
+        self.engine().set_spare(false);
 
         let unrecoverable = self.mending.unrecoverable(self.disk);
         let mut pinned = 0;
