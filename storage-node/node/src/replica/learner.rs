@@ -202,6 +202,10 @@ impl DiskReplica {
                 {
                     Payload::new()
                 }
+                // Any other error may pass. A merge must wait, because it reads each copy only once.
+                Err(error @ EngineError::Io { .. }) if *epoch == ANY_EPOCH => {
+                    return Err(node_error(error));
+                }
                 // A new member fetches the row from another member instead.
                 _ => {
                     rows.push(None);

@@ -5,6 +5,7 @@
 mod salvage;
 
 use crate::extract::fill;
+use bytes::Bytes;
 use http::Method;
 use ringfort_admin_api::backup_pin::{DeleteBackupPin, PinRequest, PostBackupPin};
 use ringfort_admin_api::health::GetDiagnosis;
@@ -12,6 +13,7 @@ use ringfort_catalog::{Catalog, NewKey, Role};
 use ringfort_control::disk_layout;
 use ringfort_control::file::{self, Secrecy};
 use ringfort_control::recover::RecoveryOptions;
+use ringfort_engine::salvage::{Entry, LogItem, LogReader};
 use ringfort_engine::{Engine, Mutation};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::change::LayoutChange;
@@ -30,6 +32,7 @@ use ringfort_types::id::{BucketId, ObjectKey, RowKey};
 use ringfort_types::manifest::KeyState;
 use std::collections::BTreeSet;
 use std::ops::Bound;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -211,7 +214,6 @@ fn a_move_between_the_copies_hides_nothing() {
 
 #[test]
 fn a_disk_that_leaves_during_the_hold_destroys_no_orphaned_fragment() {
-    use ringfort_engine::salvage::{Entry, LogItem, LogReader};
     on_cluster_with(2, of(4, "2+1"), async |cluster| {
         fill(&cluster).await;
         restore_from(&cluster, &snapshots(&cluster, 0..4)).await;
@@ -220,9 +222,7 @@ fn a_disk_that_leaves_during_the_hold_destroys_no_orphaned_fragment() {
         // Copy a fragment to an id that no object and no other disk knows.
         let layout = cluster.layout().unwrap();
         let platter = cluster.machines[0].lock().copy_platters().remove(0);
-        let log = LogReader::open(std::sync::Arc::new(platter))
-            .unwrap()
-            .unwrap();
+        let log = LogReader::open(Arc::new(platter)).unwrap().unwrap();
         let mut orphan = None;
         let mut copy = |item: LogItem| {
             if let LogItem::Record(record) = item
@@ -310,47 +310,66 @@ fn a_former_member_keeps_its_rows_until_the_merge_has_ended() {
     });
 }
 
-#[test]
-fn a_former_member_supplies_a_row_that_the_merged_members_have_lost() {
-    on_cluster_with(14, of(4, ""), async |cluster| {
-        weigh(&cluster, &[3], 0).await;
-        let client = fill(&cluster).await;
-        send(&client, Method::PUT, "/plain/frail", "body").await;
-        let plain = catalog(&cluster).require_bucket("plain").await.unwrap();
-        let key = RowKey::object(plain.reference.id, ObjectKey::parse("frail").unwrap());
-        let (before, mut backups) = (served(&cluster).await, snapshots(&cluster, [0, 3]));
-        weigh(&cluster, &[3], 1 << 30).await;
-        weigh(&cluster, &[0], 0).await;
-        backups.extend(snapshots(&cluster, [1, 2]));
-        start_from(&cluster, &backups, false).await.unwrap();
+/// Damages every chunk on a machine, and loses the value of the row `key`.
+async fn damage(cluster: &Cluster, machine: usize, key: &RowKey) {
+    let platter = cluster.machines[machine].lock().disk.platter.clone();
+    let log = LogReader::open(Arc::new(platter.copy_of_synced()))
+        .unwrap()
+        .unwrap();
+    for segment in log.segments() {
+        let mut flip = |item: LogItem| {
+            if let LogItem::Record(record) = item
+                && matches!(*record.entry, Entry::Chunk { .. })
+            {
+                // This is a header's length before the record's end.
+                let at = record.location;
+                let byte = at.position.offset + u64::from(at.meta_len + at.payload_len);
+                assert!(platter.flip_bit(&LogReader::file_name(segment), byte, 0));
+            }
+            true
+        };
+        log.scan(segment, &mut flip).unwrap();
+    }
 
-        // Three disks have the same ballot, but only the former member has its value.
-        for machine in 0..3 {
-            let engine = engine(&cluster, machine);
-            let held = engine.row(&key).unwrap().unwrap();
-            let (state, body) = match machine {
-                0 => (held.state.clone(), engine.body(&held).await.unwrap()),
-                _ => Default::default(),
-            };
-            let row = Mutation::Row {
-                partition: held.partition,
-                epoch: held.epoch,
-                key: key.clone(),
-                ballot: Ballot::last_at(held.ballot.time),
-                state,
-                body,
-            };
-            engine.submit(row).await.unwrap();
-        }
-        // Only the new member has rows to fetch, so the others finish first.
-        cluster.world.network.lose_answers("FetchRows");
-        recover(&cluster, options()).await.unwrap();
-        sleep(Duration::from_secs(30)).await;
-        cluster.world.network.mend();
-        until(|| engine(&cluster, 3).row(&key).unwrap().is_some()).await;
-        await_service(&cluster).await.unwrap();
-        assert_eq!(served(&cluster).await, before);
-    });
+    let engine = engine(cluster, machine);
+    let held = engine.row(key).unwrap().unwrap();
+    let lost = Mutation::Row {
+        partition: held.partition,
+        epoch: held.epoch,
+        key: key.clone(),
+        ballot: held.ballot,
+        state: Bytes::new(),
+        body: Bytes::new(),
+    };
+    engine.submit(lost).await.unwrap();
+}
+
+#[test]
+fn a_former_member_supplies_what_no_member_can_read() {
+    // Machine 3 replaces machine 0 during the backup. It is copied before it has any data, or afterwards.
+    for (early, late) in [(vec![0, 3], vec![1, 2]), (vec![0], vec![1, 2, 3])] {
+        on_cluster_with(14, of(4, ""), async |cluster| {
+            weigh(&cluster, &[3], 0).await;
+            let client = fill(&cluster).await;
+            send(&client, Method::PUT, "/plain/frail", "body").await;
+            let plain = catalog(&cluster).require_bucket("plain").await.unwrap();
+            let key = RowKey::object(plain.reference.id, ObjectKey::parse("frail").unwrap());
+            let (before, mut backups) = (served(&cluster).await, snapshots(&cluster, early));
+            weigh(&cluster, &[3], 1 << 30).await;
+            weigh(&cluster, &[0], 0).await;
+            backups.extend(snapshots(&cluster, late.clone()));
+            start_from(&cluster, &backups, false).await.unwrap();
+            for machine in late {
+                damage(&cluster, machine, &key).await;
+            }
+
+            recover(&cluster, options()).await.unwrap();
+            await_service(&cluster).await.unwrap();
+            let former = engine(&cluster, 0);
+            until(|| former.stats().rows + former.stats().chunks == 0).await;
+            assert_eq!(served(&cluster).await, before);
+        });
+    }
 }
 
 #[test]

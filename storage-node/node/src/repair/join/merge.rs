@@ -32,7 +32,10 @@ use ringfort_wire::message::{
 use std::collections::{BTreeMap, BTreeSet};
 
 const CHUNKS_AT_ONCE: usize = 4;
-const UNREADABLE: [NodeErrorCode; 2] = [NodeErrorCode::Corrupt, NodeErrorCode::Io];
+/// The error of a record that will stay unreadable. It must not keep a partition closed.
+const DAMAGED: &[NodeErrorCode] = &[NodeErrorCode::Corrupt];
+/// The same, or an error that may pass.
+const UNREADABLE: &[NodeErrorCode] = &[NodeErrorCode::Corrupt, NodeErrorCode::Io];
 
 type MergeResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -47,8 +50,9 @@ struct Merge<'a> {
 #[derive(Default)]
 struct Survey {
     copies: BTreeMap<PartitionId, Vec<PartitionCopy>>,
-    /// The former members whose copies are not merged. They may still have the only intact record of a row.
-    left_out: BTreeMap<PartitionId, Vec<DiskId>>,
+    /// The disks that hold data but are no members, including those that are left out of `copies`. They delete their data after
+    /// the merge, and may have the only intact record of a row or chunk.
+    former: BTreeMap<PartitionId, Vec<FormerCopy>>,
     /// Where the other disks differ from this disk. There is one entry for each partition on each disk.
     differing: BTreeMap<(PartitionId, DiskId), DifferingLeaves>,
     adoptions: BTreeMap<PartitionId, Adoption>,
@@ -59,6 +63,22 @@ struct Survey {
 struct DifferingLeaves {
     rows: u32,
     chunks: u32,
+}
+
+/// What a former member holds of a partition, as bit masks of the leaves that are not empty.
+struct FormerCopy {
+    disk: DiskId,
+    rows: u32,
+    chunks: u32,
+}
+
+/// Which of another disk's chunks this disk takes.
+#[derive(Clone, Copy)]
+enum Wanted {
+    /// Those that it lacks.
+    Missing,
+    /// Those that it has, but cannot read.
+    Damaged,
 }
 
 impl Joiner {
@@ -131,6 +151,7 @@ impl Merge<'_> {
         again.copies.retain(|partition, _| *partition == system);
         self.merge_rows(&again).await?;
         self.merge_chunks(&survey).await?;
+        self.mend_chunks(&survey).await?;
         let mut adoption = |id: &PartitionId| survey.adoptions.remove(id).unwrap_or_default();
         let all = self.partitions.iter();
         let adoptions: Vec<_> = all.map(|(id, it)| (it.clone(), adoption(id))).collect();
@@ -217,6 +238,11 @@ impl Merge<'_> {
                     true => u32::MAX,
                     false => rows.occupied(),
                 };
+                if self.partitions[&id].old.iter().all(|it| it.disk != disk) {
+                    let (rows, chunks) = (rows.occupied(), chunks.occupied());
+                    let former = survey.former.entry(id).or_default();
+                    former.push(FormerCopy { disk, rows, chunks });
+                }
                 let rows = own.rows.differing(&rows) & relevant;
                 let chunks = own.chunks.differing(&chunks) & chunks.occupied();
                 let differing = DifferingLeaves { rows, chunks };
@@ -235,10 +261,7 @@ impl Merge<'_> {
 
         for (id, copies) in &mut survey.copies {
             if self.layout.pool_of(*id).is_none() {
-                let mut left_out = Vec::from_iter(copies.iter().map(|it| it.disk));
                 choose_copies(&self.partitions[id].old, copies);
-                left_out.retain(|disk| copies.iter().all(|it| it.disk != *disk));
-                survey.left_out.insert(*id, left_out);
             }
         }
         Ok(survey)
@@ -257,43 +280,86 @@ impl Merge<'_> {
             }
         });
 
-        for (disk, wanted) in scans {
-            let mut next = Some(None);
-            while let Some(after) = next {
-                let wanted = wanted.clone();
-                let limit = PIECE;
-                let request = ScanChunksRequest {
-                    wanted,
-                    after,
-                    limit,
-                };
-                let (reply, _) = self.ask(disk, request).await?;
-                for some in reply.chunks.chunks(CHUNKS_AT_ONCE) {
-                    let taken = some.iter().map(|it| self.take_chunk(disk, &it.0, &it.1));
-                    try_join_all(Vec::from_iter(taken)).await?;
-                }
-                next = reply.examined.map(Some);
-            }
+        for (disk, leaves) in scans {
+            self.take_chunks(disk, &leaves, Wanted::Missing).await?;
         }
         Ok(())
     }
 
-    async fn take_chunk(&self, from: DiskId, chunk: &ChunkRef, of: &ChunkOwner) -> MergeResult<()> {
+    /// Replaces this disk's damaged chunks with the former members' copies. Checksum trees do not show such damage, so this reads
+    /// every chunk that a former member has too.
+    async fn mend_chunks(&self, survey: &Survey) -> MergeResult<()> {
+        let mut scans: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (&partition, copies) in &survey.former {
+            for copy in copies.iter().filter(|it| it.chunks != 0) {
+                let leaves = leaf_set(copy.disk, partition, copy.chunks);
+                scans.entry(copy.disk).or_default().push(leaves);
+            }
+        }
+        for (disk, leaves) in scans {
+            self.take_chunks(disk, &leaves, Wanted::Damaged).await?;
+        }
+        Ok(())
+    }
+
+    async fn take_chunks(
+        &self,
+        from: DiskId,
+        leaves: &[LeafSet],
+        which: Wanted,
+    ) -> MergeResult<()> {
+        let mut next = Some(None);
+        while let Some(after) = next {
+            let request = ScanChunksRequest {
+                wanted: leaves.to_vec(),
+                after,
+                limit: PIECE,
+            };
+            let answer = match which {
+                Wanted::Missing => Some(self.ask(from, request).await?),
+                Wanted::Damaged => self.ask_unless(DAMAGED, from, request).await?,
+            };
+            let Some((reply, _)) = answer else {
+                break;
+            };
+            for some in reply.chunks.chunks(CHUNKS_AT_ONCE) {
+                let taken = some
+                    .iter()
+                    .map(|(chunk, of)| self.take_chunk(from, chunk, of, which));
+                try_join_all(Vec::from_iter(taken)).await?;
+            }
+            next = reply.examined.map(Some);
+        }
+        Ok(())
+    }
+
+    async fn take_chunk(
+        &self,
+        from: DiskId,
+        chunk: &ChunkRef,
+        of: &ChunkOwner,
+        which: Wanted,
+    ) -> MergeResult<()> {
         let disk = self.disk;
         let id = chunk.id;
         let partition = disk.partition_of_chunk(id);
-        let to = partition.and_then(|it| self.partitions.get(&it));
-        let Some((to, node)) = to.zip(self.layout.node_of(from)) else {
+        let Some(to) = partition.and_then(|it| self.partitions.get(&it)) else {
             return Ok(());
         };
 
         let slot = PoolSlot::of(self.layout, to.partition, disk.id()).zip(PieceId::parse(id.0));
         let belongs = slot.is_none_or(|(own, it)| own.is_home_of(it) || it.piece() == Piece::Whole);
-        // Skip the chunk if this disk is full, so that the partition can still open. The source disk keeps the chunk until the
-        // members have it.
-        if !belongs || disk.has_chunk(id) || !disk.has_room_for_copies() {
+        // Skip the chunk if this disk is full, so that the partition can still open. The source disk keeps a missing chunk until
+        // the members have it.
+        if !belongs || !disk.has_room_for_copies() {
             return Ok(());
         }
+        let tolerated = match which {
+            Wanted::Missing if !disk.has_chunk(id) => UNREADABLE,
+            // Nothing makes the source keep this one, so wait for an error to pass.
+            Wanted::Damaged if disk.engine().chunk(id, 0..chunk.len).await.is_err() => DAMAGED,
+            Wanted::Missing | Wanted::Damaged => return Ok(()),
+        };
 
         let request = FetchChunkRequest {
             to: any(from),
@@ -303,14 +369,12 @@ impl Merge<'_> {
             from: 0,
             len: chunk.len,
         };
-        match self.joiner.ask(node.id, request).await {
-            Ok((FetchChunkReply::Found, data)) => {
-                let kept = disk.keep_copy(to.partition, to.epoch, chunk, of, data);
-                kept.await.unwrap_or_else(report::error);
-            }
-            // Skip an unreadable chunk. If no other disk has it, the verification that follows a restore reports the loss.
-            Err(CallError::Refused(why)) if UNREADABLE.contains(&why.code) => report::error(why),
-            answer => drop(answer?),
+        // Skip an unreadable chunk. If no other disk has it, the verification that follows a restore reports the loss.
+        if let Some((FetchChunkReply::Found, data)) =
+            self.ask_unless(tolerated, from, request).await?
+        {
+            let kept = disk.keep_copy(to.partition, to.epoch, chunk, of, data);
+            kept.await.unwrap_or_else(report::error);
         }
         Ok(())
     }
@@ -335,9 +399,32 @@ impl Merge<'_> {
         let answer = self.joiner.ask(node.id, request).await;
         Ok(answer.map_err(|error| format!("disk {disk} of {}: {error}", node.name))?)
     }
+
+    /// Like [`Self::ask`], but returns `None` if the disk reports one of the `tolerated` errors.
+    async fn ask_unless<C: Call>(
+        &self,
+        tolerated: &[NodeErrorCode],
+        disk: DiskId,
+        request: C,
+    ) -> MergeResult<Option<(C::Reply, Payload)>> {
+        let node = self.layout.node_of(disk).ok_or("a disk has no node")?;
+        match self.joiner.ask(node.id, request).await {
+            Err(CallError::Refused(why)) if tolerated.contains(&why.code) => {
+                report::error(why);
+                Ok(None)
+            }
+            answer => Ok(Some(answer?)),
+        }
+    }
 }
 
 impl Survey {
+    /// Returns the former members that have rows in a partition.
+    fn former_with_rows(&self, partition: PartitionId) -> impl Iterator<Item = &FormerCopy> {
+        let copies = self.former.get(&partition).into_iter().flatten();
+        copies.filter(|it| it.rows != 0)
+    }
+
     /// Returns what to scan on each disk. The callback `leaves` is called for each disk's copy of each partition. It returns a
     /// bit mask that selects the parts of that copy to scan.
     fn scans(
@@ -347,15 +434,20 @@ impl Survey {
         let mut scans: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (&partition, copies) in &self.copies {
             for copy in copies.iter().filter(|it| leaves(partition, it) != 0) {
-                scans.entry(copy.disk).or_default().push(LeafSet {
-                    to: any(copy.disk),
-                    partition,
-                    epoch: ANY_EPOCH,
-                    leaves: leaves(partition, copy),
-                });
+                let wanted = leaf_set(copy.disk, partition, leaves(partition, copy));
+                scans.entry(copy.disk).or_default().push(wanted);
             }
         }
         scans
+    }
+}
+
+const fn leaf_set(disk: DiskId, partition: PartitionId, leaves: u32) -> LeafSet {
+    LeafSet {
+        to: any(disk),
+        partition,
+        epoch: ANY_EPOCH,
+        leaves,
     }
 }
 

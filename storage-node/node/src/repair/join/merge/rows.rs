@@ -1,11 +1,10 @@
 //! Merges the rows of disks that were restored from backups. It scans all of them in key order, and keeps the newest value of
 //! each row.
 
-use super::{Merge, MergeResult, PIECE, Survey, UNREADABLE, any};
+use super::{DAMAGED, Merge, MergeResult, PIECE, Survey, any};
 use futures_util::future::try_join_all;
 use ringfort_coordinator::RegisterState as _;
 use ringfort_engine::compare::row_order_key;
-use ringfort_jobs::report;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_ring::restore::{ANY_EPOCH, is_perhaps_deleted};
@@ -14,7 +13,6 @@ use ringfort_types::catalog::{UNCONFIRMED_PREFIX as ASIDE, set_aside};
 use ringfort_types::id::{BucketId, Payload, RowKey};
 use ringfort_types::lost::is_lost;
 use ringfort_types::manifest::KeyState;
-use ringfort_wire::error::CallError;
 use ringfort_wire::message::{FetchRowsRequest, FetchedRow, RestoreMark, ScanRowsRequest};
 use std::collections::BTreeMap;
 
@@ -37,8 +35,12 @@ impl Listed {
 impl Merge<'_> {
     pub(super) async fn merge_rows(&self, survey: &Survey) -> MergeResult<()> {
         let scans = survey.scans(|id, _| {
+            // Equal checksums show equal ballots, but not that this disk can read the rows that a former member will delete.
+            let former = survey.former_with_rows(id).fold(0, |all, it| all | it.rows);
             let copies = survey.copies[&id].iter();
-            copies.fold(0, |all, it| all | survey.differing[&(id, it.disk)].rows)
+            copies.fold(former, |all, it| {
+                all | survey.differing[&(id, it.disk)].rows
+            })
         });
         // The scan that is furthest behind comes first.
         let mut cursors = BTreeMap::from_iter(scans.keys().map(|disk| ((None, *disk), None)));
@@ -143,59 +145,73 @@ impl Merge<'_> {
         is_doubted: bool,
     ) -> MergeResult<Option<(FetchedRow, Payload)>> {
         let Listed { key, held, .. } = listed;
+        let former = Vec::from_iter(survey.former_with_rows(listed.partition).map(|it| it.disk));
         let mut damaged: Option<FetchedRow> = None;
-        for (index, &(ballot, disk)) in held.iter().enumerate().rev() {
-            if damaged.as_ref().is_some_and(|it| it.accepted > ballot) {
+        for holders in held.chunk_by(|one, other| one.0 == other.0).rev() {
+            let ballot = holders[0].0;
+            let is_own = !is_doubted && holders.contains(&(ballot, self.disk.id()));
+            // The members can repair each other later, but a former member's copy is gone by then. A full disk leaves that to the
+            // others, so that the partition can still open.
+            let must_check = !former.is_empty() && self.disk.has_room_for_copies();
+            if is_own && (!must_check || self.can_read(key).await?) {
                 break;
             }
-            if !is_doubted && held.contains(&(ballot, self.disk.id())) {
-                break;
+
+            for &(_, disk) in holders.iter().rev() {
+                let (mut reply, body) = self.ask(disk, listed.request(disk)).await?;
+                if let Some(row) = reply.rows.pop().flatten() {
+                    if is_whole(key, &row) {
+                        return Ok(Some((row, body)));
+                    }
+                    if self.joiner.coordinator.may_record_losses() {
+                        damaged = damaged.filter(|it| !is_lost(&it.state)).or(Some(row));
+                    }
+                }
+                tracing::error!(%disk, ?key, "a restored row cannot be read; trying its other copies");
             }
-            let (mut reply, body) = self.ask(disk, listed.request(disk)).await?;
-            if let Some(row) = reply.rows.pop().flatten() {
-                if is_whole(key, &row) {
+
+            // A former member that the merge leaves out has not listed its rows. A ballot identifies its value, so taking this
+            // one from there brings back nothing stale.
+            for &disk in former
+                .iter()
+                .filter(|it| !holders.contains(&(ballot, **it)))
+            {
+                if let Some((mut reply, body)) =
+                    self.ask_unless(DAMAGED, disk, listed.request(disk)).await?
+                    && let Some(row) = reply.rows.pop().flatten()
+                    && row.accepted == ballot
+                    && is_whole(key, &row)
+                {
                     return Ok(Some((row, body)));
                 }
-                if self.joiner.coordinator.may_record_losses() {
-                    damaged = damaged.filter(|it| !is_lost(&it.state)).or(Some(row));
-                }
             }
-            tracing::error!(%disk, ?key, "a restored row cannot be read; trying its other copies");
-            let is_last_holder = held[..index].last().is_none_or(|it| it.0 < ballot);
-            if is_last_holder
-                && let Some(found) = self.fetch_left_out(survey, listed, ballot).await?
-            {
-                return Ok(Some(found));
+
+            // This disk's own damaged record stays, because a bad sector may recover.
+            if is_own {
+                return Ok(None);
+            }
+            if damaged.is_some() {
+                break;
             }
         }
         Ok(damaged.map(|row| (row, Payload::new())))
     }
 
-    /// Fetches the value with this ballot from a former member. A ballot identifies its value, so this brings back nothing stale.
-    async fn fetch_left_out(
-        &self,
-        survey: &Survey,
-        listed: &Listed,
-        ballot: Ballot,
-    ) -> MergeResult<Option<(FetchedRow, Payload)>> {
-        for &disk in survey.left_out.get(&listed.partition).into_iter().flatten() {
-            let node = self.layout.node_of(disk).ok_or("a disk has no node")?;
-            let (mut reply, body) = match self.joiner.ask(node.id, listed.request(disk)).await {
-                // The merge does not need this disk, so its damage must not hold the merge up.
-                Err(CallError::Refused(why)) if UNREADABLE.contains(&why.code) => {
-                    report::error(why);
-                    continue;
-                }
-                answer => answer?,
-            };
-            if let Some(row) = reply.rows.pop().flatten()
-                && row.accepted == ballot
-                && is_whole(&listed.key, &row)
-            {
-                return Ok(Some((row, body)));
-            }
-        }
-        Ok(None)
+    /// Whether this disk can read all of its value of a row.
+    async fn can_read(&self, key: &RowKey) -> MergeResult<bool> {
+        let engine = self.disk.engine();
+        let Some(row) = engine.look_up(|it| it.row(key)).await? else {
+            return Ok(false);
+        };
+        let Ok(body) = engine.body(&row).await else {
+            return Ok(false);
+        };
+        let own = FetchedRow {
+            accepted: row.ballot,
+            state: row.state,
+            body_len: u32::try_from(body.len())?,
+        };
+        Ok(is_whole(key, &own))
     }
 
     fn is_doubted(&self, survey: &Survey, listed: &Listed) -> bool {
