@@ -19,6 +19,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::change::LayoutChange;
 use ringfort_ring::id::{Generation, NodeId, PartitionId};
 use ringfort_ring::level::Level;
+use ringfort_ring::piece::{Piece, PieceId, chunk_of};
 use ringfort_tests::clients::copier::Copier;
 use ringfort_tests::clients::inventory::{Bodies, Inventory};
 use ringfort_tests::whole::calm::{on_cluster, on_cluster_with};
@@ -30,7 +31,7 @@ use ringfort_tests::whole::restore::{
 use ringfort_tests::whole::settings::Settings;
 use ringfort_types::id::{BucketId, ObjectKey, RowKey};
 use ringfort_types::manifest::KeyState;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
@@ -212,6 +213,65 @@ fn a_move_between_the_copies_hides_nothing() {
     }
 }
 
+/// Returns a copy of each fragment on a machine, under a chunk's id that no object knows.
+fn orphans(cluster: &Cluster, machine: usize) -> BTreeMap<[u8; 16], Mutation> {
+    let platter = cluster.machines[machine].lock().copy_platters().remove(0);
+    let log = LogReader::open(Arc::new(platter)).unwrap().unwrap();
+    let mut orphans = BTreeMap::new();
+    let mut copy = |item: LogItem| {
+        if let LogItem::Record(record) = item
+            && let Ok((entry, data)) = log.read(&record.location)
+            && let Entry::Chunk {
+                mut id,
+                partition,
+                epoch,
+                digest,
+                owner,
+            } = entry
+            && PieceId::parse(id.0).is_some_and(|it| matches!(it.piece(), Piece::Fragment(_)))
+        {
+            id.0[8] ^= 1;
+            let write = Mutation::Chunk {
+                id,
+                partition,
+                epoch,
+                owner,
+                digest,
+                data,
+            };
+            orphans.insert(chunk_of(id.0), write);
+        }
+        true
+    };
+    for segment in log.segments() {
+        log.scan(segment, &mut copy).unwrap();
+    }
+    orphans
+}
+
+#[test]
+fn a_drain_during_the_hold_does_not_wait_for_an_orphan_to_be_rebuilt() {
+    on_cluster_with(2, of(4, "2+1"), async |cluster| {
+        fill(&cluster).await;
+        restore_from(&cluster, &snapshots(&cluster, 0..4)).await;
+        sleep(Duration::from_secs(10)).await;
+
+        // The third fragment's disk has collected its garbage. The other two have not.
+        let mut others = orphans(&cluster, 1);
+        let shared = orphans(&cluster, 0)
+            .into_iter()
+            .find_map(|(chunk, own)| Some([own, others.remove(&chunk)?]));
+        for (machine, write) in shared.unwrap().into_iter().enumerate() {
+            engine(&cluster, machine).submit(write).await.unwrap();
+        }
+        let former = engine(&cluster, 0);
+        let disk = former.disk_id();
+        let drain = LayoutChange::SetWeight { disk, bytes: 0 };
+        cluster.operator.change(drain).await.unwrap();
+        until(|| former.stats().rows + former.stats().chunks == 0).await;
+    });
+}
+
 #[test]
 fn a_disk_that_leaves_during_the_hold_destroys_no_orphaned_fragment() {
     on_cluster_with(2, of(4, "2+1"), async |cluster| {
@@ -219,43 +279,10 @@ fn a_disk_that_leaves_during_the_hold_destroys_no_orphaned_fragment() {
         restore_from(&cluster, &snapshots(&cluster, 0..4)).await;
         sleep(Duration::from_secs(10)).await;
 
-        // Copy a fragment to an id that no object and no other disk knows.
-        let layout = cluster.layout().unwrap();
-        let platter = cluster.machines[0].lock().copy_platters().remove(0);
-        let log = LogReader::open(Arc::new(platter)).unwrap().unwrap();
-        let mut orphan = None;
-        let mut copy = |item: LogItem| {
-            if let LogItem::Record(record) = item
-                && let Ok((entry, data)) = log.read(&record.location)
-                && let Entry::Chunk {
-                    mut id,
-                    partition,
-                    epoch,
-                    digest,
-                    owner,
-                } = entry
-                && layout.code_of(partition).is_some()
-            {
-                id.0[8] ^= 1;
-                orphan = Some((
-                    id,
-                    partition,
-                    Mutation::Chunk {
-                        id,
-                        partition,
-                        epoch,
-                        owner,
-                        digest,
-                        data,
-                    },
-                ));
-            }
-            true
+        let (_, write) = orphans(&cluster, 0).pop_last().unwrap();
+        let Mutation::Chunk { id, partition, .. } = write else {
+            panic!("an orphan is a chunk");
         };
-        for segment in log.segments() {
-            log.scan(segment, &mut copy).unwrap();
-        }
-        let (id, partition, write) = orphan.unwrap();
         let former = engine(&cluster, 0);
         let disk = former.disk_id();
         let drain = LayoutChange::SetWeight { disk, bytes: 0 };

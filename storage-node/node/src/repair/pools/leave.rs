@@ -4,8 +4,8 @@
 //! The disk first sends the current members any pieces that they lack. This matters if the disk was out of service during the
 //! move. It may then hold the one fragment that makes a chunk readable again.
 
-use super::plan::{Survey, pool_slot};
-use super::rebuilder::{PoolPartition, Rebuilder};
+use super::plan::{Step, pool_slot};
+use super::rebuilder::{Inventory, PoolPartition, Rebuilder};
 use crate::repair::owners::OwnerCache;
 use ringfort_engine::EngineError;
 use ringfort_engine::compare::LeafMasks;
@@ -13,9 +13,11 @@ use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::Layout;
 use ringfort_ring::merkle::Leaves;
 use ringfort_ring::piece::PieceId;
-use ringfort_types::id::ChunkId;
-use ringfort_types::manifest::ChunkRef;
+use ringfort_ring::quorum::Replica;
+use ringfort_types::id::{ChunkId, Payload};
+use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_wire::message::{DigestsRequest, StoreChunkReply, StoreChunkRequest};
+use std::collections::BTreeMap;
 
 impl Rebuilder<'_> {
     /// Sends the members of an erasure-coded partition the fragments and whole copies that they lack. Called after this disk has
@@ -41,13 +43,18 @@ impl Rebuilder<'_> {
                 let Some(id) = PieceId::parse(id.0) else {
                     continue;
                 };
-                let mut survey = self.survey(&partition, id).await.survey;
-                let is_wanted = !survey.recipients(id.piece()).is_empty();
-                match self.release(&partition, id, &mut survey, &mut owners).await {
+                let mut inventory = self.survey(&partition, id).await;
+                let is_wanted = !inventory.survey.recipients(id.piece()).is_empty();
+                match self
+                    .release(&partition, id, &mut inventory, &mut owners)
+                    .await
+                {
                     Ok(true) | Err(EngineError::Corrupt { .. }) => {}
                     // A member does not answer, so this disk must keep this piece and probably most others. Give up now rather
                     // than check them all, because the disk cannot copy new partitions during this check.
-                    Ok(false) if survey.awaits_member() && !is_wanted => return Ok(false),
+                    Ok(false) if inventory.survey.awaits_member() && !is_wanted => {
+                        return Ok(false);
+                    }
                     Ok(false) => may_delete = false,
                     Err(error) => return Err(error),
                 }
@@ -90,12 +97,13 @@ impl Rebuilder<'_> {
         &self,
         partition: &PoolPartition<'_>,
         id: PieceId,
-        survey: &mut Survey<'_>,
+        inventory: &mut Inventory<'_>,
         owners: &mut OwnerCache<'_>,
     ) -> Result<bool, EngineError> {
         let engine = self.disk.engine();
         let piece = id.piece();
         let id = ChunkId(id.to_bytes());
+        let survey = &inventory.survey;
         let recipients = survey.recipients(piece);
         if recipients.is_empty() && survey.may_release(piece) {
             return Ok(true);
@@ -120,18 +128,53 @@ impl Rebuilder<'_> {
             let Some(data) = engine.chunk(id, 0..len).await? else {
                 return Ok(true);
             };
-            let request = StoreChunkRequest {
-                to,
-                partition: partition.id,
-                epoch: partition.epoch,
-                chunk: ChunkRef { id, len, digest },
-                owner: facts.owner.clone(),
-            };
-            if let Ok((StoreChunkReply::Stored, _)) = self.call(partition, to, request, data).await
+            let copy = (ChunkRef { id, len, digest }, facts.owner.clone(), data);
+            self.send_piece(partition, inventory, to, copy).await;
+        }
+
+        // The members rebuild no piece of an unreferenced chunk, so it would not count as stored until it is collected, which can
+        // take a day. But its write may still be in progress. So this disk completes the chunk, instead of giving up its piece.
+        if !inventory.survey.may_release(piece)
+            && !inventory.survey.awaits_member()
+            && owners.is_wanted(id, &facts.owner).await == Some(false)
+        {
+            self.complete(partition, inventory).await;
+        }
+        Ok(inventory.survey.may_release(piece))
+    }
+
+    /// Makes the pieces that the members lack, and sends them there. After a failure, the next handover tries again.
+    async fn complete(&self, partition: &PoolPartition<'_>, inventory: &mut Inventory<'_>) {
+        let mut fetched = BTreeMap::new();
+        for to in partition.members() {
+            if !inventory.survey.silent.contains(&to)
+                && let Step::Make { piece, from } = inventory.survey.next_step(to)
+                && let Ok(Some(made)) = self
+                    .make_piece(partition, inventory, piece, &from, &mut fetched)
+                    .await
             {
-                survey.held.push((to, piece));
+                self.send_piece(partition, inventory, to, made).await;
             }
         }
-        Ok(survey.may_release(piece))
+    }
+
+    /// Sends a piece to a member, and adds it to the inventory if the member has stored it.
+    async fn send_piece(
+        &self,
+        partition: &PoolPartition<'_>,
+        inventory: &mut Inventory<'_>,
+        to: Replica,
+        (chunk, owner, data): (ChunkRef, ChunkOwner, Payload),
+    ) {
+        let request = StoreChunkRequest {
+            to,
+            partition: partition.id,
+            epoch: partition.epoch,
+            chunk,
+            owner: owner.clone(),
+        };
+        if let Ok((StoreChunkReply::Stored, _)) = self.call(partition, to, request, data).await {
+            inventory.add(to, chunk, owner);
+        }
     }
 }

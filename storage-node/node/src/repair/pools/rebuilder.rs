@@ -199,31 +199,42 @@ impl<'a> Rebuilder<'a> {
                 return Err(RebuildError::NoRoom);
             }
 
-            let Some(sources) = self
-                .fetch_all(partition, inventory, &from, &mut fetched)
-                .await
-            else {
+            let made = self.make_piece(partition, inventory, piece, &from, &mut fetched);
+            let Some((made, owner, data)) = made.await? else {
                 continue;
             };
-
-            let code = partition.slots.code();
-            let first = from[0].1;
-            let len = sources.iter().map(|(_, data)| data.len()).sum();
-            let made = process_bytes(len, move || make(code, piece, first, sources)).await;
-            let (made, data) = made.map_err(|error| {
-                tracing::error!(%error, chunk = %ChunkId(inventory.survey.chunk.to_bytes()), "cannot rebuild a fragment from intact pieces");
-                RebuildError::Unrecoverable
-            })?;
-
-            let owner = inventory.described[&first].1.clone();
             let kept = self
                 .disk
                 .keep_copy(partition.id, partition.epoch, &made, &owner, data);
             kept.await.map_err(RebuildError::NotStored)?;
-            self.joiner.totals.lock().pools.fragments += u64::from(piece != first);
+            self.joiner.totals.lock().pools.fragments += u64::from(piece != from[0].1);
             written += u64::from(made.len);
             inventory.add(own, made, owner);
         }
+    }
+
+    /// Makes `piece` from the sources `from`. Returns `None` if one of them fails, as [`Self::fetch_all`] does.
+    pub(super) async fn make_piece(
+        &self,
+        partition: &PoolPartition<'_>,
+        inventory: &mut Inventory<'_>,
+        piece: Piece,
+        from: &[Source],
+        fetched: &mut BTreeMap<Piece, Fragment>,
+    ) -> Result<Option<(ChunkRef, ChunkOwner, Payload)>, RebuildError> {
+        let Some(sources) = self.fetch_all(partition, inventory, from, fetched).await else {
+            return Ok(None);
+        };
+
+        let code = partition.slots.code();
+        let first = from[0].1;
+        let len = sources.iter().map(|(_, data)| data.len()).sum();
+        let made = process_bytes(len, move || make(code, piece, first, sources)).await;
+        let (made, data) = made.map_err(|error| {
+            tracing::error!(%error, chunk = %ChunkId(inventory.survey.chunk.to_bytes()), "cannot rebuild a fragment from intact pieces");
+            RebuildError::Unrecoverable
+        })?;
+        Ok(Some((made, inventory.described[&first].1.clone(), data)))
     }
 
     /// Returns the bytes of all `sources`, using `fetched` as a cache. If any source fails, removes it from the inventory and
