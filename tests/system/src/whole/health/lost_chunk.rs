@@ -8,12 +8,13 @@ use super::stage::Stage;
 use crate::whole::cluster::Cluster;
 use crate::whole::network::{Life, OPERATOR};
 use crate::whole::rest::await_rest;
+use crate::whole::scattered::harm::{Log, Stakes};
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use http::Method;
 use ringfort_admin_api::claim::ClaimKind;
 use ringfort_admin_api::message::GetStatus;
-use ringfort_engine::disk::Disk as _;
+use ringfort_engine::salvage::Entry;
 use ringfort_engine::{ChunkFacts, Mutation};
 use ringfort_ring::id::NodeId;
 use ringfort_ring::quorum::QuorumRule;
@@ -144,7 +145,7 @@ impl Stage<'_> {
                 let engine = cluster.engine_in(bay);
                 deletions.extend(engine.map(|it| it.submit(Mutation::DeleteChunk { id })));
             } else {
-                rot(cluster, piece);
+                rot(cluster, piece)?;
             }
         }
         try_join_all(deletions).await.map_err(in_words)?;
@@ -208,18 +209,15 @@ async fn save(cluster: &Cluster, held: Held) -> Result<Saved, String> {
     Ok(Saved { held, facts, data })
 }
 
-/// Flips a bit in every copy of the piece's bytes on its disk. Chunks are sealed, so only a copy has the same.
-fn rot(cluster: &Cluster, piece: &Saved) {
-    let platter = cluster.disk_in(piece.held.bay).platter;
-    let data = &piece.data[..];
-    let names = platter.list().unwrap_or_default();
-    for name in names.iter().filter(|it| it.starts_with("segment-")) {
-        let bytes = platter.bytes(name).unwrap_or_default();
-        let places = bytes.windows(data.len()).enumerate();
-        for (at, _) in places.filter(|(_, it)| it[0] == data[0] && *it == data) {
-            platter.flip_bit(name, (at + data.len() / 2) as u64, 0);
-        }
-    }
+/// Flips a bit in every record of the piece on its disk. It goes by the digest, because a link's bytes have another chunk's id.
+fn rot(cluster: &Cluster, piece: &Saved) -> Result<(), String> {
+    let (bay, wanted) = (piece.held.bay, piece.facts.digest);
+    let layout = cluster.layout().ok_or("there is no layout")?;
+    let log = Log::read(bay, cluster.disk_in(bay).platter, &layout).map_err(in_words)?;
+    let is_piece =
+        |entry: &Entry| matches!(entry, Entry::Chunk { digest, .. } if *digest == wanted);
+    log.harm_each(&mut Stakes::default(), &BTreeSet::new(), is_piece);
+    Ok(())
 }
 
 /// Hands a piece to the members of its partition, as a disk does that has returned. Only those that should have it take it.
