@@ -35,9 +35,11 @@ impl RetryEntry {
     /// What is left for `link` to do; `None` if the entry is of an earlier bucket with this name.
     ///
     /// An earlier link's erasures have ended with it. The other site may have led since, and sent the version back or locked it.
+    /// So has its duty to send a delete marker that is gone here: the operator may have discarded that marker as unsent.
     pub(crate) fn into_work(mut self, link: LinkIncarnation) -> Option<KeyWork> {
         if self.link_incarnation != link {
             self.work.removed.clear();
+            self.work.marker = None;
         }
         (self.link_incarnation.bucket == link.bucket).then_some(self.work)
     }
@@ -245,6 +247,28 @@ mod tests {
     use ringfort_ring::id::Generation;
     use ringfort_types::id::BucketId;
     use ringfort_types::id::ObjectKey;
+
+    #[test]
+    fn a_later_link_inherits_the_key_but_no_erasure_and_no_vanished_marker() {
+        let link = |since| LinkIncarnation {
+            bucket: BucketId([1; 16]),
+            since: Generation(since),
+        };
+        let plain = KeyWork::new(ObjectKey::parse("key").unwrap(), SyncReason::Change);
+        let work = KeyWork {
+            removed: [("id".to_owned(), None)].into(),
+            marker: Some(Default::default()),
+            ..plain.clone()
+        };
+        let entry = RetryEntry {
+            link_incarnation: link(1),
+            work: work.clone(),
+            error: String::new(),
+            failed_ms: 0,
+        };
+        assert_eq!(entry.clone().into_work(link(1)), Some(work));
+        assert_eq!(entry.into_work(link(2)), Some(plain));
+    }
 
     #[tokio::test]
     async fn a_deposed_turn_does_not_forget_a_newer_failure() {
