@@ -19,6 +19,7 @@ pub(super) fn of_keys(bucket: &Bucket, differing: &Differing) -> Vec<Obstacle> {
     let again = |what| Leader.manual(what).only_if("that does not help");
     let rewrite = again("Write or delete those keys again.");
     let relabel = again("Set those versions' tags and ACLs again.");
+    let relock = again(MATCH_COMPLIANCE);
     let rekey = again("Make a KMS key the bucket's default, and repeat both rewrites.");
     let causes = BTreeSet::from_iter(differing.iter().map(|it| it.1));
     let obstacles = causes.into_iter().filter_map(|cause| {
@@ -30,7 +31,7 @@ pub(super) fn of_keys(bucket: &Bucket, differing: &Differing) -> Vec<Obstacle> {
                 Some(&rewrite),
             ),
             Mismatch::Missing => ("lacks current versions", repair(name), Some(&rewrite)),
-            Mismatch::Lock => ("has other locks", take_locks(name), None),
+            Mismatch::Lock => ("has other locks", take_locks(name), Some(&relock)),
             Mismatch::Metadata => ("has other tags or ACLs", repair(name), Some(&relabel)),
             Mismatch::Unencrypted => ("differs in encryption", encrypt(name, ""), None),
             Mismatch::KmsKey => (

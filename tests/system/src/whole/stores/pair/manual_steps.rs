@@ -121,7 +121,17 @@ pub(super) async fn carry_out(
     } else if step.contains("`ringfort site sync` reports") {
         type_in(cluster, leader, "ringfort site sync").await?;
     } else if step.contains("or wait until they end") {
-        // The operator waits. If the retention outlasts the run, only a waiver is left.
+        // For a version that the leader has erased, the operator waits. If that retention outlasts the run, only a waiver is left.
+        for Reason { bucket, keys, .. } in reasons(why, "other locks") {
+            for version in version_paths(leader, bucket, Some(&keys)).await? {
+                let path = format!("{version}&retention");
+                let held = send(follower, Method::GET, &path, "").await?;
+                let retention = String::from_utf8_lossy(&held.body);
+                if retention.contains("<Mode>COMPLIANCE") {
+                    send(leader, Method::PUT, &path, &retention).await?;
+                }
+            }
+        }
     } else {
         return Err(format!(
             "the operator cannot follow \"{step}\", after: {why}"
