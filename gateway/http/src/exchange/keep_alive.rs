@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use ringfort_s3::error::ErrorCode;
+use ringfort_s3::error::S3Error;
 use ringfort_s3::xml::write::DECLARATION;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -26,14 +26,14 @@ pub(crate) struct KeepAliveBody {
     error: Option<Outcome>,
 }
 
-/// A future for the error code that the request ends with, if any.
-pub(crate) type Outcome = BoxFuture<'static, Option<ErrorCode>>;
+/// A future for the error that the request ends with, if any.
+pub(crate) type Outcome = BoxFuture<'static, Option<S3Error>>;
 
 impl KeepAliveBody {
     /// Creates a body that sends whitespace until `document` is ready. `error` supplies the request's outcome for the log.
     pub(crate) fn new(
         document: impl Future<Output = Option<Bytes>> + Send + 'static,
-        error: impl Future<Output = Option<ErrorCode>> + Send + 'static,
+        error: impl Future<Output = Option<S3Error>> + Send + 'static,
     ) -> Self {
         Self {
             document: document.boxed(),

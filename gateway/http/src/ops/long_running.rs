@@ -101,7 +101,7 @@ fn keep_alive_response(
             Err(error) => inside(error).map(Bytes::from),
         }
     };
-    let error = async move { watched.await.err().map(|error| error.code) };
+    let error = async move { watched.await.err() };
     let mut response = xml(String::new());
     *response.body_mut() = ResponseBody::Lasting(KeepAliveBody::new(document, error));
     // Without this header, nginx would buffer the whitespace until the response is complete. nginx does not pass the header on.
@@ -174,6 +174,9 @@ mod tests {
         };
         let noted = long_running.take_outcome().unwrap();
         drop(response);
-        assert_eq!(noted.await, Some(ErrorCode::RequestTimeout));
+        assert_eq!(
+            noted.await.map(|it| it.code),
+            Some(ErrorCode::RequestTimeout)
+        );
     }
 }

@@ -214,7 +214,9 @@ fn record_outcome(
     {
         tokio::spawn(async move {
             let error = outcome.await;
-            audit.code = error.map_or("", |error| error.as_str());
+            if let Some(error) = &error {
+                audit.record_error(error.status(), error.code.as_str(), &error.message);
+            }
             let real_status = error.map_or(status, |error| error.status());
             record_request(&mut audit, status, real_status, &progress);
             audit.trace_end(&gateway);

@@ -18,6 +18,7 @@ use futures_util::future::try_join4;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Body, ChunkIndex, CopyDestination, MoveReason, ReadError, metrics};
 use ringfort_s3::checksum::ChecksumAlgorithm;
+use ringfort_s3::error::S3Error;
 use ringfort_s3::payload::{BodyDigests, PayloadReader};
 use ringfort_types::labels;
 use ringfort_types::manifest::{BodyOwner, ChunkRef, Extensions};
@@ -104,7 +105,19 @@ impl ObjectHandle<'_> {
                 Err(reason) => self.move_range(body_options, &range, reason).await,
             }
         };
-        self.actor.run_transfer(Box::pin(transfer)).await
+        match self.actor.run_transfer(Box::pin(transfer)).await {
+            // A slow copy can outlast the chunks of a source that was deleted meanwhile. That is no damage.
+            Err(OperationError::Read(ReadError::Corrupt(_))) if self.is_gone(source).await? => {
+                Err(S3Error::slow_down("the source was replaced or deleted during the copy").into())
+            }
+            written => written,
+        }
+    }
+
+    async fn is_gone(&self, source: &SourceObject) -> Result<bool, OperationError> {
+        let from = self.objects.object(self.actor, &source.bucket, &source.key);
+        let found = from.find_at(source.version.head.version, false).await?;
+        Ok(found.is_none())
     }
 
     async fn move_range(

@@ -54,6 +54,28 @@ fn too_few_links_are_made_up_for_by_the_bytes() {
 }
 
 #[test]
+fn a_copy_that_outlasts_its_source_asks_for_a_retry() {
+    on_store(async |store| {
+        store.put(SOURCE, &[], BYTES).await;
+        store.watch.lock().declining = 3;
+        for request in ["LinkChunk", "FetchChunk"] {
+            store
+                .cluster
+                .world
+                .network
+                .delay(request, Duration::from_secs(4));
+        }
+        let deletion = async {
+            sleep(Duration::from_millis(500)).await;
+            store.delete(SOURCE).await;
+        };
+        let (copied, ()) = tokio::join!(store.client.copy(SOURCE, COPY, &[]), deletion);
+        let refusal = format!("{:?}", copied.unwrap_err());
+        assert!(refusal.contains("SlowDown"), "{refusal}");
+    });
+}
+
+#[test]
 fn only_long_chunks_link_and_only_into_their_pool() {
     on_store(async |store| {
         store.put(SOURCE, &[], 8_500).await;
