@@ -4,7 +4,7 @@ use super::cluster::{Bay, Cluster};
 use super::exemption::Exemption;
 use super::health::Checker;
 use super::network::Weather;
-use super::operator::is_out;
+use super::operator::{is_out, remove_gone_disks};
 use super::promise::Promise;
 use super::rest::await_rest;
 use super::run::{Report, STEPS_MAX};
@@ -116,6 +116,7 @@ impl<'a> Incident<'a> {
 
     async fn hang_disk(&mut self) -> Result<(), String> {
         create_bucket(self.clients, BUCKET).await?;
+        remove_gone_disks(self.cluster).await?;
         let bays = self.cluster.bays();
         // A disk that joined while a fault had shrunk it keeps that weight, and may hold nothing. No request would meet its hang.
         let is_used =

@@ -59,6 +59,32 @@ pub(super) fn is_out(cluster: &Cluster, disk: DiskId) -> bool {
     standing == Some(DiskStanding::Out)
 }
 
+/// Removes the disks that are gone but still have a weight, as `doctor` advises. They count as out, so the conductor would not
+/// take out a further disk of a small cluster.
+pub(super) async fn remove_gone_disks(cluster: &Cluster) -> Result<(), String> {
+    let layout = cluster.layout().ok_or("there is no layout")?;
+    let present = Vec::from_iter(
+        cluster
+            .bays()
+            .into_iter()
+            .filter_map(|it| cluster.id_in(it)),
+    );
+    for entry in &layout.disks {
+        if entry.standing == DiskStanding::Out
+            && entry.capacity_bytes > 0
+            && !present.contains(&entry.id)
+        {
+            let removal = cluster
+                .operator
+                .change(LayoutChange::RemoveDisk { disk: entry.id });
+            removal
+                .await
+                .map_err(|why| format!("disk {} cannot be removed: {why}", entry.id))?;
+        }
+    }
+    Ok(())
+}
+
 /// Asks once for the replicas and weights that the cluster had before faults changed them.
 pub(super) async fn undo_changes(cluster: &Cluster) {
     let Some(layout) = cluster.layout() else {
