@@ -24,7 +24,7 @@ impl DiskReplica {
     ) -> Result<StoreChunkReply, NodeError> {
         self.inner
             .members
-            .wait_while_closed(request.partition)
+            .wait_while_closed(self.engine(), request.partition)
             .await?;
         let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
         if let Err(refusal) = check_epoch(&guard, request.epoch) {
@@ -126,7 +126,7 @@ impl DiskReplica {
     ) -> Result<(FetchChunkReply, Option<T>), NodeError> {
         self.inner
             .members
-            .wait_while_closed(request.partition)
+            .wait_while_closed(self.engine(), request.partition)
             .await?;
         if request.to.joined != ringfort_ring::restore::ANY_EPOCH {
             let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;

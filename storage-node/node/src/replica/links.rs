@@ -20,7 +20,10 @@ impl DiskReplica {
         let to = request.to;
         let partition = request.partition;
         let id = request.id;
-        self.inner.members.wait_while_closed(partition).await?;
+        self.inner
+            .members
+            .wait_while_closed(self.engine(), partition)
+            .await?;
         let guard = self.guard(to, partition, BucketId::SYSTEM)?;
         if let Err(refusal) = check_epoch(&guard, request.epoch) {
             return Ok(LinkChunkReply::Refused(refusal));

@@ -82,7 +82,7 @@ pub(super) async fn sources(
         for claim in &claims {
             disk.inner
                 .members
-                .wait_while_closed(claim.partition)
+                .wait_while_closed(disk.engine(), claim.partition)
                 .await?;
             if let Err(refusal) = disk.admit_shard(request.bucket, request.generation, claim)? {
                 return Ok(Err((claim.shard, refusal)));
@@ -181,7 +181,7 @@ impl DiskReplica {
             .await?;
         self.inner
             .members
-            .wait_while_closed(claim.partition)
+            .wait_while_closed(self.engine(), claim.partition)
             .await?;
         let admitted = self.admit_shard(request.bucket, request.generation, claim)?;
         Ok(admitted.err())

@@ -252,7 +252,11 @@ impl Members {
     ///
     /// # Errors
     /// `Unavailable` if its epoch does not become durable in time.
-    pub(super) async fn wait_while_closed(&self, partition: PartitionId) -> Result<(), NodeError> {
+    pub(super) async fn wait_while_closed(
+        &self,
+        engine: &Engine,
+        partition: PartitionId,
+    ) -> Result<(), NodeError> {
         if !self.is_closed(partition) {
             return Ok(());
         }
@@ -267,15 +271,18 @@ impl Members {
                 opened.await;
             }
         };
+        // A disk that hangs or has failed stores no epoch. Its rebuild would otherwise wait for it once for every partition.
+        //
         // Waiting is rare. Box this future, so that it does not make the future of every request larger.
-        Box::pin(tokio::time::timeout(OPENS_WITHIN, opens))
-            .await
-            .map_err(|_| {
-                NodeError::new(
-                    NodeErrorCode::Unavailable,
-                    format!("partition {partition}: a newer layout is not durable yet"),
-                )
-            })
+        if engine.takes_writes()
+            && Box::pin(tokio::time::timeout(OPENS_WITHIN, opens))
+                .await
+                .is_ok()
+        {
+            return Ok(());
+        }
+        let why = format!("partition {partition}: a newer layout is not durable yet");
+        Err(NodeError::new(NodeErrorCode::Unavailable, why))
     }
 
     fn is_closed(&self, partition: PartitionId) -> bool {

@@ -19,7 +19,7 @@ impl DiskReplica {
         self.adopt_generation(bucket, request.generation).await?;
         self.inner
             .members
-            .wait_while_closed(request.partition)
+            .wait_while_closed(self.engine(), request.partition)
             .await?;
         let guard = self.guard(request.to, request.partition, bucket)?;
         if let Err(refusal) =

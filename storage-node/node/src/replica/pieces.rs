@@ -29,7 +29,7 @@ impl DiskReplica {
 
         self.inner
             .members
-            .wait_while_closed(request.partition)
+            .wait_while_closed(self.engine(), request.partition)
             .await?;
         let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
         if let Err(refusal) = check_epoch(&guard, request.epoch) {

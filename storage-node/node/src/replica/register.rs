@@ -37,7 +37,7 @@ impl DiskReplica {
         loop {
             self.inner
                 .members
-                .wait_while_closed(request.partition)
+                .wait_while_closed(self.engine(), request.partition)
                 .await?;
             let found = self.find_row(key).await?;
             // A disk that has stopped accepting writes must not promise either. A promise reports the key's latest value, and
@@ -150,7 +150,10 @@ impl DiskReplica {
 
         let not_before_ms = not_before_ms(key, state);
         let mut fate = loop {
-            self.inner.members.wait_while_closed(*partition).await?;
+            self.inner
+                .members
+                .wait_while_closed(self.engine(), *partition)
+                .await?;
             let found = self.find_row(key).await?;
             let mut earlier = match self.admit_accept(&request, &body, not_before_ms, &found)? {
                 AdmissionOutcome::Answered(reply) => return Ok(reply),
@@ -304,7 +307,7 @@ impl DiskReplica {
         // The loop below retries if compaction moves the body between the lookup and the read.
         self.inner
             .members
-            .wait_while_closed(request.partition)
+            .wait_while_closed(self.engine(), request.partition)
             .await?;
 
         // The search for an intact copy of a damaged value also asks disks that do not vote. No quorum counts that answer.

@@ -358,3 +358,25 @@ async fn a_merge_gets_a_lost_row_only_from_its_feature_level() {
         assert_eq!(reply.rows[0].is_some(), level == LOST_ROWS);
     }
 }
+
+#[tokio::test]
+async fn only_a_disk_that_takes_writes_lets_a_request_wait_for_a_new_epoch() {
+    let rig = Rig::with(EngineOptions {
+        is_driven_by_caller: true,
+        ..options()
+    });
+    let rig = rig.await;
+    let mut next = layout(rig.replica.id());
+    (next.version, next.rows[0].epoch) = (2, Epoch(2));
+    let mut adoption = std::pin::pin!(rig.replica.adopt_layout(&next));
+    assert!(futures_util::poll!(&mut adoption).is_pending());
+
+    let (members, engine) = (&rig.replica.inner.members, rig.replica.engine());
+    let outcome_at_once = || {
+        let waiting = members.wait_while_closed(engine, PARTITION);
+        futures_util::FutureExt::now_or_never(waiting).map(|it| it.map_err(|why| why.code))
+    };
+    assert_eq!(outcome_at_once(), None);
+    engine.doubt_index("a test closes the disk");
+    assert_eq!(outcome_at_once(), Some(Err(NodeErrorCode::Unavailable)));
+}
