@@ -13,6 +13,7 @@ use crate::clients::cluster::Cluster as Clients;
 use crate::clients::inventory::{Bodies, Inventory};
 use crate::random::{Random, mix};
 use bytes::Bytes;
+use futures_util::future::try_join;
 use http::Method;
 use ringfort_admin_api::backup_pin::{DeleteBackupPin, PinRequest, PostBackupPin};
 use ringfort_control::layout_store::LayoutStore;
@@ -27,6 +28,7 @@ use ringfort_storage_node::restore::PreparedDisk;
 use std::error::Error;
 use std::io::IoSlice;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::time::sleep;
@@ -291,13 +293,14 @@ impl Writer {
         Ok(())
     }
 
-    /// Changes half of the keys, again and again.
-    async fn churn(&mut self) -> Outcome<Vec<Backup>> {
-        loop {
+    /// Changes half of the keys, again and again. It finishes its last request, which could otherwise overtake a later one.
+    async fn churn(&mut self, is_done: &AtomicBool) -> Outcome {
+        while !is_done.load(Ordering::Relaxed) {
             let key = self.random.index(KEYS / 2);
             self.change(key).await?;
             sleep(Duration::from_millis(150)).await;
         }
+        Ok(())
     }
 
     /// Only a key that changed between the copies may lack its chunks.
@@ -409,6 +412,7 @@ async fn back_up(
         layout.disks[random.index(layout.disks.len())].id,
         DISK_BYTES / 8,
     );
+    let is_done = AtomicBool::new(false);
     let copying = async {
         let mut backups = Vec::new();
         for machine in order {
@@ -427,13 +431,10 @@ async fn back_up(
             }
             sleep(Duration::from_millis(random.between(0, 1_500))).await;
         }
+        is_done.store(true, Ordering::Relaxed);
         Ok(backups)
     };
-    let backups = tokio::select! {
-        biased;
-        copied = copying => copied,
-        failed = writer.churn() => failed,
-    }?;
+    let (backups, ()) = try_join(copying, writer.churn(&is_done)).await?;
     if is_pinned {
         no_problems(admin.call(DeleteBackupPin {}).await?.problems)?;
         writer.values.iter_mut().for_each(|it| it.truncate(1));
