@@ -88,6 +88,21 @@ impl MachineDisk {
             .set_capacity(Some(self.platter.used_bytes() + bytes));
     }
 
+    /// A power cut can undo a truncation or a removal. No other file has got those blocks, so the free space does not shrink.
+    pub(super) fn cut_power(&self) {
+        let before = self.platter.used_bytes();
+        self.platter.crash();
+        let returned = self.platter.used_bytes().saturating_sub(before);
+        let capacity = self
+            .platter
+            .total_bytes()
+            .ok()
+            .filter(|it| *it < DISK_BYTES);
+        if let Some(capacity) = capacity {
+            self.platter.set_capacity(Some(capacity + returned));
+        }
+    }
+
     /// Another program's files leave only so many bytes free.
     pub(super) fn clutter(&self, free_bytes: u64) {
         self.is_cluttered.store(true, Ordering::Relaxed);

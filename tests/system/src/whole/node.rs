@@ -401,7 +401,7 @@ impl Machine {
         }
         for disk in self.disks() {
             match with_power {
-                true => disk.platter.crash(),
+                true => disk.cut_power(),
                 false => disk.platter.kill(),
             }
         }
