@@ -20,7 +20,7 @@ use ringfort_ring::invariant;
 use ringfort_ring::layout::{DiskStanding, Layout, Member, Members as RowMembers};
 use ringfort_ring::level::{DELETION_HOLD, LOST_ROWS, Level};
 use ringfort_ring::quorum::Replica;
-use ringfort_ring::recover::{begins_empty, is_recovered};
+use ringfort_ring::recover::is_recovered;
 use ringfort_ring::restore::ANY_EPOCH;
 use ringfort_types::id::{BucketId, ChunkId, Payload, RowKey};
 use ringfort_types::lost::is_lost;
@@ -29,7 +29,6 @@ use ringfort_wire::message::{
     FetchRowsReply, FetchRowsRequest, FetchedRow, LocateReply, LocateRequest, SyncFactsReply,
     SyncFactsRequest,
 };
-use std::collections::BTreeSet;
 
 /// How many rows or chunks one step of a scan examines.
 const EXAMINE: usize = 4_000;
@@ -229,6 +228,15 @@ impl DiskReplica {
         &self,
         partitions: &[PartitionId],
     ) -> Result<u64, EngineError> {
+        self.discard_rows_if(partitions, |_, _| true).await
+    }
+
+    /// Like [`Self::discard_rows`], but deletes only the rows for whose partition and ballot `is_stale` holds.
+    pub(crate) async fn discard_rows_if(
+        &self,
+        partitions: &[PartitionId],
+        is_stale: impl Fn(PartitionId, Ballot) -> bool,
+    ) -> Result<u64, EngineError> {
         // Usually these partitions have no rows here. Scanning the whole index to find that out would delay the new member's
         // vote.
         let has_any = |partition: &PartitionId| {
@@ -253,8 +261,10 @@ impl DiskReplica {
                 .await?;
 
             let mut commits = Vec::with_capacity(scanned.found.len());
-            for (key, _, ballot) in scanned.found {
-                commits.push(self.inner.engine.submit(Mutation::DropRow { key, ballot }));
+            for (key, partition, ballot) in scanned.found {
+                if is_stale(partition, ballot) {
+                    commits.push(self.inner.engine.submit(Mutation::DropRow { key, ballot }));
+                }
             }
             for commit in commits {
                 commit.await?;
@@ -380,6 +390,19 @@ impl DiskReplica {
         Ok(())
     }
 
+    /// Durably raises a partition's floor to `ballot`, unless it is already that high.
+    pub(crate) async fn adopt_floor(
+        &self,
+        partition: PartitionId,
+        ballot: Ballot,
+    ) -> Result<(), EngineError> {
+        let engine = &self.inner.engine;
+        if engine.partition(partition).floor < ballot {
+            engine.submit(Mutation::Floor { partition, ballot }).await?;
+        }
+        Ok(())
+    }
+
     /// Whether this disk holds the row at that ballot or a newer one.
     pub(crate) fn holds_row(&self, key: &RowKey, ballot: Ballot) -> Result<bool, EngineError> {
         let row = self.inner.engine.row(key)?;
@@ -432,39 +455,22 @@ impl DiskReplica {
         Ok(())
     }
 
-    /// Starts voting in the partitions that `unsafe-recover` has assigned to this disk, and returns their number. These
-    /// partitions have no majority left to copy from. Partitions in `copying` are skipped, because they are still being copied
-    /// under the previous layout.
-    ///
-    /// The disk normally keeps the rows that it can read. It starts empty in two cases:
-    /// - No member of the partition survived.
-    /// - A surviving member joined before this disk did. This disk was then still waiting to join, and has copied nothing. Any
-    ///   rows here are left over from an earlier membership, and would bring deleted data back.
-    pub(crate) async fn begin_recovered(
-        &self,
-        layout: &Layout,
-        copying: &BTreeSet<PartitionId>,
-    ) -> Result<usize, EngineError> {
+    /// Returns the partitions that `unsafe-recover` has assigned to this disk, and in which it does not vote yet. They have no
+    /// majority left to copy from. Each comes with its epoch and this disk's identity in it.
+    pub(crate) fn to_begin(&self, layout: &Layout) -> Vec<(PartitionId, Epoch, Replica)> {
         let mut new = self.inner.members.to_begin(layout);
         new.retain(|(partition, _, own)| {
             let lost = self.inner.engine.lost_up_to(*partition);
-            !copying.contains(partition) && lost.is_none_or(|lost| lost < own.joined)
+            lost.is_none_or(|lost| lost < own.joined)
         });
+        new
+    }
 
-        let has_older = |partition: PartitionId, own: &Replica| {
-            let row = layout.row(partition);
-            let mut members = row.into_iter().flat_map(|row| row.deciders());
-            members.any(|member| member.joined < own.joined)
-        };
-        let empty: Vec<_> = new
-            .iter()
-            .filter(|(partition, _, own)| begins_empty(own.joined) || has_older(*partition, own))
-            .map(|(partition, ..)| *partition)
-            .collect();
-        if !empty.is_empty() {
-            self.discard_rows(&empty).await?;
-        }
-
+    /// Starts voting in some of the partitions from [`Self::to_begin`], with the rows that this disk has now.
+    pub(crate) async fn begin(
+        &self,
+        new: &[(PartitionId, Epoch, Replica)],
+    ) -> Result<(), EngineError> {
         let joined = new.iter().map(|(partition, _, own)| {
             self.inner.engine.submit(Mutation::Joined {
                 partition: *partition,
@@ -475,10 +481,10 @@ impl DiskReplica {
             commit.await?;
         }
 
-        for (partition, epoch, own) in &new {
+        for (partition, epoch, own) in new {
             self.inner.members.open(*partition, *epoch, *own);
         }
-        Ok(new.len())
+        Ok(())
     }
 
     /// Returns the partitions that have moved away for good but still have data on this disk, in order.

@@ -35,10 +35,10 @@ impl Joiner {
         layout: &Layout,
         copying: &BTreeSet<PartitionId>,
     ) -> Result<bool, EngineError> {
-        let begun = disk.begin_recovered(layout, copying).await?;
-        if begun > 0 {
+        let begun = self.begin_recovered(disk, layout, copying).await?;
+        if begun.voting > 0 {
             tracing::warn!(
-                partitions = begun, disk = %disk.id(),
+                partitions = begun.voting, disk = %disk.id(),
                 "starting partitions from the data left on this disk: a recovery found no other copy"
             );
         }
@@ -55,7 +55,7 @@ impl Joiner {
         let coded: Vec<_> = coded.map(|one| (one, Adoption::default())).collect();
         disk.adopt_as_new(&coded, &[]).await?;
 
-        let mut is_done = true;
+        let mut is_done = begun.waiting == 0;
         for some in new.chunks(SyncFactsRequest::MAX) {
             let mut batch = Batch::new(layout, disk, some.to_vec(), &self.repair);
             self.adopt(layout, &mut batch).await;

@@ -15,6 +15,7 @@ mod chunks;
 mod judge;
 mod memberships;
 mod merge;
+mod recovered;
 mod rows;
 #[cfg(test)]
 pub(super) mod tests;
@@ -179,19 +180,25 @@ impl Joiner {
         layout: &Layout,
         stuck: &[Learning],
     ) -> BatchOutcome {
-        if let Err(error) = self
+        let votes_everywhere = match self
             .activate_memberships(disk, layout, &BTreeSet::new())
             .await
         {
-            tracing::error!(%error, disk = %disk.id(), "cannot start new partitions");
-            report::error(error);
-            return BatchOutcome::Stuck;
-        }
+            Ok(is_done) => is_done,
+            Err(error) => {
+                tracing::error!(%error, disk = %disk.id(), "cannot start new partitions");
+                report::error(error);
+                return BatchOutcome::Stuck;
+            }
+        };
 
         let all = disk.learning(layout);
         report::progress(all.len() as u64, None, "partitions left to copy");
         if all.is_empty() {
-            return BatchOutcome::Idle;
+            return match votes_everywhere {
+                true => BatchOutcome::Idle,
+                false => BatchOutcome::Stuck,
+            };
         }
         disk.engine().want_room();
 

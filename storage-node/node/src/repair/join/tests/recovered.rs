@@ -2,7 +2,9 @@
 //! members must start voting, and disks that the recovery gave up must stop voting.
 
 use super::*;
+use ringfort_ring::ballot::Ballot;
 use ringfort_ring::recover::{Loss, begins_empty, recover};
+use ringfort_types::id::RowKey;
 use ringfort_wire::message::SyncStatusRequest;
 
 const FIRST: u64 = 1_000_000_000;
@@ -49,8 +51,9 @@ impl Cluster {
 
     async fn begin(&self, index: u16, layout: &Layout) -> usize {
         let copying = BTreeSet::new();
-        let begun = self.disk(index).begin_recovered(layout, &copying);
-        begun.await.unwrap()
+        let joiner = self.joiner();
+        let begun = joiner.begin_recovered(self.disk(index), layout, &copying);
+        begun.await.unwrap().voting
     }
 }
 
@@ -239,10 +242,10 @@ async fn what_a_disk_was_before_it_fills_a_partition_anew_is_told_as_lost() {
     assert_eq!(status(1).await.lost, []);
 }
 
-/// A former member was about to rejoin when other members were lost. It must discard its old rows, because only the surviving
-/// member knows what has been deleted since.
+/// A former member was about to rejoin when other members were lost. Only the surviving member knows what has been deleted since,
+/// but it may have missed the newest writes.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_newcomer_has_of_an_earlier_membership_does_not_come_back_beside_a_survivor() {
+async fn a_newcomer_keeps_of_an_earlier_membership_only_what_is_above_a_survivors_floor() {
     let cluster = Cluster::new().await;
     fill(&cluster, 0..20).await;
     let layout = cluster.take_in(2, joint()).await;
@@ -256,8 +259,37 @@ async fn what_a_newcomer_has_of_an_earlier_membership_does_not_come_back_beside_
     let layout = cluster.give_up(&[0, 1]).await;
     let both = members(&[(2, 1), (3, 4)]);
     assert_eq!(layout.rows[0].members, Members::Stable(both));
+
+    // The survivor may have dropped tombstones up to this row's ballot, but none above it.
+    let held = |key: &RowKey| cluster.disk(3).engine().row(key).unwrap();
+    let stale = held(&key).unwrap();
+    let (partition, ballot) = (stale.partition, stale.ballot);
+    cluster
+        .disk(2)
+        .adopt_floor(partition, ballot)
+        .await
+        .unwrap();
+    let keys = Vec::from_iter((2..20).map(|it| row(&format!("k{it:03}"))));
+    let is_newer =
+        |it: &&RowKey| held(it).is_some_and(|it| it.partition == partition && it.ballot > ballot);
+    let newer = keys.iter().find(is_newer).unwrap();
+
+    // In another partition, the survivor's floor is above the newcomer's own.
+    let floor_of = |partition| cluster.disk(3).engine().partition(partition).floor;
+    let mut partitions = keys.iter().filter_map(held).map(|it| it.partition);
+    let other = partitions.find(|it| *it != partition).unwrap();
+    let higher = Ballot::last_at(floor_of(other).time.plus_ms(1));
+    cluster.disk(2).adopt_floor(other, higher).await.unwrap();
+
+    cluster.transport.remove(node_id(2));
+    let outcome = cluster.joiner().join(cluster.disk(3), &layout).await;
+    assert!(outcome == BatchOutcome::Stuck && held(&key).is_some());
+    cluster.wake(2);
+
     assert!(cluster.begin(3, &layout).await > 0);
-    assert!(cluster.disk(3).engine().row(&key).unwrap().is_none());
+    assert_eq!(floor_of(other), higher);
+    assert!(held(&key).is_none());
+    assert!(held(newer).is_some());
     check(&cluster, 0..20).await;
 }
 
