@@ -88,18 +88,16 @@ impl MachineDisk {
             .set_capacity(Some(self.platter.used_bytes() + bytes));
     }
 
-    /// A power cut can undo a truncation or a removal. No other file has got those blocks, so the free space does not shrink.
+    /// A power cut can undo a truncation. That cannot overfill a real disk, which reuses the blocks only once it is durable.
     pub(super) fn cut_power(&self) {
-        let before = self.platter.used_bytes();
+        let free_bytes = self.platter.free_bytes().unwrap_or(0);
         self.platter.crash();
-        let returned = self.platter.used_bytes().saturating_sub(before);
-        let capacity = self
+        if self
             .platter
             .total_bytes()
-            .ok()
-            .filter(|it| *it < DISK_BYTES);
-        if let Some(capacity) = capacity {
-            self.platter.set_capacity(Some(capacity + returned));
+            .is_ok_and(|it| it < self.platter.used_bytes())
+        {
+            self.leave_free(free_bytes);
         }
     }
 
