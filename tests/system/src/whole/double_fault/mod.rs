@@ -28,6 +28,7 @@ use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_ring::layout::Members;
 use ringfort_ring::level::Level;
 use ringfort_wire::task::boxed;
+use std::convert::Infallible;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -160,30 +161,38 @@ async fn strike_and_obey(
 
 /// Obeys until `doctor` finds no problem, and is right.
 async fn heal(cluster: &Cluster, operator: &mut Obedient<'_>) -> Result<(), String> {
+    tokio::select! {
+        biased;
+        healed = obey(cluster, operator) => healed,
+        never = probe_disconnected(cluster) => match never {},
+    }
+}
+
+async fn obey(cluster: &Cluster, operator: &mut Obedient<'_>) -> Result<(), String> {
     let mut why = String::new();
-    for waited_s in (2..=WHOLE_WITHIN_S).step_by(2) {
+    for _ in (2..=WHOLE_WITHIN_S).step_by(2) {
         operator.heal().await?;
         match check_whole(cluster) {
             Ok(()) => return Ok(()),
             Err(found) => why = found,
         }
         sleep(Duration::from_secs(2)).await;
-        if waited_s.is_multiple_of(PROBE_EVERY_S) {
-            probe_disconnected(cluster).await;
-        }
     }
     Err(format!("`doctor` finds no problem, but {why}"))
 }
 
 /// Stands in for the small write by which a real node finds that an idle disk is gone. A simulated engine makes none, because it
 /// could use up a fault that is meant for another write.
-async fn probe_disconnected(cluster: &Cluster) {
-    for bay in cluster.bays() {
-        if !cluster.disk_in(bay).is_connected()
-            && let Some(engine) = cluster.engine_in(bay)
-        {
-            let write = engine.record_horizon(engine.horizon_recorded().plus_ms(1));
-            drop(timeout(Duration::from_secs(1), write).await);
+async fn probe_disconnected(cluster: &Cluster) -> Infallible {
+    loop {
+        sleep(Duration::from_secs(PROBE_EVERY_S)).await;
+        for bay in cluster.bays() {
+            if !cluster.disk_in(bay).is_connected()
+                && let Some(engine) = cluster.engine_in(bay)
+            {
+                let write = engine.record_horizon(engine.horizon_recorded().plus_ms(1));
+                drop(timeout(Duration::from_secs(1), write).await);
+            }
         }
     }
 }
