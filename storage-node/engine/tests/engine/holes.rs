@@ -453,8 +453,8 @@ fn a_bad_sector_just_below_the_checkpoint_is_no_hole() {
     assert!(!have_ended(&open(&disk, in_layout(1)).0, 1));
 }
 
-#[test]
-fn an_unlisted_hole_outlasts_a_restart_until_the_disk_joins_again() {
+/// Returns a disk without an index, and the name of its segment that has a damaged header.
+fn disk_with_a_hole() -> (SimulatedDisk, String) {
     let disk = SimulatedDisk::new(1);
     let engine = create(&disk, options());
     join(&engine, 1);
@@ -467,35 +467,31 @@ fn an_unlisted_hole_outlasts_a_restart_until_the_disk_joins_again() {
     drop(engine);
     put_index(&disk, None);
     flip(&disk, &place);
+    (disk, place.0)
+}
+
+#[test]
+fn an_unlisted_hole_outlasts_a_restart_until_the_disk_joins_again() {
+    let (disk, segment) = disk_with_a_hole();
     assert!(have_ended(&open(&disk, options()).0, 1));
 
     let (engine, _) = open(&disk, options());
     compact_all(&engine);
-    assert!(segments(&disk).contains(&place.0));
+    assert!(segments(&disk).contains(&segment));
     join(&engine, 100);
     compact_all(&engine);
-    assert!(!segments(&disk).contains(&place.0));
+    assert!(!segments(&disk).contains(&segment));
 }
 
 #[test]
 fn a_spare_disk_drops_its_holes_once_it_is_empty() {
-    let disk = SimulatedDisk::new(1);
-    let engine = create(&disk, options());
-    join(&engine, 1);
-    write(&engine, row(&object("c"), 10, 4_000)).unwrap();
-    let place = header_of(&disk, "c");
-    for time in 10..30 {
-        write(&engine, row(&object("d"), time, 4_000)).unwrap();
-    }
-    drop(engine);
-    put_index(&disk, None);
-    flip(&disk, &place);
+    let (disk, segment) = disk_with_a_hole();
     let (engine, _) = open(&disk, options());
     let keeps_hole = |is_spare| {
         engine.set_spare(is_spare);
         now(engine.leave_segments(&Vec::from_iter(0..=engine.newest_segment()))).unwrap();
         compact_all(&engine);
-        segments(&disk).contains(&place.0)
+        segments(&disk).contains(&segment)
     };
 
     assert!(keeps_hole(true), "the disk has a row");

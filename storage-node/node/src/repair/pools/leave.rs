@@ -13,10 +13,9 @@ use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::Layout;
 use ringfort_ring::merkle::Leaves;
 use ringfort_ring::piece::PieceId;
-use ringfort_ring::quorum::Replica;
-use ringfort_types::id::{ChunkId, Payload};
-use ringfort_types::manifest::{ChunkOwner, ChunkRef};
-use ringfort_wire::message::{DigestsRequest, StoreChunkReply, StoreChunkRequest};
+use ringfort_types::id::ChunkId;
+use ringfort_types::manifest::ChunkRef;
+use ringfort_wire::message::DigestsRequest;
 use std::collections::BTreeMap;
 
 impl Rebuilder<'_> {
@@ -155,26 +154,6 @@ impl Rebuilder<'_> {
             {
                 self.send_piece(partition, inventory, to, made).await;
             }
-        }
-    }
-
-    /// Sends a piece to a member, and adds it to the inventory if the member has stored it.
-    async fn send_piece(
-        &self,
-        partition: &PoolPartition<'_>,
-        inventory: &mut Inventory<'_>,
-        to: Replica,
-        (chunk, owner, data): (ChunkRef, ChunkOwner, Payload),
-    ) {
-        let request = StoreChunkRequest {
-            to,
-            partition: partition.id,
-            epoch: partition.epoch,
-            chunk,
-            owner: owner.clone(),
-        };
-        if let Ok((StoreChunkReply::Stored, _)) = self.call(partition, to, request, data).await {
-            inventory.add(to, chunk, owner);
         }
     }
 }

@@ -19,7 +19,8 @@ use ringfort_wire::blocking::process_bytes;
 use ringfort_wire::error::{CallError, NodeErrorCode};
 use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::{
-    Call, FetchChunkReply, FetchChunkRequest, FindPiecesReply, FindPiecesRequest,
+    Call, FetchChunkReply, FetchChunkRequest, FindPiecesReply, FindPiecesRequest, StoreChunkReply,
+    StoreChunkRequest,
 };
 use ringfort_wire::seal::matches_digest;
 use ringfort_wire::transport::{Lane, call};
@@ -235,6 +236,26 @@ impl<'a> Rebuilder<'a> {
             RebuildError::Unrecoverable
         })?;
         Ok(Some((made, inventory.described[&first].1.clone(), data)))
+    }
+
+    /// Sends a piece to a member, and adds it to the inventory if the member has stored it.
+    pub(super) async fn send_piece(
+        &self,
+        partition: &PoolPartition<'_>,
+        inventory: &mut Inventory<'_>,
+        to: Replica,
+        (chunk, owner, data): (ChunkRef, ChunkOwner, Payload),
+    ) {
+        let request = StoreChunkRequest {
+            to,
+            partition: partition.id,
+            epoch: partition.epoch,
+            chunk,
+            owner: owner.clone(),
+        };
+        if let Ok((StoreChunkReply::Stored, _)) = self.call(partition, to, request, data).await {
+            inventory.add(to, chunk, owner);
+        }
     }
 
     /// Returns the bytes of all `sources`, using `fetched` as a cache. If any source fails, removes it from the inventory and

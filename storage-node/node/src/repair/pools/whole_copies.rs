@@ -15,7 +15,6 @@ use ringfort_ring::piece::{Piece, PieceId};
 use ringfort_types::id::{ChunkId, Payload};
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_wire::blocking::process_bytes;
-use ringfort_wire::message::{StoreChunkReply, StoreChunkRequest};
 use ringfort_wire::task::boxed;
 use std::collections::BTreeMap;
 
@@ -40,27 +39,16 @@ impl Rebuilder<'_> {
         let Some(sources) = inventory.survey.sources_of_whole_copy() else {
             return true;
         };
-        let Some((chunk, owner, data)) = self.read_whole(partition, &mut inventory, &sources).await
-        else {
+        let Some(copy) = self.read_whole(partition, &mut inventory, &sources).await else {
             return true;
         };
 
-        let survey = &mut inventory.survey;
-        for to in survey.takers_of_whole_copy() {
-            if survey.is_stored() {
+        for to in inventory.survey.takers_of_whole_copy() {
+            if inventory.survey.is_stored() {
                 break;
             }
-            let request = StoreChunkRequest {
-                to,
-                partition: partition.id,
-                epoch: partition.epoch,
-                chunk,
-                owner: owner.clone(),
-            };
-            let stored = self.call(partition, to, request, data.clone()).await;
-            if matches!(stored, Ok((StoreChunkReply::Stored, _))) {
-                survey.held.push((to, id.chunk().piece()));
-            }
+            self.send_piece(partition, &mut inventory, to, copy.clone())
+                .await;
         }
         true
     }
