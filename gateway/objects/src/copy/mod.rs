@@ -9,9 +9,11 @@ pub(crate) mod keys;
 mod range;
 mod version;
 
-use crate::SourceObject;
+use crate::{ObjectHandle, SourceObject};
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::{ChunkIndex, CopyError, MoveReason};
+use ringfort_coordinator::{ChunkIndex, CopyError, MoveReason, ReadError};
+use ringfort_ring::ballot::Ballot;
+use ringfort_s3::error::S3Error;
 use ringfort_types::data_key::BodyKey;
 use ringfort_types::manifest::ObjectHead;
 use ringfort_wire::message::LinkObstacle;
@@ -50,4 +52,20 @@ fn copy_failure(error: CopyError) -> OperationError {
         CopyError::Read(error) => error.into(),
         CopyError::Write(error) => error.into(),
     }
+}
+
+/// Asks for a retry if a copy could not read `version`, and `from` no longer has it. A slow copy can outlast the chunks of a source
+/// that was deleted meanwhile. That is no damage.
+async fn retry_if_gone<T>(
+    copied: Result<T, OperationError>,
+    from: ObjectHandle<'_>,
+    version: Ballot,
+) -> Result<T, OperationError> {
+    let is_unreadable = matches!(copied, Err(OperationError::Read(ReadError::Corrupt(_))));
+    if is_unreadable && from.find_at(version, false).await?.is_none() {
+        return Err(
+            S3Error::slow_down("the source was replaced or deleted during the copy").into(),
+        );
+    }
+    copied
 }

@@ -9,7 +9,7 @@
 //! the source has no stored digests for the range, the range is read at the same time to compute them.
 
 use super::digests::known_digests;
-use super::{LinkSource, UNREADABLE, copy_failure, lack_of_chunks};
+use super::{LinkSource, UNREADABLE, copy_failure, lack_of_chunks, retry_if_gone};
 use crate::body::{BodyOptions, hash_body};
 use crate::{ObjectHandle, SourceObject, StreamSource, WrittenBody};
 use bytes::Bytes;
@@ -18,7 +18,6 @@ use futures_util::future::try_join4;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Body, ChunkIndex, CopyDestination, MoveReason, ReadError, metrics};
 use ringfort_s3::checksum::ChecksumAlgorithm;
-use ringfort_s3::error::S3Error;
 use ringfort_s3::payload::{BodyDigests, PayloadReader};
 use ringfort_types::labels;
 use ringfort_types::manifest::{BodyOwner, ChunkRef, Extensions};
@@ -105,19 +104,9 @@ impl ObjectHandle<'_> {
                 Err(reason) => self.move_range(body_options, &range, reason).await,
             }
         };
-        match self.actor.run_transfer(Box::pin(transfer)).await {
-            // A slow copy can outlast the chunks of a source that was deleted meanwhile. That is no damage.
-            Err(OperationError::Read(ReadError::Corrupt(_))) if self.is_gone(source).await? => {
-                Err(S3Error::slow_down("the source was replaced or deleted during the copy").into())
-            }
-            written => written,
-        }
-    }
-
-    async fn is_gone(&self, source: &SourceObject) -> Result<bool, OperationError> {
+        let written = self.actor.run_transfer(Box::pin(transfer)).await;
         let from = self.objects.object(self.actor, &source.bucket, &source.key);
-        let found = from.find_at(source.version.head.version, false).await?;
-        Ok(found.is_none())
+        retry_if_gone(written, from, source.version.head.version).await
     }
 
     async fn move_range(

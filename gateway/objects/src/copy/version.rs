@@ -1,6 +1,6 @@
 //! Duplicates an object version for a background job. The duplicate keeps the original's ETag, parts, metadata and encryption.
 
-use super::{UNREADABLE, copy_failure, lack_of_chunks};
+use super::{UNREADABLE, copy_failure, lack_of_chunks, retry_if_gone};
 use crate::swap::StagedBody;
 use crate::{NewObject, ObjectHandle, ObjectVersion, PendingChunks};
 use futures_util::FutureExt as _;
@@ -29,7 +29,7 @@ impl ObjectHandle<'_> {
         };
 
         let reason = lack_of_chunks(&source.head);
-        let size = source.head.size;
+        let (size, version) = (source.head.size, source.head.version);
         let has_no_chunks = source.head.body.named_chunks().len() == 0;
         let (mut object, chunks) = if has_no_chunks && source.head.tiered().is_none() {
             let owner = BodyOwner::Operation(self.coordinator().operation(None).id);
@@ -45,7 +45,10 @@ impl ObjectHandle<'_> {
                 None => self.stage_links(from, source, owner).boxed(),
                 Some(_) => self.stage_unpaced(from, source, owner).boxed(),
             };
-            self.while_open(owner, copying).await?.into_new_object()
+            let staged = self.while_open(owner, copying).await;
+            retry_if_gone(staged, from, version)
+                .await?
+                .into_new_object()
         };
         if let Some(reason) = reason {
             metrics::copy_moved(reason, size);

@@ -57,14 +57,7 @@ fn too_few_links_are_made_up_for_by_the_bytes() {
 fn a_copy_that_outlasts_its_source_asks_for_a_retry() {
     on_store(async |store| {
         store.put(SOURCE, &[], BYTES).await;
-        store.watch.lock().declining = 3;
-        for request in ["LinkChunk", "FetchChunk"] {
-            store
-                .cluster
-                .world
-                .network
-                .delay(request, Duration::from_secs(4));
-        }
+        store.slow_copies();
         let deletion = async {
             sleep(Duration::from_millis(500)).await;
             store.delete(SOURCE).await;
@@ -109,20 +102,61 @@ fn nothing_links_below_level_4() {
     });
 }
 
-#[test]
-fn a_restore_links() {
-    const VERSIONING: &str =
-        "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
-    on_store(async |store| {
-        store.configure(0, "/one", "versioning", VERSIONING).await;
-        store.upload(SOURCE, KMS, 8_000).await;
-        let body = BucketRestoreRequest {
+impl Store {
+    /// Makes every copy read its source's bytes, and so slowly that a deleted source's chunks are gone first.
+    fn slow_copies(&self) {
+        self.watch.lock().declining = 3;
+        for request in ["LinkChunk", "FetchChunk"] {
+            let network = &self.cluster.world.network;
+            network.delay(request, Duration::from_secs(4));
+        }
+    }
+
+    /// Writes two versions of the source. Returns a request that restores the first, and that version's id.
+    async fn overwrite_source(&self) -> (BucketRestoreRequest, String) {
+        const VERSIONING: &str =
+            "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+        self.configure(0, "/one", "versioning", VERSIONING).await;
+        self.upload(SOURCE, KMS, 8_000).await;
+        let head = self.client.send(Method::HEAD, SOURCE, &[], Bytes::new());
+        let head = head.await.unwrap();
+        let first = head.header("x-amz-version-id").unwrap().to_owned();
+        let request = BucketRestoreRequest {
             bucket: "one".to_owned(),
-            to_ms: store.head(SOURCE).await.modified_ms + 1_000,
+            to_ms: self.head(SOURCE).await.modified_ms + 1_000,
             ..BucketRestoreRequest::default()
         };
         sleep(Duration::from_secs(3)).await;
-        store.put(SOURCE, &[], 100).await;
+        self.put(SOURCE, &[], 100).await;
+        (request, first)
+    }
+}
+
+#[test]
+fn a_restore_that_outlasts_its_source_reports_no_damage() {
+    on_store(async |store| {
+        let (body, first) = store.overwrite_source().await;
+        store.slow_copies();
+        let erasure = async {
+            sleep(Duration::from_millis(500)).await;
+            let request = Request {
+                query: &[("versionId", &first)],
+                ..Request::new(Method::DELETE, SOURCE)
+            };
+            let mut client = Client::new(&store.client.clients, Duration::from_secs(30));
+            client.demand(0, request).await.unwrap();
+        };
+        let admin = store.cluster.admin(0);
+        let (page, ()) = tokio::join!(admin.call(PostBucketRewind { body }), erasure);
+        let page = format!("{:?}", page.unwrap());
+        assert!(page.contains("deleted during the copy"), "{page}");
+    });
+}
+
+#[test]
+fn a_restore_links() {
+    on_store(async |store| {
+        let (body, _) = store.overwrite_source().await;
         let admin = store.cluster.admin(0);
         let (page, traffic) = store
             .traffic_of(admin.call(PostBucketRewind { body }))
