@@ -367,6 +367,9 @@ fn salvaged(mut layout: Layout, damaged: &[u16], mut loss: Loss) -> Vec<(u16, Co
     layout.level = level::SALVAGE;
     let ended = layout.replicas_of(stable(damaged).sets().0).into_iter();
     loss.unwell = ended.map(|it| (PartitionId(0), it)).collect();
+    for founder in 0..3 {
+        loss.joined.entry(disk(founder)).or_insert(vec![Epoch(1)]);
+    }
     let recovery = recover(&layout, Era(1), &loss, None).unwrap();
     let members = recovery.layout.rows[0].holders();
     let merging =
@@ -483,6 +486,46 @@ fn a_second_salvage_trusts_only_the_members_that_have_merged() {
         loss.joined.insert(disk(0), vec![reported]);
         let members = salvage::members(&layout, &loss, PartitionId(0), first_version(Era(2)));
         assert_eq!(CopyState::of(members[0].joined), Some(state));
+    }
+}
+
+#[test]
+fn a_salvage_does_not_trust_a_member_that_has_not_begun_to_vote() {
+    let returning = Member {
+        disk: 1,
+        joined: Epoch(5),
+    };
+    for (reported, state) in [(None, Damaged), (Some(1), Damaged), (Some(5), Intact)] {
+        let layout = layout(vec![Members::Stable(vec![member(0), returning])]);
+        let mut loss = lost(&[]);
+        loss.joined
+            .insert(disk(1), Vec::from_iter(reported.map(Epoch)));
+        assert_eq!(salvaged(layout, &[0], loss), [(0, Damaged), (1, state)]);
+    }
+}
+
+#[test]
+fn a_restore_reads_a_former_member_unless_a_later_majority_has_no_holes() {
+    use crate::restore::{PartitionCopy, PastRow, choose_copies};
+    let members = [0, 1, 2].map(|it| Replica {
+        disk: disk(it),
+        joined: Epoch(8),
+    });
+    let past = PastRow {
+        epoch: Epoch(3),
+        joined: Epoch(1),
+        holders: members.map(|it| it.disk).to_vec(),
+    };
+    for (with_holes, is_read) in [(0, false), (1, false), (2, true), (3, true)] {
+        let mut copies = Vec::from_iter((0..4).map(|it| PartitionCopy {
+            disk: disk(it),
+            joined: Epoch(1),
+            past: (it < 3).then(|| past.clone()),
+            has_holes: it < with_holes,
+            ..PartitionCopy::default()
+        }));
+        choose_copies(&members, &mut copies);
+        assert_eq!(copies.iter().any(|it| it.disk == disk(3)), is_read);
     }
 }
 

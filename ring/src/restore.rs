@@ -98,6 +98,7 @@ pub struct PartitionCopy {
 ///
 /// A former member of the partition is left out if a majority of the members were backed up after it left. That majority has
 /// every write from before then. The former member could only add stale data, such as keys that were deleted since.
+/// A member with holes does not count, because a hole may have held one of those writes.
 pub fn choose_copies(members: &[Replica], copies: &mut Vec<PartitionCopy>) {
     let member = |copy: &PartitionCopy| members.iter().find(|it| it.disk == copy.disk);
     let has_merged = |copy: &PartitionCopy| member(copy).is_some_and(|it| it.joined == copy.joined);
@@ -111,8 +112,9 @@ pub fn choose_copies(members: &[Replica], copies: &mut Vec<PartitionCopy>) {
         copies.iter_mut().for_each(|copy| copy.past = None);
     }
 
-    let of_members = copies.iter().filter(|copy| member(copy).is_some());
-    let pasts: Vec<PastRow> = of_members.filter_map(|copy| copy.past.clone()).collect();
+    let is_whole_member = |copy: &&PartitionCopy| member(copy).is_some() && !copy.has_holes;
+    let whole = copies.iter().filter(is_whole_member);
+    let pasts: Vec<PastRow> = whole.filter_map(|copy| copy.past.clone()).collect();
     copies.retain(|copy| {
         let had_left = |it: &&PastRow| it.epoch > copy.joined && !it.holders.contains(&copy.disk);
         let later = pasts.iter().filter(had_left).map(|it| it.holders.len());

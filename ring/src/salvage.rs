@@ -96,10 +96,12 @@ pub(crate) fn members(
             return None;
         } else if loss.has_ended(layout, partition, member) {
             CopyState::Damaged
+        } else if has_joined(member) {
+            CopyState::Intact
         } else {
-            // A copy keeps its state from an earlier salvage until it has finished that merge.
-            let unmerged = CopyState::of(member.joined).filter(|_| !has_joined(member));
-            unmerged.unwrap_or(CopyState::Intact)
+            // A copy keeps its state from an earlier salvage until it has finished that merge. Any other member that is not known
+            // to have voted may still hold rows of an earlier membership, which have been deleted since.
+            CopyState::of(member.joined).unwrap_or(CopyState::Damaged)
         };
         let joined = Epoch(version - state as u64);
         Some(Member { joined, ..*member })

@@ -43,7 +43,8 @@ pub fn check(
     let mut writer = IndexWriter::for_check(&options.scratch)?;
     scan::run(&logs, &mut writer, observe)?;
     let mut disks = Disks::new(logs, writer.finish()?)?;
-    disks.ignore_former_members(&options.layouts);
+    let holed = disks.holed()?;
+    disks.ignore_former_members(&options.layouts, &holed);
 
     let summary = Summary {
         is_complete: true,
@@ -56,7 +57,7 @@ pub fn check(
         summary,
         read_bytes: 0,
     };
-    for gap in disks.gaps(&options.layouts, &disks.holed()?)? {
+    for gap in disks.gaps(&options.layouts, &holed)? {
         check.report(&gap?);
     }
     check.catalog()?;

@@ -51,12 +51,12 @@ impl Disks {
     }
 
     /// Hides the stale rows that the merge of a restore would not read.
-    pub(crate) fn ignore_former_members(&mut self, layouts: &[Layout]) {
+    pub(crate) fn ignore_former_members(&mut self, layouts: &[Layout], holed: &BTreeSet<DiskId>) {
         let newest = self.newest_layout(layouts);
         if let Some(then) = self.logs.iter().find_map(Log::pinned_layout).or(newest) {
             self.index.ignored = self
                 .partitions
-                .left_out(then, newest.unwrap_or(then))
+                .left_out(then, newest.unwrap_or(then), holed)
                 .into();
         }
     }

@@ -98,6 +98,7 @@ impl Partitions {
         &self,
         then: &Layout,
         newest: &Layout,
+        holed: &BTreeSet<DiskId>,
     ) -> BTreeSet<(usize, PartitionId)> {
         let id_in = |layout: &Layout, it: &Member| Some(layout.disks.get(usize::from(it.disk))?.id);
         let mut left_out = BTreeSet::new();
@@ -121,6 +122,7 @@ impl Partitions {
                     disk,
                     joined,
                     past,
+                    has_holes: holed.contains(&disk),
                     ..PartitionCopy::default()
                 }
             }));
@@ -249,12 +251,15 @@ mod tests {
         for disk in 0..2 {
             partitions.note(disk, partition, Fact::Joined(Epoch(1)));
         }
-        assert!(partitions.left_out(&layout, &layout).is_empty());
+        let (none, member) = (BTreeSet::new(), BTreeSet::from([ids[0]]));
+        assert!(partitions.left_out(&layout, &layout, &none).is_empty());
         partitions.note(0, partition, Fact::Epoch(Epoch(5)));
         assert_eq!(
-            partitions.left_out(&layout, &layout),
+            partitions.left_out(&layout, &layout, &none),
             BTreeSet::from([(1, partition)])
         );
+        // A hole in the member's copy may hide what the former member has.
+        assert!(partitions.left_out(&layout, &layout, &member).is_empty());
     }
 
     #[test]
