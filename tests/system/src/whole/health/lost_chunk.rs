@@ -166,7 +166,8 @@ impl Stage<'_> {
             self.note("accepts the loss");
             self.checker.accept_losses().await?;
             self.checker.await_clear(CLEARS_WITHIN).await?;
-            // A reader must not open the record again.
+            // A reader must not open the record again. Together with the earlier ones, it could count as a lasting failure.
+            self.end_failed_reads().await?;
             self.check_unreadable(lost).await?;
             sleep(Duration::from_secs(3)).await;
             self.checker.await_clear(Duration::ZERO).await?;

@@ -25,6 +25,8 @@ use tokio::time::{Instant, sleep};
 /// For what the faults write themselves. They also strike what the seed's clients have left.
 const BUCKET: &str = "health";
 const PATIENCE: Duration = Duration::from_secs(30);
+/// A gateway forgets failed requests 12 s after the last one, if another has succeeded (docs/reference/health.md#serving).
+const FAILURES_END_WITHIN: Duration = Duration::from_secs(15);
 
 pub(super) struct Stage<'a> {
     pub(super) run: Run<'a>,
@@ -164,6 +166,17 @@ impl<'a> Stage<'a> {
         };
         let gateway = self.random.index(self.run.clients.gateways());
         self.demand(gateway, request).await
+    }
+
+    /// Makes every gateway forget the reads that have failed so far.
+    pub(super) async fn end_failed_reads(&mut self) -> Result<(), String> {
+        let path = format!("/{BUCKET}");
+        for gateway in 0..self.run.clients.gateways() {
+            self.demand(gateway, Request::new(Method::HEAD, &path))
+                .await?;
+        }
+        sleep(FAILURES_END_WITHIN).await;
+        Ok(())
     }
 
     async fn demand(&mut self, gateway: usize, request: Request<'_>) -> Result<(), String> {
