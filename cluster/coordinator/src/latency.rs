@@ -22,10 +22,27 @@ enum Kind {
 const KIND_NAMES: [&str; 5] = ["read", "write", "chunk_read", "chunk_write", "other"];
 /// The most incoming calls per second whose duration a node measures itself.
 const SAMPLES_MAX: u64 = 100;
+/// A caller reports slow calls only once they have ended in this many different seconds. The called node may not have sampled a
+/// shorter burst, or not have published it yet, and the health report would then blame the network.
+const SLOW_SECONDS_MIN: u32 = 3;
 
 /// Identifies one series of latency measurements, as `(disk id, kind of call, is_at_node)`. `is_at_node` is `true` if the disk's
 /// node timed the calls, and `false` if the caller did.
 type Series = (u128, Kind, bool);
+
+/// The totals of one series over one period.
+#[derive(Default)]
+struct Sum {
+    latency: DiskLatency,
+    /// In how many seconds a slow call has ended.
+    slow_seconds: u32,
+}
+
+impl Sum {
+    fn is_brief_burst(&self) -> bool {
+        !self.latency.is_at_node && self.latency.is_slow(1) && self.slow_seconds < SLOW_SECONDS_MIN
+    }
+}
 
 #[derive(Default)]
 pub(crate) struct Latencies {
@@ -34,7 +51,7 @@ pub(crate) struct Latencies {
     samples: AtomicU64,
     /// Latency totals over two overlapping periods. `recent[0]` covers the last 30 to 60 seconds. Every 30 seconds, `recent[1]`
     /// is moved to `recent[0]`, and restarts from zero.
-    recent: Mutex<[BTreeMap<Series, DiskLatency>; 2]>,
+    recent: Mutex<[BTreeMap<Series, Sum>; 2]>,
 }
 
 /// Times one call, and records it when dropped. So a call that is cancelled for being slow counts too.
@@ -140,7 +157,11 @@ impl Coordinator {
             }
             // Calls of `Kind::Other` vary too much to compare disks by them.
             for sums in recent.iter_mut().filter(|_| kind != Kind::Other) {
-                let sum = sums.entry(series).or_default();
+                let Sum {
+                    latency: sum,
+                    slow_seconds,
+                } = sums.entry(series).or_default();
+                *slow_seconds += u32::from(slow_calls > 0);
                 sum.disk = disk;
                 sum.kind = name.to_owned();
                 sum.is_at_node = is_at_node;
@@ -172,21 +193,55 @@ impl Coordinator {
 /// This avoids a false alarm. The called node times the same calls. If they are slow for us but fast for the node, the health
 /// report blames the network. After a slow disk has recovered, that would happen whenever the node resets its totals before we
 /// do.
-fn current_sums([longer, shorter]: &[BTreeMap<Series, DiskLatency>; 2]) -> Vec<DiskLatency> {
-    let sums = longer
-        .iter()
-        .map(|(series, sum)| match shorter.get(series) {
+fn current_sums([longer, shorter]: &[BTreeMap<Series, Sum>; 2]) -> Vec<DiskLatency> {
+    let lasting = longer.iter().filter(|(_, sum)| !sum.is_brief_burst());
+    let sums = lasting.map(|(series, Sum { latency: sum, .. })| {
+        match shorter.get(series).map(|it| &it.latency) {
             Some(new) if !sum.is_at_node && sum.is_slow(1) && new.calls >= 3 && !new.is_slow(1) => {
                 new
             }
             _ => sum,
-        });
+        }
+    });
     sums.cloned().collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn period(
+        is_at_node: bool,
+        (calls, slow_calls): (u64, u64),
+        slow_seconds: u32,
+    ) -> BTreeMap<Series, Sum> {
+        let latency = DiskLatency {
+            is_at_node,
+            calls,
+            slow_calls,
+            ..DiskLatency::default()
+        };
+        BTreeMap::from([(
+            (1, Kind::Write, is_at_node),
+            Sum {
+                latency,
+                slow_seconds,
+            },
+        )])
+    }
+
+    #[test]
+    fn a_caller_reports_no_brief_burst_of_slow_calls() {
+        for (is_at_node, counts, slow_seconds, is_reported) in [
+            (false, (10, 8), 2, false),
+            (false, (10, 8), 3, true),
+            (false, (10, 1), 1, true),
+            (true, (10, 8), 1, true),
+        ] {
+            let sums = [period(is_at_node, counts, slow_seconds), BTreeMap::new()];
+            assert_eq!(current_sums(&sums).len(), usize::from(is_reported));
+        }
+    }
 
     #[test]
     fn only_a_caller_forgets_a_slow_spell_that_has_ended() {
@@ -196,15 +251,7 @@ mod tests {
             (false, (2, 0), 100),
             (true, (10, 1), 100),
         ] {
-            let sums = [(100, 80), lately].map(|(calls, slow_calls)| {
-                let sum = DiskLatency {
-                    is_at_node,
-                    calls,
-                    slow_calls,
-                    ..DiskLatency::default()
-                };
-                BTreeMap::from([((1, Kind::Write, is_at_node), sum)])
-            });
+            let sums = [(100, 80), lately].map(|counts| period(is_at_node, counts, 9));
             assert_eq!(current_sums(&sums)[0].calls, reported_calls);
         }
     }
