@@ -141,7 +141,7 @@ pub enum Fate {
     /// The partition's move is reverted. The new members have lost their majority, but the old members still have theirs.
     TurnedBack,
     /// The partition lost its majority, and continues with this number of surviving replicas. A write is lost if none of the
-    /// survivors has it.
+    /// survivors has it. A new member that a move was filling may continue too, but does not count: it may have copied nothing.
     Survivors(usize),
     /// The partition was moving, and lost all its old members. It continues with new members that had not finished copying, and
     /// the field counts those members.
@@ -446,6 +446,7 @@ fn judge(
     // members. Continuing the move would miss that write, because a move copies only from the old members. Aborting it would
     // discard the new members' data.
     let is_new = old_left.is_empty() && !new_left.is_empty();
+    let complete = old_left.len().min(SURVIVORS_MAX);
     let mut survivors = old_left;
     for member in new_left {
         if !survivors.iter().any(|one| one.disk == member.disk) {
@@ -469,6 +470,7 @@ fn judge(
     match survivors.len() {
         0 => (Fate::Empty, None),
         count if is_new => (Fate::Newcomers(count), Some(Members::Stable(survivors))),
+        _ if complete > 0 => (Fate::Survivors(complete), Some(Members::Stable(survivors))),
         count => (Fate::Survivors(count), Some(Members::Stable(survivors))),
     }
 }

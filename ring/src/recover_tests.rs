@@ -100,11 +100,11 @@ fn a_row_that_moves_keeps_what_either_set_has() {
     check(away, &[3, 4], Fate::TurnedBack, &stable(&[0, 1, 2]));
     // One old member and a majority of the new ones are left. Writes during the move may have missed that old member.
     let away = joint(&[0, 1, 2], &[2, 3, 4]);
-    check(away, &[0, 1], Fate::Survivors(2), &stable(&[2, 3]));
+    check(away, &[0, 1], Fate::Survivors(1), &stable(&[2, 3]));
     let swapped = joint(&[0, 1, 2], &[0, 1, 3]);
-    check(swapped, &[1, 2], Fate::Survivors(2), &stable(&[0, 3]));
+    check(swapped, &[1, 2], Fate::Survivors(1), &stable(&[0, 3]));
     // One old member and one new member are left.
-    check(moving(), &[0, 1], Fate::Survivors(2), &stable(&[2, 3]));
+    check(moving(), &[0, 1], Fate::Survivors(1), &stable(&[2, 3]));
     // No old member is left. Only two of the new ones continue, so that every quorum includes both.
     let away = joint(&[0, 1, 2], &[3, 4, 5]);
     check(away, &[0, 1, 2], Fate::Newcomers(2), &stable(&[3, 4]));
