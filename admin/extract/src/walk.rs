@@ -338,9 +338,13 @@ impl<'a> Subject<'a> {
     }
 
     pub(crate) fn without_record(self) -> Object {
+        let record = match self.is_latest {
+            true => "its newest record",
+            false => "the record of a noncurrent version",
+        };
         Object {
             status: Status::Lost,
-            reason: Some("these disks have no intact copy of its newest record".to_owned()),
+            reason: Some(format!("these disks have no intact copy of {record}")),
             ..self.describe(&KeyState::default())
         }
     }

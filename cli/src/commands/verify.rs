@@ -8,6 +8,7 @@ use crate::failure::{FAILED, Failure};
 use clap::Args;
 use indicatif::ProgressBar;
 use ringfort_admin_api::client::{AdminClient, AdminError};
+use ringfort_admin_api::damage::NONCURRENT_WARNING;
 use ringfort_admin_api::verify::{PostVerify, VerifyPage, VerifyReport, VerifyRequest};
 use serde::Serialize;
 use std::process::ExitCode;
@@ -166,7 +167,7 @@ fn findings(report: &VerifyReport) -> impl Iterator<Item = String> {
     });
     let wrong_parity = report.wrong_parity.iter().map(|it| {
         format!(
-            "s3://{}/{} (version {}) would not survive the loss of a disk: {}. Download it, and upload it again",
+            "s3://{}/{} (version {}) would not survive the loss of a disk: {}. Download it, and upload it again. {NONCURRENT_WARNING}",
             it.bucket, it.key, it.version_id, it.reason
         )
     });

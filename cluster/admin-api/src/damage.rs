@@ -173,37 +173,41 @@ pub struct VerificationState {
     pub error: Option<String>,
 }
 
+/// Follows all advice to upload a version again.
+pub const NONCURRENT_WARNING: &str = "If a version is not its key's current one, upload it under another key, or it would replace newer data.";
+
 impl DamageCause {
     /// What would bring such versions back, in a sentence.
     #[must_use]
     pub fn remedy(self, subject: &str, disks: &[String], remotes: &[String]) -> String {
+        let delete = format!(
+            "and delete the damaged versions (but a version `null` only if versioning is enabled: otherwise the upload replaces it). {NONCURRENT_WARNING}"
+        );
         let copy = match remotes {
-            [] => "upload the data again and delete the damaged versions (but a version `null` only if versioning is enabled: otherwise the upload replaces it)".to_owned(),
+            [] => format!("upload the data again {delete}"),
             _ => format!(
-                "copy the replicas back from {} and delete the damaged versions (but a version `null` only if versioning is enabled: otherwise the upload replaces it)",
+                "copy the replicas back from {} {delete}",
                 remotes.join(" or ")
             ),
         };
         match self {
             Self::BodyLost if subject == CATALOG => "No disk has the record: accept its loss, which deletes it, and create it again. Deleting a bucket's record gives up its objects, so save them first with `ringfort extract`. Deleting a policy or a group also ends what it denied.".to_owned(),
-            Self::BodyLost if subject == METADATA => format!("No disk has the metadata: {copy}. In a bucket with versioning, accept the loss first. That forgets the version's lock, and may undo the latest removals and lock changes of the key's older versions."),
-            Self::BodyLost if disks.is_empty() => format!("No disk has the data: {copy}."),
+            Self::BodyLost if subject == METADATA => format!("No disk has the metadata. In a bucket with versioning, accept the loss first. That forgets the version's lock, and may undo the latest removals and lock changes of the key's older versions. Then {copy}"),
+            Self::BodyLost if disks.is_empty() => format!("No disk has the data: {copy}"),
             Self::BodyLost => format!(
-                "If disk {} can still be read, mount it unchanged, and restart its node. If another disk has its folder, add a further one to --disk (a server: to --data). After a recovery has given it up, only `ringfort extract` reads it. Without it, {copy}.",
+                "If disk {} can still be read, mount it unchanged, and restart its node. If another disk has its folder, add a further one to --disk (a server: to --data). After a recovery has given it up, only `ringfort extract` reads it. Without it, {copy}",
                 disks.join(" or ")
             ),
             Self::TieredBodyLost => format!(
-                "Put the objects back into the remote bucket of the tier {subject}; otherwise {copy}."
+                "Put the objects back into the remote bucket of the tier {subject}; otherwise {copy}"
             ),
             Self::KeyMissing => {
                 let (key, generation) = subject.rsplit_once(':').unwrap_or((subject, "?"));
                 format!(
-                    "Put generation {generation} of the KMS key {key} back into its source; otherwise {copy}."
+                    "Put generation {generation} of the KMS key {key} back into its source; otherwise {copy}"
                 )
             }
-            Self::WrongParity => {
-                "Download the data, upload it again, and delete the damaged versions (but a version `null` only if versioning is enabled: otherwise the upload replaces it).".to_owned()
-            }
+            Self::WrongParity => format!("Download the data, upload it again, {delete}"),
             Self::Suspected => {
                 "Bring back what the check waits for, and run `ringfort damage check`.".to_owned()
             }
@@ -223,5 +227,22 @@ impl DamageState {
     pub fn has_suspicions(&self) -> bool {
         let mut groups = self.groups.iter();
         groups.any(|group| group.cause == DamageCause::Suspected)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::DamageCause::{BodyLost, KeyMissing, TieredBodyLost, WrongParity};
+    use super::*;
+
+    #[test]
+    fn all_advice_to_upload_a_version_warns_of_noncurrent_ones() {
+        let some = ["one".to_owned()];
+        for cause in [BodyLost, TieredBodyLost, KeyMissing, WrongParity] {
+            for (subject, names) in [("", &[][..]), ("", &some), (METADATA, &some)] {
+                let remedy = cause.remedy(subject, names, names);
+                assert!(remedy.ends_with(NONCURRENT_WARNING), "{remedy}");
+            }
+        }
     }
 }

@@ -9,7 +9,9 @@
 //! BUCKET is the bucket's id, and KEY, DETAIL, SUBJECT and VERSION are digests. So a listing of names is enough to count the
 //! records of each cause, or to find those of one key.
 
-use ringfort_admin_api::damage::{CATALOG, DamageCause, DamagedVersion, METADATA};
+use ringfort_admin_api::damage::{
+    CATALOG, DamageCause, DamagedVersion, METADATA, NONCURRENT_WARNING,
+};
 use ringfort_coordinator::Loss;
 use ringfort_ring::id::DiskId;
 use ringfort_types::damage::Suspicion;
@@ -167,7 +169,7 @@ impl DamageRecord {
                 let id = &kept.version_id;
                 version.version_id.clone_from(id);
                 format!(
-                    "Fetch any good copy first. Then delete the version {id}, and upload the data again."
+                    "Fetch any good copy first. Then delete the version {id}, and upload the data again. {NONCURRENT_WARNING}"
                 )
             }
             None => "The damage is gone: delete nothing.".to_owned(),

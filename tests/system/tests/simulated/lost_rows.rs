@@ -262,6 +262,7 @@ fn a_lost_version_is_not_called_null() {
         let accepted = cluster.admin(0).call(PostDamageAccept { body }).await;
         let accepted = accepted.unwrap().versions.remove(0);
         assert!(accepted.remedy.contains(&accepted.version_id));
+        assert!(accepted.remedy.contains("upload it under another key"));
         let named = [("versionId", accepted.version_id.as_str())];
         let mut request = Request::new(Method::DELETE, "/versioned/a");
         request.query = &named;
