@@ -1,7 +1,7 @@
 //! The time and the fields of a text line, as `tracing_subscriber` writes them.
 //!
 //! Every request logs a dozen fields, and the library formats and styles each name and value even if there are no colours. Here
-//! they are copied, with control characters escaped. Colours, messages and errors are left to the library.
+//! they are copied. Colours, messages and errors are left to the library. It does not escape values written with `%`, so we do.
 
 use ringfort_s3::time::iso8601;
 use std::error::Error;
@@ -9,7 +9,7 @@ use std::fmt::{self, Write as _};
 use std::time::{Duration, UNIX_EPOCH};
 use tracing::field::{Field, Visit};
 use tracing_subscriber::field::{RecordFields, VisitOutput as _};
-use tracing_subscriber::fmt::format::{DefaultFields, DefaultVisitor, FormatFields, Writer};
+use tracing_subscriber::fmt::format::{DefaultVisitor, FormatFields, Writer};
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
 /// Writes the time as `2026-11-23T10:00:00.000000Z`.
@@ -35,9 +35,6 @@ pub(super) struct Fields;
 
 impl<'a> FormatFields<'a> for Fields {
     fn format_fields<R: RecordFields>(&self, writer: Writer<'a>, fields: R) -> fmt::Result {
-        if writer.has_ansi_escapes() {
-            return DefaultFields::new().format_fields(writer, fields);
-        }
         let mut line = Line {
             writer,
             is_empty: true,
@@ -79,7 +76,7 @@ impl Line<'_> {
 impl Visit for Line<'_> {
     fn record_str(&mut self, field: &Field, value: &str) {
         let is_plain = |byte| matches!(byte, b' '..=b'~') && byte != b'"' && byte != b'\\';
-        if is_special(field) || !value.bytes().all(is_plain) {
+        if self.writer.has_ansi_escapes() || is_special(field) || !value.bytes().all(is_plain) {
             return self.delegate(field, |visitor| visitor.record_str(field, value));
         }
         self.push_name(field);
@@ -96,20 +93,24 @@ impl Visit for Line<'_> {
         if is_special(field) {
             return self.delegate(field, |visitor| visitor.record_debug(field, value));
         }
+        if self.writer.has_ansi_escapes() {
+            let escaped = fmt::from_fn(|out| write!(Escaped(out), "{value:?}"));
+            return self.delegate(field, |visitor| visitor.record_debug(field, &escaped));
+        }
         self.push_name(field);
         let mut escaped = Escaped(self.writer.by_ref());
         self.result = self.result.and_then(|()| write!(escaped, "{value:?}"));
     }
 }
 
-/// Escapes control characters. Otherwise an object's key could end the line and forge the next, or make `grep` take the log for binary.
-struct Escaped<'a>(Writer<'a>);
+/// Escapes control characters. Otherwise an object's key could forge a line, steer a terminal, or make `grep` take the log for binary.
+struct Escaped<W>(W);
 
-impl fmt::Write for Escaped<'_> {
+impl<W: fmt::Write> fmt::Write for Escaped<W> {
     fn write_str(&mut self, mut text: &str) -> fmt::Result {
-        while let Some(at) = text.bytes().position(|it| it.is_ascii_control()) {
-            write!(self.0, "{}{}", &text[..at], text[at..=at].escape_debug())?;
-            text = &text[at + 1..];
+        while let Some((at, control)) = text.char_indices().find(|(_, it)| it.is_control()) {
+            write!(self.0, "{}{}", &text[..at], control.escape_debug())?;
+            text = &text[at + control.len_utf8()..];
         }
         self.0.write_str(text)
     }
@@ -129,6 +130,7 @@ fn is_hidden(field: &Field) -> bool {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
+    use tracing_subscriber::fmt::format::DefaultFields;
 
     fn lines(
         fields: impl for<'a> FormatFields<'a> + Send + Sync + 'static,
@@ -149,7 +151,7 @@ mod tests {
     fn log_every_character() {
         for character in ('\0'..='\u{ff}').chain(['\u{301}', '\u{2028}']) {
             let text = format!("a{character}b");
-            let shown = text.replace(|it: char| it.is_ascii_control(), "");
+            let shown = text.replace(char::is_control, "");
             let error = std::io::Error::other(text.clone());
             let _span = tracing::info_span!("span", text).entered();
             tracing::info!(text, %shown, empty = "", count = 7, tls = true, "{text}");
@@ -169,9 +171,12 @@ mod tests {
 
     #[test]
     fn a_key_cannot_forge_a_line() {
-        let key = "ü\n INFO forged\0\x1b";
-        let line = lines(Fields, false, || tracing::warn!(%key));
-        assert!(line.ends_with("key=ü\\n INFO forged\\0\\u{1b}\n"), "{line}");
+        let key = "ü\n INFO forged\0\x1b\u{9b}.";
+        for has_colours in [false, true] {
+            let line = lines(Fields, has_colours, || tracing::warn!(%key));
+            let escaped = "ü\\n INFO forged\\0\\u{1b}\\u{9b}.\n";
+            assert!(line.ends_with(escaped), "{line}");
+        }
     }
 
     #[test]
