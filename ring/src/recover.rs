@@ -445,8 +445,7 @@ fn judge(
     // This is necessary even if the new members still have a majority. A write made during the move may survive only on new
     // members. Continuing the move would miss that write, because a move copies only from the old members. Aborting it would
     // discard the new members' data.
-    let is_new = old_left.is_empty() && !new_left.is_empty();
-    let complete = old_left.len().min(SURVIVORS_MAX);
+    let mut complete = old_left.len();
     let mut survivors = old_left;
     for member in new_left {
         if !survivors.iter().any(|one| one.disk == member.disk) {
@@ -464,15 +463,16 @@ fn judge(
                 });
             }
         }
+        complete = old.iter().filter(is_there).count();
     }
 
     survivors.truncate(SURVIVORS_MAX);
-    match survivors.len() {
-        0 => (Fate::Empty, None),
-        count if is_new => (Fate::Newcomers(count), Some(Members::Stable(survivors))),
-        _ if complete > 0 => (Fate::Survivors(complete), Some(Members::Stable(survivors))),
-        count => (Fate::Survivors(count), Some(Members::Stable(survivors))),
-    }
+    let fate = match (survivors.len(), complete) {
+        (0, _) => return (Fate::Empty, None),
+        (count, 0) => Fate::Newcomers(count),
+        (count, _) => Fate::Survivors(complete.min(count)),
+    };
+    (fate, Some(Members::Stable(survivors)))
 }
 
 /// Returns the members of an erasure-coded partition after a recovery. Each old member for which `has_ended` is true rejoins as a

@@ -164,6 +164,17 @@ fn a_replica_whose_identity_is_over_carries_on_as_it_reads_where_nobody_else_is_
     assert!(joined > Epoch(7) && !begins_empty(joined), "{joined:?}");
 }
 
+#[test]
+fn a_new_member_that_has_lost_state_is_no_survivor() {
+    let mut layout = layout(vec![joint(&[0, 1, 2], &[0, 1, 3])]);
+    layout.disks[3].given_up = Epoch(6);
+    let recovery = recover(&layout, Era(1), &lost(&[0, 1, 2]), Some(&[id(3)])).unwrap();
+    assert_eq!(recovery.fates, [Fate::Newcomers(1)]);
+    layout.disks[2].given_up = Epoch(6);
+    let recovery = recover(&layout, Era(1), &lost(&[0, 1]), None).unwrap();
+    assert_eq!(recovery.fates, [Fate::Survivors(1)]);
+}
+
 /// A disk that was rolled back to a backup does not count as a survivor. The layout's `given_up` field is enough to tell, without
 /// a report from the disk's node.
 #[test]
