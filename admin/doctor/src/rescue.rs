@@ -9,8 +9,9 @@ use ringfort_admin_api::step::{Step, StepAction};
 use ringfort_ring::level::LOST_ROWS;
 use ringfort_wire::message::DiskFault;
 
-pub(crate) const EXTRACT: &str = "Stop every node, and run `ringfort extract --disk FOLDER --to EMPTY_FOLDER` with a --disk for every disk, old \
-                       ones too. Then start the nodes, and upload what it has saved.";
+pub(crate) const EXTRACT: &str = "Stop every node, and run `ringfort extract --versions --disk FOLDER --to EMPTY_FOLDER` with a --disk for every \
+                       disk, old ones too. Then start the nodes, and upload the missing objects. Upload a noncurrent version under \
+                       another key, or it would replace newer data.";
 
 pub(super) fn steps(status: &ClusterStatus, group: &DamageGroup) -> Vec<Step> {
     let mut steps = vec![inspect("`ringfort damage list` names them.")];

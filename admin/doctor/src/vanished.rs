@@ -18,7 +18,7 @@ pub(crate) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             );
             let save = Step::new(
                 StepAction::Extract,
-                format!("{EXTRACT} It names each of these buckets by its id."),
+                format!("{EXTRACT} The command names each of these buckets by its id."),
             );
             let release = "run `ringfort jobs release`, which also ends this report.";
             let release = Step::new(StepAction::Release, release)

@@ -173,8 +173,8 @@ pub struct VerificationState {
     pub error: Option<String>,
 }
 
-/// Follows all advice to upload a version again.
-pub const NONCURRENT_WARNING: &str = "If a version is not its key's current one, upload it under another key, or it would replace newer data.";
+/// Accompanies all advice to upload a version again.
+pub const NONCURRENT_WARNING: &str = "Before you upload or delete a version, check that it is its key's current one. If it is noncurrent, upload it under another key so that it replaces no newer data, and delete it by its id, whatever that is.";
 
 impl DamageCause {
     /// What would bring such versions back, in a sentence.

@@ -132,7 +132,7 @@ findings! {
     /// Some versions cannot be decrypted.
     VersionsLackKey = "versions-lack-key", Readable, [Named(&[KmsKeyUnavailable])], "Bring the key back, and run `ringfort damage check`.";
     /// Some versions can be read, but would not survive the loss of a disk.
-    ParityWrong = "parity-wrong", Readable, [], "`ringfort damage list` names them. Write them again.";
+    ParityWrong = "parity-wrong", Readable, [], "`ringfort damage list` names them, and says how to write them again.";
     /// A disk's files were copied while it ran, and the copy has started without a restore.
     CopyNotRestored = "copy-not-restored", Readable, [], "Stop every node, and run `ringfort cluster restore --auto` on each.";
     /// Some versions may be damaged, and their check has not finished.

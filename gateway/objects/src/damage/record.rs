@@ -169,7 +169,7 @@ impl DamageRecord {
                 let id = &kept.version_id;
                 version.version_id.clone_from(id);
                 format!(
-                    "Fetch any good copy first. Then delete the version {id}, and upload the data again. {NONCURRENT_WARNING}"
+                    "Fetch any good copy first. {NONCURRENT_WARNING} If it is current, delete the version {id}, and upload the data again."
                 )
             }
             None => "The damage is gone: delete nothing.".to_owned(),
