@@ -8,6 +8,7 @@ use ringfort_wire::timeline::{Timeline, micros};
 use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 use tokio::time::Instant;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,11 +21,18 @@ enum Kind {
 }
 
 const KIND_NAMES: [&str; 5] = ["read", "write", "chunk_read", "chunk_write", "other"];
-/// The most incoming calls per second whose duration a node measures itself.
+/// The most incoming calls of one kind per second whose duration a node measures itself. With one limit for all kinds, reads
+/// would crowd out the few slow writes that explain what a caller has seen.
 const SAMPLES_MAX: u64 = 100;
+/// Totals cover the last one or two periods. So a node's totals cover the time of its callers' totals, even of those that a gateway
+/// reported five seconds ago. Otherwise the health report would blame the network for a disk's slow spell that only a caller remembers.
+const CALLER_PERIOD_SECONDS: u32 = 12;
+const NODE_PERIOD_SECONDS: u32 = 30;
 /// A caller reports slow calls only once they have ended in this many different seconds. The called node may not have sampled a
 /// shorter burst, or not have published it yet, and the health report would then blame the network.
 const SLOW_SECONDS_MIN: u32 = 3;
+/// A process that has published nothing for this long has stood still, as a paused machine does.
+const STANDSTILL: Duration = Duration::from_secs(5);
 
 /// Identifies one series of latency measurements, as `(disk id, kind of call, is_at_node)`. `is_at_node` is `true` if the disk's
 /// node timed the calls, and `false` if the caller did.
@@ -48,10 +56,71 @@ impl Sum {
 pub(crate) struct Latencies {
     /// Four counters per series for the current second: calls, slow calls, total microseconds, and errors.
     counts: RwLock<BTreeMap<Series, [AtomicU64; 4]>>,
-    samples: AtomicU64,
-    /// Latency totals over two overlapping periods. `recent[0]` covers the last 30 to 60 seconds. Every 30 seconds, `recent[1]`
-    /// is moved to `recent[0]`, and restarts from zero.
-    recent: Mutex<[BTreeMap<Series, Sum>; 2]>,
+    /// How many incoming calls of each kind were timed in the current second.
+    samples: [AtomicU64; KIND_NAMES.len()],
+    recent: Mutex<Recent>,
+}
+
+/// The totals that the health report compares.
+#[derive(Default)]
+struct Recent {
+    /// Two overlapping totals of each series. The first is reported. After each period, the second replaces it, and restarts
+    /// from zero.
+    sums: BTreeMap<Series, [Sum; 2]>,
+    published: Option<Instant>,
+    /// When the process last went on after a standstill.
+    resumed: Option<Instant>,
+}
+
+impl Recent {
+    /// Whether the totals are older than those of the nodes that this process has called.
+    fn is_stale(&self, now: Instant) -> bool {
+        self.published.is_some_and(|it| now - it > STANDSTILL)
+    }
+
+    fn begin_round(&mut self, round: u32, now: Instant) {
+        if self.is_stale(now) {
+            self.sums.retain(|&(_, _, is_at_node), _| is_at_node);
+            self.resumed = Some(now);
+        }
+        self.resumed.take_if(|it| now - *it >= STANDSTILL);
+        self.published = Some(now);
+        self.sums.retain(|&(_, _, is_at_node), sums| {
+            let period = match is_at_node {
+                true => NODE_PERIOD_SECONDS,
+                false => CALLER_PERIOD_SECONDS,
+            };
+            if round.is_multiple_of(period) {
+                sums[0] = take(&mut sums[1]);
+            }
+            sums[0].latency.calls > 0
+        });
+    }
+
+    /// Counts one second's calls, unless this process has made them, and may have stood still meanwhile.
+    fn add(&mut self, series: Series, [calls, slow_calls, total_us]: [u64; 3]) {
+        let (disk, kind, is_at_node) = series;
+        if self.resumed.is_some() && !is_at_node {
+            return;
+        }
+        for sum in self.sums.entry(series).or_default() {
+            sum.slow_seconds += u32::from(slow_calls > 0);
+            let sum = &mut sum.latency;
+            sum.disk = DiskId::from_u128(disk);
+            KIND_NAMES[kind as usize].clone_into(&mut sum.kind);
+            sum.is_at_node = is_at_node;
+            sum.calls += calls;
+            sum.slow_calls += slow_calls;
+            sum.total_us += total_us;
+        }
+    }
+
+    fn sums(&self, now: Instant) -> Vec<DiskLatency> {
+        let sums = self.sums.values().map(|it| &it[0]);
+        let current = sums.filter(|sum| sum.latency.is_at_node || !self.is_stale(now));
+        let lasting = current.filter(|sum| !sum.is_brief_burst());
+        lasting.map(|it| it.latency.clone()).collect()
+    }
 }
 
 /// Times one call, and records it when dropped. So a call that is cancelled for being slow counts too.
@@ -99,37 +168,43 @@ impl Drop for CallTimer {
     }
 }
 
+/// Returns the disk that a request calls and the kind of call, if such calls are timed.
+fn classify(request: &Request) -> Option<(DiskId, Kind)> {
+    let (to, kind) = match request {
+        Request::Read(it) => (it.to, Kind::Read),
+        Request::Accept(it) => (it.to, Kind::Write),
+        Request::FetchChunk(it) => (it.to, Kind::ChunkRead),
+        Request::FetchSealedChunk(it) => (it.range.to, Kind::ChunkRead),
+        Request::StoreChunk(it) => (it.to, Kind::ChunkWrite),
+        Request::StoreSealedChunk(it) => (it.0.to, Kind::ChunkWrite),
+        Request::Prepare(it) => (it.to, Kind::Other),
+        Request::ReadParts(it) => (it.to, Kind::Other),
+        Request::LinkChunk(it) => (it.to, Kind::Other),
+        Request::List(it) => (it.shards.first()?.to, Kind::Other),
+        Request::CompareList(it) => (it.list.shards.first()?.to, Kind::Other),
+        _ => return None,
+    };
+    Some((to.disk, kind))
+}
+
 impl Coordinator {
     /// Starts to time a call that this process's node is serving. Returns `None` if this second has enough samples already, or if
     /// calls of this kind are not timed.
     pub fn time_served(&self, request: &Request) -> Option<CallTimer> {
-        let samples = &self.inner.latencies.samples;
+        let (_, kind) = classify(request)?;
+        let samples = &self.inner.latencies.samples[kind as usize];
         if samples.load(Relaxed) >= SAMPLES_MAX {
             return None;
         }
-        let timer = self.time(request, None)?;
         samples.fetch_add(1, Relaxed);
-        Some(timer)
+        self.time(request, None)
     }
 
     pub(crate) fn time(&self, request: &Request, timeline: Option<Timeline>) -> Option<CallTimer> {
-        let (to, kind) = match request {
-            Request::Read(it) => (it.to, Kind::Read),
-            Request::Accept(it) => (it.to, Kind::Write),
-            Request::FetchChunk(it) => (it.to, Kind::ChunkRead),
-            Request::FetchSealedChunk(it) => (it.range.to, Kind::ChunkRead),
-            Request::StoreChunk(it) => (it.to, Kind::ChunkWrite),
-            Request::StoreSealedChunk(it) => (it.0.to, Kind::ChunkWrite),
-            Request::Prepare(it) => (it.to, Kind::Other),
-            Request::ReadParts(it) => (it.to, Kind::Other),
-            Request::LinkChunk(it) => (it.to, Kind::Other),
-            Request::List(it) => (it.shards.first()?.to, Kind::Other),
-            Request::CompareList(it) => (it.list.shards.first()?.to, Kind::Other),
-            _ => return None,
-        };
+        let (disk, kind) = classify(request)?;
         Some(CallTimer {
             coordinator: self.clone(),
-            series: (u128::from_be_bytes(to.disk.0), kind, timeline.is_none()),
+            series: (u128::from_be_bytes(disk.0), kind, timeline.is_none()),
             timeline,
             began: Instant::now(),
             has_failed: false,
@@ -141,13 +216,11 @@ impl Coordinator {
     pub(crate) fn publish_latencies(&self, round: u32) {
         let latencies = &self.inner.latencies;
         let layout = self.layout();
-        latencies.samples.store(0, Relaxed);
+        latencies.samples.iter().for_each(|it| it.store(0, Relaxed));
         let counts = take(&mut *latencies.counts.write());
 
         let mut recent = latencies.recent.lock();
-        if round.is_multiple_of(30) {
-            recent[0] = take(&mut recent[1]);
-        }
+        recent.begin_round(round, Instant::now());
         for (series @ (disk, kind, is_at_node), counts) in counts {
             let disk = DiskId::from_u128(disk);
             let name = KIND_NAMES[kind as usize];
@@ -156,28 +229,18 @@ impl Coordinator {
                 metrics::disk_calls(&node.name, disk, name, [calls, total_us, errors]);
             }
             // Calls of `Kind::Other` vary too much to compare disks by them.
-            for sums in recent.iter_mut().filter(|_| kind != Kind::Other) {
-                let Sum {
-                    latency: sum,
-                    slow_seconds,
-                } = sums.entry(series).or_default();
-                *slow_seconds += u32::from(slow_calls > 0);
-                sum.disk = disk;
-                sum.kind = name.to_owned();
-                sum.is_at_node = is_at_node;
-                sum.calls += calls;
-                sum.slow_calls += slow_calls;
-                sum.total_us += total_us;
+            if kind != Kind::Other {
+                recent.add(series, [calls, slow_calls, total_us]);
             }
         }
     }
 
-    /// Returns the disk latencies that this process has measured in the last 30 to 60 seconds.
+    /// Returns the disk latencies that this process has measured lately.
     ///
     /// If there are many disks, returns only the slowest ones and a sample of the rest. A node's measurements of its own disks
     /// are always included.
     pub(crate) fn disk_latencies(&self) -> Vec<DiskLatency> {
-        let mut all = current_sums(&self.inner.latencies.recent.lock());
+        let mut all = self.inner.latencies.recent.lock().sums(Instant::now());
         all.sort_by_key(|it| it.total_us / it.calls.max(1));
         let step = all.len() / 200 + 1;
         let ranked = all.into_iter().rev().enumerate();
@@ -187,72 +250,59 @@ impl Coordinator {
     }
 }
 
-/// Picks the latency totals to report for each disk and kind of call. Normally these come from the `longer` period. If our calls
-/// to a disk were slow but have become fast again, they come from the `shorter`, more recent period.
-///
-/// This avoids a false alarm. The called node times the same calls. If they are slow for us but fast for the node, the health
-/// report blames the network. After a slow disk has recovered, that would happen whenever the node resets its totals before we
-/// do.
-fn current_sums([longer, shorter]: &[BTreeMap<Series, Sum>; 2]) -> Vec<DiskLatency> {
-    let lasting = longer.iter().filter(|(_, sum)| !sum.is_brief_burst());
-    let sums = lasting.map(|(series, Sum { latency: sum, .. })| {
-        match shorter.get(series).map(|it| &it.latency) {
-            Some(new) if !sum.is_at_node && sum.is_slow(1) && new.calls >= 3 && !new.is_slow(1) => {
-                new
-            }
-            _ => sum,
-        }
-    });
-    sums.cloned().collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn period(
-        is_at_node: bool,
-        (calls, slow_calls): (u64, u64),
-        slow_seconds: u32,
-    ) -> BTreeMap<Series, Sum> {
-        let latency = DiskLatency {
-            is_at_node,
-            calls,
-            slow_calls,
-            ..DiskLatency::default()
-        };
-        BTreeMap::from([(
-            (1, Kind::Write, is_at_node),
-            Sum {
-                latency,
-                slow_seconds,
-            },
-        )])
+    /// Runs `seconds` rounds, of which the first `slow_seconds` each have a slow call. Returns what is reported then.
+    fn report_after(is_at_node: bool, first_round: u32, slow_seconds: u32, seconds: u32) -> u64 {
+        let (mut recent, start) = (Recent::default(), Instant::now());
+        let at = |second: u32| start + Duration::from_secs(second.into());
+        for second in 0..seconds {
+            recent.begin_round(first_round + second, at(second));
+            if second < slow_seconds {
+                recent.add((1, Kind::Write, is_at_node), [1, 1, 80_000]);
+            }
+        }
+        let sums = recent.sums(at(seconds));
+        sums.iter().map(|it| it.slow_calls).sum()
     }
 
     #[test]
     fn a_caller_reports_no_brief_burst_of_slow_calls() {
-        for (is_at_node, counts, slow_seconds, is_reported) in [
-            (false, (10, 8), 2, false),
-            (false, (10, 8), 3, true),
-            (false, (10, 1), 1, true),
-            (true, (10, 8), 1, true),
-        ] {
-            let sums = [period(is_at_node, counts, slow_seconds), BTreeMap::new()];
-            assert_eq!(current_sums(&sums).len(), usize::from(is_reported));
+        assert_eq!(report_after(false, 1, 2, 5), 0);
+        assert_eq!(report_after(false, 1, 3, 5), 3);
+        assert_eq!(report_after(true, 1, 1, 5), 1);
+    }
+
+    #[test]
+    fn a_node_remembers_every_slow_call_that_a_caller_has_lately_reported() {
+        for seconds in 10..80 {
+            let by_node = || (0..30).map(|round| report_after(true, round, 10, seconds + 5));
+            let by_caller = (0..30).map(|round| report_after(false, round, 10, seconds));
+            assert!(by_node().min() >= by_caller.max(), "{seconds}");
+            assert!(seconds < 70 || by_node().max() == Some(0), "{seconds}");
         }
     }
 
     #[test]
-    fn only_a_caller_forgets_a_slow_spell_that_has_ended() {
-        for (is_at_node, lately, reported_calls) in [
-            (false, (10, 1), 10),
-            (false, (10, 9), 100),
-            (false, (2, 0), 100),
-            (true, (10, 1), 100),
+    fn a_process_that_has_stood_still_forgets_the_calls_that_it_has_made() {
+        let (mut recent, start) = (Recent::default(), Instant::now());
+        let at = |second: u64| start + Duration::from_secs(second);
+        let calls = |sums: Vec<DiskLatency>| Vec::from_iter(sums.iter().map(|it| it.calls));
+        for (round, second, expected) in [
+            (1, 0, &[1, 1][..]),
+            (2, 3, &[2, 2]),
+            (3, 40, &[3]),
+            (4, 43, &[4]),
+            (5, 46, &[1, 5]),
         ] {
-            let sums = [(100, 80), lately].map(|counts| period(is_at_node, counts, 9));
-            assert_eq!(current_sums(&sums)[0].calls, reported_calls);
+            recent.begin_round(round, at(second));
+            for is_at_node in [false, true] {
+                recent.add((1, Kind::Write, is_at_node), [1, 0, 1_000]);
+            }
+            assert_eq!(calls(recent.sums(at(second))), expected);
         }
+        assert_eq!(calls(recent.sums(at(60))), [5]);
     }
 }
