@@ -107,7 +107,14 @@ impl Replicator {
                 to_position(self.objects.feeds().barrier(&bucket).await?)
             }
         };
-        let surveyed = self.survey_bucket(bucket).await?;
+        let mut surveyed = self.survey_bucket(bucket).await?;
+        for link in surveyed.iter_mut().filter(|it| it.info.has_sent(position)) {
+            if !self.complete_copy(link).await? {
+                let (info, pass) = (&mut link.info, link.record.progress.pass.as_ref());
+                (info.state, info.copied_keys) = (LinkState::Copying, pass.map(|it| it.keys));
+                (info.arrived_before_ms, info.lag_ms) = (None, None);
+            }
+        }
         let is_checked = surveyed.iter().all(|it| it.info.has_sent(position));
         let links = if is_checked {
             for link in &surveyed {
@@ -144,7 +151,13 @@ impl Replicator {
     /// Fails only if the result cannot be recorded.
     #[boxed]
     pub(crate) async fn check_link(&self, surveyed: &SurveyedLink) -> Result<(), ReplicationError> {
-        let Err(error) = self.check_destination(surveyed).await else {
+        let mut outcome = self.check_destination(surveyed).await;
+        if self.is_interrupted(&surveyed.bucket, &outcome).await
+            && let Some(again) = self.survey(&surveyed.name).await?
+        {
+            outcome = self.check_destination(&again).await;
+        }
+        let Err(error) = outcome else {
             return Ok(());
         };
         let (name, why) = (&surveyed.name, shorten(&error));

@@ -1,6 +1,7 @@
 //! Decides which keys a link looks at, and when.
 
 pub(crate) mod backlog;
+mod earlier_writes;
 mod retry_queue;
 pub(crate) mod run;
 mod settle;

@@ -22,6 +22,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::skip::skip_damaged;
 use ringfort_jobs::{Backoff, Interrupted, Lease, LeaseHolder, LeaseTerms, Renew, Step};
 use ringfort_objects::history::KeyHistory;
@@ -88,6 +89,7 @@ impl Replicator {
         let retry_queue = self.retry_queue(name);
         let transfers = self.transfer_queue(name);
         let (pass_before, doubt_before_ms) = (progress.pass.clone(), progress.doubt_ms);
+        let was_unsettled = progress.is_unsettled();
         let work = async {
             if was_cut || progress.failing_keys > 0 || progress.rules.is_none() {
                 retry_queue.load().await?;
@@ -117,21 +119,32 @@ impl Replicator {
         if was_cut || outcome.is_err() {
             progress.doubt(self.now_ms());
         }
-        progress.error = outcome.as_ref().err().map(shorten);
+        // A snapshot or a new setting interrupts the run. That is no failure of the link, and the next run begins at once.
+        let is_interrupted = self.is_interrupted(bucket, &outcome).await;
+        if !is_interrupted {
+            progress.error = outcome.as_ref().err().map(shorten);
+        }
         let release = |record: &mut LinkRecord| {
             record.lease = Lease::default();
             if record.link_incarnation == Some(link_incarnation) {
                 // A transfer in the background may have noted a doubt meanwhile.
                 let has_doubt = record.progress.doubt_ms != doubt_before_ms;
+                let has_settled = was_unsettled && !record.progress.is_unsettled();
                 record.progress = progress.clone();
                 if has_doubt {
                     record.progress.doubt(self.now_ms());
+                }
+                if has_settled {
+                    record.progress.note_settled(self.now_ms());
                 }
             }
         };
         record.change(release).await?;
         transfers.remove_parked().await?;
-        let has_ended_pass = outcome.inspect_err(|_| counter!(metrics::FAILED).increment(1))?;
+        if outcome.is_err() && !is_interrupted {
+            counter!(metrics::FAILED).increment(1);
+        }
+        let has_ended_pass = outcome?;
         if has_ended_pass {
             self.note_check(
                 bucket,
@@ -140,9 +153,21 @@ impl Replicator {
             )
             .await?;
         }
-        let has_more =
-            (progress.pass.is_some() && !transfers.is_crowded()) || progress.retry_after.is_some();
+        let has_pass = progress.pass.is_some() || progress.is_completing_copy();
+        let has_more = (has_pass && !transfers.is_crowded()) || progress.retry_after.is_some();
         Ok(if has_more { Step::More } else { Step::Done })
+    }
+
+    /// Whether work has failed only because its bucket has changed since it was read. Otherwise, the failure may last.
+    pub(crate) async fn is_interrupted<T: Sync>(
+        &self,
+        bucket: &Bucket,
+        outcome: &Result<T, ReplicationError>,
+    ) -> bool {
+        matches!(
+            outcome,
+            Err(ReplicationError::Local(OperationError::BucketChanged))
+        ) && matches!(self.catalog.has_changed(bucket).await, Ok(true))
     }
 
     /// Returns the progress, and whether the last run ended without saving it.
@@ -252,7 +277,7 @@ impl Replicator {
         {
             progress.settling = Some((since_ms, now_ms + 5 * MINUTE_MS));
             if self.has_settled_since(since_ms).await {
-                (progress.settling, progress.check_ms) = (None, now_ms);
+                progress.note_settled(now_ms);
             }
         }
         let rules = rules_digest(bucket, &name.destination);
@@ -432,7 +457,7 @@ impl LinkRun<'_> {
         if step(tasks, &mut pass.after, &mut pass.keys).await? {
             match next {
                 Some(next) => pass.after = Some(next),
-                None => progress.pass = None,
+                None => progress.end_pass(),
             }
         }
         Ok(())

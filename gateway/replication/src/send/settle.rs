@@ -35,7 +35,7 @@ const PATIENCE_PER_KEY: Duration = Duration::from_millis(50);
 /// How much longer a slow key may wait for a store that is no Ringfort, where a cancelled write may land late.
 const GRACE: Duration = Duration::from_secs(3);
 /// Before the log's first batch.
-const NO_POSITION: FeedPosition = FeedPosition { era: 0, batch: 0 };
+pub(super) const NO_POSITION: FeedPosition = FeedPosition { era: 0, batch: 0 };
 
 /// Why a run looks at a key. The times are those of the oldest change in question.
 #[derive(Clone, Copy)]

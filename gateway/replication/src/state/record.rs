@@ -86,7 +86,7 @@ pub(crate) struct LinkRecord {
     /// Requests for the next run.
     pub(crate) wants_copy: bool,
     pub(crate) wants_retry: bool,
-    /// Only the holder of the lease changes it, except that a transfer may note a doubt.
+    /// Only the holder of the lease changes it, except that a transfer may note a doubt, and `--wait` that writes are settled.
     pub(crate) progress: Progress,
 }
 
@@ -140,9 +140,14 @@ impl LinkRecord {
             || progress.error.is_some()
             || progress.is_retry_due(now_ms)
             || progress.is_settling_due(now_ms)
-            || is_due(progress.check_ms, now_ms)
+            || progress.is_comparison_due(now_ms)
     }
 }
+
+/// As the time of a comparison: as soon as the current pass has ended.
+const AT_ONCE: u64 = 0;
+/// In place of the time at which a copy began: every write from before it has been decided.
+const SETTLED: u64 = 0;
 
 /// How far a link has got, apart from its place in the feed. Times are in milliseconds since 1970.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -154,11 +159,12 @@ pub(crate) struct Progress {
     pub(crate) pass: Option<Pass>,
     /// When a pass or the retry queue last had a step.
     pub(crate) stepped_ms: u64,
-    /// When the next comparison begins.
+    /// When the next comparison begins, or [`AT_ONCE`].
     pub(crate) check_ms: u64,
     /// Until when a write with an unknown outcome may land.
     pub(crate) doubt_ms: u64,
-    /// When the copy began, and when to ask next whether all replicas here have been compared since.
+    /// When the copy began, and when to ask next whether all replicas here have been compared since. Once every earlier write is
+    /// decided, the first is [`SETTLED`] until a comparison has followed.
     pub(crate) settling: Option<(u64, u64)>,
     pub(crate) failing_keys: u64,
     /// Nothing that was acknowledged before this time is held up by a queued key.
@@ -205,9 +211,37 @@ impl Progress {
         self.failing_keys > 0 && is_due(self.retry_ms, now_ms)
     }
 
+    /// Whether a write that failed before the link began may still be chosen. It would have no event.
+    pub(crate) fn is_unsettled(&self) -> bool {
+        self.settling.is_some_and(|it| it.0 != SETTLED)
+    }
+
     pub(crate) fn is_settling_due(&self, now_ms: u64) -> bool {
-        self.settling
-            .is_some_and(|(_, at_ms)| is_due(at_ms, now_ms))
+        self.is_unsettled() && self.settling.is_some_and(|it| is_due(it.1, now_ms))
+    }
+
+    /// Notes that no earlier write can be chosen any more, and asks for the comparison that finds those that were.
+    pub(crate) fn note_settled(&mut self, now_ms: u64) {
+        if self.is_unsettled() {
+            (self.settling, self.check_ms) = (Some((SETTLED, now_ms)), AT_ONCE);
+        }
+    }
+
+    /// Whether that comparison has been asked for, and has not ended.
+    pub(crate) fn is_completing_copy(&self) -> bool {
+        self.settling.is_some() && !self.is_unsettled()
+    }
+
+    /// A gateway of 0.5.0 may have postponed the comparison that completes a copy.
+    fn is_comparison_due(&self, now_ms: u64) -> bool {
+        is_due(self.check_ms, now_ms) || self.is_completing_copy()
+    }
+
+    pub(crate) fn end_pass(&mut self) {
+        self.pass = None;
+        if self.is_completing_copy() && self.check_ms != AT_ONCE {
+            self.settling = None;
+        }
     }
 
     /// Begins a copy if the rules or the destination are not those of the last one, or else a comparison that is due.
@@ -216,7 +250,7 @@ impl Progress {
         if is_copy {
             (self.rules, self.incarnation) = (Some(rules), incarnation.map(str::to_owned));
             self.settling = Some((now_ms, now_ms + MINUTE_MS));
-        } else if self.pass.is_some() || !is_due(self.check_ms, now_ms) {
+        } else if self.pass.is_some() || !self.is_comparison_due(now_ms) {
             return;
         }
         self.check_ms = now_ms + CHECK_EVERY_MS;
@@ -259,4 +293,31 @@ pub(crate) const fn to_position(position: LogPosition) -> FeedPosition {
 
 pub(crate) fn hash_of(key: &ObjectKey) -> String {
     blake3::hash(key.as_bytes()).to_hex()[..32].to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW_MS: u64 = 1_800_000_000_000;
+
+    #[test]
+    fn a_copy_is_completed_by_one_comparison_that_begins_after_the_settling() {
+        for (is_copying, expected) in [(false, 1), (true, 2)] {
+            let (mut progress, mut passes) = (Progress::default(), 0);
+            progress.begin_pass(1, None, NOW_MS);
+            if !is_copying {
+                progress.end_pass();
+            }
+            progress.note_settled(NOW_MS);
+            while progress.is_completing_copy() && passes < 10 {
+                progress.begin_pass(1, None, NOW_MS);
+                // A second request changes nothing.
+                progress.note_settled(NOW_MS);
+                progress.end_pass();
+                passes += 1;
+            }
+            assert_eq!((passes, progress.settling), (expected, None));
+        }
+    }
 }

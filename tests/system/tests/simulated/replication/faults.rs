@@ -331,6 +331,64 @@ fn a_write_that_the_first_copy_has_missed_arrives_with_the_next() {
     });
 }
 
+/// A check overlooks a marker that hides nothing, as it would overlook an object on another page.
+#[test]
+fn a_wait_covers_a_write_that_the_first_copy_has_missed() {
+    for (line, bytes) in [("DELETE /bucket/key", 0), ("PUT /bucket/key", 3)] {
+        on_sites(false, async move |here, there| {
+            let machines = &here.cluster.machines;
+            here.define_remote("root", true).await;
+            leave_on_one_replica(&here, line, &"x".repeat(bytes)).await;
+            here.replicate(rule()).await;
+            pass_seconds(10).await;
+            assert!(here.wait().await, "a node is down");
+            assert_eq!(there.history().await.len(), 0);
+
+            machines[1].lock().crash(false);
+            machines[0].lock().start().unwrap();
+            here.read("key").await;
+            machines[1].lock().start().unwrap();
+            pass_seconds(5).await;
+            let history = here.history().await;
+            assert_eq!(history.len(), 1);
+            // So slowly that the key moves to the transfer queue.
+            let slowly = Fate::Delayed(Duration::from_secs(4));
+            here.wire
+                .misbehave(move |line| match line.contains("=Replicate") {
+                    true => slowly,
+                    false => Fate::Answered,
+                });
+            assert!(here.wait().await);
+            assert_eq!(there.history().await, history);
+        });
+    }
+}
+
+#[test]
+fn a_change_of_the_bucket_is_no_failure_of_its_link() {
+    on_sites(false, async |here, there| {
+        here.replicate(rule()).await;
+        let slowly = Fate::Delayed(Duration::from_millis(500));
+        here.wire.misbehave(move |_| slowly);
+        here.send("PUT /bucket/key", "x").await;
+        for round in 0..30 {
+            if round % 5 == 0 {
+                let gateway = here.gateway();
+                let bucket = gateway.catalog().require_bucket("bucket").await.unwrap();
+                let name = format!("s{round}");
+                let taken = gateway
+                    .catalog()
+                    .create_snapshot(&bucket, &name, false, None);
+                taken.await.unwrap();
+            }
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            assert_eq!(here.link().await.error, None);
+        }
+        here.catch_up().await;
+        assert_eq!(there.history().await, here.history().await);
+    });
+}
+
 /// The erasure has no event either, so nothing would remove the marker at the destination.
 #[test]
 fn an_erasure_from_before_the_link_cannot_remove_what_the_copy_has_sent() {

@@ -170,8 +170,7 @@ fn a_write_on_a_replica_that_has_missed_the_switch_is_reported() {
     on_sites(false, async |here, there| {
         switch_amid_writes(&here, &there, true).await;
         assert_eq!(unsent(&here, false).await.unwrap(), HALF_DONE);
-        let replicator = there.replicator();
-        replicator.check_copies("bucket", None).await.unwrap();
+        assert!(there.wait().await);
         assert_eq!(there.link().await.evidence.unwrap().extra_keys, 4);
     });
 }

@@ -90,8 +90,7 @@ fn new_tags_on_a_kept_copy_do_not_make_it_a_lost_version() {
         let line = format!("PUT /bucket/key?tagging&versionId={id}");
         there.send(&line, tags).await;
         settle(&there).await;
-        let checked = there.replicator().check_copies("bucket", None).await;
-        assert!(checked.unwrap().is_checked);
+        assert!(there.wait().await);
         let faults = there.link().await.evidence.unwrap().faults;
         assert!(faults.is_empty(), "{faults:?}");
     });
@@ -174,11 +173,7 @@ fn unsent_changes_are_no_kept_copies() {
         here.replicator().keep_unsent("bucket").await.unwrap();
         assert!(unsent(&here, true).await.unwrap().is_empty());
         settle(&there).await;
-        there
-            .replicator()
-            .check_copies("bucket", None)
-            .await
-            .unwrap();
+        assert!(there.wait().await);
         assert_eq!(there.link().await.evidence.unwrap().extra_keys, 2);
         switch(&there, false).await.unwrap();
         settle(&here).await;
