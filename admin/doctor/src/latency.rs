@@ -8,6 +8,9 @@ use ringfort_admin_api::message::{ClusterStatus, NodeState};
 use ringfort_wire::message::DiskLatency;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// A caller's figures can be this old. A node that has started since has not timed the same calls.
+const CALLERS_REMEMBER_S: u64 = 30;
+
 fn mean_ms(it: &DiskLatency) -> u64 {
     it.total_us / it.calls.max(1) / 1_000
 }
@@ -65,7 +68,8 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                     continue;
                 }
                 let (is_disk_timed, seen) = links.entry(&node.name).or_default();
-                *is_disk_timed |= own.is_some();
+                let has_restarted = node.uptime_s.is_some_and(|it| it < CALLERS_REMEMBER_S);
+                *is_disk_timed |= own.is_some() && !has_restarted;
                 seen.push(format!("From {caller}, {figures}."));
             }
         }

@@ -372,6 +372,10 @@ fn only_a_nodes_own_figures_clear_its_disk() {
         total_us: 9_000,
     });
     assert!(clears(&status));
+    // The slow calls may be from before the node's restart.
+    let mut restarted = status.clone();
+    restarted.nodes[0].uptime_s = Some(10);
+    assert!(!clears(&restarted));
 
     // The caller's nine calls may be the slow ones among these.
     let own = &mut status.processes.last_mut().unwrap().report.latencies[0];
