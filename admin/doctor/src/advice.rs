@@ -39,6 +39,9 @@ impl IntoSteps for String {
     }
 }
 
+/// Follows the advice to free space, if the disk itself can delete nothing.
+pub(crate) const OR_ENLARGE: &str = "If you cannot, stop that node, copy the disk to a larger file system, mount that in its place, and start the node.";
+
 /// Something that no command does.
 pub fn manual(text: impl Into<String>) -> Step {
     Step::new(StepAction::Manual, text)

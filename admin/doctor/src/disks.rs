@@ -1,7 +1,9 @@
 //! Findings about a disk: gone, closed, slow, full or nearly full, damaged.
 
 use super::{note, problem};
-use crate::advice::{before_plan, change, manual, planned, planned_or, reconnect, run, wait};
+use crate::advice::{
+    OR_ENLARGE, before_plan, change, manual, planned, planned_or, reconnect, run, wait,
+};
 use crate::planner::{
     applied, disk_name, folder_of, is_nearly_full, is_rebuild_confirmed, is_slow, needs_operator,
 };
@@ -26,6 +28,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         findings.extend(writes(status, node, disk));
         // Nothing depends on a disk that has been drained.
         if disk.is_in_layout && disk.weight_bytes == 0 && disk.partitions == 0 {
+            findings.extend(too_full_to_empty(status, node, disk));
             continue;
         }
         if is_nearly_full(disk) {
@@ -236,6 +239,26 @@ fn room(node: &NodeState, disk: &DiskState, remedy: Vec<Step>) -> Option<Finding
         );
         problem(FindingCode::DiskNearlyFull, &disk.id, what, remedy)
     })
+}
+
+/// Even deleting takes some space. A drained disk that has none keeps its old rows, and its jobs keep failing.
+fn too_full_to_empty(
+    status: &ClusterStatus,
+    node: &NodeState,
+    disk: &DiskState,
+) -> Option<Finding> {
+    let mut processes = super::processes::running(status).filter(|it| it.name == node.name);
+    let is_stuck =
+        disk.missing_chunks > 0 || processes.any(|it| !it.report.failing_jobs.is_empty());
+    let has_no_room = disk.free_bytes < disk.health.as_ref()?.reserve_bytes / 2;
+    let what = format!(
+        "{} is drained, but too full to delete its old data.",
+        name(node, disk)
+    );
+    let remedy = manual(format!(
+        "Free space on its file system (see `df`). {OR_ENLARGE}"
+    ));
+    (is_stuck && has_no_room).then(|| problem(FindingCode::DiskFull, &disk.id, what, remedy))
 }
 
 fn speed(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<Finding> {

@@ -338,6 +338,25 @@ fn what_lacks_replicas_comes_first() {
 }
 
 #[test]
+fn a_drained_disk_is_reported_as_full_only_if_it_cannot_empty_itself() {
+    for (missing_chunks, free_bytes, is_reported) in
+        [(12, 1, true), (0, 1, false), (12, 900, false)]
+    {
+        let (codes, _) = found(|status| {
+            let mut drained = node(4);
+            let disk = &mut drained.disks[0];
+            (disk.weight_bytes, disk.partitions) = (0, 0);
+            (disk.missing_chunks, disk.free_bytes) = (missing_chunks, free_bytes);
+            let health = disk.health.get_or_insert_default();
+            (health.is_full, health.reserve_bytes) = (true, 1_000);
+            status.nodes.push(drained);
+        });
+        let is_full = codes.iter().any(|it| it.starts_with("disk-full"));
+        assert_eq!(is_full, is_reported, "{codes:?}");
+    }
+}
+
+#[test]
 fn disks_are_named_by_their_first_digits() {
     let health = |change: fn(&mut DiskHealthState)| {
         move |status: &mut ClusterStatus| {

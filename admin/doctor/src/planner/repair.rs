@@ -3,7 +3,7 @@
 use super::faults::{is_given_up, is_rebuild_confirmed, is_replaced};
 use super::trial::{Trial, applied, disk_name};
 use crate::COMES_BACK_IN;
-use crate::advice::{manual, wait};
+use crate::advice::{OR_ENLARGE, manual, wait};
 use crate::redundancy::moves_stalled_s;
 use ringfort_admin_api::change::WantedChange;
 use ringfort_admin_api::figures::quoted;
@@ -231,10 +231,7 @@ impl Trial<'_> {
             }
         }
         if without.lacks_sources() || (may_stall && moves_stalled_s(self.status).is_some()) {
-            self.push(manual(
-                "Free space on each full file system (see `df`): the data cannot be copied until then. If you cannot, stop that \
-                 node, copy the disk to a larger file system, mount that in its place, and start the node.",
-            ));
+            self.push(manual(format!("Free space on each full file system (see `df`): the data cannot be copied until then. {OR_ENLARGE}")));
         }
     }
 
