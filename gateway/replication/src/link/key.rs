@@ -85,7 +85,7 @@ impl KeyWork {
                 let is_marker = event.kind == EventKind::DeleteMarkerCreated && !may_return;
                 self.marker = is_marker.then_some((event.version, event.time_ms));
             }
-            _ if is_purge && !link.is_exact() => self.note_purged(event),
+            EventKind::Delete if !link.is_exact() => self.note_purged(event),
             _ if is_purge && link.replicates_deletes(self.key.as_str()) => {
                 self.note_removed(event, link.can(Capability::Exact).then_some(RELEASED))
             }
@@ -119,7 +119,8 @@ impl KeyWork {
         }
     }
 
-    /// Whether a client has just deleted an object with this ETag for good. Only versions above `after` count.
+    /// Whether a client or a lifecycle rule has just deleted an object with this ETag for good. Only versions above
+    /// `after` count.
     pub(crate) fn has_purged(&self, etag: &str, after: Option<Ballot>) -> bool {
         let mut removed = self.removed.iter();
         removed.any(|(id, it)| it.as_deref() == Some(etag) && stored_id(id) > after)

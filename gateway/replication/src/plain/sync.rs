@@ -60,7 +60,8 @@ impl KeyTask<'_> {
         let backlog = self.backlog(&versions).await?;
         if !backlog.pending.is_empty() || backlog.settled.is_some() {
             self.send_backlog(&versions, backlog).await?;
-        } else if versions.is_empty() && !self.work.removed.is_empty() {
+        } else if versions.is_empty() && self.work.purged.is_some() && !self.work.removed.is_empty()
+        {
             self.delete_again().await?;
         }
         for entry in &versions {
@@ -187,7 +188,7 @@ impl KeyTask<'_> {
         Ok(())
     }
 
-    async fn cursor(&self) -> Result<CopyCursor, ReplicationError> {
+    pub(crate) async fn cursor(&self) -> Result<CopyCursor, ReplicationError> {
         let mut cursor = CopyCursor::of(&self.object().state().await?, self.link.id());
         if let Some(top) = &mut cursor.top {
             self.link.drop_void_id(&mut top.version_id);

@@ -182,6 +182,7 @@ impl KeyTask<'_> {
                 }
             }
             // A crash or a full disk has kept the copy from being recorded, and its version is gone before a retry could adopt it.
+            // Or the copy is from before feature level 4, and its only record has gone with its version.
             let recorded = memory.cursor.top.as_ref().map(|it| it.through);
             if self.work.has_purged(&there.etag, recorded) {
                 return Ok(Writer::Link);
@@ -240,8 +241,9 @@ impl KeyTask<'_> {
         let Top::Object(there) = top else {
             let has_deleted =
                 self.work.purged.is_some() || next.is_some_and(|it| it.object.is_none());
-            // A version that is deleted for good takes the record of its copy with it.
-            let covers_purged = !self.link.has_cursors()
+            // Below feature level 4, a version that is deleted for good takes the record of its copy with it. That also holds for
+            // a key that has been sent, but not since the level was raised.
+            let covers_purged = (!self.link.has_cursors() || memory.last_sent.is_some())
                 && matches!(top, Top::Marker { beneath: Some(it), .. } if self.work.has_purged(&it.etag, None));
             return covers_purged || (has_deleted && covers_copy(top, memory));
         };

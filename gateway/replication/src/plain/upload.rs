@@ -61,7 +61,10 @@ impl KeyTask<'_> {
         let suits_line = size <= PART_BYTES_MIN || self.link.remote.line.window().tolerates(size);
         let mut upload = self.find_upload(version, headers).await?;
         if upload.is_none() && own.is_none() && size <= SINGLE_BYTES_MAX && suits_line {
-            let body = (Cargo::Part, self.verified(version, 0..size).await?);
+            let payload = self.verified(version, 0..size).await?;
+            self.announce_reshaped(replica, payload.md5.map(ETag::from_md5))
+                .await?;
+            let body = (Cargo::Part, payload);
             let mut headers = headers.clone();
             headers.extend(condition.clone());
             let headers = &headers;
@@ -80,6 +83,8 @@ impl KeyTask<'_> {
             let parts = parts.unwrap_or_else(|| cut_parts(size));
             let outcome = match self.send_parts(version, &mut open, &parts).await {
                 Ok(Some(etags)) => {
+                    self.announce_reshaped(replica, multipart_etag(&etags))
+                        .await?;
                     let completed =
                         store.complete_upload(there, &open.record.id, &etags, condition);
                     match completed.await {
@@ -265,6 +270,12 @@ fn own_parts(replica: &ReplicaObject) -> Option<Vec<Range<u64>>> {
         Some(range)
     });
     (are_allowed && last.size <= PART_BYTES_MAX).then(|| ranges.collect())
+}
+
+/// `None` if the store's ETags are not MD5s.
+fn multipart_etag(part_etags: &[String]) -> Option<ETag> {
+    let md5s = part_etags.iter().map(|it| ETag::from_text(it).to_md5());
+    Some(ETag::multipart(&md5s.collect::<Option<Vec<_>>>()?))
 }
 
 /// R2 wants parts of one size. Only the last may be shorter.

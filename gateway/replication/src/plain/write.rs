@@ -18,6 +18,7 @@ use ringfort_objects::history::{
 use ringfort_remote::{Feature, RemoteError, StoredObject};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::encryption::{KMS_KEY_ID, SSE_HEADER, SseAlgorithm};
+use ringfort_s3::etag::ETag;
 use ringfort_s3::headers::write_stored;
 use ringfort_s3::object_lock;
 use ringfort_s3::replication::ReplicationRule;
@@ -55,18 +56,20 @@ impl KeyTask<'_> {
             headers_of(&replica, rule, self.link.retention_now_ms())?,
             Arc::new(version),
         );
-        // The copy of an encrypted object may not be told by its ETag, so the key must know beforehand that it is on its way.
         let is_encrypted = headers.contains_key(SSE_HEADER);
+        let is_repeated = (cursor.top.as_ref()).is_some_and(|it| entry.position <= it.through);
+        // The copy of an encrypted object may not be told by its ETag, and a second copy looks like a client's restore. So the key
+        // must know beforehand that it is on its way.
+        let is_announced = is_encrypted || is_repeated;
         let write = Some((replica.size, (!is_encrypted).then(|| replica.etag.clone())));
         self.announce_hold(entry.position, &replica.labels, cursor)
             .await?;
-        if is_encrypted {
-            self.store_cursor(&self.doubting(cursor, write.clone()))
-                .await?;
+        if is_announced {
+            self.announce(write.clone()).await?;
         }
         let sent = self.put_over(current, (&version, &replica, &headers)).await;
-        if sent.as_ref().is_err_and(ReplicationError::is_unavailable) && !is_encrypted {
-            self.store_cursor(&self.doubting(cursor, write)).await?;
+        if sent.as_ref().is_err_and(ReplicationError::is_unavailable) && !is_announced {
+            self.announce(write).await?;
         }
         let stored = sent?;
         if self.is_renamed_there().await? {
@@ -151,7 +154,7 @@ impl KeyTask<'_> {
     ) -> Result<(), ReplicationError> {
         if let Some(etag) = current.etag.as_deref() {
             // One marker looks like any other.
-            self.store_cursor(&self.doubting(cursor, None)).await?;
+            self.announce(None).await?;
             let (store, there) = (self.link.store(), self.link.at(self.key(), None));
             let mut deleted = store.delete_object_if(there, &condition(Some(etag))).await;
             if let Err(error) = &deleted
@@ -199,14 +202,37 @@ impl KeyTask<'_> {
         self.store_cursor(cursor).await
     }
 
-    /// The cursor with one more write whose outcome is unknown.
-    fn doubting(&self, cursor: &CopyCursor, object: Option<(u64, Option<String>)>) -> CopyCursor {
-        let (mut cursor, sent_ms) = (cursor.clone(), self.link.clocks().receiver_ms);
+    /// Records that a copy is about to get another ETag than its version. If the copy's own record fails and the version is
+    /// erased, only this tells the copy from a client's write.
+    pub(crate) async fn announce_reshaped(
+        &self,
+        replica: &ReplicaObject,
+        etag: Option<ETag>,
+    ) -> Result<(), ReplicationError> {
+        match etag.filter(|it| it.as_str() != replica.etag) {
+            Some(etag) => {
+                self.announce(Some((replica.size, Some(etag.as_str().to_owned()))))
+                    .await
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Adds a write whose outcome is unknown to the stored cursor. The write's own record removes it again.
+    #[boxed]
+    async fn announce(
+        &self,
+        object: Option<(u64, Option<String>)>,
+    ) -> Result<(), ReplicationError> {
+        if !self.link.has_cursors() {
+            return Ok(());
+        }
+        let (mut cursor, sent_ms) = (self.cursor().await?, self.link.clocks().receiver_ms);
         if cursor.doubtful.len() >= DOUBTFUL_MAX {
             cursor.doubtful.remove(0);
         }
         cursor.doubtful.push(DoubtfulWrite { object, sent_ms });
-        cursor
+        self.store_cursor(&cursor).await
     }
 
     #[boxed]

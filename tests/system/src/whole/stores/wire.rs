@@ -29,6 +29,8 @@ pub enum Fate {
     Held,
     /// Nothing comes back, not even an error.
     Hung,
+    /// It has its effect, but nothing comes back, not even an error.
+    HungAfterEffect,
     /// It gets 403.
     Refused,
     /// The answer is that of a store without encryption.
@@ -165,6 +167,10 @@ impl HttpClient for Wire {
                 }
                 Fate::Dropped => None,
                 Fate::Hung => std::future::pending().await,
+                Fate::HungAfterEffect => {
+                    self.forward(request).await;
+                    std::future::pending().await
+                }
                 Fate::Unanswered => self.forward(request).await.and(None),
                 Fate::Held => {
                     self.held.lock().push(request);

@@ -5,9 +5,6 @@ use crate::leases::{LongStep, skew_clocks};
 use ringfort_admin_api::replication::LinkState;
 use ringfort_control::recover::RecoveryOptions;
 
-const NONCURRENT: &str =
-    "<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>";
-
 #[test]
 fn the_time_in_the_status_is_never_too_late() {
     on_sites(false, async |here, there| {

@@ -35,6 +35,8 @@ use std::time::Duration;
 
 const STATUS: &str = "x-amz-replication-status";
 const TAGS: &str = "<Tagging><TagSet><Tag><Key>a</Key><Value>b c</Value></Tag></TagSet></Tagging>";
+const NONCURRENT: &str =
+    "<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>";
 const HOLD: &str = "<LegalHold><Status>ON</Status></LegalHold>";
 const NO_HOLD: &str = "<LegalHold><Status>OFF</Status></LegalHold>";
 const SSE_C: [(&str, &str); 3] = [

@@ -104,6 +104,115 @@ fn an_unrecorded_copy_of_a_deleted_version_is_covered() {
     });
 }
 
+/// Crashes the gateways once the `request` that `cause` makes the link send has added a version there. Leaves the wire cut.
+async fn land_unrecorded(
+    (here, there): (&Site, &Site),
+    request: &'static str,
+    cause: impl AsyncFnOnce(),
+) {
+    let versions = there.history().await.len();
+    here.wire.once(request, Fate::HungAfterEffect);
+    cause().await;
+    for _ in 0..300 {
+        if there.history().await.len() > versions {
+            here.wire.cut();
+            return here.restart_gateways().await;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    panic!("the link has sent nothing");
+}
+
+async fn erase(here: &Site, version_id: &str) {
+    here.send(&format!("DELETE /bucket/key?versionId={version_id}"), "")
+        .await;
+}
+
+async fn assert_next_write_arrives(here: &Site, there: &Site) {
+    here.send("PUT /bucket/key", "next").await;
+    here.wire.mend();
+    here.catch_up().await;
+    assert_eq!(there.read("key").await, "next");
+}
+
+#[test]
+fn an_unrecorded_second_copy_does_not_pause_its_key() {
+    on_sites(true, async |here, there| {
+        here.replicate(rule()).await;
+        here.send("PUT /bucket/key", "old").await;
+        let erased = here.send("PUT /bucket/key", "erased").await;
+        here.catch_up().await;
+        land_unrecorded((&here, &there), "PUT", async || erase(&here, &erased).await).await;
+        assert_eq!(there.read("key").await, "old");
+        assert_next_write_arrives(&here, &there).await;
+    });
+}
+
+#[test]
+fn an_unrecorded_copy_with_another_etag_does_not_pause_its_key() {
+    // Parts that S3 would refuse go in one request. After many breaks, a long body goes in small parts.
+    for (request, bytes) in [("PUT", 5), ("POST /bucket/key?uploadId", 3 << 20)] {
+        on_sites(true, async move |here, there| {
+            for gateway in &here.cluster.gateways.0 {
+                gateway.lock().config.part_bytes_min = 1;
+            }
+            here.restart_gateways().await;
+            here.replicate(rule()).await;
+            for _ in 0..8 {
+                here.wire.once("PUT /bucket/key", Fate::Dropped);
+                here.send("PUT /bucket/key", "old").await;
+                here.catch_up().await;
+            }
+            let part = "x".repeat(bytes);
+            let upload = async || here.upload("key", &[&part, &part, &part]).await;
+            land_unrecorded((&here, &there), request, upload).await;
+            let etag = here.header("key", "etag").await;
+            let copy = there.header("key", "etag").await;
+            assert_ne!(copy, etag);
+            assert_eq!(copy.contains('-'), request != "PUT");
+            erase(&here, &here.header("key", "x-amz-version-id").await).await;
+            assert_next_write_arrives(&here, &there).await;
+        });
+    }
+}
+
+#[test]
+fn a_marker_from_below_level_4_above_a_purged_version_does_not_pause_its_key() {
+    on_sites_with(Settings::calm_at(3), true, async |here, there| {
+        here.replicate(rule()).await;
+        here.send("PUT /bucket/key", "old").await;
+        let erased = here.send("PUT /bucket/key", "erased").await;
+        here.send("DELETE /bucket/key", "").await;
+        here.catch_up().await;
+        here.wire.cut();
+        erase(&here, &erased).await;
+        let raise = LayoutChange::SetLevel(Level(5));
+        here.cluster.operator.change(raise).await.unwrap();
+        pass_seconds(10).await;
+        assert_next_write_arrives(&here, &there).await;
+    });
+}
+
+#[test]
+fn below_level_4_an_expired_version_does_not_pause_its_key() {
+    on_sites_with(Settings::calm_at(3), true, async |here, there| {
+        here.expire(NONCURRENT).await;
+        here.replicate(rule()).await;
+        let hold = [("x-amz-object-lock-legal-hold", "ON")];
+        here.send_with("PUT /bucket/key", &hold, "kept").await;
+        here.send("PUT /bucket/key", "expired").await;
+        here.catch_up().await;
+        here.wire.cut();
+        here.send("PUT /bucket/key", "new").await;
+        pass_seconds(45).await;
+        assert_eq!(here.history().await.len(), 2);
+
+        here.wire.mend();
+        here.catch_up().await;
+        assert_eq!(there.read("key").await, "new");
+    });
+}
+
 #[test]
 fn below_level_4_a_link_knows_its_marker_above_a_purged_version() {
     on_sites_with(Settings::calm_at(3), true, async |here, there| {
