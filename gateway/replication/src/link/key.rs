@@ -30,6 +30,8 @@ const PURGED_MAX: usize = 64;
 /// Precedes the ETag, if any, of a removal that may lift the legal hold of the follower's copy. The removals that an earlier
 /// release has queued lack it, so an upgrade erases nothing that a hold has kept.
 pub(crate) const RELEASED: &str = "released ";
+/// Precedes the ETag of a version that lifecycle rules have removed, so that no release takes that for a client's erasure.
+const EXPIRED: &str = "expired ";
 
 /// What is known to be left to do for a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,7 +87,8 @@ impl KeyWork {
                 let is_marker = event.kind == EventKind::DeleteMarkerCreated && !may_return;
                 self.marker = is_marker.then_some((event.version, event.time_ms));
             }
-            EventKind::Delete if !link.is_exact() => self.note_purged(event),
+            _ if is_purge && !link.is_exact() => self.note_purged(event),
+            EventKind::Delete if !link.is_exact() => self.note_expired(event),
             _ if is_purge && link.replicates_deletes(self.key.as_str()) => {
                 self.note_removed(event, link.can(Capability::Exact).then_some(RELEASED))
             }
@@ -119,8 +122,30 @@ impl KeyWork {
         }
     }
 
-    /// Whether a client or a lifecycle rule has just deleted an object with this ETag for good. Only versions above
-    /// `after` count.
+    fn note_expired(&mut self, event: &Event) {
+        if let Some(object) = &event.object {
+            let marked = format!("{EXPIRED}{}", object.etag);
+            self.removed.insert(id_text(event.version), Some(marked));
+            self.keep_newest_expiry();
+        }
+    }
+
+    /// Only the copy of the newest version that has expired can still be current at the destination.
+    fn keep_newest_expiry(&mut self) {
+        let is_expiry =
+            |etag: &Option<String>| etag.as_ref().is_some_and(|it| it.starts_with(EXPIRED));
+        let expiries = self.removed.iter().filter(|it| is_expiry(it.1));
+        let newest = expiries.filter_map(|it| stored_id(it.0)).max();
+        self.removed
+            .retain(|id, etag| !is_expiry(etag) || stored_id(id) == newest);
+    }
+
+    /// Whether lifecycle rules have just removed an object with this ETag. Only versions above `after` count.
+    pub(crate) fn has_expired(&self, etag: &str, after: Option<Ballot>) -> bool {
+        self.has_purged(&format!("{EXPIRED}{etag}"), after)
+    }
+
+    /// Whether a client has just deleted an object with this ETag for good. Only versions above `after` count.
     pub(crate) fn has_purged(&self, etag: &str, after: Option<Ballot>) -> bool {
         let mut removed = self.removed.iter();
         removed.any(|(id, it)| it.as_deref() == Some(etag) && stored_id(id) > after)
@@ -140,6 +165,7 @@ impl KeyWork {
         self.purged = self.purged.max(queued.purged);
         self.note_new(queued.first_new);
         self.removed.extend(queued.removed);
+        self.keep_newest_expiry();
     }
 }
 

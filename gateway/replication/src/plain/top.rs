@@ -182,9 +182,14 @@ impl KeyTask<'_> {
                 }
             }
             // A crash or a full disk has kept the copy from being recorded, and its version is gone before a retry could adopt it.
-            // Or the copy is from before feature level 4, and its only record has gone with its version.
             let recorded = memory.cursor.top.as_ref().map(|it| it.through);
             if self.work.has_purged(&there.etag, recorded) {
+                return Ok(Writer::Link);
+            }
+            // A copy from below feature level 4 loses its only record when its version expires. An expiry alone sends nothing.
+            let sent = memory.last_sent.as_ref().map(|it| it.0.position);
+            if recorded.is_none() && !pending.is_empty() && self.work.has_expired(&there.etag, sent)
+            {
                 return Ok(Writer::Link);
             }
         }
@@ -239,11 +244,11 @@ impl KeyTask<'_> {
         next: Option<&HistoryEntry>,
     ) -> bool {
         let Top::Object(there) = top else {
-            let has_deleted =
-                self.work.purged.is_some() || next.is_some_and(|it| it.object.is_none());
-            // Below feature level 4, a version that is deleted for good takes the record of its copy with it. That also holds for
-            // a key that has been sent, but not since the level was raised.
-            let covers_purged = (!self.link.has_cursors() || memory.last_sent.is_some())
+            let is_marker_next = next.is_some_and(|it| it.object.is_none());
+            let has_deleted = self.work.purged.is_some() || is_marker_next;
+            // Below feature level 4, a version that is deleted for good takes the record of its copy with it. A marker that was
+            // sent then looks unsent, even after the level has been raised.
+            let covers_purged = (!self.link.has_cursors() || is_marker_next)
                 && matches!(top, Top::Marker { beneath: Some(it), .. } if self.work.has_purged(&it.etag, None));
             return covers_purged || (has_deleted && covers_copy(top, memory));
         };

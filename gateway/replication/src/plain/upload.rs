@@ -83,18 +83,20 @@ impl KeyTask<'_> {
             let parts = parts.unwrap_or_else(|| cut_parts(size));
             let outcome = match self.send_parts(version, &mut open, &parts).await {
                 Ok(Some(etags)) => {
-                    self.announce_reshaped(replica, multipart_etag(&etags))
-                        .await?;
-                    let completed =
-                        store.complete_upload(there, &open.record.id, &etags, condition);
+                    let completed = async {
+                        self.announce_reshaped(replica, multipart_etag(&etags))
+                            .await?;
+                        let id = &open.record.id;
+                        Ok(store.complete_upload(there, id, &etags, condition).await?)
+                    };
                     match completed.await {
-                        Err(RemoteError::Refused { code, .. })
+                        Err(ReplicationError::Remote(RemoteError::Refused { code, .. }))
                             if code == "InvalidPart" && is_uneven && !open.record.is_cut =>
                         {
                             store.note_lack(there.bucket, Feature::UnevenParts);
                             Ok(None)
                         }
-                        completed => completed.map(Some).map_err(ReplicationError::from),
+                        completed => completed.map(Some),
                     }
                 }
                 other => other.map(|_| None),

@@ -57,7 +57,7 @@ impl KeyTask<'_> {
             Arc::new(version),
         );
         let is_encrypted = headers.contains_key(SSE_HEADER);
-        let is_repeated = (cursor.top.as_ref()).is_some_and(|it| entry.position <= it.through);
+        let is_repeated = self.delivery(&version.head).is_some();
         // The copy of an encrypted object may not be told by its ETag, and a second copy looks like a client's restore. So the key
         // must know beforehand that it is on its way.
         let is_announced = is_encrypted || is_repeated;

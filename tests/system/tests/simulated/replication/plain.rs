@@ -214,6 +214,23 @@ fn below_level_4_an_expired_version_does_not_pause_its_key() {
 }
 
 #[test]
+fn below_level_4_an_expiry_leaves_a_clients_restore_alone() {
+    on_sites_with(Settings::calm_at(3), true, async |here, there| {
+        here.replicate(rule()).await;
+        here.send("PUT /bucket/key", "restored").await;
+        here.send("PUT /bucket/key", "new").await;
+        here.catch_up().await;
+        // The comparison that follows the copy would find the restore too.
+        pass_seconds(90).await;
+        there.send("PUT /bucket/key", "restored").await;
+        here.expire(NONCURRENT).await;
+        pass_seconds(45).await;
+        assert_eq!(here.history().await.len(), 1);
+        assert_eq!(there.read("key").await, "restored");
+    });
+}
+
+#[test]
 fn below_level_4_a_link_knows_its_marker_above_a_purged_version() {
     on_sites_with(Settings::calm_at(3), true, async |here, there| {
         here.replicate(rule()).await;
