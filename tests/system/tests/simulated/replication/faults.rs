@@ -368,8 +368,10 @@ fn a_change_of_the_bucket_is_no_failure_of_its_link() {
         let slowly = Fate::Delayed(Duration::from_millis(500));
         here.wire.misbehave(move |_| slowly);
         here.send("PUT /bucket/key", "x").await;
+        // A copy lists the bucket after its first request, so a snapshot in between interrupts it.
+        here.act(LinkAction::Resync).await;
         for round in 0..30 {
-            if round % 5 == 0 {
+            if round % 2 == 0 {
                 let gateway = here.gateway();
                 let bucket = gateway.catalog().require_bucket("bucket").await.unwrap();
                 let name = format!("s{round}");
