@@ -250,9 +250,15 @@ impl<'a> Checker<'a> {
 
 /// Whether the report of a store without any fault has a problem that it should not have.
 pub(super) fn has_false_alarm(report: &Diagnosis) -> bool {
-    let mut problems = report.findings.iter().filter(|it| it.is_problem);
+    has_problem_besides(report, &[])
+}
+
+/// As [`has_false_alarm`], but findings with these codes do not count.
+pub(super) fn has_problem_besides(report: &Diagnosis, codes: &[&str]) -> bool {
+    let problems = report.findings.iter().filter(|it| it.is_problem);
+    let mut problems = problems.map(|it| it.code.as_str());
     // The consumers of a run's feeds fail on purpose.
-    problems.any(|it| ![KEY_NOT_EXPORTED, "feed-failing"].contains(&it.code.as_str()))
+    problems.any(|it| ![KEY_NOT_EXPORTED, "feed-failing"].contains(&it) && !codes.contains(&it))
 }
 
 fn is_confirmed(claim: &Claim) -> bool {
