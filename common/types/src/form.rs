@@ -166,6 +166,8 @@ extension_tags! {
     EARLIER_TAGS = 4 / 204, Local;
     /// What was last written under a key in stores that are no Ringforts.
     COPY_CURSORS = 4 / 205, Local;
+    /// The copy cursors that a key had when its last version was removed.
+    FORMER_CURSORS = 6 / 205, Local;
     /// The snapshots of a bucket.
     BUCKET_SNAPSHOTS = 4 / 230, Local;
     /// The generations under which a version was written and replaced.

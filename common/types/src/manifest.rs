@@ -395,15 +395,16 @@ impl KeyState {
     }
 
     /// Whether the whole row may be dropped once it is old enough (docs/internals/design/garbage.md): it is a tombstone that carries
-    /// nothing. Ended uploads keep it while they are remembered, and so does any extension but the gaps in its history.
+    /// nothing. Ended uploads keep it while they are remembered, and so does any extension but the gaps in its history and its
+    /// former copy cursors.
     #[must_use]
     pub fn is_collectable(&self, now_ms: u64) -> bool {
         let is_over =
             |ended: &EndedUpload| now_ms.saturating_sub(ended.ended_ms) >= EndedUpload::KEPT_MS;
-        let is_expendable = |(tag, _): &(u16, Vec<u8>)| *tag == HISTORY_GAPS_TAG.tag();
+        let expendable = [HISTORY_GAPS_TAG.tag(), ExtensionTag::FORMER_CURSORS.tag()];
         self.is_tombstone()
             && self.ended.iter().all(is_over)
-            && self.extensions.iter().all(is_expendable)
+            && self.extensions.iter().all(|it| expendable.contains(&it.0))
     }
 
     /// Whether an upload is open.

@@ -124,6 +124,11 @@ fn a_row_goes_only_when_nothing_is_left_to_tell() {
         ..KeyState::default()
     };
     assert!(!carrying.is_collectable(NOW_MS));
+    let erased = KeyState {
+        extensions: vec![(ExtensionTag::FORMER_CURSORS.tag(), vec![])].into(),
+        ..KeyState::default()
+    };
+    assert!(erased.is_collectable(NOW_MS));
     let open = KeyState {
         uploads: vec![OpenUpload {
             id: UploadId([1; 16]),

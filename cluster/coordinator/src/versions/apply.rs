@@ -191,6 +191,8 @@ impl Coordinator {
                 key,
                 now_ms: self.environment().now_ms(),
                 may_override,
+                may_keep_cursors: (self.layout())
+                    .is_some_and(|it| ExtensionTag::FORMER_CURSORS.may_be_written(&it)),
                 bypasses_governance: operation.bypasses_governance,
                 removals_max: removals_max(may_override, attempts.len()),
                 listed,

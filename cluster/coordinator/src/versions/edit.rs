@@ -61,6 +61,8 @@ pub(super) struct EditContext<'a> {
     /// Whether the feature level allows overrides. An override is a change to an older version that is recorded in the key's
     /// value.
     pub(super) may_override: bool,
+    /// Whether the feature level lets a key without versions remember its copy cursors.
+    pub(super) may_keep_cursors: bool,
     pub(super) bypasses_governance: bool,
     pub(super) removals_max: usize,
     pub(super) listed: Option<&'a IdsBelow>,
@@ -278,6 +280,16 @@ impl<'a> VersionEdit<'a> {
         let has_versions = self.state.versions().newest.is_some();
         if has_versions && self.state.extensions.bytes(tag) != Some(encoded.as_slice()) {
             self.state.extensions.set_bytes(tag, Some(encoded));
+            self.is_changed = true;
+        }
+    }
+
+    /// Replaces or drops the copy cursors that the key has kept from before it lost its last version.
+    pub fn set_former_cursors(&mut self, encoded: Option<Vec<u8>>) {
+        let tag = ExtensionTag::FORMER_CURSORS;
+        let has_versions = self.state.versions().newest.is_some();
+        if has_versions && self.state.extensions.bytes(tag) != encoded.as_deref() {
+            self.state.extensions.set_bytes(tag, encoded);
             self.is_changed = true;
         }
     }

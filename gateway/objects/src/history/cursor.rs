@@ -15,9 +15,10 @@ use ringfort_types::manifest::KeyState;
 use serde::{Deserialize, Serialize};
 
 const CURSORS: Extension<Vec<CopyCursor>> = Extension::new(ExtensionTag::COPY_CURSORS);
+const FORMER: Extension<Vec<CopyCursor>> = Extension::new(ExtensionTag::FORMER_CURSORS);
 
 #[cfg(test)]
-ringfort_pins::pin!("replication-cursors", extensions: [CURSORS]);
+ringfort_pins::pin!("replication-cursors", extensions: [CURSORS, FORMER]);
 
 /// The progress of replicating one key to one destination.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,9 +64,18 @@ impl CopyCursor {
     /// Reads from a key's state how far the key has been replicated to `destination`.
     #[must_use]
     pub fn of(state: &KeyState, destination: u64) -> Self {
-        let found = all(state)
-            .into_iter()
-            .find(|it| it.destination == destination);
+        Self::find(all(state, CURSORS), destination)
+    }
+
+    /// Reads the cursor that the key had when its last version was removed. From feature level 6, a key keeps that until its
+    /// tombstone is purged, or its next copy is recorded.
+    #[must_use]
+    pub fn former(state: &KeyState, destination: u64) -> Self {
+        Self::find(all(state, FORMER), destination)
+    }
+
+    fn find(cursors: Vec<Self>, destination: u64) -> Self {
+        let found = cursors.into_iter().find(|it| it.destination == destination);
         found.unwrap_or(Self {
             destination,
             ..Self::default()
@@ -75,20 +85,31 @@ impl CopyCursor {
     /// Encodes this cursor together with the key's cursors for other destinations. Drops the cursors of destinations that no
     /// replication rule names any more.
     pub(super) fn encode_with_others(&self, state: &KeyState, bucket: &Bucket) -> Vec<u8> {
-        let rules = bucket.settings.replication.iter().flat_map(|it| &it.rules);
-        let named: Vec<u64> = rules.map(|it| destination_id(&it.destination)).collect();
-        let mut cursors = all(state);
-        cursors.retain(|it| it.destination != self.destination && named.contains(&it.destination));
+        let mut cursors = self.others(all(state, CURSORS), bucket);
         cursors.push(self.clone());
         cursors.sort_by_key(|it| it.destination);
         encode(&cursors)
     }
+
+    /// Encodes the key's former cursors for other destinations, if it has any. Its own has no use once this one records a copy.
+    pub(super) fn encode_other_former(&self, state: &KeyState, bucket: &Bucket) -> Option<Vec<u8>> {
+        let cursors = self.others(all(state, FORMER), bucket);
+        (!cursors.is_empty()).then(|| encode(&cursors))
+    }
+
+    /// Keeps the cursors of the other destinations that a replication rule names.
+    fn others(&self, mut cursors: Vec<Self>, bucket: &Bucket) -> Vec<Self> {
+        let rules = bucket.settings.replication.iter().flat_map(|it| &it.rules);
+        let named: Vec<u64> = rules.map(|it| destination_id(&it.destination)).collect();
+        cursors.retain(|it| it.destination != self.destination && named.contains(&it.destination));
+        cursors
+    }
 }
 
-fn all(state: &KeyState) -> Vec<CopyCursor> {
+fn all(state: &KeyState, extension: Extension<Vec<CopyCursor>>) -> Vec<CopyCursor> {
     state
         .extensions
-        .get(CURSORS)
+        .get(extension)
         .ok()
         .flatten()
         .unwrap_or_default()

@@ -110,6 +110,9 @@ impl ObjectHandle<'_> {
             if let Some(cursor) = cursor {
                 let encoded = cursor.encode_with_others(edit.state(), self.bucket);
                 edit.set_copy_cursors(encoded);
+                if cursor.top.is_some() {
+                    edit.set_former_cursors(cursor.encode_other_former(edit.state(), self.bucket));
+                }
             }
 
             let Some(position) = position else {

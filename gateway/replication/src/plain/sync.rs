@@ -278,12 +278,14 @@ impl KeyTask<'_> {
             let Some(head) = self.head(entry).await? else {
                 continue;
             };
-            let is_same = ((current.length, &current.etag) == (head.size, &head.etag)
-                || self.is_reshaped_copy(entry, current).await?)
-                && ObjectHeaders::from_request(&current.headers).is_ok_and(|it| {
-                    it.headers == head.headers
-                        && sent_metadata(&it.metadata) == sent_metadata(&head.metadata)
-                });
+            let has_same_headers = ObjectHeaders::from_request(&current.headers).is_ok_and(|it| {
+                it.headers == head.headers
+                    && sent_metadata(&it.metadata) == sent_metadata(&head.metadata)
+            });
+            let is_same = has_same_headers
+                && ((current.length, &current.etag) == (head.size, &head.etag)
+                    || self.is_reshaped_copy(entry, current).await?
+                    || self.is_encrypted_copy((entry, &head), current).await?);
             if !is_same {
                 continue;
             }

@@ -194,7 +194,8 @@ impl KeyTask<'_> {
             }
         }
         if memory.cursor.top.is_none()
-            && self.resembles_own(top, versions, memory, pending.first().copied())
+            && (self.resembles_own(top, versions, memory, pending.first().copied())
+                || self.is_former_copy(top).await?)
         {
             return Ok(Writer::Link);
         }
@@ -207,7 +208,7 @@ impl KeyTask<'_> {
         {
             return Ok(Writer::Superseded);
         }
-        // A key that is deleted here for good forgets its copy. So only dates can tell that from the work of a client.
+        // A key that is deleted here for good forgets its copy in the end. Then only dates can tell that from the work of a client.
         let next = pending
             .iter()
             .find(|it| it.object.is_some() || top.object().is_some());
@@ -229,6 +230,15 @@ impl KeyTask<'_> {
         } else {
             Writer::Client
         })
+    }
+
+    /// Whether the link wrote this version before the key lost its last version here.
+    async fn is_former_copy(&self, top: &Top) -> Result<bool, ReplicationError> {
+        let former = CopyCursor::former(&self.object().state().await?, self.link.id());
+        // A size alone is too little to go by.
+        let has_etag = |it: &&DoubtfulWrite| matches!(it.object, Some((_, Some(_))));
+        let mut doubtful = former.doubtful.iter().filter(has_etag);
+        Ok(former.top.is_some_and(|it| top.is(&it)) || doubtful.any(|it| top.may_be(it)))
     }
 
     fn is_accepted(&self, memory: &Memory<'_>) -> bool {
@@ -253,10 +263,7 @@ impl KeyTask<'_> {
             return covers_purged || (has_deleted && covers_copy(top, memory));
         };
         let mut objects = versions.iter().filter_map(|it| it.object.as_ref());
-        let next = next.and_then(|it| it.object.as_ref());
-        let is_encrypted_next = there.headers.contains_key(SSE_HEADER)
-            && next.is_some_and(|it| it.size == there.length);
-        !self.link.has_cursors() && (is_encrypted_next || objects.any(|it| it.etag == there.etag))
+        !self.link.has_cursors() && objects.any(|it| it.etag == there.etag)
     }
 }
 

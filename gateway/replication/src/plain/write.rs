@@ -65,11 +65,11 @@ impl KeyTask<'_> {
         self.announce_hold(entry.position, &replica.labels, cursor)
             .await?;
         if is_announced {
-            self.announce(write.clone()).await?;
+            self.announce(cursor.clone(), write.clone()).await?;
         }
         let sent = self.put_over(current, (&version, &replica, &headers)).await;
         if sent.as_ref().is_err_and(ReplicationError::is_unavailable) && !is_announced {
-            self.announce(write).await?;
+            self.announce_again(write).await?;
         }
         let stored = sent?;
         if self.is_renamed_there().await? {
@@ -154,7 +154,7 @@ impl KeyTask<'_> {
     ) -> Result<(), ReplicationError> {
         if let Some(etag) = current.etag.as_deref() {
             // One marker looks like any other.
-            self.announce(None).await?;
+            self.announce(cursor.clone(), None).await?;
             let (store, there) = (self.link.store(), self.link.at(self.key(), None));
             let mut deleted = store.delete_object_if(there, &condition(Some(etag))).await;
             if let Err(error) = &deleted
@@ -211,23 +211,32 @@ impl KeyTask<'_> {
     ) -> Result<(), ReplicationError> {
         match etag.filter(|it| it.as_str() != replica.etag) {
             Some(etag) => {
-                self.announce(Some((replica.size, Some(etag.as_str().to_owned()))))
+                self.announce_again(Some((replica.size, Some(etag.as_str().to_owned()))))
                     .await
             }
             None => Ok(()),
         }
     }
 
-    /// Adds a write whose outcome is unknown to the stored cursor. The write's own record removes it again.
-    #[boxed]
-    async fn announce(
+    /// As [`Self::announce`], for a write that may have added to the stored cursor already.
+    async fn announce_again(
         &self,
         object: Option<(u64, Option<String>)>,
     ) -> Result<(), ReplicationError> {
         if !self.link.has_cursors() {
             return Ok(());
         }
-        let (mut cursor, sent_ms) = (self.cursor().await?, self.link.clocks().receiver_ms);
+        self.announce(self.cursor().await?, object).await
+    }
+
+    /// Stores the cursor with one more write whose outcome is unknown. The write's own record removes that again.
+    #[boxed]
+    async fn announce(
+        &self,
+        mut cursor: CopyCursor,
+        object: Option<(u64, Option<String>)>,
+    ) -> Result<(), ReplicationError> {
+        let sent_ms = self.link.clocks().receiver_ms;
         if cursor.doubtful.len() >= DOUBTFUL_MAX {
             cursor.doubtful.remove(0);
         }

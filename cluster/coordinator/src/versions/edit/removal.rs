@@ -104,8 +104,7 @@ impl VersionEdit<'_> {
             if let Some(reserved) = std::mem::take(&mut merges).reserved {
                 overrides.remove(reserved);
             }
-            let extensions = &mut self.state.extensions;
-            extensions.set_bytes(ExtensionTag::COPY_CURSORS, None);
+            self.retire_copy_cursors();
         }
 
         self.state.set_merges(&merges);
@@ -120,6 +119,18 @@ impl VersionEdit<'_> {
         });
         self.is_changed = true;
         Ok(Ok(()))
+    }
+
+    /// Takes the copy cursors from a key that has no versions left. Its copies stay at other stores, so the tombstone remembers
+    /// them in a form that does not keep it from being purged. If the key is written again before that, replication still
+    /// recognises those copies.
+    fn retire_copy_cursors(&mut self) {
+        let extensions = &mut self.state.extensions;
+        let cursors = extensions.bytes(ExtensionTag::COPY_CURSORS).map(Vec::from);
+        extensions.set_bytes(ExtensionTag::COPY_CURSORS, None);
+        if cursors.is_some() && self.context.may_keep_cursors {
+            extensions.set_bytes(ExtensionTag::FORMER_CURSORS, cursors);
+        }
     }
 
     fn hide(&mut self, id: Ballot, stamp: Stamp, now: Generation) {

@@ -296,8 +296,7 @@ fn only_below_level_4_an_erased_kms_version_pauses_its_key() {
         on_sites_with(Settings::calm_at(level), true, async move |here, there| {
             here.replicate(rule()).await;
             here.send("PUT /bucket/key", "old").await;
-            let kms = [("x-amz-server-side-encryption", "aws:kms")];
-            here.send_with("PUT /bucket/key", &kms, "erased").await;
+            here.send_with("PUT /bucket/key", &KMS, "erased").await;
             here.catch_up().await;
             assert_eq!(there.read("key").await, "erased");
             let id = here.header("key", "x-amz-version-id").await;
@@ -314,6 +313,68 @@ fn only_below_level_4_an_erased_kms_version_pauses_its_key() {
             }
             here.catch_up().await;
             assert_eq!(there.read("key").await, "new");
+        });
+    }
+}
+
+const KMS: [(&str, &str); 1] = [("x-amz-server-side-encryption", "aws:kms")];
+
+/// Waits until the link has sent `ours`, and checks that it has paused `theirs` under the client's write.
+async fn assert_only_ours_arrives(here: &Site, there: &Site) {
+    here.wire.mend();
+    pass_seconds(90).await;
+    assert_eq!(there.read("ours").await, "new");
+    assert_eq!(there.read("theirs").await, "not");
+    let queue = here.retry_queue().await;
+    assert!(
+        matches!(&queue[..], [(key, error)] if key == "theirs" && error.contains("paused")),
+        "{queue:?}"
+    );
+}
+
+#[test]
+fn a_key_that_was_just_erased_still_knows_its_copy() {
+    on_sites(true, async |here, there| {
+        // The copies are dated after the writes that follow, and have other ETags.
+        there.cluster.set_clocks(30_000);
+        here.replicate(rule()).await;
+        for key in ["ours", "theirs"] {
+            let line = format!("PUT /bucket/{key}");
+            here.send_with(&line, &KMS, "old").await;
+        }
+        here.catch_up().await;
+        here.wire.cut();
+        for key in ["ours", "theirs"] {
+            let id = here.header(key, "x-amz-version-id").await;
+            here.send(&format!("DELETE /bucket/{key}?versionId={id}"), "")
+                .await;
+            here.send(&format!("PUT /bucket/{key}"), "new").await;
+        }
+        there.send_with("PUT /bucket/theirs", &KMS, "not").await;
+        pass_seconds(60).await;
+        assert_only_ours_arrives(&here, &there).await;
+    });
+}
+
+#[test]
+fn an_unrecorded_encrypted_copy_is_told_by_its_contents() {
+    for level in [3, 5] {
+        on_sites_with(Settings::calm_at(3), true, async move |here, there| {
+            here.replicate(rule()).await;
+            here.send("PUT /bucket/ours", "old").await;
+            here.send("PUT /bucket/theirs", "old").await;
+            here.catch_up().await;
+            let write = async || drop(here.send_with("PUT /bucket/ours", &KMS, "new").await);
+            land_unrecorded((&here, &there), "PUT", write).await;
+            here.send_with("PUT /bucket/theirs", &KMS, "new").await;
+            there.send_with("PUT /bucket/theirs", &KMS, "not").await;
+            if level > 3 {
+                let raise = LayoutChange::SetLevel(Level(level));
+                here.cluster.operator.change(raise).await.unwrap();
+                pass_seconds(10).await;
+            }
+            assert_only_ours_arrives(&here, &there).await;
+            assert_eq!(there.history().await.len(), 4);
         });
     }
 }
