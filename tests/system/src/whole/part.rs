@@ -88,14 +88,16 @@ impl Parts {
     /// Lets them configure the gateways, which do not run yet.
     pub(super) fn of(run: Run<'_>) -> Self {
         let (cluster, settings) = (run.cluster, run.settings);
-        let mut parts = Self::of_theme(run);
+        let (mut parts, mut forgotten) = (Self::of_theme(run), None);
         if !settings.features.is_empty() {
             // Its check deletes the snapshots, which would keep the others from seeing versions go.
             if settings.has(Feature::Snapshots) {
                 parts.push(Box::<super::snapshots::Snapshots>::default());
             }
             parts.push(Box::new(super::objects::Objects::new(cluster, settings)));
-            parts.extend(super::stores::parts(cluster, settings));
+            let stores;
+            (stores, forgotten) = super::stores::parts(cluster, settings);
+            parts.extend(stores);
             if settings.has(super::feature::Feature::Copies) {
                 parts.push(Box::<super::copies::Copies>::default());
             }
@@ -106,6 +108,7 @@ impl Parts {
             parts.push(Box::new(super::health::Health::new(
                 settings,
                 cluster.world.seed,
+                forgotten,
             )));
         }
         if settings.raised_to.is_some() {

@@ -53,10 +53,6 @@ pub(super) fn has_hit(fault: Fault) -> bool {
     TALLY.with_borrow(|tally| tally.hits.contains(&fault))
 }
 
-pub(super) fn has_excused(exemption: Exemption) -> bool {
-    TALLY.with_borrow(|tally| tally.excused.contains(&exemption))
-}
-
 /// Returns whether the exemption is on.
 pub(super) fn note_use(exemption: Exemption) -> bool {
     let is_on = !TURNED_OFF.with_borrow(|off| off.contains(&exemption));

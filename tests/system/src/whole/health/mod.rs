@@ -27,15 +27,15 @@ use super::length::Ending;
 use super::part::{Part, Run, Step};
 use super::run::Report;
 use super::settings::Settings;
-use super::tally;
+use super::stores::ForgottenCopies;
 use crate::random::{Random, mix};
 use crate::whole::exemption::Exemption;
 use crate::whole::promise::Promise;
-use checker::{has_false_alarm, has_problem_besides, summary};
+use checker::{has_problem_besides, summary};
 pub(super) use lost_key::KEY_FILE_KEYS;
 use lost_key::KeyFile;
 use ringfort_admin_api::claim::{ClaimKind, ClaimState};
-use ringfort_admin_api::health::{Diagnosis, Finding};
+use ringfort_admin_api::health::Diagnosis;
 use ringfort_gateway::config::GatewayConfig;
 use ringfort_ring::level::Level;
 use stage::Stage;
@@ -47,9 +47,6 @@ use tokio::time::sleep;
 
 /// Sets the draw of a staged fault apart from the others of a seed.
 const STAGED: u64 = 0x73_7461_6765;
-
-/// The findings about single keys of a link.
-const KEY_ALARMS: [&str; 2] = ["replication-keys-failing", "replication-incomplete"];
 
 /// Below this level, each process has a damage log of its own.
 pub(super) const SHARED_DAMAGE_LOG: Level = Level(4);
@@ -75,15 +72,13 @@ pub(super) fn draw_staged(settings: &mut Settings, seed: u64, may_add: bool) {
 pub(super) struct Health {
     key_file: Option<KeyFile>,
     repeats_passes: bool,
+    forgotten: Option<ForgottenCopies>,
     /// The first promise that a report broke while clients worked.
     broken: RefCell<Option<(Promise, String)>>,
-    /// The first report without any fault in which a link had trouble with single keys. That is a false alarm, unless the link's
-    /// own checks later find a copy that it has forgotten (docs/reference/upgrades.md).
-    key_alarm: RefCell<Option<String>>,
 }
 
 impl Health {
-    pub(super) fn new(settings: &Settings, seed: u64) -> Self {
+    pub(super) fn new(settings: &Settings, seed: u64, forgotten: Option<ForgottenCopies>) -> Self {
         let has = |fault| settings.faults.contains(&fault);
         // Without passes, the nodes alone must find a chunk that has rotted.
         let permille = if has(Fault::LostChunk) { 350 } else { 150 };
@@ -91,8 +86,8 @@ impl Health {
         Self {
             key_file: has(Fault::LostKey).then(KeyFile::new),
             repeats_passes: is_drawn || has(Fault::LostKey),
+            forgotten,
             broken: RefCell::default(),
-            key_alarm: RefCell::default(),
         }
     }
 
@@ -102,7 +97,7 @@ impl Health {
         while self.broken.borrow().is_none() {
             sleep(Duration::from_millis(random.between(0, 3_000))).await;
             let judged = match checker.unchecked_report().await {
-                Ok(report) => self.judge_report(&checker, &report, run.settings).await,
+                Ok(report) => judge((run, &checker), &report, self.forgotten.as_ref()).await,
                 Err(_) if has_faults(run.settings) && Exemption::NoReportAmidFaults.excuses() => {
                     Ok(())
                 }
@@ -110,36 +105,6 @@ impl Health {
             };
             self.broken.replace(judged.err());
         }
-    }
-
-    /// Judges a report from the time in which clients work. Only another store loses anything then.
-    async fn judge_report(
-        &self,
-        checker: &Checker<'_>,
-        report: &Diagnosis,
-        settings: &Settings,
-    ) -> Result<(), (Promise, String)> {
-        consistency::check(report).map_err(|why| (Promise::ReportConsistent, why))?;
-        let mut broken = (report.claims.iter()).filter(|it| it.state == ClaimState::Broken);
-        let is_lost = broken.any(|it| matches!(it.kind, ClaimKind::Readable | ClaimKind::Keys));
-        if is_lost
-            && !(settings.faults.contains(&Fault::StoreLoses)
-                && Exemption::LossAtAnotherStore.excuses())
-        {
-            return Err((Promise::NoFalseAlarm, summary(report)));
-        }
-        if has_faults(settings) {
-            return Ok(());
-        }
-        let has_other_alarm = |report: &Diagnosis| has_problem_besides(report, &KEY_ALARMS);
-        let checked = checker.check_twice(report, has_other_alarm).await;
-        checked.map_err(|said| (Promise::NoFalseAlarm, said))?;
-        let is_key_alarm = |it: &Finding| it.is_problem && KEY_ALARMS.contains(&it.code.as_str());
-        if self.key_alarm.borrow().is_none() && report.findings.iter().any(is_key_alarm) {
-            let checked = checker.check_twice(report, has_false_alarm).await;
-            self.key_alarm.replace(checked.err());
-        }
-        Ok(())
     }
 
     async fn test(&self, run: Run<'_>, report: &mut Report) -> Result<(), String> {
@@ -190,10 +155,6 @@ impl Part for Health {
         if let Some((promise, why)) = self.broken.take() {
             report.check(promise, Err(why));
         }
-        let is_explained = tally::has_excused(Exemption::CopyForgottenAtOldLevel);
-        if let Some(said) = self.key_alarm.take().filter(|_| !is_explained) {
-            report.check(Promise::NoFalseAlarm, Err(said));
-        }
         Box::pin(async { Ok(()) })
     }
 
@@ -205,4 +166,38 @@ impl Part for Health {
 /// Whether anything goes wrong while clients work.
 fn has_faults(settings: &Settings) -> bool {
     settings.faults.iter().any(|it| !it.strikes_at_rest())
+}
+
+/// Judges a report from the time in which clients work. Only another store loses anything then.
+async fn judge(
+    (run, checker): (Run<'_>, &Checker<'_>),
+    report: &Diagnosis,
+    forgotten: Option<&ForgottenCopies>,
+) -> Result<(), (Promise, String)> {
+    let settings = run.settings;
+    consistency::check(report).map_err(|why| (Promise::ReportConsistent, why))?;
+    let mut broken = (report.claims.iter()).filter(|it| it.state == ClaimState::Broken);
+    let is_lost = broken.any(|it| matches!(it.kind, ClaimKind::Readable | ClaimKind::Keys));
+    if is_lost
+        && !(settings.faults.contains(&Fault::StoreLoses)
+            && Exemption::LossAtAnotherStore.excuses())
+    {
+        return Err((Promise::NoFalseAlarm, summary(report)));
+    }
+    if has_faults(settings) {
+        return Ok(());
+    }
+    let mut true_alarms = Vec::new();
+    if let Some(forgotten) = forgotten {
+        for finding in &report.findings {
+            let is_true = forgotten.explain(run, finding).await;
+            if is_true.map_err(|why| (Promise::NoFalseAlarm, why))? {
+                true_alarms.push(finding.what.as_str());
+            }
+        }
+    }
+    let is_wrong = |report: &Diagnosis| has_problem_besides(report, &true_alarms);
+    let checked = checker.check_twice(report, is_wrong).await;
+    checked.map_err(|said| (Promise::NoFalseAlarm, said))?;
+    Ok(())
 }

@@ -5,12 +5,14 @@
 //! - `tiering`, `replication`, `pair`, `import`, `takeover`: one [part](super::part) each, with its checks of the data and of the report;
 //! - [`people`]: a company's directory, and the people who sign in with it;
 //! - `commands`: what an operator calls; `contents`: what a bucket really holds; `copy`: what a replica must hold;
+//! - `forgotten`: the copies that a link below level 4 takes for a client's;
 //! - `writer`: the clients of a source; [`volume`]: MinIO's drives.
 
 mod commands;
 mod contents;
 mod copy;
 pub mod denial;
+mod forgotten;
 mod import;
 mod outside;
 mod pair;
@@ -25,6 +27,7 @@ pub mod volume;
 pub mod wire;
 mod writer;
 
+pub use forgotten::ForgottenCopies;
 pub use outside::{Outside, Strike};
 pub use pair::differential;
 
@@ -35,8 +38,11 @@ use super::settings::Settings;
 use ringfort_import::SourceClient;
 use std::sync::Arc;
 
-/// The parts of a seed. The gateways reach other stores only through [`Outside`] from now on.
-pub(super) fn parts(cluster: &Cluster, settings: &Settings) -> Vec<Box<dyn Part>> {
+/// The parts of a seed, and what explains a true alarm of its links. The gateways reach other stores only through [`Outside`] from now on.
+pub(super) fn parts(
+    cluster: &Cluster,
+    settings: &Settings,
+) -> (Vec<Box<dyn Part>>, Option<ForgottenCopies>) {
     let mut parts: Vec<Box<dyn Part>> = Vec::new();
     let mut people =
         (settings.has(Feature::People)).then(|| people::People::new(cluster, settings));
@@ -57,13 +63,16 @@ pub(super) fn parts(cluster: &Cluster, settings: &Settings) -> Vec<Box<dyn Part>
         }
         parts.push(Box::new(pair));
     }
+    let mut forgotten = None;
     if settings.has(Feature::Replication) {
-        parts.push(Box::new(replication::Replication::new(cluster)));
+        let replication = replication::Replication::new(cluster);
+        forgotten = replication.forgotten_copies(settings);
+        parts.push(Box::new(replication));
     }
     for gateway in cluster.gateways.0.iter().filter(|_| !parts.is_empty()) {
         let outside = Arc::clone(&cluster.outside);
         gateway.lock().config.source_client = SourceClient(Some(outside));
     }
     parts.extend(people.map(|it| Box::new(it) as Box<dyn Part>));
-    parts
+    (parts, forgotten)
 }

@@ -5,6 +5,7 @@
 use super::commands::{self, Mishap};
 use super::contents::{BucketClient, Contents, Object};
 use super::copy::{Circumstances, CopyTerms};
+use super::forgotten::{ForgottenCopies, PAUSED, has_other_etag};
 use super::outside::{LATE_MAX_MS, Trouble};
 use super::site::Site;
 use super::wire::Wire;
@@ -19,10 +20,11 @@ use crate::whole::objects::{BRIEF, MAIN, THINNED};
 use crate::whole::part::{Part, Run, Step};
 use crate::whole::promise::Promise;
 use crate::whole::run::Report;
+use crate::whole::settings::Settings;
 use ringfort_admin_api::claim::{ClaimKind, ClaimState};
 use ringfort_admin_api::figures::moment;
 use ringfort_admin_api::replication::{
-    AddReplication, GetLinks, GetRetryQueue, LinkAction, LinkInfo, LinkProblem,
+    AddReplication, GetLinks, GetRetryQueue, LinkAction, LinkInfo, LinkProblem, ParkedKeyInfo,
     PostReplicationRule, RetryQueueQuery,
 };
 use ringfort_gateway::config::GatewayConfig;
@@ -112,6 +114,12 @@ impl Replication {
             lost: Cell::default(),
             seed: mix(cluster.world.seed ^ DRAWS ^ 1),
         }
+    }
+
+    /// `None` if the links cannot forget a copy.
+    pub(super) fn forgotten_copies(&self, settings: &Settings) -> Option<ForgottenCopies> {
+        let can_forget = !self.rule.is_exact && settings.level < Level(4);
+        can_forget.then(|| ForgottenCopies(Arc::clone(&self.site)))
     }
 
     fn there(&self, bucket: &str) -> Result<BucketClient, String> {
@@ -249,18 +257,11 @@ impl Replication {
     /// Deletes the copies of erased versions that the link takes for a client's, because they have other ETags
     /// (docs/reference/upgrades.md). Returns whether there were any.
     async fn delete_forgotten(&self, run: Run<'_>, link: &LinkInfo) -> Result<bool, String> {
-        if self.rule.is_exact || run.settings.level >= Level(4) {
+        if self.forgotten_copies(run.settings).is_none() {
             return Ok(false);
         }
-        let request = || GetRetryQueue {
-            bucket: link.bucket.clone(),
-            query: RetryQueueQuery {
-                target: link.destination(),
-                after: None,
-            },
-        };
-        let mut paused = Admins::of(run.cluster).insist(request).await?.keys;
-        paused.retain(|it| it.error.contains("so it is paused"));
+        let mut paused = failing_keys(run, link).await?;
+        paused.retain(|it| it.error.contains(PAUSED));
         let differs = (link.evidence.as_ref()).is_some_and(|it| it.faults.different_keys > 0);
         if paused.is_empty() && !differs {
             return Ok(false);
@@ -289,10 +290,9 @@ impl Replication {
             };
 
             let read = there.get(&key, &[("versionId", newest.as_str())]).await?;
-            let multipart = run.model.multipart_bodies(&link.bucket, &key);
-            let is_joined = !read.etag().contains('-') && multipart.contains(&read.body);
-            let is_kms = read.header("x-amz-server-side-encryption") == Some("aws:kms");
-            if (is_joined || is_kms) && Exemption::CopyForgottenAtOldLevel.excuses() {
+            if has_other_etag(run, (&link.bucket, &key), &read)
+                && Exemption::CopyForgottenAtOldLevel.excuses()
+            {
                 // Deleting the newest would make the next of them current.
                 for (id, copy) in erased {
                     if copy.has_hold {
@@ -578,7 +578,21 @@ fn draw_loss(random: &mut Random) -> Loss {
     random.pick(&[Loss::Cluster, Loss::Contents, Loss::Key])
 }
 
-async fn links(run: Run<'_>) -> Result<Vec<LinkInfo>, String> {
+pub(super) async fn failing_keys(
+    run: Run<'_>,
+    link: &LinkInfo,
+) -> Result<Vec<ParkedKeyInfo>, String> {
+    let request = || GetRetryQueue {
+        bucket: link.bucket.clone(),
+        query: RetryQueueQuery {
+            target: link.destination(),
+            after: None,
+        },
+    };
+    Ok(Admins::of(run.cluster).insist(request).await?.keys)
+}
+
+pub(super) async fn links(run: Run<'_>) -> Result<Vec<LinkInfo>, String> {
     let mut links = Admins::of(run.cluster).insist(|| GetLinks {}).await?.links;
     links.retain(|it| it.remote == REMOTE);
     Ok(links)
@@ -588,6 +602,6 @@ fn subject_of(link: &LinkInfo) -> String {
     format!("{} to {}", link.bucket, link.destination())
 }
 
-fn here(run: Run<'_>, bucket: &str) -> BucketClient {
+pub(super) fn here(run: Run<'_>, bucket: &str) -> BucketClient {
     BucketClient::new(&run.cluster.clients(DRAWS), bucket)
 }
