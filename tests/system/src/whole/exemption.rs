@@ -67,7 +67,7 @@ exemptions! {
     RewoundObjectExpires: RewindMatches, Design, "a lifecycle rule expires an object between its restore and the comparison";
 
     // Other stores
-    CopyForgottenAtOldLevel: StoreReportClears, Design, "below level 4, erasing a version erases all that names a copy with another ETag (SSE-KMS, or joined parts), so that copy stays current until an operator deletes it";
+    CopyForgottenAtOldLevel: StoreReportClears, Design, "below level 4, erasing a version erases all that names a copy with another ETag (SSE-KMS, or joined parts), so that copy stays current until an operator deletes it, and the report names a key that it pauses";
     CopyUnconfirmedAtOldLevel: StoreReportClears, Design, "below level 4, checks of a copy keep no record, so the report never confirms it";
     LateVersionAtOldLevel: ForeignStays, Design, "below level 4, a Ringfort puts a late version on top";
     LateWriteAtPlainStore: ReplicaComplete, Design, "a store that is no Ringfort has applied a request for this key after its sender gave up";

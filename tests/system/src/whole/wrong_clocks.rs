@@ -8,6 +8,7 @@ use super::promise::Promise;
 use super::rest::await_rest;
 use super::run::Report;
 use super::theme::Theme;
+use crate::clients::client::{Client, Request};
 use crate::clients::register::Register;
 use crate::random::{Random, mix};
 use std::sync::Arc;
@@ -98,4 +99,21 @@ async fn start_ahead(cluster: &Cluster, register: &Arc<Register>) -> Result<(), 
     register.write_all(Duration::from_secs(30)).await?;
     sleep(Duration::from_millis(random.between(0, 6_000))).await;
     cluster.restart_with_clocks(0)
+}
+
+/// Demands success at the first attempt, or at the second if clocks that were ahead can have left a birth bound in the future.
+pub(super) async fn demand_past_bound(
+    cluster: &Cluster,
+    (client, gateway): (&mut Client, usize),
+    request: Request<'_>,
+) -> Result<(), String> {
+    let may_meet_bound = cluster.has_late_garbage.load(Ordering::Relaxed);
+    let mut answer = client.demand(gateway, request.clone()).await;
+    if may_meet_bound
+        && answer.as_ref().is_err_and(|why| why.contains("SlowDown"))
+        && Exemption::FirstWriteAfterJump.excuses()
+    {
+        answer = client.demand(gateway, request).await;
+    }
+    answer.map(drop)
 }

@@ -4,6 +4,7 @@ use crate::clients::body;
 use crate::clients::client::{Client, Request, create_bucket};
 use crate::random::Random;
 use crate::whole::cluster::Cluster;
+use crate::whole::wrong_clocks::demand_past_bound;
 use bytes::Bytes;
 use http::Method;
 use ringfort_coordinator::BucketRef;
@@ -126,7 +127,11 @@ impl Ledger {
     }
 
     /// Fails unless new keys can be written at the first attempt.
-    pub(super) async fn check_writable(&mut self, random: &mut Random) -> Result<(), String> {
+    pub(super) async fn check_writable(
+        &mut self,
+        cluster: &Cluster,
+        random: &mut Random,
+    ) -> Result<(), String> {
         for key in 0..KEYS {
             self.operations += 1;
             let path = format!("/{PLAIN}/new-{key}");
@@ -134,7 +139,7 @@ impl Ledger {
                 body: self.new_body(random),
                 ..Request::new(Method::PUT, &path)
             };
-            self.patient.demand(0, put).await?;
+            demand_past_bound(cluster, (&mut self.patient, 0), put).await?;
         }
         Ok(())
     }

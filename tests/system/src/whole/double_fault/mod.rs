@@ -154,7 +154,7 @@ async fn strike_and_obey(
     );
     report.count_asked("read after a loss", lost.len());
 
-    let written = ledger.check_writable(&mut random).await;
+    let written = ledger.check_writable(cluster, &mut random).await;
     report.operations += ledger.operations;
     written
 }

@@ -14,11 +14,11 @@ use crate::whole::part::Run;
 use crate::whole::promise::Promise;
 use crate::whole::rest::await_rest;
 use crate::whole::run::Report;
+use crate::whole::wrong_clocks::demand_past_bound;
 use http::Method;
 use ringfort_admin_api::claim::{ClaimKind, ClaimState};
 use ringfort_admin_api::health::Diagnosis;
 use ringfort_ring::change::LayoutChange;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -180,15 +180,7 @@ impl<'a> Stage<'a> {
     }
 
     async fn demand(&mut self, gateway: usize, request: Request<'_>) -> Result<(), String> {
-        let may_meet_bound = self.run.cluster.has_late_garbage.load(Ordering::Relaxed);
-        let mut answer = self.client.demand(gateway, request.clone()).await;
-        if may_meet_bound
-            && answer.as_ref().is_err_and(|why| why.contains("SlowDown"))
-            && Exemption::FirstWriteAfterJump.excuses()
-        {
-            answer = self.client.demand(gateway, request).await;
-        }
-        answer.map(drop)
+        demand_past_bound(self.run.cluster, (&mut self.client, gateway), request).await
     }
 
     pub(super) async fn read_all(&self) -> Result<(), String> {
