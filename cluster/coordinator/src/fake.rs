@@ -205,9 +205,10 @@ impl FakeNode {
                         return plain(Response::Accept(AcceptReply::Refused(refusal)));
                     }
                     Ok(Accepting::Append) => {
-                        let state = KeyState::decode(&request.state);
-                        let not_before_ms = state.map_or(0, |state| state.not_before_ms());
-                        let time = acceptor::await_time(&row.slot, &guard, not_before_ms);
+                        let [not_before_ms, reached_ms] = [&request.state, &row.state]
+                            .map(|it| KeyState::decode(it).map_or(0, |it| it.not_before_ms()));
+                        let time =
+                            acceptor::await_time(&row.slot, &guard, not_before_ms, reached_ms);
                         if let Err(refusal) = time {
                             return plain(Response::Accept(AcceptReply::Refused(refusal)));
                         }

@@ -255,6 +255,8 @@ struct Proposal<'a, S> {
     /// The ballot above which the register's list of recent operations is complete, as of the last value that we saw. Operations
     /// at or below this ballot may have been dropped from the list.
     since: Ballot,
+    /// Whether a replica has refused the last Accept because, by its clock, an object lock has not ended.
+    was_too_early: bool,
     /// How many attempts have failed.
     retries: u32,
     budget: RetryBudget,
@@ -266,6 +268,8 @@ struct PromisedValue {
     accepted: Ballot,
     state: Option<Bytes>,
     floor: Ballot,
+    /// Whether a majority holds the value at one ballot.
+    is_settled: bool,
     holders: Vec<Replica>,
 }
 
@@ -309,6 +313,7 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
             has_read_rows: false,
             unresolved: UnresolvedAccepts::default(),
             since: Ballot::ZERO,
+            was_too_early: false,
             retries: 0,
             budget: RetryBudget::until(deadline),
         })
@@ -374,6 +379,10 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
                 return Err(failure);
             }
         }
+        if std::mem::take(&mut self.was_too_early) {
+            self.avoid_early_value().await;
+        }
+        self.await_other_holders().await;
         self.await_lower_floor().await;
         self.best_copy = None;
         if self.may_be_damaged() {

@@ -197,10 +197,18 @@ pub fn prepare(slot: &Slot, guard: &Guard, claim: &Claim) -> Result<(), Refusal>
 /// next proposer finds the value there, and rewrites it to all replicas. If they did not check, the write would take effect while
 /// the lock still holds.
 ///
+/// `reached_ms` is the time that the stored value had to wait for. The replica does not wait for that again if its clock has been
+/// set back since. The value before it may be gone from every replica, so refusing could block the key until the lock ends.
+///
 /// # Errors
 /// The refusal to send back.
-pub fn await_time(slot: &Slot, guard: &Guard, not_before_ms: u64) -> Result<(), Refusal> {
-    match guard.now_ms < not_before_ms {
+pub fn await_time(
+    slot: &Slot,
+    guard: &Guard,
+    not_before_ms: u64,
+    reached_ms: u64,
+) -> Result<(), Refusal> {
+    match guard.now_ms.max(reached_ms) < not_before_ms {
         true => Err(refusal(slot, guard, Reason::Locked)),
         false => Ok(()),
     }

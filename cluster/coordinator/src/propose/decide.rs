@@ -46,6 +46,7 @@ impl<S: RegisterState> Proposal<'_, S> {
             accepted,
             state: encoded,
             floor,
+            is_settled: view.is_settled,
             holders: self.proposer.holders(),
         });
 
@@ -197,6 +198,12 @@ impl<S: RegisterState> Proposal<'_, S> {
         if let Some(before) = seen
             && next.keep_lock(before, now_ms, may_bypass).is_err()
         {
+            return Err(WriteError::Locked);
+        }
+        // A lock that has ended only by our clock still holds. One replica with a fast clock would accept the value, and the key
+        // would then be unavailable without all the others.
+        let inherited_ms = seen.map_or(0, RegisterState::not_before_ms);
+        if next.not_before_ms() > inherited_ms && !self.clocks.has_reached(next.not_before_ms()) {
             return Err(WriteError::Locked);
         }
         if let Some((snapshot, before)) = self.bucket.latest_snapshot.zip(seen)

@@ -123,6 +123,30 @@ impl Coordinator {
 }
 
 impl<S: RegisterState> Proposal<'_, S> {
+    /// Continues with the next older value, if only a minority has the newest.
+    ///
+    /// This is for a value that a replica with a fast clock has accepted before an object lock ended. The other replicas refuse
+    /// it, and every value that builds on it, for as long as the lock lasts.
+    pub(super) async fn avoid_early_value(&mut self) {
+        self.await_late_promises(|_| false).await;
+        if !self.proposer.ignore_newest() && self.identity.is_some() {
+            // With an even number of replicas, the others may be too few for a majority.
+            let replicas = usize::from(self.place.view.layout.replicas);
+            self.proposer.pass_over(replicas);
+        }
+    }
+
+    /// In an identity round, waits briefly for more promises if they could show that a value with a "not before" time is chosen.
+    /// Only then can the round drop that time.
+    pub(super) async fn await_other_holders(&mut self) {
+        let view = self.proposer.view();
+        let unsettled = view.filter(|it| self.identity.is_some() && !it.is_settled);
+        let state = unsettled.and_then(|it| S::decode_state(it.state?).ok());
+        if state.is_some_and(|it| it.not_before_ms() > 0) {
+            self.await_late_promises(|it| it.is_settled).await;
+        }
+    }
+
     /// Tries to skip the newest value, and to continue with the next older one. Returns whether the value was skipped.
     ///
     /// This is for a value whose inline body cannot be fetched, for example because its only copy is corrupt. We cannot write

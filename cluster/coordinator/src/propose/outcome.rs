@@ -153,7 +153,8 @@ impl<S: RegisterState> Proposal<'_, S> {
                     self.coordinator.note_bound(refusal.bound);
                     return Some(if has_sent_accept {
                         WriteError::OutcomeUnknown(Interruption::Fault(
-                            Obstacle::Other("the operation took too long").record(),
+                            Obstacle::Other("the operation took too long, or a clock was ahead")
+                                .record(),
                         ))
                     } else {
                         WriteError::TooOld
@@ -218,9 +219,14 @@ impl<S: RegisterState> Proposal<'_, S> {
             // No other step ends an attempt without an outcome.
             Step::Wait | Step::Decide | Step::SendAccept(_) | Step::Done(_) => (Ballot::ZERO, None),
         };
+        // To get past a value that came too early, the next attempt needs a promise from every replica.
+        let (past, asked) = match reached.is_locked {
+            true => (past.max(reached.demanded), Some(past.max(reached.demanded))),
+            false => (past, self.proposer.asked()),
+        };
         AttemptError {
             past,
-            asked: self.proposer.asked(),
+            asked,
             why,
             is_full: reached.is_full(&self.place.rule),
             is_refused_by_all: reached.refused_accept == self.place.rule.members().len(),
@@ -275,6 +281,8 @@ pub(super) struct Reachability {
     pub(super) full: Vec<Replica>,
     /// How many members refused the Accept because of a full disk or an object lock.
     pub(super) refused_accept: usize,
+    /// The ballot that an attempt must exceed to satisfy every replica that has refused the Accept.
+    pub(super) demanded: Ballot,
     /// Whether any member refused the Accept because an object lock is still in force by its clock.
     pub(super) is_locked: bool,
     pub(super) errors: Vec<String>,

@@ -27,11 +27,11 @@ impl<S: RegisterState> Proposal<'_, S> {
         })
     }
 
-    /// Returns the register's current value, to write it again unchanged. The empty register yields a tombstone. Returns `None`
-    /// if the value's inline body cannot be fetched.
+    /// Returns the register's current value, to write it again with the same meaning. The empty register yields a tombstone. Returns
+    /// `None` if the value's inline body cannot be fetched.
     pub(super) async fn unchanged_value(&self) -> Option<EncodedValue> {
         let shown = self.shown.clone()?;
-        let Some(bytes) = shown.state else {
+        let Some(mut bytes) = shown.state else {
             let mut state = S::default();
             *state.operations_mut() = RecentOperations::after_empty(shown.floor);
             return Some(EncodedValue {
@@ -39,8 +39,13 @@ impl<S: RegisterState> Proposal<'_, S> {
                 body: Bytes::new(),
             });
         };
-        let state = self.decode_current(&bytes, shown.accepted).ok()?;
+        let mut state = self.decode_current(&bytes, shown.accepted).ok()?;
         let body = self.fetch_current_body(state.inline_len()).await?;
+        // The wait of a chosen value is over. Otherwise, if fast clocks chose it, a replica that has missed it would refuse it.
+        if shown.is_settled && state.not_before_ms() > 0 {
+            state.end_wait();
+            bytes = state.encode_state();
+        }
         Some(EncodedValue { state: bytes, body })
     }
 

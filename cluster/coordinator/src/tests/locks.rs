@@ -7,6 +7,7 @@ use ringfort_ring::register::versions::{Version, Versions};
 use ringfort_types::locks::set_lock;
 
 const END_MS: u64 = NOW_MS + 10_000;
+const TOMORROW_MS: u64 = NOW_MS + 86_400_000;
 
 impl Rig {
     /// Writes a version that is under retention.
@@ -73,6 +74,11 @@ impl Rig {
         read.await.unwrap().body
     }
 
+    fn stored_bodies(&self) -> Vec<Bytes> {
+        let nodes = self.cluster.nodes.lock();
+        Vec::from_iter(nodes.iter().map(|it| it.rows[&row("k")].body.clone()))
+    }
+
     /// Writes the key's value again unchanged, as a repair does.
     async fn rewrite(&self) -> Result<(), WriteError> {
         let key = row("k");
@@ -113,13 +119,13 @@ async fn a_lock_that_has_ended_here_alone_is_a_definite_no() {
 }
 
 /// The clocks of the gateway and of one node are ahead, so both think that the retention has expired. That node accepts the
-/// removal. A repair must not spread the removal until the other nodes' clocks reach the expiry too.
+/// removal. A repair must neither spread the removal, nor wait until the other nodes' clocks reach the expiry too.
 #[tokio::test(start_paused = true)]
-async fn what_one_fast_clock_has_taken_waits_for_a_majority() {
+async fn a_repair_undoes_what_one_fast_clock_has_taken() {
     let (rig, clock) = rig();
     rig.put_locked().await;
     clock.0.store(END_MS, Ordering::SeqCst);
-    rig.set_behind([300, 300, 0]);
+    rig.set_behind([0, 300, 300]);
     let unknown = rig.remove_newest().await.unwrap_err();
     assert!(
         matches!(unknown, WriteError::OutcomeUnknown(_)),
@@ -127,9 +133,54 @@ async fn what_one_fast_clock_has_taken_waits_for_a_majority() {
     );
     // The other two replicas still agree on the locked version.
     assert_eq!(rig.body().await, "kept");
-    assert!(rig.rewrite().await.is_err());
-    assert_eq!(rig.body().await, "kept");
-    clock.0.store(END_MS + 300, Ordering::SeqCst);
     rig.rewrite().await.unwrap();
-    assert_eq!(rig.body().await, "");
+    until(|| rig.stored_bodies() == ["kept"; 3]).await;
+}
+
+/// As above, but the two clocks are far ahead. The nodes do not notice that from the ballot, because it has to exceed a horizon in
+/// the future. The gateway knows the nodes' clocks, and must not send the removal at all.
+#[tokio::test(start_paused = true)]
+async fn a_lock_holds_until_most_clocks_are_near_its_end() {
+    let (rig, clock) = rig();
+    rig.put_locked().await;
+    clock.0.store(END_MS, Ordering::SeqCst);
+    rig.set_behind([0, 5_000, 5_000]);
+    for node in rig.cluster.nodes.lock().iter_mut() {
+        node.horizon = Timestamp::from_ms(TOMORROW_MS);
+    }
+    assert_eq!(rig.remove_newest().await.unwrap_err(), WriteError::Locked);
+    assert_eq!(rig.stored_bodies(), ["kept"; 3]);
+}
+
+/// Only one node accepts a removal before the clocks are corrected. Another has restarted, and refuses every ballot up to a later
+/// time. A repair needs that node's promise to undo the removal.
+#[tokio::test(start_paused = true)]
+async fn a_repair_undoes_an_early_removal_despite_a_horizon() {
+    let (rig, clock) = rig();
+    rig.put_locked().await;
+    clock.0.store(END_MS, Ordering::SeqCst);
+    rig.set_behind([0, 300, 300]);
+    rig.remove_newest().await.unwrap_err();
+    clock.0.store(NOW_MS, Ordering::SeqCst);
+    rig.cluster.nodes.lock()[2].horizon = Timestamp::from_ms(TOMORROW_MS);
+    rig.rewrite().await.unwrap();
+    until(|| rig.stored_bodies() == ["kept"; 3]).await;
+}
+
+/// Two nodes accept a removal while their clocks are ahead, which chooses it. Then the clocks are corrected. The third node must get
+/// the removal now, and not when the retention ends.
+#[tokio::test(start_paused = true)]
+async fn a_removal_that_fast_clocks_have_chosen_reaches_every_replica() {
+    for slow in 0..3 {
+        let (rig, clock) = rig();
+        rig.put_locked().await;
+        clock.0.store(END_MS, Ordering::SeqCst);
+        rig.cluster.nodes.lock()[slow].behind_ms = 5_000;
+        rig.remove_newest().await.unwrap();
+        clock.0.store(NOW_MS, Ordering::SeqCst);
+        rig.set_behind([0; 3]);
+        assert_eq!(rig.stored_bodies()[slow], "kept");
+        rig.rewrite().await.unwrap();
+        until(|| rig.stored_bodies() == [""; 3]).await;
+    }
 }

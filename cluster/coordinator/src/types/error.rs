@@ -13,8 +13,8 @@ pub enum WriteError {
     #[error("nothing was written: concurrent writes kept winning")]
     Conflict,
     /// Nothing was written: the operation began so long ago that its chunks count as abandoned, so it can never succeed. Start
-    /// over, with a new operation id and new chunks.
-    #[error("the operation took too long")]
+    /// over, with a new operation id and new chunks. An operation also seems that old after the replicas' clocks were set back.
+    #[error("the operation took too long, or a clock was ahead")]
     TooOld,
     /// The write may or may not have been applied. It is never applied twice.
     #[error("the outcome is unknown: {0}")]

@@ -32,10 +32,11 @@ pub trait RegisterState: Rounds + Clone + Default + Send + Sync + 'static {
     fn inline_len(&self) -> u64;
     /// Whether this value stores something that `before` does not, apart from bookkeeping. Full disks refuse such a value.
     fn adds_to(&self, before: Option<&Self>) -> bool;
-    /// Clears the value's "not before" time.
-    ///
-    /// Replicas refuse a value until that time. For example, a removal is refused until the version's retention ends. Call this
-    /// once a majority has accepted the value, because the time must have passed by then.
+    /// Returns the time until which replicas refuse this value, or 0. For example, a removal is refused until the version's
+    /// retention ends.
+    fn not_before_ms(&self) -> u64;
+    /// Clears the value's "not before" time. Call this once a majority has accepted the value, because the time must have passed
+    /// by then.
     fn end_wait(&mut self);
     /// Copies from `before` the information that must be kept until a majority has stored it, such as the end of a multipart
     /// upload.
@@ -96,6 +97,10 @@ impl RegisterState for KeyState {
         is_new_head
             || self.uploads.len() > uploads_before
             || heads.is_some_and(|(new, old)| change_needs_room(old, new, None))
+    }
+
+    fn not_before_ms(&self) -> u64 {
+        Self::not_before_ms(self)
     }
 
     fn end_wait(&mut self) {
@@ -195,6 +200,10 @@ impl RegisterState for PartState {
 
     fn adds_to(&self, _before: Option<&Self>) -> bool {
         self.part.is_some()
+    }
+
+    fn not_before_ms(&self) -> u64 {
+        0
     }
 
     fn end_wait(&mut self) {}

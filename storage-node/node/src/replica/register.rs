@@ -200,7 +200,7 @@ impl DiskReplica {
         let Some(row) = self.row_now(found) else {
             return Ok(AdmissionOutcome::FindAgain);
         };
-        let durable = row.map_or(Ballot::ZERO, |row| row.ballot);
+        let durable = row.as_ref().map_or(Ballot::ZERO, |row| row.ballot);
         let slot = shard.slot(key, durable);
 
         // Hold this lock until the record is queued in the log, so that the bucket's generation (settings version) cannot rise in
@@ -227,7 +227,10 @@ impl DiskReplica {
             (Accepting::Append, None) => {}
         }
 
-        if let Err(refusal) = acceptor::await_time(&slot, &guard, not_before_ms) {
+        // Few values wait, so most Accepts need not decode the stored one.
+        let stored = row.filter(|_| not_before_ms > 0);
+        let reached_ms = stored.map_or(0, |row| self::not_before_ms(key, &row.state));
+        if let Err(refusal) = acceptor::await_time(&slot, &guard, not_before_ms, reached_ms) {
             return Ok(AdmissionOutcome::Answered(AcceptReply::Refused(refusal)));
         }
 

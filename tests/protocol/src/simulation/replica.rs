@@ -556,7 +556,9 @@ impl Replica {
         };
         let accepting = acceptor::accept(&slot, &guard, &claim).and_then(|accepting| {
             if accepting == Accepting::Append {
-                acceptor::await_time(&slot, &guard, not_before_ms)?;
+                let stored = self.disk.rows[key].as_ref();
+                let reached_ms = stored.map_or(0, |(_, it)| it.not_before_ms);
+                acceptor::await_time(&slot, &guard, not_before_ms, reached_ms)?;
             }
             Ok(accepting)
         });

@@ -47,7 +47,7 @@ async fn nothing_that_ends_a_lock_is_accepted_before_its_time() {
 }
 
 /// The replica accepts a write that is valid only because an object lock has expired. Then its clock is set back to before the
-/// expiry. The replica must still acknowledge a repeat of that write.
+/// expiry. The replica must still acknowledge a repeat of that write, and a rewrite. But it must not let a later lock end.
 #[tokio::test]
 async fn what_ended_a_lock_in_time_is_acknowledged_again() {
     let rig = Rig::new().await;
@@ -57,4 +57,7 @@ async fn what_ended_a_lock_in_time_is_acknowledged_again() {
     rig.clock.0.store(START_MS, Ordering::SeqCst);
     let again = rig.end_lock(claim(ballot(200)), 200).await;
     assert_eq!(again, AcceptReply::Accepted);
+    let rewritten = rig.end_lock(claim(ballot(300)), 200).await;
+    assert_eq!(rewritten, AcceptReply::Accepted);
+    assert!(is_locked(&rig.end_lock(claim(ballot(400)), 201).await));
 }
