@@ -257,8 +257,10 @@ impl KeyTask<'_> {
             let is_marker_next = next.is_some_and(|it| it.object.is_none());
             let has_deleted = self.work.purged.is_some() || is_marker_next;
             // Below feature level 4, a version that is deleted for good takes the record of its copy with it. A marker that was
-            // sent then looks unsent, even after the level has been raised.
-            let covers_purged = (!self.link.has_cursors() || is_marker_next)
+            // sent then looks unsent, or has been deleted too. Raising the level does not help a key until its next copy: if it has
+            // sent a version and has no cursor, it has sent everything below level 4.
+            let is_old = !self.link.has_cursors() || memory.last_sent.is_some();
+            let covers_purged = (is_old || is_marker_next)
                 && matches!(top, Top::Marker { beneath: Some(it), .. } if self.work.has_purged(&it.etag, None));
             return covers_purged || (has_deleted && covers_copy(top, memory));
         };

@@ -178,19 +178,26 @@ fn an_unrecorded_copy_with_another_etag_does_not_pause_its_key() {
 
 #[test]
 fn a_marker_from_below_level_4_above_a_purged_version_does_not_pause_its_key() {
-    on_sites_with(Settings::calm_at(3), true, async |here, there| {
-        here.replicate(rule()).await;
-        here.send("PUT /bucket/key", "old").await;
-        let erased = here.send("PUT /bucket/key", "erased").await;
-        here.send("DELETE /bucket/key", "").await;
-        here.catch_up().await;
-        here.wire.cut();
-        erase(&here, &erased).await;
-        let raise = LayoutChange::SetLevel(Level(5));
-        here.cluster.operator.change(raise).await.unwrap();
-        pass_seconds(10).await;
-        assert_next_write_arrives(&here, &there).await;
-    });
+    for (has_older, is_marker_erased) in [(true, false), (true, true), (false, true)] {
+        on_sites_with(Settings::calm_at(3), true, async move |here, there| {
+            here.replicate(rule()).await;
+            if has_older {
+                here.send("PUT /bucket/key", "old").await;
+            }
+            let erased = here.send("PUT /bucket/key", "erased").await;
+            let marker = here.send("DELETE /bucket/key", "").await;
+            here.catch_up().await;
+            here.wire.cut();
+            erase(&here, &erased).await;
+            if is_marker_erased {
+                erase(&here, &marker).await;
+            }
+            let raise = LayoutChange::SetLevel(Level(5));
+            here.cluster.operator.change(raise).await.unwrap();
+            pass_seconds(10).await;
+            assert_next_write_arrives(&here, &there).await;
+        });
+    }
 }
 
 #[test]
