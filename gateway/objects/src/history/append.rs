@@ -1,6 +1,6 @@
 //! The mutation that appends a version from another store to a key, provided that the key's history is still as expected.
 
-use super::ForeignVersion;
+use super::{ForeignVersion, ReplicaAcl, ReplicaLabels};
 use crate::hidden_upload::end_hidden_upload;
 use crate::mutation::Provenance;
 use crate::quota::{UsageDelta, freed_usage};
@@ -89,7 +89,7 @@ impl Mutation for Append<'_> {
     ) -> Result<Option<Change<KeyState, R>>, S3Error> {
         let state = round.seen.state.cloned().unwrap_or_default();
         if state.versions().newest.map(|newest| newest.id) != self.version.after {
-            return if self.is_newest_of(&state) {
+            return if self.is_newest_of(&state) && self.has_labels_of(&state) {
                 Ok(None)
             } else {
                 Err(OUTDATED.into())
@@ -135,6 +135,21 @@ impl Append<'_> {
                 .is_some_and(|it| it.made_ms == self.version.modified_ms)
             && state.head.as_ref().map(|it| &it.etag)
                 == self.object.as_ref().map(|it| &it.head.etag)
+    }
+
+    /// Whether the key's newest version has the tags, lock and ACL that this request carries.
+    ///
+    /// A client may change them at the sender between two tries. If the second try succeeded without storing them, the sender
+    /// would record them as delivered. After a refusal, it looks at the key and sends them separately.
+    fn has_labels_of(&self, state: &KeyState) -> bool {
+        let labels = |head: &ObjectHead| {
+            (
+                ReplicaLabels::of(&head.extensions),
+                ReplicaAcl::of(&head.extensions),
+            )
+        };
+        self.version.merge.is_none()
+            || state.head.as_deref().map(labels) == self.object.as_ref().map(|it| labels(&it.head))
     }
 
     /// Whether to reject the incoming version. It is rejected if the key already has it. When two sites merge their histories, it

@@ -360,3 +360,21 @@ fn a_version_whose_answer_was_lost_still_records_its_site() {
         assert!(deliveries[0].version_id.is_some(), "{deliveries:?}");
     });
 }
+
+#[test]
+fn labels_that_change_between_two_tries_of_a_version_arrive() {
+    for (label, body) in [("tagging", TAGS), ("legal-hold", HOLD)] {
+        on_sites(false, async move |here, there| {
+            here.replicate(rule()).await;
+            here.catch_up().await;
+            let put = async || drop(here.send("PUT /bucket/key", "x").await);
+            land_unrecorded((&here, &there), "=ReplicateObject", put).await;
+            here.send(&format!("PUT /bucket/key?{label}"), body).await;
+            here.wire.mend();
+            here.catch_up().await;
+            let get = format!("GET /bucket/key?{label}");
+            let ours = here.ask(&get, &[], "").await;
+            assert_eq!(there.ask(&get, &[], "").await.body, ours.body);
+        });
+    }
+}

@@ -135,6 +135,25 @@ async fn pass_seconds(seconds: u64) {
     tokio::time::sleep(Duration::from_secs(seconds)).await;
 }
 
+/// Crashes the gateways once the `request` that `cause` makes the link send has added a version there. Leaves the wire cut.
+async fn land_unrecorded(
+    (here, there): (&Site, &Site),
+    request: &'static str,
+    cause: impl AsyncFnOnce(),
+) {
+    let versions = there.history().await.len();
+    here.wire.once(request, Fate::HungAfterEffect);
+    cause().await;
+    for _ in 0..300 {
+        if there.history().await.len() > versions {
+            here.wire.cut();
+            return here.restart_gateways().await;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    panic!("the link has sent nothing");
+}
+
 impl Site {
     async fn restart_gateways(&self) {
         for gateway in &self.cluster.gateways.0 {

@@ -104,25 +104,6 @@ fn an_unrecorded_copy_of_a_deleted_version_is_covered() {
     });
 }
 
-/// Crashes the gateways once the `request` that `cause` makes the link send has added a version there. Leaves the wire cut.
-async fn land_unrecorded(
-    (here, there): (&Site, &Site),
-    request: &'static str,
-    cause: impl AsyncFnOnce(),
-) {
-    let versions = there.history().await.len();
-    here.wire.once(request, Fate::HungAfterEffect);
-    cause().await;
-    for _ in 0..300 {
-        if there.history().await.len() > versions {
-            here.wire.cut();
-            return here.restart_gateways().await;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    panic!("the link has sent nothing");
-}
-
 async fn erase(here: &Site, version_id: &str) {
     here.send(&format!("DELETE /bucket/key?versionId={version_id}"), "")
         .await;
