@@ -1,6 +1,6 @@
 //! Tests that a locked version cannot be removed, by any proposal and whatever the gateway's clock says.
 
-use super::clock::{NOW_MS, rig};
+use super::clock::{HandClock, NOW_MS, rig};
 use super::*;
 use ringfort_ring::register::lock::{Lock, Mode, Retention};
 use ringfort_ring::register::versions::{Version, Versions};
@@ -87,6 +87,23 @@ impl Rig {
     }
 }
 
+/// Returns a cluster in which only the node `fast` has accepted the removal of a locked version.
+async fn removed_early_at(fast: usize) -> (Rig, Arc<HandClock>) {
+    let (rig, clock) = rig();
+    rig.put_locked().await;
+    clock.0.store(END_MS, Ordering::SeqCst);
+    rig.set_behind(std::array::from_fn(
+        |node| if node == fast { 0 } else { 300 },
+    ));
+    let unknown = rig.remove_newest().await.unwrap_err();
+    assert!(
+        matches!(unknown, WriteError::OutcomeUnknown(_)),
+        "{unknown}"
+    );
+    assert_eq!(rig.stored_bodies()[fast], "");
+    (rig, clock)
+}
+
 #[tokio::test(start_paused = true)]
 async fn no_proposal_removes_what_is_locked() {
     let (rig, clock) = rig();
@@ -122,19 +139,13 @@ async fn a_lock_that_has_ended_here_alone_is_a_definite_no() {
 /// removal. A repair must neither spread the removal, nor wait until the other nodes' clocks reach the expiry too.
 #[tokio::test(start_paused = true)]
 async fn a_repair_undoes_what_one_fast_clock_has_taken() {
-    let (rig, clock) = rig();
-    rig.put_locked().await;
-    clock.0.store(END_MS, Ordering::SeqCst);
-    rig.set_behind([0, 300, 300]);
-    let unknown = rig.remove_newest().await.unwrap_err();
-    assert!(
-        matches!(unknown, WriteError::OutcomeUnknown(_)),
-        "{unknown}"
-    );
-    // The other two replicas still agree on the locked version.
-    assert_eq!(rig.body().await, "kept");
-    rig.rewrite().await.unwrap();
-    until(|| rig.stored_bodies() == ["kept"; 3]).await;
+    for fast in 0..3 {
+        let (rig, _clock) = removed_early_at(fast).await;
+        // The other two replicas still agree on the locked version.
+        assert_eq!(rig.body().await, "kept");
+        rig.rewrite().await.unwrap();
+        until(|| rig.stored_bodies() == ["kept"; 3]).await;
+    }
 }
 
 /// As above, but the two clocks are far ahead. The nodes do not notice that from the ballot, because it has to exceed a horizon in
@@ -156,15 +167,13 @@ async fn a_lock_holds_until_most_clocks_are_near_its_end() {
 /// time. A repair needs that node's promise to undo the removal.
 #[tokio::test(start_paused = true)]
 async fn a_repair_undoes_an_early_removal_despite_a_horizon() {
-    let (rig, clock) = rig();
-    rig.put_locked().await;
-    clock.0.store(END_MS, Ordering::SeqCst);
-    rig.set_behind([0, 300, 300]);
-    rig.remove_newest().await.unwrap_err();
-    clock.0.store(NOW_MS, Ordering::SeqCst);
-    rig.cluster.nodes.lock()[2].horizon = Timestamp::from_ms(TOMORROW_MS);
-    rig.rewrite().await.unwrap();
-    until(|| rig.stored_bodies() == ["kept"; 3]).await;
+    for fast in 0..3 {
+        let (rig, clock) = removed_early_at(fast).await;
+        clock.0.store(NOW_MS, Ordering::SeqCst);
+        rig.cluster.nodes.lock()[(fast + 1) % 3].horizon = Timestamp::from_ms(TOMORROW_MS);
+        rig.rewrite().await.unwrap();
+        until(|| rig.stored_bodies() == ["kept"; 3]).await;
+    }
 }
 
 /// Two nodes accept a removal while their clocks are ahead, which chooses it. Then the clocks are corrected. The third node must get
