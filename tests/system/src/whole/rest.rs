@@ -9,6 +9,7 @@ use super::obedient::Obedient;
 use super::operator::undo_changes;
 use super::pieces;
 use super::promise::Promise;
+use super::settings;
 use ringfort_admin_api::finding::FindingCode::{DiskClosed, DiskGone, DiskOut};
 use ringfort_ring::id::{DiskId, NodeId, PartitionId};
 use ringfort_ring::layout::{DiskStanding, Layout, Members};
@@ -32,9 +33,12 @@ const WITHIN_S: u64 = 400;
 /// What keeps it from that, in a sentence.
 pub async fn await_rest(cluster: &Cluster, has_operator: bool) -> Result<(), String> {
     Promise::Heals.checked();
+    // Replicas may differ in an orphan until it is old enough to be collected. Seeds with slow uploads set a far higher age.
+    let orphan_age = cluster.world.limits.garbage.orphan_age;
+    let extra = orphan_age.saturating_sub(settings::garbage().orphan_age);
     // Lies may keep replicas repairing each other for ever, and what they break shows without rest.
     let within_s = match cluster.lie {
-        None => WITHIN_S,
+        None => WITHIN_S + extra.as_secs(),
         Some(_) => 5,
     };
     let mut why = String::new();
