@@ -32,8 +32,8 @@ impl PromiseCoverage {
         for promise in &tally.checked {
             *self.checked.entry(*promise).or_default() += 1;
         }
-        let excused: BTreeSet<_> = tally.excused.iter().map(|it| it.promise()).collect();
-        for promise in excused {
+        let excused: BTreeSet<_> = tally.excused.iter().flat_map(|it| it.promises()).collect();
+        for &promise in excused {
             *self.excused.entry(promise).or_default() += 1;
         }
         let first = (place, report.seed);
@@ -164,10 +164,13 @@ mod tests {
             coverage.add(place, &report);
         }
         assert_eq!(coverage.checked, BTreeMap::from([(Promise::Heals, 2)]));
-        assert_eq!(coverage.excused, BTreeMap::from([(exemption.promise(), 1)]));
+        assert_eq!(
+            coverage.excused,
+            BTreeMap::from([(exemption.promises()[0], 1)])
+        );
         let uses = &coverage.needed[&exemption];
         assert_eq!((uses.seeds, uses.first.0), (2, 2));
         let never = coverage.never_checked(None);
-        assert!(never.contains(&exemption.promise()) && !never.contains(&Promise::Heals));
+        assert!(never.contains(&exemption.promises()[0]) && !never.contains(&Promise::Heals));
     }
 }

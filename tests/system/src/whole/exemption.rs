@@ -15,7 +15,7 @@ pub enum Ground {
 }
 
 macro_rules! exemptions {
-    ($($name:ident: $promise:ident, $ground:ident, $reason:literal;)*) => {
+    ($($name:ident: $($promise:ident)|+, $ground:ident, $reason:literal;)*) => {
         /// A case in which the product is not held to a promise.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
         pub enum Exemption {
@@ -26,8 +26,8 @@ macro_rules! exemptions {
             /// All of them.
             pub const ALL: &[Self] = &[$(Self::$name,)*];
 
-            const ROWS: &[(Promise, Ground, &'static str)] =
-                &[$((Promise::$promise, Ground::$ground, $reason),)*];
+            const ROWS: &[(&[Promise], Ground, &'static str)] =
+                &[$((&[$(Promise::$promise),+], Ground::$ground, $reason),)*];
         }
     };
 }
@@ -37,7 +37,7 @@ exemptions! {
     DamagedCopyNotRestored: Restores, Design, "without `--auto`, a restore may refuse the copy of a disk that has lost synced bytes";
     NoRoomToStart: DisksReopen, Design, "a node on a full file system may ask for room before it starts";
     SingleReplica: SurvivesClocks, Design, "with fewer than three replicas, writes need every node";
-    FirstWriteAfterJump: SurvivesClocks, Design, "after clocks were ahead, a gateway's first write to a partition may get SlowDown";
+    FirstWriteAfterJump: SurvivesClocks | AdviceHeals, Design, "after clocks were ahead, a gateway's first write to a partition may get SlowDown";
     SkewedRequests: ValidAnswers, Design, "a gateway whose clock is far off refuses signatures";
     SlowReadAtOldLevel: ValidAnswers, Design, "below level 4, a read that outlasts the grace period of a replaced object may fail";
     FutureGarbage: Heals, Design, "replicas differ in garbage that is dated far ahead, so their chunks are not compared";
@@ -67,7 +67,7 @@ exemptions! {
     RewoundObjectExpires: RewindMatches, Design, "a lifecycle rule expires an object between its restore and the comparison";
 
     // Other stores
-    CopyForgottenAtOldLevel: StoreReportClears, Design, "below level 4, erasing a version erases all that names a copy with another ETag (SSE-KMS, or joined parts), so that copy stays current until an operator deletes it, and the report names a key that it pauses";
+    CopyForgottenAtOldLevel: StoreReportClears | NoFalseAlarm, Design, "below level 4, erasing a version erases all that names a copy with another ETag (SSE-KMS, or joined parts), so that copy stays current until an operator deletes it, and the report names a key that it pauses";
     CopyUnconfirmedAtOldLevel: StoreReportClears, Design, "below level 4, checks of a copy keep no record, so the report never confirms it";
     LateVersionAtOldLevel: ForeignStays, Design, "below level 4, a Ringfort puts a late version on top";
     LateWriteAtPlainStore: ReplicaComplete, Design, "a store that is no Ringfort has applied a request for this key after its sender gave up";
@@ -115,9 +115,9 @@ impl Exemption {
         tally::note_use(self)
     }
 
-    /// The promise that it weakens.
+    /// The promises that it weakens, the main one first.
     #[must_use]
-    pub fn promise(self) -> Promise {
+    pub fn promises(self) -> &'static [Promise] {
         Self::ROWS[self as usize].0
     }
 
@@ -136,7 +136,8 @@ impl Exemption {
 
 impl fmt::Display for Exemption {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (promise, ground, reason) = (self.promise(), self.ground(), self.reason());
-        write!(formatter, "{self:?} ({ground:?}, of {promise:?}): {reason}")
+        let names = Vec::from_iter(self.promises().iter().map(|it| format!("{it:?}")));
+        let (promises, ground, reason) = (names.join(" and "), self.ground(), self.reason());
+        write!(formatter, "{self:?} ({ground:?}, of {promises}): {reason}")
     }
 }

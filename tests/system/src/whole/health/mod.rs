@@ -27,7 +27,6 @@ use super::length::Ending;
 use super::part::{Part, Run, Step};
 use super::run::Report;
 use super::settings::Settings;
-use super::stores::ForgottenCopies;
 use crate::random::{Random, mix};
 use crate::whole::exemption::Exemption;
 use crate::whole::promise::Promise;
@@ -41,6 +40,7 @@ use ringfort_ring::level::Level;
 use stage::Stage;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::rc::Rc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -72,13 +72,14 @@ pub(super) fn draw_staged(settings: &mut Settings, seed: u64, may_add: bool) {
 pub(super) struct Health {
     key_file: Option<KeyFile>,
     repeats_passes: bool,
-    forgotten: Option<ForgottenCopies>,
+    /// The parts whose work may cause a true alarm.
+    others: Vec<Rc<dyn Part>>,
     /// The first promise that a report broke while clients worked.
     broken: RefCell<Option<(Promise, String)>>,
 }
 
 impl Health {
-    pub(super) fn new(settings: &Settings, seed: u64, forgotten: Option<ForgottenCopies>) -> Self {
+    pub(super) fn new(settings: &Settings, seed: u64, others: Vec<Rc<dyn Part>>) -> Self {
         let has = |fault| settings.faults.contains(&fault);
         // Without passes, the nodes alone must find a chunk that has rotted.
         let permille = if has(Fault::LostChunk) { 350 } else { 150 };
@@ -86,7 +87,7 @@ impl Health {
         Self {
             key_file: has(Fault::LostKey).then(KeyFile::new),
             repeats_passes: is_drawn || has(Fault::LostKey),
-            forgotten,
+            others,
             broken: RefCell::default(),
         }
     }
@@ -97,7 +98,7 @@ impl Health {
         while self.broken.borrow().is_none() {
             sleep(Duration::from_millis(random.between(0, 3_000))).await;
             let judged = match checker.unchecked_report().await {
-                Ok(report) => judge((run, &checker), &report, self.forgotten.as_ref()).await,
+                Ok(report) => judge((run, &checker), &report, &self.others).await,
                 Err(_) if has_faults(run.settings) && Exemption::NoReportAmidFaults.excuses() => {
                     Ok(())
                 }
@@ -172,7 +173,7 @@ fn has_faults(settings: &Settings) -> bool {
 async fn judge(
     (run, checker): (Run<'_>, &Checker<'_>),
     report: &Diagnosis,
-    forgotten: Option<&ForgottenCopies>,
+    others: &[Rc<dyn Part>],
 ) -> Result<(), (Promise, String)> {
     let settings = run.settings;
     consistency::check(report).map_err(|why| (Promise::ReportConsistent, why))?;
@@ -188,9 +189,9 @@ async fn judge(
         return Ok(());
     }
     let mut true_alarms = Vec::new();
-    if let Some(forgotten) = forgotten {
+    for part in others {
         for finding in &report.findings {
-            let is_true = forgotten.explain(run, finding).await;
+            let is_true = part.explains(run, finding).await;
             if is_true.map_err(|why| (Promise::NoFalseAlarm, why))? {
                 true_alarms.push(finding.what.as_str());
             }

@@ -12,66 +12,60 @@ use crate::whole::part::Run;
 use http::Method;
 use ringfort_admin_api::health::Finding;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// Part of the error of a key that waits because of a version at the destination.
 pub(super) const PAUSED: &str = "so it is paused";
 /// Numbers the writes of a key.
 const WRITE: &str = "x-amz-meta-write";
 
-/// The destination of links that began below level 4, if it is no Ringfort.
-pub struct ForgottenCopies(pub(super) Arc<Site>);
-
-impl ForgottenCopies {
-    /// Whether the finding is about a link all of whose failing keys are paused by such copies.
-    ///
-    /// # Errors
-    /// If either side cannot be read.
-    pub async fn explain(&self, run: Run<'_>, finding: &Finding) -> Result<bool, String> {
-        if finding.code != "replication-keys-failing" {
+/// Whether the finding is about a link all of whose failing keys are paused by such copies at `site`.
+///
+/// # Errors
+/// If either side cannot be read.
+pub(super) async fn explains(run: Run<'_>, site: &Site, finding: &Finding) -> Result<bool, String> {
+    if finding.code != "replication-keys-failing" {
+        return Ok(false);
+    }
+    let links = links(run).await?;
+    let link = links.iter().find(|it| {
+        let (bucket, destination) = (&it.bucket, it.destination());
+        (finding.what).contains(&format!(
+            "of {bucket} cannot be replicated to {destination}:"
+        ))
+    });
+    let Some(link) = link else {
+        return Ok(false);
+    };
+    let keys = failing_keys(run, link).await?;
+    for failing in &keys {
+        let is_paused = failing.error.contains(PAUSED);
+        if !is_paused || !has_copy(run, site, &link.bucket, &failing.key).await? {
             return Ok(false);
         }
-        let links = links(run).await?;
-        let link = links.iter().find(|it| {
-            let (bucket, destination) = (&it.bucket, it.destination());
-            (finding.what).contains(&format!(
-                "of {bucket} cannot be replicated to {destination}:"
-            ))
-        });
-        let Some(link) = link else {
-            return Ok(false);
-        };
-        let keys = failing_keys(run, link).await?;
-        for failing in &keys {
-            let is_paused = failing.error.contains(PAUSED);
-            if !is_paused || !self.has_copy(run, &link.bucket, &failing.key).await? {
-                return Ok(false);
-            }
-        }
-        Ok(!keys.is_empty() && Exemption::CopyForgottenAtOldLevel.excuses())
+    }
+    Ok(!keys.is_empty() && Exemption::CopyForgottenAtOldLevel.excuses())
+}
+
+/// Whether the destination has a copy with another ETag whose version is gone here. Clients may be at work, but once this is
+/// true, it stays true.
+async fn has_copy(run: Run<'_>, site: &Site, bucket: &str, key: &str) -> Result<bool, String> {
+    let (mut here, mut kept) = (here(run, bucket), BTreeSet::new());
+    for entry in here.listing().await?.remove(key).unwrap_or_default() {
+        let query = [("versionId", entry.id.as_str())];
+        let head = here.ask(Method::HEAD, key, &query, &[], "").await?;
+        kept.extend(head.header(WRITE).map(str::to_owned));
     }
 
-    /// Whether the destination has a copy with another ETag whose version is gone here. Clients may be at work, but once this is
-    /// true, it stays true.
-    async fn has_copy(&self, run: Run<'_>, bucket: &str, key: &str) -> Result<bool, String> {
-        let (mut here, mut kept) = (here(run, bucket), BTreeSet::new());
-        for entry in here.listing().await?.remove(key).unwrap_or_default() {
-            let query = [("versionId", entry.id.as_str())];
-            let head = here.ask(Method::HEAD, key, &query, &[], "").await?;
-            kept.extend(head.header(WRITE).map(str::to_owned));
+    let mut there = BucketClient::new(&site.clients()?, bucket);
+    let copies = there.listing().await?.remove(key).unwrap_or_default();
+    for copy in copies.iter().filter(|it| it.object.is_some()) {
+        let read = there.get(key, &[("versionId", copy.id.as_str())]).await?;
+        let is_erased = read.header(WRITE).is_some_and(|it| !kept.contains(it));
+        if is_erased && has_other_etag(run, (bucket, key), &read) {
+            return Ok(true);
         }
-
-        let mut there = BucketClient::new(&self.0.clients()?, bucket);
-        let copies = there.listing().await?.remove(key).unwrap_or_default();
-        for copy in copies.iter().filter(|it| it.object.is_some()) {
-            let read = there.get(key, &[("versionId", copy.id.as_str())]).await?;
-            let is_erased = read.header(WRITE).is_some_and(|it| !kept.contains(it));
-            if is_erased && has_other_etag(run, (bucket, key), &read) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
     }
+    Ok(false)
 }
 
 /// Whether a copy is encrypted with KMS, or was sent in one request although its version has parts.

@@ -27,7 +27,6 @@ pub mod volume;
 pub mod wire;
 mod writer;
 
-pub use forgotten::ForgottenCopies;
 pub use outside::{Outside, Strike};
 pub use pair::differential;
 
@@ -38,11 +37,8 @@ use super::settings::Settings;
 use ringfort_import::SourceClient;
 use std::sync::Arc;
 
-/// The parts of a seed, and what explains a true alarm of its links. The gateways reach other stores only through [`Outside`] from now on.
-pub(super) fn parts(
-    cluster: &Cluster,
-    settings: &Settings,
-) -> (Vec<Box<dyn Part>>, Option<ForgottenCopies>) {
+/// The parts of a seed. The gateways reach other stores only through [`Outside`] from now on.
+pub(super) fn parts(cluster: &Cluster, settings: &Settings) -> Vec<Box<dyn Part>> {
     let mut parts: Vec<Box<dyn Part>> = Vec::new();
     let mut people =
         (settings.has(Feature::People)).then(|| people::People::new(cluster, settings));
@@ -63,16 +59,13 @@ pub(super) fn parts(
         }
         parts.push(Box::new(pair));
     }
-    let mut forgotten = None;
     if settings.has(Feature::Replication) {
-        let replication = replication::Replication::new(cluster);
-        forgotten = replication.forgotten_copies(settings);
-        parts.push(Box::new(replication));
+        parts.push(Box::new(replication::Replication::new(cluster)));
     }
     for gateway in cluster.gateways.0.iter().filter(|_| !parts.is_empty()) {
         let outside = Arc::clone(&cluster.outside);
         gateway.lock().config.source_client = SourceClient(Some(outside));
     }
     parts.extend(people.map(|it| Box::new(it) as Box<dyn Part>));
-    (parts, forgotten)
+    parts
 }

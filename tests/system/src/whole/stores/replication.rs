@@ -5,7 +5,7 @@
 use super::commands::{self, Mishap};
 use super::contents::{BucketClient, Contents, Object};
 use super::copy::{Circumstances, CopyTerms};
-use super::forgotten::{ForgottenCopies, PAUSED, has_other_etag};
+use super::forgotten::{self, PAUSED, has_other_etag};
 use super::outside::{LATE_MAX_MS, Trouble};
 use super::site::Site;
 use super::wire::Wire;
@@ -17,12 +17,13 @@ use crate::whole::fault::Fault;
 use crate::whole::feature::Feature;
 use crate::whole::health::Checker;
 use crate::whole::objects::{BRIEF, MAIN, THINNED};
-use crate::whole::part::{Part, Run, Step};
+use crate::whole::part::{Explained, Part, Run, Step};
 use crate::whole::promise::Promise;
 use crate::whole::run::Report;
 use crate::whole::settings::Settings;
 use ringfort_admin_api::claim::{ClaimKind, ClaimState};
 use ringfort_admin_api::figures::moment;
+use ringfort_admin_api::health::Finding;
 use ringfort_admin_api::replication::{
     AddReplication, GetLinks, GetRetryQueue, LinkAction, LinkInfo, LinkProblem, ParkedKeyInfo,
     PostReplicationRule, RetryQueueQuery,
@@ -116,10 +117,8 @@ impl Replication {
         }
     }
 
-    /// `None` if the links cannot forget a copy.
-    pub(super) fn forgotten_copies(&self, settings: &Settings) -> Option<ForgottenCopies> {
-        let can_forget = !self.rule.is_exact && settings.level < Level(4);
-        can_forget.then(|| ForgottenCopies(Arc::clone(&self.site)))
+    fn can_forget_copies(&self, settings: &Settings) -> bool {
+        !self.rule.is_exact && settings.level < Level(4)
     }
 
     fn there(&self, bucket: &str) -> Result<BucketClient, String> {
@@ -257,7 +256,7 @@ impl Replication {
     /// Deletes the copies of erased versions that the link takes for a client's, because they have other ETags
     /// (docs/reference/upgrades.md). Returns whether there were any.
     async fn delete_forgotten(&self, run: Run<'_>, link: &LinkInfo) -> Result<bool, String> {
-        if self.forgotten_copies(run.settings).is_none() {
+        if !self.can_forget_copies(run.settings) {
             return Ok(false);
         }
         let mut paused = failing_keys(run, link).await?;
@@ -486,6 +485,13 @@ impl Replication {
 impl Part for Replication {
     fn configure(&self, config: &mut GatewayConfig) {
         config.replication_check_every = CHECK_EVERY;
+    }
+
+    fn explains<'a>(&'a self, run: Run<'a>, finding: &'a Finding) -> Explained<'a> {
+        let can_forget = self.can_forget_copies(run.settings);
+        Box::pin(
+            async move { Ok(can_forget && forgotten::explains(run, &self.site, finding).await?) },
+        )
     }
 
     fn prepare<'a>(&'a self, run: Run<'a>) -> Step<'a> {

@@ -425,7 +425,7 @@ impl<'a> Mirror<'a> {
     }
 
     fn excuse(&self, cause: Exemption, why: String) {
-        self.fail(cause.promise(), Some(cause), why);
+        self.fail(cause.promises()[0], Some(cause), why);
     }
 
     fn leader(&self) -> &End {
