@@ -446,7 +446,10 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
                 Err(self.attempt_error(Step::Retry { past, why: None }, &reached))
             }
             Step::Done(outcome) => Ok(self.finish(outcome)),
-            step => Err(self.attempt_error(step, &reached)),
+            step => {
+                self.was_too_early = reached.is_locked;
+                Err(self.attempt_error(step, &reached))
+            }
         }
     }
 

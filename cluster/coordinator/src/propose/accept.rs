@@ -116,7 +116,6 @@ impl<S: RegisterState> Proposal<'_, S> {
 
             let is_too_early = matches!(&reply, Ok((AcceptReply::Refused(refusal), _)) if refusal.reason == Reason::Locked);
             reached.is_locked |= is_too_early;
-            self.was_too_early |= is_too_early;
             if let Ok((AcceptReply::Refused(refusal), _)) = &reply {
                 reached.demanded = reached.demanded.max(refusal.past).max(refusal.floor);
             }
