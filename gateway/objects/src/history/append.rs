@@ -1,6 +1,6 @@
 //! The mutation that appends a version from another store to a key, provided that the key's history is still as expected.
 
-use super::{ForeignVersion, ReplicaAcl, ReplicaLabels};
+use super::{ForeignVersion, ReplicaAcl, ReplicaLabels, ReplicationState};
 use crate::hidden_upload::end_hidden_upload;
 use crate::mutation::Provenance;
 use crate::quota::{UsageDelta, freed_usage};
@@ -140,7 +140,8 @@ impl Append<'_> {
     /// Whether the key's newest version has the tags, lock and ACL that this request carries.
     ///
     /// A client may change them at the sender between two tries. If the second try succeeded without storing them, the sender
-    /// would record them as delivered. After a refusal, it looks at the key and sends them separately.
+    /// would record them as delivered. After a refusal, it looks at the key and sends them separately. An import keeps no such
+    /// record, so this is true for every version that is not a replica.
     fn has_labels_of(&self, state: &KeyState) -> bool {
         let labels = |head: &ObjectHead| {
             (
@@ -148,8 +149,9 @@ impl Append<'_> {
                 ReplicaAcl::of(&head.extensions),
             )
         };
-        self.version.merge.is_none()
-            || state.head.as_deref().map(labels) == self.object.as_ref().map(|it| labels(&it.head))
+        let is_replica = |it: &&ObjectHead| ReplicationState::of(&it.extensions).received.is_some();
+        let replica = self.object.as_ref().map(|it| &it.head).filter(is_replica);
+        replica.is_none_or(|it| state.head.as_deref().map(labels) == Some(labels(it)))
     }
 
     /// Whether to reject the incoming version. It is rejected if the key already has it. When two sites merge their histories, it

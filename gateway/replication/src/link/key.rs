@@ -151,6 +151,12 @@ impl KeyWork {
         removed.any(|(id, it)| it.as_deref() == Some(etag) && stored_id(id) > after)
     }
 
+    /// Whether a client has just deleted an object with this ETag for good, and also a newer version.
+    pub(crate) fn has_purged_above(&self, etag: &str) -> bool {
+        let mut removed = self.removed.iter();
+        removed.any(|(id, it)| it.as_deref() == Some(etag) && stored_id(id) < self.purged)
+    }
+
     /// Whether a key that has failed lacks no version at the destination.
     pub(crate) fn has_only_deletions(&self) -> bool {
         self.changed.as_ref().is_some_and(BTreeSet::is_empty)

@@ -300,15 +300,21 @@ impl KeyTask<'_> {
                 StoredObject::of(&current.headers),
                 ReplicaLabels::of(&head.extensions),
             );
-            // A copy that has its record already may have been tagged there since.
             let cursor = &mut backlog.memory.cursor;
-            if self.delivery(&head).is_none() {
+            // A second copy has the labels from when it was sent, which no record tells.
+            let is_second_copy = cursor.doubtful.iter().any(|it| top.may_be(it));
+            let delivery = self.delivery(&head).filter(|_| !is_second_copy);
+            // A copy that has its record already may have been tagged there since. It keeps that record, so `update_labels` still
+            // sends what has changed here.
+            let known = delivery.and_then(|it| it.labels);
+            if known.is_none() {
                 let may_release = cursor.held == Some(entry.position);
                 self.announce_hold(entry.position, &labels, cursor).await?;
                 self.put_labels(&head, may_release, stored.version_id.as_deref(), current)
                     .await?;
             }
-            self.record_copy(head.version, (&stored, &labels), cursor)
+            let digest = known.unwrap_or_else(|| labels.digest());
+            self.record_copy(head.version, (&stored, digest), cursor)
                 .await?;
             backlog.pending.retain(|it| it.position > entry.position);
             return Ok(true);

@@ -257,11 +257,14 @@ impl KeyTask<'_> {
             let is_marker_next = next.is_some_and(|it| it.object.is_none());
             let has_deleted = self.work.purged.is_some() || is_marker_next;
             // Below feature level 4, a version that is deleted for good takes the record of its copy with it. A marker that was
-            // sent then looks unsent, or has been deleted too. Raising the level does not help a key until its next copy: if it has
-            // sent a version and has no cursor, it has sent everything below level 4.
-            let is_old = !self.link.has_cursors() || memory.last_sent.is_some();
-            let covers_purged = (is_old || is_marker_next)
-                && matches!(top, Top::Marker { beneath: Some(it), .. } if self.work.has_purged(&it.etag, None));
+            // sent then looks unsent, or has been deleted too. Raising the level does not help a key until its next copy. But at a
+            // higher level, the marker counts as a client's unless this key has had something above that version.
+            let is_covered = |etag: &str| match self.link.has_cursors() && !is_marker_next {
+                true => memory.last_sent.is_some() && self.work.has_purged_above(etag),
+                false => self.work.has_purged(etag, None),
+            };
+            let covers_purged =
+                matches!(top, Top::Marker { beneath: Some(it), .. } if is_covered(&it.etag));
             return covers_purged || (has_deleted && covers_copy(top, memory));
         };
         let mut objects = versions.iter().filter_map(|it| it.object.as_ref());

@@ -81,7 +81,7 @@ impl KeyTask<'_> {
         }
         counter!(metrics::SENT).increment(1);
         *current = self
-            .record_copy(entry.position, (&stored, &replica.labels), cursor)
+            .record_copy(entry.position, (&stored, replica.labels.digest()), cursor)
             .await?;
         self.sending = None;
         Ok(())
@@ -255,11 +255,11 @@ impl KeyTask<'_> {
         Ok(())
     }
 
-    /// Records that an object's copy is on top, and returns that.
+    /// Records that an object's copy is on top, and returns that. `labels` is the digest of the copy's tags and lock.
     pub(crate) async fn record_copy(
         &self,
         position: Ballot,
-        (stored, labels): (&StoredObject, &ReplicaLabels),
+        (stored, labels): (&StoredObject, u64),
         cursor: &mut CopyCursor,
     ) -> Result<CopyTop, ReplicationError> {
         let top = CopyTop {
@@ -271,7 +271,7 @@ impl KeyTask<'_> {
         cursor.top = Some(top.clone());
         cursor.held = None;
         let note = |it: &mut ReplicaDelivery| {
-            it.labels = Some(labels.digest());
+            it.labels = Some(labels);
             it.version_id.clone_from(&stored.version_id);
             it.etag.clone_from(&stored.etag);
         };

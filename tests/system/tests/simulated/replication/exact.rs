@@ -236,3 +236,37 @@ fn a_snapshot_at_the_destination_outlasts_a_replicated_deletion() {
         assert_eq!(read.body, "kept");
     });
 }
+
+#[test]
+fn a_hold_arrives_although_a_late_first_try_has_stored_its_version() {
+    on_old_sites(async |here, there| {
+        here.replicate(rule()).await;
+        here.catch_up().await;
+        here.wire.once("=ReplicateObject", Fate::Held);
+        here.wire.requests.lock().clear();
+        let is_sent = || {
+            let requests = here.wire.requests.lock();
+            requests.iter().any(|it| it.contains("=ReplicateObject"))
+        };
+        let await_try = async || {
+            while !is_sent() {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            here.wire.cut();
+            here.wire.requests.lock().clear();
+        };
+        here.send("PUT /bucket/key", "x").await;
+        await_try().await;
+        here.send("PUT /bucket/key?legal-hold", HOLD).await;
+
+        // The first try arrives after the link has listed the key again.
+        here.wire
+            .once("=ReplicateObject", Fate::Delayed(Duration::from_secs(2)));
+        await_try().await;
+        here.wire.mend();
+        assert_eq!(here.wire.release().await, [200]);
+        here.catch_up().await;
+        let hold = there.header("key", "x-amz-object-lock-legal-hold").await;
+        assert_eq!(hold, "ON");
+    });
+}

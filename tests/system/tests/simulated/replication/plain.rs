@@ -130,6 +130,34 @@ fn an_unrecorded_second_copy_does_not_pause_its_key() {
 }
 
 #[test]
+fn an_unrecorded_second_copy_gets_the_current_hold() {
+    // In the last case, the hold that is recorded is the right one again, but the second copy was sent in between.
+    for (level, sent, last) in [(3, "OFF", "ON"), (6, "OFF", "ON"), (6, "ON", "OFF")] {
+        on_sites_with(Settings::calm_at(level), true, async move |here, there| {
+            here.replicate(rule()).await;
+            let off = [("x-amz-object-lock-legal-hold", "OFF")];
+            here.send_with("PUT /bucket/key", &off, "old").await;
+            let old = here.header("key", "x-amz-version-id").await;
+            let line = format!("PUT /bucket/key?legal-hold&versionId={old}");
+            let hold = async |status| here.send(&line, &HOLD.replace("ON", status)).await;
+            let erased = here.send("PUT /bucket/key", "erased").await;
+            here.catch_up().await;
+            here.wire.cut();
+            hold(sent).await;
+            erase(&here, &erased).await;
+            land_unrecorded((&here, &there), "PUT", async || ()).await;
+            assert_eq!(there.read("key").await, "old");
+
+            hold(last).await;
+            here.wire.mend();
+            here.catch_up().await;
+            let found = there.header("key", "x-amz-object-lock-legal-hold").await;
+            assert_eq!(found, last, "at level {level}");
+        });
+    }
+}
+
+#[test]
 fn an_unrecorded_copy_with_another_etag_does_not_pause_its_key() {
     // Parts that S3 would refuse go in one request. After many breaks, a long body goes in small parts.
     for (request, bytes) in [("PUT", 5), ("POST /bucket/key?uploadId", 3 << 20)] {
@@ -179,6 +207,23 @@ fn a_marker_from_below_level_4_above_a_purged_version_does_not_pause_its_key() {
             assert_next_write_arrives(&here, &there).await;
         });
     }
+}
+
+#[test]
+fn an_erasure_leaves_a_clients_marker_alone_although_the_key_has_no_cursor() {
+    on_sites_with(Settings::calm_at(3), true, async |here, there| {
+        here.replicate(rule()).await;
+        here.send("PUT /bucket/key", "old").await;
+        let erased = here.send("PUT /bucket/key", "erased").await;
+        here.catch_up().await;
+        let raise = LayoutChange::SetLevel(Level(5));
+        here.cluster.operator.change(raise).await.unwrap();
+        pass_seconds(90).await;
+        there.send("DELETE /bucket/key", "").await;
+        erase(&here, &erased).await;
+        pass_seconds(60).await;
+        assert_eq!(there.read("key").await, "NoSuchKey");
+    });
 }
 
 #[test]
