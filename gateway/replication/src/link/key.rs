@@ -43,7 +43,7 @@ pub(crate) struct KeyWork {
     /// The first version that is known to be no existing object.
     pub(crate) first_new: Option<Ballot>,
     /// The ids of versions to remove, each with the ETag that it must have, if any. Nothing is removed from a store that is no
-    /// Ringfort: there, the ETags only help to recognise copies.
+    /// Ringfort: there, the ETags only help to recognise copies, and an id without one is that of a delete marker.
     pub(crate) removed: BTreeMap<String, Option<String>>,
     /// The position and date of the last new version, if that is a delete marker.
     pub(crate) marker: Option<(Ballot, u64)>,
@@ -112,13 +112,9 @@ impl KeyWork {
     }
 
     fn note_purged(&mut self, event: &Event) {
-        if let Some(object) = event
-            .object
-            .as_ref()
-            .filter(|_| self.removed.len() < PURGED_MAX)
-        {
-            self.removed
-                .insert(id_text(event.version), Some(object.etag.clone()));
+        if self.removed.len() < PURGED_MAX {
+            let etag = event.object.as_ref().map(|it| it.etag.clone());
+            self.removed.insert(id_text(event.version), etag);
         }
     }
 
@@ -151,10 +147,12 @@ impl KeyWork {
         removed.any(|(id, it)| it.as_deref() == Some(etag) && stored_id(id) > after)
     }
 
-    /// Whether a client has just deleted an object with this ETag for good, and also a newer version.
-    pub(crate) fn has_purged_above(&self, etag: &str) -> bool {
+    /// Whether a client has just deleted an object with this ETag for good, and also a delete marker above it.
+    pub(crate) fn has_purged_with_marker(&self, etag: &str) -> bool {
+        let markers = self.removed.iter().filter(|it| it.1.is_none());
+        let marker = markers.filter_map(|it| stored_id(it.0)).max();
         let mut removed = self.removed.iter();
-        removed.any(|(id, it)| it.as_deref() == Some(etag) && stored_id(id) < self.purged)
+        removed.any(|(id, it)| it.as_deref() == Some(etag) && stored_id(id) < marker)
     }
 
     /// Whether a key that has failed lacks no version at the destination.

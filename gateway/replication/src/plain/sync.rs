@@ -60,7 +60,9 @@ impl KeyTask<'_> {
         let backlog = self.backlog(&versions).await?;
         if !backlog.pending.is_empty() || backlog.settled.is_some() {
             self.send_backlog(&versions, backlog).await?;
-        } else if versions.is_empty() && self.work.purged.is_some() && !self.work.removed.is_empty()
+        } else if versions.is_empty()
+            && self.work.purged.is_some()
+            && self.work.removed.values().any(Option::is_some)
         {
             self.delete_again().await?;
         }
@@ -301,12 +303,9 @@ impl KeyTask<'_> {
                 ReplicaLabels::of(&head.extensions),
             );
             let cursor = &mut backlog.memory.cursor;
-            // A second copy has the labels from when it was sent, which no record tells.
-            let is_second_copy = cursor.doubtful.iter().any(|it| top.may_be(it));
-            let delivery = self.delivery(&head).filter(|_| !is_second_copy);
             // A copy that has its record already may have been tagged there since. It keeps that record, so `update_labels` still
             // sends what has changed here.
-            let known = delivery.and_then(|it| it.labels);
+            let known = self.delivery(&head).and_then(|it| it.labels);
             if known.is_none() {
                 let may_release = cursor.held == Some(entry.position);
                 self.announce_hold(entry.position, &labels, cursor).await?;

@@ -258,9 +258,9 @@ impl KeyTask<'_> {
             let has_deleted = self.work.purged.is_some() || is_marker_next;
             // Below feature level 4, a version that is deleted for good takes the record of its copy with it. A marker that was
             // sent then looks unsent, or has been deleted too. Raising the level does not help a key until its next copy. But at a
-            // higher level, the marker counts as a client's unless this key has had something above that version.
+            // higher level, the marker counts as a client's unless this key has had one above that version.
             let is_covered = |etag: &str| match self.link.has_cursors() && !is_marker_next {
-                true => memory.last_sent.is_some() && self.work.has_purged_above(etag),
+                true => memory.last_sent.is_some() && self.work.has_purged_with_marker(etag),
                 false => self.work.has_purged(etag, None),
             };
             let covers_purged =

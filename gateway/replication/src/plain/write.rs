@@ -57,7 +57,14 @@ impl KeyTask<'_> {
             Arc::new(version),
         );
         let is_encrypted = headers.contains_key(SSE_HEADER);
-        let is_repeated = self.delivery(&version.head).is_some();
+        let known = self.delivery(&version.head).and_then(|it| it.labels);
+        let is_repeated = known.is_some();
+        // If this copy's own record fails, the record of the first must not vouch for its labels.
+        if let Some(known) = known.filter(|it| *it != replica.labels.digest()) {
+            let doubtful = Some(replica.labels.digest_in_doubt(known));
+            self.record(entry.position, |it| it.labels = doubtful)
+                .await?;
+        }
         // The copy of an encrypted object may not be told by its ETag, and a second copy looks like a client's restore. So the key
         // must know beforehand that it is on its way.
         let is_announced = is_encrypted || is_repeated;

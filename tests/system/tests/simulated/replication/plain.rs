@@ -131,20 +131,28 @@ fn an_unrecorded_second_copy_does_not_pause_its_key() {
 
 #[test]
 fn an_unrecorded_second_copy_gets_the_current_hold() {
-    // In the last case, the hold that is recorded is the right one again, but the second copy was sent in between.
-    for (level, sent, last) in [(3, "OFF", "ON"), (6, "OFF", "ON"), (6, "ON", "OFF")] {
+    // The hold of the first copy, of the second, and in the end.
+    let holds = [
+        ("OFF", "OFF", "ON"),
+        ("OFF", "ON", "OFF"),
+        ("ON", "OFF", "ON"),
+    ];
+    for (level, (first, sent, last)) in [3, 6]
+        .into_iter()
+        .flat_map(|level| holds.map(|it| (level, it)))
+    {
         on_sites_with(Settings::calm_at(level), true, async move |here, there| {
             here.replicate(rule()).await;
-            let off = [("x-amz-object-lock-legal-hold", "OFF")];
-            here.send_with("PUT /bucket/key", &off, "old").await;
+            let header = [("x-amz-object-lock-legal-hold", first)];
+            here.send_with("PUT /bucket/key", &header, "old").await;
             let old = here.header("key", "x-amz-version-id").await;
             let line = format!("PUT /bucket/key?legal-hold&versionId={old}");
             let hold = async |status| here.send(&line, &HOLD.replace("ON", status)).await;
             let erased = here.send("PUT /bucket/key", "erased").await;
             here.catch_up().await;
             here.wire.cut();
-            hold(sent).await;
             erase(&here, &erased).await;
+            hold(sent).await;
             land_unrecorded((&here, &there), "PUT", async || ()).await;
             assert_eq!(there.read("key").await, "old");
 
@@ -219,9 +227,13 @@ fn an_erasure_leaves_a_clients_marker_alone_although_the_key_has_no_cursor() {
         let raise = LayoutChange::SetLevel(Level(5));
         here.cluster.operator.change(raise).await.unwrap();
         pass_seconds(90).await;
+        here.wire.cut();
         there.send("DELETE /bucket/key", "").await;
+        let unsent = here.send("PUT /bucket/key", "unsent").await;
         erase(&here, &erased).await;
-        pass_seconds(60).await;
+        erase(&here, &unsent).await;
+        here.wire.mend();
+        pass_seconds(120).await;
         assert_eq!(there.read("key").await, "NoSuchKey");
     });
 }
