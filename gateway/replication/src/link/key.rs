@@ -112,10 +112,23 @@ impl KeyWork {
     }
 
     fn note_purged(&mut self, event: &Event) {
-        if self.removed.len() < PURGED_MAX {
-            let etag = event.object.as_ref().map(|it| it.etag.clone());
-            self.removed.insert(id_text(event.version), etag);
+        let id = id_text(event.version);
+        match &event.object {
+            Some(_) if self.removed.len() >= PURGED_MAX => {}
+            Some(object) => drop(self.removed.insert(id, Some(object.etag.clone()))),
+            // Only the newest marker matters. The others would take the room of ETags.
+            None if Some(event.version) > self.purged_marker() => {
+                self.removed.retain(|_, etag| etag.is_some());
+                self.removed.insert(id, None);
+            }
+            None => {}
         }
+    }
+
+    /// The newest delete marker that a client has just deleted for good, if the destination is no Ringfort.
+    fn purged_marker(&self) -> Option<Ballot> {
+        let markers = self.removed.iter().filter(|it| it.1.is_none());
+        markers.filter_map(|it| stored_id(it.0)).max()
     }
 
     fn note_expired(&mut self, event: &Event) {
@@ -149,9 +162,7 @@ impl KeyWork {
 
     /// Whether a client has just deleted an object with this ETag for good, and also a delete marker above it.
     pub(crate) fn has_purged_with_marker(&self, etag: &str) -> bool {
-        let markers = self.removed.iter().filter(|it| it.1.is_none());
-        let marker = markers.filter_map(|it| stored_id(it.0)).max();
-        let mut removed = self.removed.iter();
+        let (mut removed, marker) = (self.removed.iter(), self.purged_marker());
         removed.any(|(id, it)| it.as_deref() == Some(etag) && stored_id(id) < marker)
     }
 

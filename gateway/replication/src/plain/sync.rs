@@ -257,7 +257,11 @@ impl KeyTask<'_> {
     /// Records the destination's current object as the copy of a version, if it is the same: an earlier try has stored it, or it was
     /// copied there in another way. Returns whether the backlog may go on top.
     #[boxed]
-    async fn adopt(&self, backlog: &mut Backlog<'_>, top: &Top) -> Result<bool, ReplicationError> {
+    async fn adopt(
+        &mut self,
+        backlog: &mut Backlog<'_>,
+        top: &Top,
+    ) -> Result<bool, ReplicationError> {
         let Top::Object(current) = top else {
             return Ok(false);
         };
@@ -303,8 +307,8 @@ impl KeyTask<'_> {
                 ReplicaLabels::of(&head.extensions),
             );
             let cursor = &mut backlog.memory.cursor;
-            // A copy that has its record already may have been tagged there since. It keeps that record, so `update_labels` still
-            // sends what has changed here.
+            // A copy that has its record already may have been tagged there since. It keeps that record, so `update_labels` sends
+            // only what has changed here.
             let known = self.delivery(&head).and_then(|it| it.labels);
             if known.is_none() {
                 let may_release = cursor.held == Some(entry.position);
@@ -315,6 +319,9 @@ impl KeyTask<'_> {
             let digest = known.unwrap_or_else(|| labels.digest());
             self.record_copy(head.version, (&stored, digest), cursor)
                 .await?;
+            if known.is_some() {
+                self.update_labels(entry).await?;
+            }
             backlog.pending.retain(|it| it.position > entry.position);
             return Ok(true);
         }

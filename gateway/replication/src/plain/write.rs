@@ -57,9 +57,11 @@ impl KeyTask<'_> {
             Arc::new(version),
         );
         let is_encrypted = headers.contains_key(SSE_HEADER);
-        let known = self.delivery(&version.head).and_then(|it| it.labels);
-        let is_repeated = known.is_some();
-        // If this copy's own record fails, the record of the first must not vouch for its labels.
+        let delivery = self.delivery(&version.head);
+        let is_repeated = delivery.is_some();
+        // If this copy's own record fails, the record of the first must not vouch for its labels. A version that an operator has
+        // given up stays so until it has arrived.
+        let known = delivery.and_then(|it| it.labels.filter(|_| !it.is_skipped));
         if let Some(known) = known.filter(|it| *it != replica.labels.digest()) {
             let doubtful = Some(replica.labels.digest_in_doubt(known));
             self.record(entry.position, |it| it.labels = doubtful)

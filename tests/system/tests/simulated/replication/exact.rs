@@ -242,28 +242,28 @@ fn a_hold_arrives_although_a_late_first_try_has_stored_its_version() {
     on_old_sites(async |here, there| {
         here.replicate(rule()).await;
         here.catch_up().await;
-        here.wire.once("=ReplicateObject", Fate::Held);
-        here.wire.requests.lock().clear();
-        let is_sent = || {
-            let requests = here.wire.requests.lock();
-            requests.iter().any(|it| it.contains("=ReplicateObject"))
-        };
-        let await_try = async || {
-            while !is_sent() {
-                tokio::time::sleep(Duration::from_millis(1)).await;
+        let is_try = |line: &str| line.contains("=ReplicateObject");
+        let mut has_tried = false;
+        here.wire.misbehave(move |line| match has_tried {
+            true => Fate::Dropped,
+            false if is_try(line) => {
+                has_tried = true;
+                Fate::Held
             }
-            here.wire.cut();
-            here.wire.requests.lock().clear();
-        };
+            false => Fate::Answered,
+        });
         here.send("PUT /bucket/key", "x").await;
-        await_try().await;
+        pass_seconds(10).await;
         here.send("PUT /bucket/key?legal-hold", HOLD).await;
+        pass_seconds(30).await;
 
-        // The first try arrives after the link has listed the key again.
-        here.wire
-            .once("=ReplicateObject", Fate::Delayed(Duration::from_secs(2)));
-        await_try().await;
-        here.wire.mend();
+        // The first try arrives after the link has listed the key again, and before the second.
+        here.wire.requests.lock().clear();
+        let delay = Fate::Delayed(Duration::from_secs(2));
+        here.wire.once("=ReplicateObject", delay);
+        while !here.wire.requests.lock().iter().any(|it| is_try(it)) {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
         assert_eq!(here.wire.release().await, [200]);
         here.catch_up().await;
         let hold = there.header("key", "x-amz-object-lock-legal-hold").await;
