@@ -23,7 +23,7 @@ impl Level {
     /// The level that every release supports.
     pub const FIRST: Self = Self(0);
     /// The highest level that this release supports.
-    pub const NEWEST: Self = Self(6);
+    pub const NEWEST: Self = Self(7);
 }
 
 // Level 1, since release 0.2.0.
@@ -128,7 +128,7 @@ pub const TIER_VERSION_DELETES: Level = Level(5);
 /// A policy can have a name that AWS IAM would refuse, such as one with `:` or spaces.
 pub const WIDE_POLICY_NAMES: Level = Level(5);
 
-// Level 6 has not shipped yet: add the capabilities of release 0.6.0 here.
+// Level 6, since release 0.6.0.
 
 /// After a restore or a recovery, the layout holds the deletions of background jobs until an operator releases them
 /// (`Change::ReleaseDeletions`).
@@ -152,6 +152,8 @@ pub const AUTO_RESTORE: Level = Level(6);
 pub const PIN_COPIES: Level = Level(6);
 /// A row that no replica can read can be written again without its state, or without its inline body.
 pub const LOST_ROWS: Level = Level(6);
+
+// Level 7 has not shipped yet: add the capabilities of release 0.7.0 here.
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
