@@ -3,9 +3,12 @@
 
     tests/mutate.py            every mutation of tests/mutations/
     tests/mutate.py NAME...    some of them
-    tests/mutate.py --shard=2/4   the second of every four
+    tests/mutate.py --shard=1/2   the first of every two
     tests/mutate.py --since=COMMIT   those in files that have changed since then
     tests/mutate.py --check    only whether each still finds its place and its test, and each promise has one; builds nothing
+
+docs/internals/testing.md says which rules get a mutation. In an entry, `breaks` states the rule, and `find` is text that occurs
+exactly once in `file`. `replace` is the same text with the breakage, which is on where MUTATED is true.
 
 `caught_by` names one check, or a list of checks that must all see the mutation:
 

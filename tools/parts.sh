@@ -4,7 +4,7 @@
 
 groups=(lints dependencies units simulations seeds model-mutations mutations clients faults soak)
 # Raise a number when its parts come near an hour. Shards take mutations and test files in turn, so new ones need no entry here.
-declare -A shards=([mutations]=4 [clients]=4)
+declare -A shards=([mutations]=2 [clients]=4)
 
 list_parts() {
   local group
