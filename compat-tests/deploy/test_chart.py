@@ -78,7 +78,7 @@ def test_manifests_are_those_of_helm():
 def test_helm_rejects_wrong_values():
     if not has_helm():
         pytest.skip("helm is not installed")
-    wrong = [{"replicas": 2}, {"nodes.count": 2}, {"replica": 1}, {"image": "ringfort:0.6.0"}, {"nodes.storage": "100GB"}]
+    wrong = [{"replicas": 2}, {"nodes.count": 2}, {"replica": 1}, {"image": "ringfort:0.7.0"}, {"nodes.storage": "100GB"}]
     wrong += [{"userId": 0}, {"userId": "me"}, {"imageTag": "a:b"}, {"service.type": "Public"}, {"nodes.podAnnotations.port": 1}]
     wrong += [{"restore": True}, {"restore": "a/b"}]
     for values in wrong:
@@ -96,7 +96,7 @@ def test_the_packed_chart_installs(release):
     rendering = install.replace("helm install", "helm template")
     made = subprocess.run(["bash", "-c", rendering], cwd=release, capture_output=True, text=True)
     assert made.returncode == 0, made.stderr
-    assert 'image: "registry.example.net/ringfort:0.6.0"' in made.stdout
+    assert 'image: "registry.example.net/ringfort:0.7.0"' in made.stdout
 
 
 def test_the_shell_is_static():

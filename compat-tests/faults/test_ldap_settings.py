@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from harness.directory import PASSWORD, READER_PASSWORD, SignInError, running, sign_in
 from harness.people import link_at, serving, traced_sign_ins
-from harness.release import binary_of, long_unless_built
+from harness.release import binary_of
 from harness.store import Store
 
 BEFORE_PEOPLE = "c61ef3c5"
@@ -87,7 +87,6 @@ def test_an_older_store_needs_the_flag(tmp_path: Path, nowhere: str) -> None:
     assert not has_providers(store, env)
 
 
-@long_unless_built(BEFORE_PEOPLE)
 def test_an_upgrade_keeps_ignoring_the_variables(tmp_path: Path, nowhere: str) -> None:
     store, env = as_minio(tmp_path), variables(nowhere)
     store.process.argv[0] = binary_of(BEFORE_PEOPLE)

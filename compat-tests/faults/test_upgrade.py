@@ -21,17 +21,18 @@ from harness.segments import CHUNK, records_of
 from harness.sync_client import SyncClient
 
 FULL = os.environ.get("RINGFORT_FULL") == "1"
-FIRST_RELEASE, LAST_RELEASE = "4182d6f", "c61ef3c5"
+FIRST_RELEASE, LAST_RELEASE = "4182d6f", "4b017056"
 # What the current release calls each earlier one, and why that one refuses a folder at the newest level.
 RELEASES = {
     FIRST_RELEASE: ("an older release", "format version 4 is not known"),
     "e07a261": ("release 0.1.0{} (feature levels 0 to 2)", "feature level"),
     "3fc2004b": ("release 0.3.0{} (feature levels 0 to 3)", "feature level"),
     "6e5e649f": ("release 0.4.0{} (feature levels 0 to 4)", "feature level"),
-    LAST_RELEASE: ("release 0.5.0{} (feature levels 0 to 5)", "feature level"),
+    "c61ef3c5": ("release 0.5.0{} (feature levels 0 to 5)", "feature level"),
+    LAST_RELEASE: ("release 0.6.0{} (feature levels 0 to 6)", "feature level"),
 }
-LINKED_BUCKETS = {"3fc2004b": LinkedBucket, "6e5e649f": PairedBucket, LAST_RELEASE: PairedBucket}
-LEVEL = 6
+LINKED_BUCKETS = {"3fc2004b": LinkedBucket, "6e5e649f": PairedBucket, "c61ef3c5": PairedBucket, LAST_RELEASE: PairedBucket}
+LEVEL = 7
 CLIENTS = 3
 # Inline, in one chunk, in several.
 SIZES = (300, 300, 20_000, 200_000) * (1 if FULL else 3) + (5 << 20,)
@@ -183,7 +184,7 @@ def test_a_cluster_goes_to_a_newer_release_and_back_and_nobody_notices(release, 
         cluster.stop()
 
 
-@pytest.mark.parametrize("release", ["3fc2004b", "6e5e649f", LAST_RELEASE])
+@pytest.mark.parametrize("release", ["3fc2004b", "6e5e649f", "c61ef3c5", LAST_RELEASE])
 def test_the_last_release_reads_padded_chunks_after_a_rollback(old):
     cluster = Cluster(gateways=1, settings=FEW_PARTITIONS)
     cluster.binary = old

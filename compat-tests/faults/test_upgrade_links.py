@@ -39,7 +39,7 @@ def exchange(sites, stage):
         assert s3.get_object_tagging(**BUCKET, Key=f"old/{number}")["TagSet"] == [{"Key": "stage", "Value": stage}]
 
 
-@pytest.mark.parametrize("release", ["3fc2004b", "6e5e649f", "c61ef3c5"])
+@pytest.mark.parametrize("release", ["3fc2004b", "6e5e649f", "c61ef3c5", "4b017056"])
 def test_links_keep_working_while_the_sites_are_upgraded_in_turn(release, tmp_path):
     if "RINGFORT_BIN" not in os.environ:
         pytest.skip("needs processes of its own")

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-VERSION, NEXT_VERSION = "0.6.0", "0.6.1"
+VERSION, NEXT_VERSION = "0.7.0", "0.7.1"
 
 
 def is_dynamic(binary):

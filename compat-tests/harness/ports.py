@@ -9,11 +9,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-# The data of releases 0.3.0 to 0.5.0 in tests/stored names these ports.
+# The data of releases 0.3.0 to 0.6.0 in tests/stored names these ports.
 STORED_REMOTE_PORT, STORED_WEBHOOK_PORT = 19142, 19144
 STORED_SITE_PORTS = {"other": 19152, "server": 19150}
 STORED_LEVEL5_PORTS = {"main": 19160, "other": 19162}
-_given = {STORED_REMOTE_PORT, STORED_WEBHOOK_PORT, *STORED_SITE_PORTS.values(), *STORED_LEVEL5_PORTS.values()}
+STORED_LEVEL6_PORTS = {"moved": 19170, "other": 19172, "directory": 19179}
+_given = {STORED_REMOTE_PORT, STORED_WEBHOOK_PORT, *STORED_SITE_PORTS.values(), *STORED_LEVEL5_PORTS.values(), *STORED_LEVEL6_PORTS.values()}
 # Processes of tests that run side by side draw from ports of their own.
 WORKERS_MAX = 8
 WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]) % WORKERS_MAX

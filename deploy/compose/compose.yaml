@@ -3,7 +3,7 @@
 services:
   ringfort:
     # As `docker load` names it. A release on GitHub also has it at ghcr.io/OWNER/REPOSITORY, with the same tag.
-    image: ringfort:0.6.0
+    image: ringfort:0.7.0
     command: ["server", "--data", "/data", "--listen", "0.0.0.0:9000", "--admin-listen", "0.0.0.0:9001"]
     user: "10001:10001"
     read_only: true

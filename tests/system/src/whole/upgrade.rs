@@ -25,7 +25,7 @@ const RETRY_EVERY: Duration = Duration::from_millis(300);
 /// Half of all seeds start at an older level, as far as their theme allows. Most of those raise it.
 pub(super) fn draw_levels(settings: &mut Settings, seed: u64, bias: &Bias) {
     let mut random = Random::new(mix(seed ^ LEVELS));
-    let older = Level(random.pick(&[2, 5, 3, 4]));
+    let older = Level(random.pick(&[2, 5, 3, 4, 6]));
     let drawn = random.pick(&[older, Level::NEWEST]).min(settings.level);
     let needs_third = matches!(settings.theme, Theme::Codes | Theme::Feed | Theme::Rewrites)
         || settings.faults.contains(&Fault::Recoded);
