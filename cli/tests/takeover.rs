@@ -50,6 +50,7 @@ impl Machine {
             .current_dir(&self.top)
             .env("MINIO_ROOT_USER", "root-user")
             .env("MINIO_ROOT_PASSWORD", "root-secret")
+            .env("XDG_STATE_HOME", env!("CARGO_TARGET_TMPDIR"))
             .env("RINGFORT_PARTITIONS", "4")
             .env("RINGFORT_DISK_RESERVE_MIB", "1")
             .envs(self.variables.clone())
@@ -180,6 +181,26 @@ fn harmless_variables_do_not_stop_a_takeover() {
     machine.run("server --check 0", 0, "ignoring MINIO_KMS_SECRET_KEY_FILE");
     machine.set("MINIO_KMS_SECRET_KEY_FILE", "typo");
     machine.run("server --check 0", 2, "does not exist");
+}
+
+#[test]
+fn no_store_is_created_while_a_variable_names_another_volume() {
+    for (variable, value) in [
+        ("MINIO_VOLUMES", "0"),
+        ("MINIO_ENDPOINTS", "{0...1}"),
+        ("MINIO_CONFIG_ENV_FILE", "variables"),
+    ] {
+        let mut machine = Machine::with("single");
+        fs::write(machine.at("variables"), "MINIO_VOLUMES=0").unwrap();
+        machine.run("takeover run ./existing --takeover-from 0", 0, "");
+        machine.set(variable, value);
+        for line in ["server --check ./new", "server --check --data new"] {
+            machine.run(line, 2, "MinIO's data is in 0");
+        }
+        for line in ["./existing", "./0", "./new --takeover-from 0"] {
+            machine.run(&format!("server --check {line}"), 0, "are valid");
+        }
+    }
 }
 
 #[test]

@@ -53,7 +53,7 @@ mkdir -p /srv/$POD /data /shell /script /keys
 chown $ID:$ID /srv/$POD
 setsid nsenter --net=/run/netns/$POD unshare --mount sh -c '
   mount --bind /srv/$POD /data
-  exec env -i $ENVIRONMENT setpriv --reuid $ID --regid $ID --clear-groups --no-new-privs $COMMAND
+  exec env -i XDG_STATE_HOME=/dev/null $ENVIRONMENT setpriv --reuid $ID --regid $ID --clear-groups --no-new-privs $COMMAND
 ' </dev/null >>/run/$POD.log 2>&1 &
 echo $! >/run/$POD.pid
 """

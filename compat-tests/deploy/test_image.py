@@ -7,7 +7,7 @@ import subprocess
 import tarfile
 
 import pytest
-from harness.containers import MINIMAL
+from harness.containers import IMAGE, MINIMAL
 from harness.packages import ROOT, VERSION
 
 HOST_FOLDER = "-v /srv/data:/data"
@@ -38,6 +38,13 @@ def test_a_node_and_its_disks_are_taken_over_too(engine):
     engine.start(f"-c 'ringfort cluster init {flags} && exec ringfort node'", f"--entrypoint sh {HOST_FOLDER} -v /srv/disk:/disk")
     engine.wait_until_ready()
     assert (engine.server_user(), owners(engine, "/srv")) == (10001, {10001})
+
+
+@pytest.mark.parametrize("image", [IMAGE, MINIMAL])
+def test_a_container_records_its_volume_outside_it(engine, image):
+    engine.start(image=image)
+    engine.wait_until_ready()
+    assert '"/data"' in engine.run("cat /var/lib/containers/containers/store/rootfs/var/lib/ringfort-state/*.json")
 
 
 def test_a_hosts_user_keeps_its_folder(engine):

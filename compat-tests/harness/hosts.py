@@ -14,7 +14,10 @@ ip -n $HOST link set lo up
 ip -n $HOST addr add $ADDRESS/24 dev eth0
 ip -n $HOST link set eth0 up
 """
-ENTER = """nsenter --net=/run/netns/$HOST unshare --mount bash -ec 'mount --bind /srv/$HOST /srv; cd /srv; eval "$COMMAND"'"""
+ENTER = (
+    "XDG_STATE_HOME=/run/state/$HOST nsenter --net=/run/netns/$HOST"
+    """ unshare --mount bash -ec 'mount --bind /srv/$HOST /srv; cd /srv; eval "$COMMAND"'"""
+)
 
 
 class Hosts:

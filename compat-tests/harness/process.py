@@ -3,9 +3,12 @@
 Never signals anything but the pid it started itself. Logs of all starts of one process go to one file.
 """
 
+import atexit
 import os
+import shutil
 import signal
 import subprocess
+import tempfile
 import time
 from pathlib import Path
 
@@ -14,6 +17,9 @@ TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 # Limits are written for a machine that has nothing else to do. They end what hangs and judge no speed, so a slow machine that
 # stands still for seconds gets so many times as long.
 PATIENCE = 4
+# Servers record their folders there, and must not do that in the developer's home.
+os.environ["XDG_STATE_HOME"] = STATE_HOME = tempfile.mkdtemp(prefix="ringfort-state-")
+atexit.register(shutil.rmtree, STATE_HOME, ignore_errors=True)
 
 
 class ManagedProcess:
@@ -42,8 +48,9 @@ class ManagedProcess:
         with open(self.log_path, "ab") as log:
             log.write(f"\n=== start {self.starts}: {' '.join(redact(argv))}\n".encode())
             log.flush()
+            env = None if self.env is None else {"XDG_STATE_HOME": STATE_HOME, **self.env}
             self.popen = subprocess.Popen(
-                argv, stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, env=self.env
+                argv, stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, env=env
             )
 
     def kill(self):

@@ -5,6 +5,9 @@ services:
     # As `docker load` names it. A release on GitHub also has it at ghcr.io/OWNER/REPOSITORY, with the same tag.
     image: ringfort:0.7.0
     command: ["server", "--data", "/data", "--listen", "0.0.0.0:9000", "--admin-listen", "0.0.0.0:9001"]
+    # After the first start, name the store, so that a wrong or missing volume stops the container. The log shows the id.
+    # environment:
+    #   RINGFORT_STORE_ID: ID
     user: "10001:10001"
     read_only: true
     cap_drop: ["ALL"]

@@ -28,3 +28,6 @@ for folder in tmp data export minio_data mnt/data $(seq 16 | sed "s/^/data/"); d
   mkdir -p "$folder"
   chmod 1777 "$folder"
 done
+# Whichever user runs the store records there which file system each volume was on.
+mkdir -p var/lib/ringfort-state
+chmod 777 var/lib/ringfort-state

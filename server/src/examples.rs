@@ -33,8 +33,6 @@ fn the_nodes_unit_waits_for_the_disks_of_its_settings_and_opens_them() {
         );
         assert!(names("ReadWritePaths=", &format!("-{path}")), "{path}");
     }
-    // One lost disk would stop the node.
-    assert!(!unit.contains("\nRequires"));
 }
 
 #[test]
@@ -52,12 +50,16 @@ fn has_line(file: &str, wanted: &str) -> bool {
 }
 
 #[test]
-fn the_units_never_stop_restarting() {
+fn the_units_never_stop_restarting_and_have_a_state_folder() {
     for unit in [
         include_str!("../../deploy/systemd/ringfort-gateway.service"),
         include_str!("../../deploy/systemd/ringfort-node.service"),
         include_str!("../../deploy/systemd/ringfort-server.service"),
     ] {
+        let is_state =
+            |it: &str| it.starts_with("StateDirectory=") && it.ends_with(" ringfort-state");
+        // A unit whose requirement fails is not started again.
+        assert!(unit.lines().any(is_state) && !unit.contains("\nRequires"));
         // systemd ignores the limit in any other section.
         let (general, service) = unit.split_once("[Service]").unwrap();
         assert!(has_line(general, "StartLimitIntervalSec=0"), "{unit}");

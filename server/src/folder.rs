@@ -106,6 +106,19 @@ fn unreadable_file_of_root(folder: &Path, depth: u8) -> Option<PathBuf> {
     })
 }
 
+/// Whether a folder holds a process's own files, a copy of them, or a disk.
+pub(crate) fn has_store(folder: &Path) -> bool {
+    let files = [
+        "server.json",
+        "store/server.json",
+        "membership.json",
+        "anchor",
+        "disk1/anchor",
+    ];
+    // MinIO's buckets may have such names, but they are folders.
+    files.iter().any(|it| folder.join(it).is_file())
+}
+
 /// Whether this is a folder with nothing in it but placeholders, such as `.gitkeep`.
 pub(crate) fn is_empty(folder: &Path) -> bool {
     has_only(folder, is_placeholder)

@@ -7,6 +7,7 @@ use crate::folder::{self, admin_token, remembered_path};
 use crate::listen::{check_distinct, or_loopback};
 use crate::machine::MACHINE;
 use crate::member::{self, Connections, Credentials, Membership, removed};
+use crate::missing::{self, MissingFolders};
 use crate::settings::gateway::{GatewayFlags, with_gateway_settings, with_nothing_else};
 use crate::settings::minio_variables::MinioVariables;
 use crate::settings::{self, DurationArg, data_folder, listen_at, read_listen_at};
@@ -118,6 +119,7 @@ impl ProcessKind for GatewayProcess {
 
     fn plan(flags: GatewayArgs) -> Result<(Self, Plan), Failure> {
         let (args, data) = layers(flags)?;
+        MissingFolders::find(std::slice::from_ref(&data), &data)?;
         let listen = or_loopback(args.listen, 9000);
         let admin_listen = or_loopback(args.admin_listen, 9001);
         let drain = DrainOptions::new(args.drain_delay, args.drain_timeout);
@@ -180,6 +182,7 @@ impl ProcessKind for GatewayProcess {
         let Some(membership) = joining.await? else {
             return Ok(None);
         };
+        missing::record(std::slice::from_ref(&process.plan.data));
         let layouts = LayoutStore::open(&process.plan.data, cluster).map_err(Failure::start)?;
         let layouts = Arc::new(layouts);
         let mut parts = self.connect(process, &membership, &layouts)?;

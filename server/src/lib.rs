@@ -14,6 +14,7 @@ pub mod listen;
 mod machine;
 pub mod member;
 pub mod metrics;
+pub mod missing;
 pub mod node;
 pub mod output;
 pub mod restore;

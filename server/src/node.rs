@@ -22,6 +22,7 @@ use crate::folder::{self, first_key};
 use crate::listen::{self, ReservedListener};
 use crate::machine::MACHINE;
 use crate::member::{self, Connections, Credentials, Membership, removed};
+use crate::missing::{self, MissingFolders};
 use crate::settings::minio_variables::MinioVariables;
 use crate::settings::storage::{StorageSettings, open_node};
 use crate::startup::nodes::{self, ClusterNetwork};
@@ -52,6 +53,7 @@ struct NodeProcess {
     storage: StorageSettings,
     /// The name and the disks are final once the folder is open.
     settings: NodeSettings,
+    missing: MissingFolders,
 }
 
 struct NodeFolder {
@@ -68,6 +70,8 @@ impl ProcessKind for NodeProcess {
 
     fn plan(flags: NodeArgs) -> Result<(Self, Plan), Failure> {
         let (args, data) = settings::layers(flags)?;
+        let named = [std::slice::from_ref(&data), &args.disk].concat();
+        let missing = MissingFolders::find(&named, &data)?;
         let storage = StorageSettings::from(&args);
         storage.check()?;
         let settings = NodeSettings::new(&args, &data, NodeId::default())?;
@@ -81,11 +85,13 @@ impl ProcessKind for NodeProcess {
             args,
             storage,
             settings,
+            missing,
         };
         Ok((node, plan))
     }
 
     fn check(&mut self, plan: &Plan) -> Result<(), Failure> {
+        self.missing.check_enough(&plan.data, None)?;
         self.credentials(&plan.data)?.check()
     }
 
@@ -106,8 +112,9 @@ impl ProcessKind for NodeProcess {
         let layouts = Arc::new(LayoutStore::open(data, cluster).map_err(Failure::start)?);
         // Before any disk is opened: an empty folder would become a new disk.
         let known = layouts.current();
-        let awaited = disks::settle(&mut self.settings, &self.args, known.as_deref(), id)?;
+        let mut awaited = disks::settle(&mut self.settings, &self.args, known.as_deref(), id)?;
         let settings = &self.settings;
+        self.missing.await_among(&settings.disks, &mut awaited);
         let name = settings.name.clone();
         let disks = settings.disks.clone();
         plan.fit_open_files(disks.len());
@@ -150,6 +157,7 @@ impl ProcessKind for NodeProcess {
         let Some(membership) = joining.await? else {
             return Ok(None);
         };
+        missing::record(&[std::slice::from_ref(&settings.data), &settings.disks].concat());
         let network = self.network(process, folder.listener, &membership, layouts, open.node())?;
         let token_hash = membership.admin_token_hash()?;
         let node = Arc::clone(open.node());

@@ -6,6 +6,7 @@
 use crate::failure::Failure;
 use crate::folder::{self, admin_endpoint, probe};
 use crate::input::text;
+use crate::missing::state_folder;
 use rustix::fs::{CWD, Mode, OFlags};
 use rustix::io::Errno;
 use rustix::process::{Gid, Uid, geteuid};
@@ -85,6 +86,10 @@ pub fn start_in(
                 tracing::warn!(folder = %folder.display(), %error, "cannot take over the folder")
             }
         }
+    }
+    // The user keeps root's HOME. If it cannot write its records there, it says so itself.
+    if let Some(Err(error)) = state_folder(folders).map(|it| take_over(&it, user)) {
+        tracing::debug!(%error, "cannot take over the state folder");
     }
     tracing::info!(
         "dropping root: user {} must be able to read the files that settings name",

@@ -4,6 +4,7 @@
 //! lists; with several nodes, a folder for each. The gateway reaches the nodes by function calls.
 
 mod bucket_folders;
+mod expected;
 mod first_bucket;
 mod folders;
 mod home;
@@ -22,6 +23,7 @@ mod store;
 mod takeover;
 mod welcome;
 
+pub(crate) use folders::around;
 pub use folders::{NESTED, store_folders};
 pub use home::{all_homes, for_commands as folder_for_commands};
 pub use manifest::disks_of;
@@ -38,6 +40,7 @@ use crate::listen::s3::gateway_ready;
 use crate::listen::{ReadinessCheck, check_distinct, or_loopback};
 use crate::member::recovery::has_lost_replicas;
 use crate::member::removed;
+use crate::missing::{self, MissingFolders};
 use crate::run_as;
 use crate::secrets::GivenKeys;
 use crate::settings::gateway::GatewayFlags;
@@ -89,6 +92,7 @@ struct ServerProcess {
     named: Vec<PathBuf>,
     /// The store's: the named ones, or a subfolder of each.
     folders: Vec<PathBuf>,
+    missing: MissingFolders,
     takeover: Takeover,
     /// Holds the store of a dry run.
     scratch: Option<Scratch>,
@@ -138,6 +142,7 @@ impl ProcessKind for ServerProcess {
             plan.add_webhooks(&mut variables);
         }
 
+        let missing = find_missing(&named, &args, &variables, is_minio)?;
         let takeover = Takeover::plan(&named, &args, &variables, is_minio)?;
         plan.has_takeover = takeover.is_active();
         plan.gateway.allow_anonymous_kms = takeover.replaces_minio;
@@ -155,6 +160,9 @@ impl ProcessKind for ServerProcess {
         let home = ServerHome::find(&folders, is_check)?;
         home.path().clone_into(&mut plan.data);
         let made = manifest::find(home.folders());
+        if let Some(wanted) = &args.store_id {
+            expected::check_id(wanted, &named[0], made.as_ref())?;
+        }
         let kept_defaults = made.as_ref().map(|it| it.has_minio_defaults);
         for folder in folders.iter().filter(|_| made.is_none()) {
             folder::warn_of_other_files(folder);
@@ -195,6 +203,7 @@ impl ProcessKind for ServerProcess {
             variables,
             is_minio,
             named,
+            missing,
             takeover,
             scratch,
             folders,
@@ -212,6 +221,7 @@ impl ProcessKind for ServerProcess {
 
     fn check(&mut self, plan: &Plan) -> Result<(), Failure> {
         let data = &plan.data;
+        self.missing.check_enough(data, Some(&self.folders[0]))?;
         if manifest::check(self.home.folders(), &self.args)? && *data == self.folders[0] {
             store::check(&self.folders, &self.args)?;
         }
@@ -232,6 +242,7 @@ impl ProcessKind for ServerProcess {
         self.home.catch_up().map_err(Failure::start)?;
         network::check_unclaimed(data, self.args.node_listen).await?;
         let made = manifest::load_or_create(self.home.folders(), &self.args, environment)?;
+        plan.admin.store_created_ms = made.created_ms;
         self.owes_slash_rule = made.drops_leading_slash && !first_key::is_made(data)?;
         // With an external master key, secrets from the environment stay off the disks.
         let is_external = plan.gateway.kms.is_external();
@@ -277,7 +288,8 @@ impl ProcessKind for ServerProcess {
         let ids = manifest::node_ids(data, made)?;
         if made.is_store {
             let known = layouts.current();
-            let store = Store::open(data, &self.folders, &self.args, known.as_deref(), ids[0])?;
+            let mut store = Store::open(data, &self.folders, &self.args, known.as_deref(), ids[0])?;
+            store.await_missing(&self.missing);
             self.home.check_majority(store.awaited())?;
             self.store = Some(store);
         }
@@ -299,6 +311,10 @@ impl ProcessKind for ServerProcess {
         let open = opening.await?;
         if let Some(store) = store {
             store.remember(data)?;
+        }
+        if self.scratch.is_none() {
+            let further = store.map_or(&[][..], |it| &it.disks()[1..]);
+            missing::record(&[&self.folders[..1], further].concat());
         }
         let address = network.as_ref().map(|it| it.address.as_str());
         nodes::form_layout(&layouts, made, cluster, address, &open)?;
@@ -429,6 +445,32 @@ impl ServerProcess {
             }));
         }
     }
+}
+
+/// Refuses to create a store while another one is missing, or lies in a folder that the command does not name. Blocks.
+fn find_missing(
+    named: &[PathBuf],
+    args: &ServerArgs,
+    variables: &MinioVariables,
+    is_minio: bool,
+) -> Result<MissingFolders, Failure> {
+    if let Some(store) = folders::locate_store(named) {
+        let home = folder_for_commands(&store);
+        return MissingFolders::find(&store, home.as_ref().unwrap_or(&store[0]));
+    }
+    let missing = MissingFolders::find(named, &named[0])?;
+    if args.takeover_from.is_empty() {
+        let mut variables = variables.clone();
+        if !is_minio {
+            variables.read_env_file()?;
+        }
+        expected::check_variables(named, variables)?;
+        // Whoever names a folder with --data has chosen it for Ringfort.
+        if minio::is_in_image() && (is_minio || Vec::from_iter(minio::preset_folder()) == named) {
+            expected::check_mounts(named)?;
+        }
+    }
+    Ok(missing)
 }
 
 /// Returns only if the process goes on as the same user. A clean-up stays root, because MinIO's files are usually root's.

@@ -11,6 +11,7 @@ use ringfort_engine::disk::os::NEW_DISK;
 use ringfort_ring::id::DiskId;
 use ringfort_ring::layout::Layout;
 use ringfort_storage_node::folders::FoldersError;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// Explains folders that do not hold the expected disks. `flag` is the one that names them.
@@ -169,6 +170,29 @@ pub fn expected_node(data: &Path) -> Vec<Step> {
         inspect("Run `ringfort doctor` on a surviving node: it says how to replace this one.")
             .only_if("that node is lost"),
         manual("For a separate store, choose another --node-listen.").fallback(),
+    ]
+}
+
+/// For a folder on the wrong file system. The override removes the evidence for that: lines of `/etc/fstab` by their `mount_points`,
+/// and the files of `records`. So it cannot stay in force for the next accident.
+pub(crate) fn missing_store(
+    folder: &Path,
+    mount_points: &BTreeSet<&PathBuf>,
+    records: &BTreeSet<&PathBuf>,
+) -> Vec<Step> {
+    let words =
+        |paths: &BTreeSet<&PathBuf>| Vec::from_iter(paths.iter().map(|it| word(it))).join(" ");
+    let mut text = String::new();
+    if !mount_points.is_empty() {
+        text += &format!("Remove {} from /etc/fstab. ", words(mount_points));
+    }
+    if !records.is_empty() {
+        text += &format!("Run `rm {}`. ", words(records));
+    }
+    vec![
+        put_back(folder, "Mount its file system, and start again.".to_owned()),
+        manual(text + "The next start then uses the folder as it is.")
+            .only_if("you have replaced or given up that disk"),
     ]
 }
 

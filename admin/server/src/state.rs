@@ -60,6 +60,8 @@ pub struct AdminState {
     pub oidc_client_secret: Option<Arc<[String]>>,
     /// Files with unsealed secrets. `doctor` names those that exist.
     pub secret_files: Arc<[PathBuf]>,
+    /// When this server created its store, in milliseconds since 1970, if that is known.
+    pub store_created_ms: Option<u64>,
     /// What counts as a day for lifecycle rules.
     pub lifecycle_day: Duration,
     /// Who owns the objects of a new bucket.

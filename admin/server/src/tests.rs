@@ -81,6 +81,7 @@ impl Process {
             trusted_proxies: Arc::default(),
             oidc_client_secret: None,
             secret_files: Arc::default(),
+            store_created_ms: None,
             lifecycle_day: Duration::from_hours(24),
             default_object_ownership: Default::default(),
             join_tokens: None,

@@ -20,6 +20,7 @@ use ringfort_control::token::JoinToken;
 use ringfort_ring::code::Code;
 use ringfort_server::folder::{admin_token, leading_slash};
 use ringfort_server::member;
+use ringfort_server::missing::{self, MissingFolders};
 use ringfort_server::node::{NodeArgs, NodeSettings, check_unused};
 use ringfort_wire::environment::Environment;
 use ringfort_wire::message::Role;
@@ -193,6 +194,8 @@ Failure::usage(format!("with --nodes {}, and {own} --disk on this one, {why}, gi
     }
     let data = &args.data;
     let environment = Environment::os();
+    let folders = [std::slice::from_ref(data), &args.disk].concat();
+    MissingFolders::find(&folders, data)?;
     let _lock = folder::open(data)?;
     if Authority::exists(data).map_err(Failure::start)? {
         return Err(Failure::usage(format!(
@@ -249,6 +252,7 @@ Failure::usage(format!("with --nodes {}, and {own} --disk on this one, {why}, gi
     let made =
         Authority::create(data, &plan, args.gateways, &environment).map_err(Failure::start)?;
     member::become_member(data, id, &settings.advertise, admin_token_hash)?;
+    missing::record(&folders);
     let texts = |role: Role| -> Vec<String> {
         let of_role = made.tokens.iter().filter(|token| token.role == role);
         of_role.map(JoinToken::to_string).collect()

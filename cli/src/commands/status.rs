@@ -149,6 +149,11 @@ fn summary(status: &ClusterStatus, report: Result<&Diagnosis, &String>) -> Vec<S
         let can_fail = can_fail.unwrap_or_else(|| status.capacity.weakest());
         lines.push(format!("failures    {can_fail}"));
     }
+    if let Some(at) = status.new_since_ms.map(moment) {
+        lines.push(format!(
+            "store       NEW: the server found none, and created this one at {at}"
+        ));
+    }
     lines
 }
 

@@ -20,6 +20,7 @@ pub(crate) struct AdminApi {
     pub(crate) oidc_client_secret: Option<Arc<[String]>>,
     s3_port: Option<u16>,
     secret_files: Arc<[PathBuf]>,
+    pub(crate) store_created_ms: Option<u64>,
 }
 
 impl AdminApi {
@@ -37,6 +38,7 @@ impl AdminApi {
             oidc_client_secret: None,
             s3_port: None,
             secret_files: Arc::default(),
+            store_created_ms: None,
         })
     }
 
@@ -86,6 +88,7 @@ impl AdminApi {
             trusted_proxies: gateway.config().trusted_proxies.clone().into(),
             oidc_client_secret: self.oidc_client_secret,
             secret_files: self.secret_files,
+            store_created_ms: self.store_created_ms,
             lifecycle_day: gateway.config().lifecycle_day,
             default_object_ownership: gateway.config().default_object_ownership,
             join_tokens,

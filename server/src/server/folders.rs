@@ -1,7 +1,7 @@
 //! Tells from their files what the folders of `--data` are, and refuses those that do not fit together.
 
 use crate::failure::Failure;
-use crate::folder::probe;
+use crate::folder::{has_store, probe};
 use crate::settings::whole_folders;
 use crate::start_advice::lost_server_files;
 use ringfort_engine::disk::os::NEW_DISK;
@@ -23,18 +23,7 @@ pub fn store_folders(listed: &[PathBuf]) -> Vec<PathBuf> {
 
 /// The folders of the store that the `named` ones contain, if they contain one. Blocks.
 pub(super) fn locate_store(named: &[PathBuf]) -> Option<Vec<PathBuf>> {
-    let has_store = |folder: &Path| {
-        let files = [
-            "server.json",
-            "store/server.json",
-            "membership.json",
-            ANCHOR,
-            "disk1/anchor",
-        ];
-        // MinIO's buckets may have such names, but they are folders.
-        files.iter().any(|it| folder.join(it).is_file())
-    };
-    let is_nested = move |folder: &Path| match has_store(folder) {
+    let is_nested = |folder: &Path| match has_store(folder) {
         true => Some(false),
         false => has_store(&folder.join(NESTED)).then_some(true),
     };
@@ -51,7 +40,7 @@ pub(super) fn nested(named: &[PathBuf]) -> Vec<PathBuf> {
 }
 
 /// The folder that contains a nested store, or else the store's own.
-pub(super) fn around(store: &Path) -> PathBuf {
+pub(crate) fn around(store: &Path) -> PathBuf {
     let parent = store.parent().filter(|_| store.ends_with(NESTED));
     parent.unwrap_or(store).to_owned()
 }

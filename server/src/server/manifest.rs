@@ -46,6 +46,9 @@ pub(super) struct ServerManifest {
     /// Whether it was created with `MINIO_IDENTITY_*`, in a release that uses those variables.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) has_minio_identity: bool,
+    /// When its first start was, in milliseconds since 1970. Older releases neither write nor read this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) created_ms: Option<u64>,
 }
 
 #[cfg(test)]
@@ -79,12 +82,15 @@ pub(super) fn load_or_create(
 ) -> Result<ServerManifest, Failure> {
     let begun = match read(folders, args)? {
         FolderState::Whole(made) => return Ok(made),
-        FolderState::Ids(made) => Some((made.cluster, made.nodes)),
+        FolderState::Ids(made) => Some((made.cluster, made.nodes, made.created_ms)),
         FolderState::Nothing => None,
     };
     let shape = ClusterShape::of(folders, args)?;
-    let draw_cluster = || (ClusterId(environment.random_id()).to_string(), Vec::new());
-    let (cluster, mut nodes) = begun.unwrap_or_else(draw_cluster);
+    let (cluster, mut nodes, created_ms) = begun.unwrap_or_else(|| {
+        let id = ClusterId(environment.random_id());
+        tracing::info!(folder = %folders[0].display(), %id, "found no store: creating a new one");
+        (id.to_string(), Vec::new(), Some(environment.now_ms()))
+    });
     nodes.resize_with(usize::from(shape.nodes), || {
         NodeId(environment.random_id()).to_string()
     });
@@ -101,6 +107,7 @@ pub(super) fn load_or_create(
             .map_or(args.has_minio_defaults, |it| it == LeadingSlash::Drop),
         minio_key: args.minio_key.clone(),
         has_minio_identity: args.has_minio_identity,
+        created_ms,
     };
     folder::write_json(&folders[0].join("server.json"), &made, Secrecy::Plain)?;
     Ok(made)

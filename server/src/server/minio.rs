@@ -321,8 +321,14 @@ fn check_bitnami(args: &ServerArgs) -> Result<(), Failure> {
 }
 
 /// The folder that the container image sets for the server and for commands.
-fn preset_folder() -> Option<PathBuf> {
+pub(super) fn preset_folder() -> Option<PathBuf> {
     std::env::var_os("RINGFORT_DATA").map(PathBuf::from)
+}
+
+/// Whether this is a container of one of our images. The minimal one shows only by its preset and working folder.
+pub(super) fn is_in_image() -> bool {
+    let folders = [preset_folder(), std::env::current_dir().ok()];
+    crate::run_as::is_set() || folders.iter().all(|it| *it == Some("/data".into()))
 }
 
 /// Lets commands find a server whose command line has replaced the preset folder. It starts even if that fails.

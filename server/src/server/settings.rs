@@ -37,6 +37,10 @@ with_gateway_settings! { with_storage_settings! {
         #[arg(long, env = "RINGFORT_DATA", value_delimiter = ',', num_args = 1..)]
         #[serde(deserialize_with = "read_folders")]
         pub(super) data: Vec<PathBuf>,
+        /// Start only with this store, and never create one. `ringfort status --verbose` shows the id as `cluster`
+        #[arg(long, env = "RINGFORT_STORE_ID", value_name = "ID")]
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub(super) store_id: Option<String>,
         /// The address at which nodes and gateways on other machines can join this server; stored in the data folder
         #[arg(long, env = "RINGFORT_NODE_LISTEN", value_parser = listen_at)]
         #[serde(deserialize_with = "read_listen_at")]

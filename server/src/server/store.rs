@@ -6,6 +6,7 @@ use super::settings::ServerArgs;
 use crate::failure::Failure;
 use crate::folder::probe;
 use crate::folder::{self, remembered_path};
+use crate::missing::MissingFolders;
 use crate::node::{NodeArgs, advertised, choose_disks};
 use crate::settings::absolute;
 use crate::start_advice::wrong_folders;
@@ -72,6 +73,11 @@ impl Store {
     /// Those of them whose disk was away at the start.
     pub(super) fn awaited(&self) -> &[PathBuf] {
         &self.awaited
+    }
+
+    /// Also waits for the disks whose file system is missing, even if the layout no longer needs them.
+    pub(super) fn await_missing(&mut self, missing: &MissingFolders) {
+        missing.await_among(&self.kept.disk, &mut self.awaited);
     }
 
     /// Whether two of its disks are folders of one file system, and fail together.

@@ -3,6 +3,7 @@
 use crate::drain::DrainOptions;
 use crate::failure::Failure;
 use crate::machine::MACHINE;
+use crate::missing::check_mounted;
 use crate::settings::DurationArg;
 use crate::start_advice::{damaged_disk, unusable_disk};
 use crate::startup::Plan;
@@ -126,6 +127,7 @@ impl StorageSettings {
                 folder.display()
             )));
         }
+        self.index_dir.as_deref().map_or(Ok(()), check_mounted)?;
         // The last checkpoint must come first.
         at_least("--spin-down-after", self.spin_down_after, 60, Duration::MAX)?;
         self.conductor()?;

@@ -31,7 +31,7 @@ pub(crate) struct Plan {
     pub(super) is_one_off: bool,
     /// The file of `--setup`.
     pub(super) setup: Option<Arc<LoadedSetup>>,
-    pub(super) admin: AdminApi,
+    pub(crate) admin: AdminApi,
     pub(super) tls: TlsSettings,
     pub(super) flags: GatewayFlags,
     pub(super) audit_targets: Vec<Arc<AuditTarget>>,

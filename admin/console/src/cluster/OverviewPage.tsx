@@ -33,6 +33,14 @@ export function OverviewPage() {
           ) : (
             <>
               <Verdict report={report} status={status} />
+              {typeof status.new_since_ms === "number" && (
+                <Notice tone="info">
+                  <p>
+                    This store is new: the server found none, and created it on {dateTime(status.new_since_ms)}. If you
+                    expected existing data, stop the server and check its volume.
+                  </p>
+                </Notice>
+              )}
               <Findings report={report} />
               {report.state === "healthy" && mayStart && <Start />}
               <Moves status={status} />

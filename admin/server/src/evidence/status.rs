@@ -23,6 +23,8 @@ use std::time::Duration;
 
 /// A third of the time that a client waits for its answer.
 const PLAN_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a store counts as new.
+const NEW_FOR_MS: u64 = 24 * 60 * 60 * 1_000;
 
 type Replies = Vec<(NodeId, Result<NodeStatusReply, CallError>)>;
 
@@ -51,7 +53,9 @@ pub(crate) async fn observe(state: &AdminState) -> ClusterStatus {
     );
     let bucket_replication_error = links.as_ref().err().cloned();
     let (bucket_replication, bucket_roles) = links.unwrap_or_default();
+    let is_recent = |at_ms: &u64| state.now_ms().saturating_sub(*at_ms) < NEW_FOR_MS;
     let mut status = ClusterStatus {
+        new_since_ms: state.store_created_ms.filter(is_recent),
         damage: Some(damage),
         vanished_buckets,
         bucket_replication_error,

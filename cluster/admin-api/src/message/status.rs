@@ -43,6 +43,9 @@ pub struct ClusterStatus {
     /// When the process said so, by its clock, milliseconds since 1970.
     #[serde(default)]
     pub at_ms: u64,
+    /// When the server that answers found no store and created this one, milliseconds since 1970; `None` after a day.
+    #[serde(default)]
+    pub new_since_ms: Option<u64>,
     /// Whether everything is on all its replicas.
     #[serde(default)]
     pub replication: ReplicationState,

@@ -32,6 +32,8 @@ pub fn enter() -> Result<ExitCode, String> {
         .arg(itself)
         .args(std::env::args_os().skip(1))
         .env(INSIDE, "1")
+        // Each run has new disks at the same paths, which the records of an earlier run would refuse.
+        .env("XDG_STATE_HOME", "/run/state")
         .env("RINGFORT_CHECK_INVARIANTS", "1")
         .status()
         .map_err(|error| format!("setpriv (util-linux): {error}"))?;

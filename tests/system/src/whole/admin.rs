@@ -51,6 +51,7 @@ pub(super) fn router(gateway: &Arc<Gateway>, recover: Option<Arc<dyn Recover>>) 
         trusted_proxies: Arc::default(),
         oidc_client_secret: None,
         secret_files: Arc::default(),
+        store_created_ms: None,
         lifecycle_day: gateway.config().lifecycle_day,
         default_object_ownership: gateway.config().default_object_ownership,
         join_tokens: None,
