@@ -51,3 +51,24 @@ def test_an_api_server_accepts_every_step_of_a_restore(api: ApiServer) -> None:
 
     api.run(f"helm uninstall store; {restore} --set secret=store-keys")
     assert (replicas(api), len(jobs(api))) == ([0, 0], 3)
+
+
+def test_a_new_store_gets_a_machine_for_each_node_and_an_existing_one_keeps_its_rule(api: ApiServer) -> None:
+    def is_required_after(verb: str, name: str, flags: str = "", namespace: str = "test") -> bool:
+        api.run(f"helm {verb} {name} ringfort-*-chart.tgz --namespace {namespace} {flags}")
+        nodes = api.call(f"/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}-node")
+        return "requiredDuringScheduling" in str(nodes["spec"])
+
+    assert is_required_after("upgrade --install", "own", "--set secret=mine --create-namespace", "new")
+    assert is_required_after("install", "store")
+    assert not is_required_after("install", "small", "--set nodes.onePerMachine=false")
+    for flags in ("--reuse-values", "--reset-values", "--set region=other"):
+        assert is_required_after("upgrade", "store", flags)
+        assert not is_required_after("upgrade", "small", flags)
+    assert is_required_after("upgrade", "small", "--set nodes.onePerMachine=true")
+    assert is_required_after("upgrade", "small", "--reset-values")
+
+    # Volumes outlive a release, and may all be on one machine.
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}, "volumeName": "kept"}
+    api.call("/api/v1/namespaces/test/persistentvolumeclaims", {"metadata": {"name": "data-again-node-0"}, "spec": claim})
+    assert not is_required_after("install", "again")

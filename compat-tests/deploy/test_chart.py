@@ -80,7 +80,7 @@ def test_helm_rejects_wrong_values():
         pytest.skip("helm is not installed")
     wrong = [{"replicas": 2}, {"nodes.count": 2}, {"replica": 1}, {"image": "ringfort:0.7.0"}, {"nodes.storage": "100GB"}]
     wrong += [{"userId": 0}, {"userId": "me"}, {"imageTag": "a:b"}, {"service.type": "Public"}, {"nodes.podAnnotations.port": 1}]
-    wrong += [{"restore": True}, {"restore": "a/b"}]
+    wrong += [{"restore": True}, {"restore": "a/b"}, {"nodes.onePerMachine": "yes"}, {"gateways.onePerMachine": "auto"}]
     for values in wrong:
         with pytest.raises(AssertionError, match="schema"):
             by_helm("store", values)
@@ -115,6 +115,22 @@ def test_prometheus_finds_the_pods():
             ports = [port for container in pod["spec"]["containers"] for port in container["ports"]]
             found = [port["containerPort"] for port in ports if kept.fullmatch(f"{pod['metadata']['labels']['app']};{port['name']}")]
             assert found == [9011], name
+
+
+@pytest.mark.parametrize("render", [by_hand, by_helm])
+def test_without_a_cluster_only_what_must_be_a_new_store_needs_a_machine_for_each_node(render):
+    """test_api_server.py covers installations and upgrades."""
+    if render is by_helm and not has_helm():
+        pytest.skip("helm is not installed")
+    for values, is_required in (
+        ({}, True),
+        ({"nodes": {"onePerMachine": False}}, False),
+        ({"secret": "mine"}, False),
+        ({"secret": "mine", "nodes": {"onePerMachine": True}}, True),
+    ):
+        made = render("store", values | {"restore": "one"})
+        for pods in (("StatefulSet", "store-node"), ("Job", "store-restore-1-0")):
+            assert ("requiredDuringScheduling" in str(made[pods])) == is_required, values
 
 
 def test_restore_jobs_spread_as_the_nodes_do():

@@ -61,6 +61,8 @@ def namespace(release, tmp_path):
 def test_the_chart_is_installed_restarted_upgraded_and_removed(namespace):
     install, show_keys = blocks("Kubernetes")[0].splitlines()
     install = install.replace("registry.example.net/ringfort", os.environ.get("RINGFORT_IMAGE", "ringfort"))
+    if len(namespace.run("kubectl get nodes -o name").split()) < 3:
+        install += " --set nodes.onePerMachine=false"
     began = time.monotonic()
     namespace.run(install)
     shown = namespace.run(show_keys)

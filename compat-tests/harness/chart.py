@@ -24,7 +24,27 @@ def read_yaml(text):
     return json.loads(done.stdout)
 
 
+def dig(*words):
+    """The words are the keys of nested maps, a default, and the outermost map."""
+    *keys, default, found = words
+    for key in keys:
+        if key not in found:
+            return default
+        found = found[key]
+    return found
+
+
+def include(name, scope):
+    """_helpers.tpl ends with its only definition."""
+    _, body = (CHART / "templates" / "_helpers.tpl").read_text().split(f'{{{{- define "{name}" }}}}')
+    return Template(dict(scope)).render(body.removesuffix("{{- end }}\n").rstrip())
+
+
 FUNCTIONS = {
+    "and": lambda *values: all(values),
+    "or": lambda *values: any(values),
+    "dig": dig,
+    "include": include,
     "not": lambda value: not value,
     "print": lambda *values: "".join(map(str, values)),
     "default": lambda other, value=None: value or other,
@@ -49,7 +69,7 @@ FUNCTIONS = {
 
 
 class Template:
-    """Pipelines, variables, `range` without nesting or around a whole file, and `if` with at most one `else if`."""
+    """Pipelines, variables, `range` without nesting or around a whole file, and `if` with at most one `else` or `else if`."""
 
     def __init__(self, scope):
         self.scope = scope
@@ -82,6 +102,8 @@ class Template:
             return json.loads(token)
         if token.startswith("$."):
             token = token[1:]
+        if token in ("$", ".") and token not in self.scope:
+            return self.scope
         if token[0] == "$" or token == ".":
             return self.scope[token]
         found = self.scope
@@ -105,6 +127,8 @@ class Template:
                 shown.pop()
             elif code.startswith("if "):
                 shown.append(all(shown) and bool(self.value(TOKEN.findall(code[3:]))))
+            elif code == "else":
+                shown[-1] = all(shown[:-1]) and not shown[-1]
             elif code.startswith("else if "):
                 shown[-1] = all(shown[:-1]) and not shown[-1] and bool(self.value(TOKEN.findall(code[8:])))
             elif code and all(shown):
@@ -127,7 +151,7 @@ def by_helm(release, values):
 def by_hand(release, values):
     (defaults,), (chart,) = (read_yaml((CHART / name).read_text()) for name in ("values.yaml", "Chart.yaml"))
     scope = {
-        "Release": {"Name": release, "Namespace": "default", "Revision": 1},
+        "Release": {"Name": release, "Namespace": "default", "Revision": 1, "IsInstall": True},
         "Chart": {"AppVersion": chart["appVersion"]},
         "Values": defaults | {key: defaults[key] | value if isinstance(value, dict) else value for key, value in values.items()},
     }

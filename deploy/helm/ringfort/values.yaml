@@ -26,8 +26,9 @@ nodes:
   # A second volume for the index, such as 10Gi of a class of SSDs. Empty: the index stays with the data. Also fixed.
   indexStorage: ""
   indexStorageClass: ""
-  # true, for production: a pod waits rather than share a machine with another node. false: it only avoids that.
-  onePerMachine: false
+  # true: a pod waits rather than share a machine with another node. false: it only avoids that.
+  # auto: true for a new store, and a running store keeps its rule. With `secret`, tools that only render charts get false.
+  onePerMachine: auto
   topologySpreadConstraints: []
   # For every container of the pod.
   resources: {}

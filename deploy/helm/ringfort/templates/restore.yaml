@@ -50,7 +50,7 @@ spec:
       {{- end }}
       affinity:
         podAntiAffinity:
-          {{- if $.Values.nodes.onePerMachine }}
+          {{- if include "ringfort.onePerMachine" $ }}
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
