@@ -115,7 +115,7 @@ def test_a_server_starts_with_a_code_that_fits_its_folders_and_survives_the_loss
         wait_until(store.is_whole, "every disk", 60)
         status = store.ringfort("status")
         assert codes(status) == ["2+1"]
-        assert status["capacity"]["bodies"][0]["can_fail"]["disks"] == 1
+        assert status["capacity"]["can_stop"]["disks"] == 1
         # The records of the partitions add about 0.07.
         wait_until(lambda: 1.5 <= objects.overhead(store.ringfort("status")) < 1.65, "nothing but fragments", 120)
     finally:
@@ -153,7 +153,7 @@ def test_a_cluster_shrinks_once_its_earlier_code_is_empty(cluster):
     wait_until(lambda: cluster.status()["replication"]["is_whole"], "a whole cluster", 120, 1)
     cluster.nodes[2].kill()
     objects.check()
-    assert cluster.status()["capacity"]["bodies"][0]["can_fail"]["nodes"] == 0
+    assert cluster.status()["capacity"]["can_stop"]["nodes"] == 0
 
 
 @pytest.mark.parametrize("cluster", [(3, {"RINGFORT_CODE": "2+1"})], indirect=True)
@@ -180,7 +180,7 @@ def test_a_cluster_that_lost_too_many_fragments_recovers_and_gets_its_code_back(
     objects.check()
 
     def nodes_that_can_fail():
-        return cluster.status()["capacity"]["bodies"][0]["can_fail"]["nodes"]
+        return cluster.status()["capacity"]["can_stop"]["nodes"]
 
     wait_until(lambda: cluster.status()["replication"]["lost_versions"] == 1, "the report of the loss", 60)
     assert nodes_that_can_fail() == 0

@@ -124,7 +124,7 @@ def test_three_disks_have_three_replicas_and_any_disk_can_be_lost(tmp_path):
     store = Store(tmp_path, disks=("a", "b", "c")).start()
     try:
         # The folders of this test are on one file system.
-        assert store.process.log_with("3 of each object, but some --data folders are on the same disk")
+        assert store.process.log_with("on the same disk")
         fill(store)
         store.stop()
         a, b, c = store.disks

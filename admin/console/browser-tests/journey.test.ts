@@ -74,8 +74,11 @@ test("from the first bucket to a refused delete", async () => {
 test("a stopped node shows without a reload, and so does its healing", async () => {
   page.setDefaultTimeout(300_000);
   const node = page.getByRole("listitem", { name: "n3" });
+  // All nodes of this cluster run on one device.
+  const healthy = "No problems, but no disk may fail";
   await signIn();
-  await see("Your data is safe");
+  await see(healthy);
+  await see(/share a machine/);
   process.kill(setup.node.pid, "SIGKILL");
   await see("Down", node);
   await see(/^Node n3 is down/, region("Is my data safe?"));
@@ -90,9 +93,9 @@ test("a stopped node shows without a reload, and so does its healing", async () 
   const restarted = spawn(setup.binary, setup.node.argv.slice(1), { stdio: "ignore" });
   onTestFinished(async () => void (restarted.kill("SIGKILL") && (await once(restarted, "exit"))));
   await see(/^Up$/, node);
-  await see("Your data is safe");
+  await see(healthy);
 
   await page.route("**/admin/v1/**", (route) => route.abort());
   await see("The state of your data is unknown");
-  expect(await page.getByText("Your data is safe").count()).toBe(0);
+  expect(await page.getByText(healthy).count()).toBe(0);
 });

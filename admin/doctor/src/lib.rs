@@ -114,6 +114,7 @@ pub fn report(status: &ClusterStatus) -> Diagnosis {
         findings: diagnose(status),
         claims: CLAIMS.iter().flat_map(|claims| claims(status)).collect(),
         can_fail: status.capacity.can_fail,
+        shared_hardware: status.capacity.shared_hardware.clone(),
         at_ms: status.at_ms,
         ..Diagnosis::default()
     })

@@ -6,6 +6,7 @@ use crate::assessment::is_damaged;
 use crate::processes;
 use ringfort_admin_api::capacity::{CapacityState, FaultTolerance};
 use ringfort_admin_api::damage::DamageCause;
+use ringfort_admin_api::hardware::SharedHardware;
 use ringfort_admin_api::message::{ClusterStatus, DiskState, NodeState, PartitionsStatus};
 use ringfort_ring::capacity::{self, Capacity, MemberState};
 use ringfort_ring::id::{DiskId, NodeId, PartitionId};
@@ -76,8 +77,30 @@ pub(crate) fn assess(status: &mut ClusterStatus, layout: &Layout) {
     status.partitions.without_room = without_room(status, layout);
     let serving = serving_disks(status);
     let free_bytes = capacity::free_bytes(layout, |it| serving.get(&it.id)?.1.room_bytes());
-    let sections = for_all_gateways(status, layout);
-    let mut capacity = CapacityState::measured(layout, &sections, &free_bytes);
+    let mut sections = for_all_gateways(status, layout);
+    let can_stop = capacity_of(status, layout, &sections, &free_bytes).can_fail;
+
+    let reports = status
+        .disks()
+        .filter_map(|(_, it)| DiskId::parse(&it.id).zip(it.hardware.clone()));
+    let reports = reports.collect();
+    let shared = SharedHardware::new(layout, &reports);
+    shared.lower(&mut sections);
+    status.capacity = CapacityState {
+        can_stop,
+        shared_hardware: shared.sentence(),
+        ..capacity_of(status, layout, &sections, &free_bytes)
+    };
+}
+
+/// Returns the capacity of the `sections`, less what the control set and lost bodies take from their margins.
+fn capacity_of(
+    status: &ClusterStatus,
+    layout: &Layout,
+    sections: &[Capacity],
+    free_bytes: &[u64],
+) -> CapacityState {
+    let mut capacity = CapacityState::measured(layout, sections, free_bytes);
     capacity.count_control(layout, |name| {
         status.control.answering.iter().any(|it| it == name)
     });
@@ -95,7 +118,7 @@ pub(crate) fn assess(status: &mut ClusterStatus, layout: &Layout) {
         only.can_fail = unless_lost(only.can_fail);
     }
     capacity.can_fail = Some(unless_lost(capacity.weakest()));
-    status.capacity = capacity;
+    capacity
 }
 
 /// Returns each section with the lowest margins that any gateway has, because a gateway cannot use a node that it does not hear.

@@ -3,6 +3,7 @@
 pub(crate) mod backlog;
 mod bad_disks;
 pub(crate) mod deadline;
+pub(crate) mod hardware;
 pub(crate) mod jobs;
 pub(crate) mod nodes;
 pub(crate) mod planner;

@@ -2,7 +2,9 @@
 
 use crate::caller::Caller;
 use crate::error::ApiError;
+use crate::evidence::hardware;
 use crate::{AdminState, ChangeLayout, layout_loss, tiers};
+use ringfort_admin_api::capacity::CapacityState;
 use ringfort_admin_api::change::{
     CHECK_PENDING, ChangeRequest, PostLayoutChange, PostLayoutPlan, nodes_out, short_id,
 };
@@ -51,7 +53,12 @@ pub(crate) async fn show(
     _: GetLayout,
 ) -> Result<LayoutState, ApiError> {
     let layout = current(&state)?;
-    off_thread(move || LayoutState::new(&layout)).await
+    let hardware = hardware::gather(&state.coordinator).await;
+    off_thread(move || LayoutState {
+        capacity: CapacityState::on_hardware(&layout, &hardware),
+        ..LayoutState::new(&layout)
+    })
+    .await
 }
 
 pub(crate) async fn plan(
@@ -73,7 +80,10 @@ async fn preview(state: AdminState, request: ChangeRequest) -> Result<LayoutPlan
         apply(&layout, &change).map_err(|why| ApiError::refused(why.to_string()))?
     };
     let loss = layout_loss::assess(&state, &layout, &next).await?;
-    let statuses = state.coordinator.node_statuses().await;
+    let (statuses, hardware) = tokio::join!(
+        state.coordinator.node_statuses(),
+        hardware::gather(&state.coordinator)
+    );
     let disks = survey_disks(&state.coordinator, &layout, &statuses).await;
     let replica_bytes = replica_bytes(&layout, &statuses);
     let rate = request.node_bytes_per_s.unwrap_or(NODE_BYTES_PER_S);
@@ -81,6 +91,7 @@ async fn preview(state: AdminState, request: ChangeRequest) -> Result<LayoutPlan
     off_thread(move || {
         let preview = preview_in(&layout, &next, &Space::new(&layout, &disks));
         let mut plan = LayoutPlan::new(&layout, &preview, replica_bytes, rate);
+        plan.capacity = CapacityState::on_hardware(&preview.outcome, &hardware);
         if let Some(loss) = loss {
             plan.given_up = loss.given_up;
             plan.effect = Some(loss.effect);

@@ -85,6 +85,7 @@ fn brief(report: &Diagnosis) -> Vec<String> {
     if features.level < features.newest && features.obstacles.is_empty() {
         lines.push(format!("note  Feature level {}.", features.sentence()));
     }
+    lines.extend(shared_hardware(report));
     if report.has_problems() {
         lines.push(count_of_problems(report));
     } else if lines.len() > HEALTHY_LINES_MAX {
@@ -94,6 +95,12 @@ fn brief(report: &Diagnosis) -> Vec<String> {
         ));
     }
     lines
+}
+
+/// The note about shared hardware. It is no finding, because a store on one machine may be just what its operator wants.
+fn shared_hardware(report: &Diagnosis) -> Option<String> {
+    let (shared, can_fail) = report.shared_hardware.as_ref().zip(report.can_fail)?;
+    Some(format!("note  {shared} {can_fail}."))
 }
 
 /// What a healthy report rests on.
@@ -234,6 +241,7 @@ fn print_verbose(report: &Diagnosis) {
     for cause in report.causes() {
         print_lines(&paragraph(report, cause, true));
     }
+    print_lines(shared_hardware(report).as_slice());
     print_lines(&[count_of_problems(report)]);
 }
 

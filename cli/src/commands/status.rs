@@ -147,7 +147,10 @@ fn summary(status: &ClusterStatus, report: Result<&Diagnosis, &String>) -> Vec<S
     if status.cluster_id.is_some() {
         let can_fail = report.ok().and_then(|it| it.can_fail);
         let can_fail = can_fail.unwrap_or_else(|| status.capacity.weakest());
-        lines.push(format!("failures    {can_fail}"));
+        lines.push(match &status.capacity.shared_hardware {
+            Some(shared) => format!("failures    {can_fail}. {shared}"),
+            None => format!("failures    {can_fail}"),
+        });
     }
     if let Some(at) = status.new_since_ms.map(moment) {
         lines.push(format!(

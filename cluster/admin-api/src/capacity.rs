@@ -1,12 +1,15 @@
 //! Usable capacity and fault tolerance, as the admin API shows them. Fields are only ever added.
 
 use crate::figures::bytes;
+use crate::hardware::{DiskHardware, SharedHardware};
 use ringfort_ring::capacity::{self, Capacity};
 use ringfort_ring::class::{ClassName, STANDARD};
+use ringfort_ring::id::DiskId;
 use ringfort_ring::layout::Layout;
 use ringfort_ring::pool::{ChunkHome, PoolState};
 use ringfort_ring::tolerance::{Tolerance, control_zones};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fmt;
 use utoipa::ToSchema;
 
@@ -23,14 +26,20 @@ pub struct CapacityState {
     /// What can fail now without stopping any gateway's reads or writes; nothing while a body is lost. Only the status has it.
     #[serde(default)]
     pub can_fail: Option<FaultTolerance>,
+    /// The same, but counting each disk and node by itself, even if they share hardware. It says whether a node may restart.
+    #[serde(default)]
+    pub can_stop: Option<FaultTolerance>,
+    /// Which devices and machines hold several replicas or fragments of one object, in words; `None`: none does.
+    #[serde(default)]
+    pub shared_hardware: Option<String>,
 }
 
 /// How many more failures of one kind the weakest partition survives.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FaultTolerance {
-    /// Any so many disks.
+    /// Any so many disks. Those on one device fail together.
     pub disks: u64,
-    /// Any so many nodes.
+    /// Any so many nodes. Those on one machine fail together.
     pub nodes: u64,
     /// Any so many zones.
     pub zones: u64,
@@ -68,7 +77,16 @@ impl CapacityState {
     /// Of a layout whose members are all up and complete.
     #[must_use]
     pub fn new(layout: &Layout) -> Self {
-        let mut state = Self::of_sections(layout, &capacity::of(layout), &[]);
+        Self::on_hardware(layout, &BTreeMap::new())
+    }
+
+    /// The same, given where the disks are.
+    #[must_use]
+    pub fn on_hardware(layout: &Layout, reports: &BTreeMap<DiskId, DiskHardware>) -> Self {
+        let (mut sections, shared) = (capacity::of(layout), SharedHardware::new(layout, reports));
+        shared.lower(&mut sections);
+        let mut state = Self::of_sections(layout, &sections, &[]);
+        state.shared_hardware = shared.sentence();
         state.count_control(layout, |_| true);
         state
     }
@@ -117,7 +135,7 @@ impl CapacityState {
                 .map(FaultTolerance::of_writes)
                 .unwrap_or_default(),
             bodies,
-            can_fail: None,
+            ..Self::default()
         }
     }
 

@@ -265,6 +265,9 @@ pub struct Diagnosis {
     /// How many more failures every object survives.
     #[serde(default)]
     pub can_fail: Option<crate::capacity::FaultTolerance>,
+    /// Which devices and machines hold several replicas or fragments of one object, in words. That is no problem in itself.
+    #[serde(default)]
+    pub shared_hardware: Option<String>,
     /// Everything that the store promises, with its evidence.
     #[serde(default)]
     pub claims: Vec<Claim>,

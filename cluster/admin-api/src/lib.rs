@@ -21,6 +21,7 @@ pub mod failover;
 pub mod feed;
 pub mod figures;
 pub mod finding;
+pub mod hardware;
 pub mod health;
 pub mod hold;
 pub mod identity;

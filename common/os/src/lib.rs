@@ -1,9 +1,10 @@
-//! What Ringfort needs from the operating system beyond the standard library: locks on folders, the owners of a store's files, and
-//! the system calls that only Linux has. Other systems get a fallback for each of those calls.
+//! What Ringfort needs from the operating system beyond the standard library: locks on folders, the owners of a store's files, the
+//! drives below a folder, and the system calls that only Linux has. Other systems get a fallback for each of those calls.
 //!
 //! A call that only saves time fails with `Unsupported` elsewhere. Its callers must do without it on Linux too, where a file system
 //! may refuse it. Flush files with `File::sync_data` and `File::sync_all`: unlike `fsync`, they use `F_FULLFSYNC` on macOS.
 
+pub mod hardware;
 #[cfg(target_os = "linux")]
 mod linux;
 pub mod lock;

@@ -13,13 +13,13 @@ use crate::start_advice::wrong_folders;
 use ringfort_control::file::{self, Secrecy};
 use ringfort_control::layout_store::look_at_layout;
 use ringfort_engine::disk::os::NOT_OF_A_DISK;
+use ringfort_os::hardware::Hardware;
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::{DiskEntry, Layout};
 use ringfort_storage_node::folders::{FoldersError, counted_on};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::net::SocketAddr;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 /// The node, and what its folder remembers from this start on.
@@ -80,16 +80,15 @@ impl Store {
         missing.await_among(&self.kept.disk, &mut self.awaited);
     }
 
-    /// Whether two of its disks are folders of one file system, and fail together.
-    pub(super) fn shares_a_disk(&self) -> bool {
+    /// Whether two of its disks are on one device, and fail together. `None` if the system does not say.
+    pub(super) fn shares_a_device(&self) -> Option<bool> {
         let mut present = self.kept.disk.clone();
         present.retain(|disk| !self.awaited.contains(disk));
-        let mut devices = probe::each(&present, device_of)
-            .into_iter()
-            .flatten()
-            .flatten();
+        let found = probe::each(&present, |disk| Hardware::of(disk).devices);
+        let found = Vec::from_iter(found.into_iter().map(Option::unwrap_or_default));
         let mut seen = BTreeSet::new();
-        devices.any(|device| !seen.insert(device))
+        let is_shared = found.iter().flatten().any(|device| !seen.insert(device));
+        (is_shared || !found.iter().any(BTreeSet::is_empty)).then_some(is_shared)
     }
 
     /// How many of its disks get no data.
@@ -169,11 +168,6 @@ fn counted_disks(data: &Path) -> Result<Option<usize>, Failure> {
     Ok(Some(counted_on(Some(&layout), own).len()))
 }
 
-/// The file system that a folder is on; `None`: the system does not say.
-fn device_of(folder: &Path) -> Option<u64> {
-    Some(std::fs::metadata(folder).ok()?.dev())
-}
-
 /// Where the store listens for other processes and the address that they use, from settings and earlier starts. A remembered
 /// address counts only for the remembered `--node-listen`.
 fn reached_at(
@@ -228,11 +222,11 @@ mod tests {
         assert_eq!(more.disks(), [at("a").join("disk1"), at("b"), at("c")]);
         assert_eq!(first.reached_at(), None);
         // Folders that are not there yet are on no disk.
-        assert!(!first.shares_a_disk());
+        assert_eq!(first.shares_a_device(), None);
         for disk in first.disks() {
             crate::folder::open(disk).unwrap();
         }
-        assert!(first.shares_a_disk());
+        assert_ne!(first.shares_a_device(), Some(false));
         assert_eq!(
             crate::node::remembered_disks(&at("a")).unwrap(),
             first.disks()

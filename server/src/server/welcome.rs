@@ -45,7 +45,7 @@ pub(super) fn replicas(layout: &Layout, store: Option<&Store>) -> String {
     let said = match replicas {
         _ if store.is_none() => {
             format!(
-                "{replicas} of each object, on {nodes} nodes in this folder: for trying out a cluster"
+                "{replicas} of each object, on {nodes} nodes in this folder: for trying out a cluster. If its disk is lost, so is the data"
             )
         }
         _ if held < usize::from(replicas) => {
@@ -58,10 +58,15 @@ pub(super) fn replicas(layout: &Layout, store: Option<&Store>) -> String {
         _ if nodes >= usize::from(replicas) => {
             format!("{replicas} of each object, on different nodes")
         }
-        _ if store.is_some_and(Store::shares_a_disk) => format!(
-            "{replicas} of each object, but some --data folders are on the same disk and can be lost together"
-        ),
-        _ => format!("{replicas} of each object, on different disks"),
+        _ => match store.and_then(Store::shares_a_device) {
+            Some(false) => format!("{replicas} of each object, on different disks"),
+            Some(true) => format!(
+                "{replicas} of each object, but some --data folders are on the same disk and can be lost together"
+            ),
+            None => format!(
+                "{replicas} of each object, in folders that may be on the same disk: the system does not say"
+            ),
+        },
     };
     let said = match layout.standard_code() {
         Some(code) => {

@@ -35,8 +35,8 @@ use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::link::Pulse;
 use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::{
-    DiskFault, DiskScrub, DiskStatus, JobStatus, ProcessReport, ReportTrafficRequest, Request,
-    StartScrubReply, StartScrubRequest, TrafficHistory,
+    DiskFault, DiskScrub, DiskStatus, JobStatus, ListHardwareReply, ProcessReport,
+    ReportTrafficRequest, Request, StartScrubReply, StartScrubRequest, TrafficHistory,
 };
 use ringfort_wire::trace::TraceBoard;
 use std::io;
@@ -287,6 +287,13 @@ impl Node {
             recovery: Vec::new(),
         });
         open.chain(failed).collect()
+    }
+
+    /// Returns the machine and the devices of each open disk.
+    pub(crate) fn list_hardware(&self) -> ListHardwareReply {
+        let slots = self.inner.disks.slots().iter();
+        let disks = slots.filter_map(disks::Slot::place).collect();
+        ListHardwareReply { disks }
     }
 
     /// Returns each disk that accepts no writes, with the reason.

@@ -21,16 +21,19 @@ export function CapacityTable({ capacity, isPlanned }: { capacity: Received<"Cap
   }));
   const rows = [...bodies, { name: "Names and small objects", scheme: "Replicas", room: "", tolerance: capacity.rows }];
   return (
-    <Table
-      label="Capacity"
-      rows={rows}
-      rowKey={(row) => String(rows.indexOf(row))}
-      columns={[
-        { title: "Data", cell: (row) => row.name },
-        { title: "Stored as", cell: (row) => row.scheme },
-        { title: "Can fail", cell: (row) => canFail(row.tolerance) },
-        { title: isPlanned ? "Room in all" : "Room left", kind: "number", cell: (row) => row.room },
-      ]}
-    />
+    <>
+      <Table
+        label="Capacity"
+        rows={rows}
+        rowKey={(row) => String(rows.indexOf(row))}
+        columns={[
+          { title: "Data", cell: (row) => row.name },
+          { title: "Stored as", cell: (row) => row.scheme },
+          { title: "Can fail", cell: (row) => canFail(row.tolerance) },
+          { title: isPlanned ? "Room in all" : "Room left", kind: "number", cell: (row) => row.room },
+        ]}
+      />
+      {capacity.shared_hardware && <p>{capacity.shared_hardware}</p>}
+    </>
   );
 }

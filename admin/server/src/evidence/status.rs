@@ -2,7 +2,7 @@
 
 use super::backlog::Backlogs;
 use super::deadline::{STATUS_TIMEOUT, in_time};
-use super::nodes;
+use super::{hardware, nodes};
 use crate::{AdminState, scrub};
 use futures_util::future::try_join;
 use ringfort_admin_api::message::{
@@ -91,6 +91,7 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
                 imports,
                 clones,
                 backlogs,
+                mut hardware,
             ) = tokio::join!(
                 coordinator.node_statuses(),
                 scrub::of_disks(coordinator),
@@ -103,10 +104,12 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
                 in_time(Box::pin(imports.unfinished())),
                 in_time(Box::pin(crate::clones::unfinished(state))),
                 Backlogs::gather(coordinator, &layout),
+                hardware::gather(coordinator),
             );
             let mut status = of_layout(&layout, replies);
             for disk in status.nodes.iter_mut().flat_map(|node| &mut node.disks) {
                 disk.scrub = scrubs.get(&disk.id).cloned();
+                disk.hardware = DiskId::parse(&disk.id).and_then(|id| hardware.remove(&id));
             }
             add_garbage(&mut status, garbage);
             backlogs.add_to(&mut status);

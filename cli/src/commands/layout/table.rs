@@ -78,6 +78,9 @@ pub(crate) fn print_capacity(capacity: &CapacityState) {
             capacity.rows
         );
     }
+    if let Some(shared) = &capacity.shared_hardware {
+        outln!("hardware    {shared}");
+    }
 }
 
 fn class_line(class: &LayoutClass) -> String {

@@ -3,6 +3,7 @@
 use super::DiskScrubState;
 use crate::capacity::CapacityState;
 use crate::endpoints;
+use crate::hardware::DiskHardware;
 use crate::health::{
     BadDisk, ControlState, DiskHealthState, FeatureState, NodeWatchState, ReplicationState,
 };
@@ -296,6 +297,9 @@ pub struct DiskState {
     /// What it has left to repair; `None`: its node did not say, or the feature level is below 4.
     #[serde(default)]
     pub backlog: Option<DiskBacklogState>,
+    /// Its machine and its devices; `None`: its node did not say.
+    #[serde(default)]
+    pub hardware: Option<DiskHardware>,
 }
 
 impl DiskState {

@@ -40,6 +40,28 @@ pub struct DiskHealth {
     pub is_full: bool,
 }
 
+/// Report the machine and the devices of this node's disks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListHardwareRequest {}
+
+/// The answer to a ListHardware.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListHardwareReply {
+    /// Its open disks, unless they are simulated.
+    pub disks: Vec<DiskPlace>,
+}
+
+/// Where a disk was when its node opened it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskPlace {
+    /// The disk.
+    pub disk: DiskId,
+    /// The kernel's boot id. Empty if it is unknown.
+    pub machine: String,
+    /// The drives that hold the disk, or its file server, as `//ADDRESS`. Empty if they are unknown.
+    pub devices: Vec<String>,
+}
+
 /// One comparison of all of a node's data with the other replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Compared {

@@ -323,6 +323,8 @@ requests! {
     72 ListProcesses(ListProcessesRequest) -> ListProcessesReply;
     /// Remember a gateway's background jobs and its health.
     73 ReportProcess(ReportProcessRequest) -> ReportJobsReply;
+    /// The machine and the devices of a node's disks. Releases up to 0.6.0 refuse this as unknown.
+    74 ListHardware(ListHardwareRequest) -> ListHardwareReply;
     /// Add a gateway's recent traffic to the node's history. Requires feature level 3.
     120 ReportTraffic(ReportTrafficRequest) -> ReportTrafficReply;
     /// That history. Requires feature level 3.

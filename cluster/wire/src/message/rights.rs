@@ -53,6 +53,7 @@ impl Request {
             | Self::ReportJobs(_)
             | Self::ListProcesses(_)
             | Self::ReportProcess(_)
+            | Self::ListHardware(_)
             | Self::StartScrub(_)
             | Self::ScrubStatus(_)
             | Self::ReportTraffic(_)

@@ -324,7 +324,7 @@ fn plain() -> Filling {
 }
 
 /// A number here is never changed and never given to another kind; new kinds are added.
-const KINDS: [(u16, &str); 74] = [
+const KINDS: [(u16, &str); 75] = [
     (1, "Prepare"),
     (2, "Accept"),
     (3, "Read"),
@@ -393,6 +393,7 @@ const KINDS: [(u16, &str); 74] = [
     (71, "ReportJobs"),
     (72, "ListProcesses"),
     (73, "ReportProcess"),
+    (74, "ListHardware"),
     (120, "ReportTraffic"),
     (121, "ReadTraffic"),
     (170, "ReportTrace"),

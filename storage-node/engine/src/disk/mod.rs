@@ -3,6 +3,7 @@
 //! [`os::OsDisk`] is a real folder; [`simulated::SimulatedDisk`] is an in-memory one that loses unsynced data. Nothing else in
 //! the engine touches a file.
 
+use ringfort_os::hardware::Hardware;
 use ringfort_wire::file_range::FileRange;
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
@@ -77,6 +78,11 @@ pub trait Disk: Send + Sync + Debug {
     /// Does not block.
     fn is_rotational(&self) -> bool {
         false
+    }
+
+    /// The machine and the drives that hold the folder. `None` for a simulated disk, which shares nothing.
+    fn hardware(&self) -> Option<Hardware> {
+        None
     }
 
     /// The total time that the calls to a simulated disk would have taken on a real one. The disk must track this itself, because

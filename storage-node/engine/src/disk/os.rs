@@ -13,6 +13,7 @@
 use crate::disk::direct::DirectFile;
 use crate::disk::removed::RemovalFlags;
 use crate::disk::{Disk, DiskFile};
+use ringfort_os::hardware::Hardware;
 use ringfort_os::lock::{FolderLock, LOCK_FILE};
 use ringfort_os::owner;
 use ringfort_wire::file_range::FileRange;
@@ -201,6 +202,10 @@ impl Disk for OsDisk {
 
     fn is_rotational(&self) -> bool {
         self.is_rotational
+    }
+
+    fn hardware(&self) -> Option<Hardware> {
+        Some(Hardware::of(&self.folder))
     }
 }
 

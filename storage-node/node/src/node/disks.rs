@@ -20,7 +20,7 @@ use ringfort_ring::layout::Layout;
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::locks::Mutex;
-use ringfort_wire::message::DiskFault;
+use ringfort_wire::message::{DiskFault, DiskPlace};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -42,6 +42,8 @@ pub(super) struct Slot {
     id: OnceLock<DiskId>,
     is_restored: OnceLock<bool>,
     disk: OnceLock<DiskReplica>,
+    /// The machine and the devices that the last attempt found. A failed attempt may have seen a bare mount point.
+    hardware: Mutex<Option<(String, Vec<String>)>>,
     /// Why the last attempt failed.
     failure: Mutex<Option<NodeStartError>>,
     watchdog: Arc<Watchdog>,
@@ -51,6 +53,17 @@ impl Slot {
     /// The disk, if it is open.
     pub(super) fn disk(&self) -> Option<&DiskReplica> {
         self.disk.get()
+    }
+
+    /// Where the disk is, if it is open and not simulated.
+    pub(super) fn place(&self) -> Option<DiskPlace> {
+        let disk = self.disk()?.id();
+        let (machine, devices) = self.hardware.lock().clone()?;
+        Some(DiskPlace {
+            disk,
+            machine,
+            devices,
+        })
     }
 
     /// Ends a line about the disk with its folder. `doctor` reads the folder from there, so keep this form.
@@ -142,6 +155,7 @@ impl Disks {
             id: OnceLock::new(),
             is_restored: OnceLock::new(),
             disk: OnceLock::new(),
+            hardware: Mutex::default(),
             failure: Mutex::default(),
             watchdog: Watchdog::new(config.engine.hung_after),
         });
@@ -440,6 +454,8 @@ impl Opener {
 
         let disk = slot.watchdog.watch(IoKind::Other, || (self.open)(folder));
         let disk = disk.map_err(|error| in_folder(folder, error))?;
+        let hardware = slot.watchdog.watch(IoKind::Other, || disk.hardware());
+        *slot.hardware.lock() = hardware.map(|it| (it.machine, Vec::from_iter(it.devices)));
 
         let fail = |error| NodeStartError::Disk {
             folder: name.clone(),

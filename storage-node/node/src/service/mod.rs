@@ -190,6 +190,7 @@ async fn answer(node: &Node, peer: &Peer, request: Request, data: Payload) -> An
         }
         Request::ListJobs(_) => Response::ListJobs(jobs::list(node)),
         Request::ListProcesses(_) => Response::ListProcesses(jobs::list_processes(node)),
+        Request::ListHardware(_) => Response::ListHardware(node.list_hardware()),
         Request::ReadTraffic(_) => Response::ReadTraffic(node.traffic().lock().clone()),
         Request::ReadTrace(it) => {
             Response::ReadTrace(node.traces().lock().read(&it, Instant::now()))

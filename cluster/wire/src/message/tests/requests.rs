@@ -296,6 +296,7 @@ impl Filling {
                 },
                 report: ProcessReport::default(),
             }),
+            Request::ListHardware(ListHardwareRequest {}),
             Request::ReportTraffic(ReportTrafficRequest {
                 interval: self.number,
                 counts: Box::default(),

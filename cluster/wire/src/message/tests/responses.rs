@@ -343,6 +343,7 @@ impl Filling {
             Response::ReportJobs(ReportJobsReply {}),
             Response::ListProcesses(ListProcessesReply::default()),
             Response::ReportProcess(ReportJobsReply {}),
+            Response::ListHardware(ListHardwareReply::default()),
             Response::ReportTraffic(ReportTrafficReply {}),
             Response::ReadTraffic(TrafficHistory(
                 [(self.number, TrafficCounts::default())].into(),
