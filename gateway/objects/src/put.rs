@@ -110,12 +110,13 @@ impl ObjectHandle<'_> {
     #[boxed]
     pub async fn copy(
         &self,
-        options: PutOptions,
+        mut options: PutOptions,
         source: &SourceObject,
         checksum: Option<ChecksumAlgorithm>,
     ) -> Result<PutResult, OperationError> {
         let head = &source.version.head;
         check_copy_size(head.size)?;
+        self.keep_copy_encrypted(&mut options.encryption, source);
         let mut cipher = self.new_cipher(&options.encryption, None).await?;
         // `precheck_copy` recognises a retry by a hash that normally includes the body's MD5, and takes that MD5 from the stored
         // ETag. With SSE-C and SSE-KMS, the ETag is no MD5 and differs with each try. So hash the source's name instead.

@@ -25,7 +25,7 @@ export interface Copy {
 const pick = (headers: HeaderMap, names: RegExp) =>
   Object.fromEntries(Object.entries(headers).filter(([name]) => names.test(name)));
 
-/** A copy inherits neither the storage class nor the encryption. */
+/** A copy inherits neither the storage class nor the kind of encryption. */
 const placementOf = (stored: HeaderMap, { namedKey }: Copy) => ({
   ...pick(stored, /^x-amz-(storage-class|server-side-encryption|website-redirect-location)/),
   ...(stored["x-amz-server-side-encryption"] === "AES256" && namedKey),

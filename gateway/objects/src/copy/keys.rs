@@ -11,11 +11,44 @@ use crate::encryption::{BodyCipher, kms_failure};
 use crate::{ObjectHandle, SourceObject};
 use ringfort_catalog::failure::OperationError;
 use ringfort_kms::Envelope;
-use ringfort_s3::encryption::EncryptionRequest;
+use ringfort_s3::encryption::{EncryptionRequest, ManagedEncryption};
 use ringfort_types::data_key::StoredKey;
+use ringfort_types::manifest::OpenUpload;
 use ringfort_wire::task::boxed;
 
 impl ObjectHandle<'_> {
+    /// Adds SSE-S3 to a request whose copy of an encrypted source would otherwise be plaintext. AWS gives the same result, because
+    /// SSE-S3 is the default of every bucket there.
+    pub(crate) fn keep_copy_encrypted(
+        &self,
+        request: &mut EncryptionRequest,
+        source: &SourceObject,
+    ) {
+        if source.is_encrypted()
+            && request.customer.is_none()
+            && self.default_encryption().is_none()
+        {
+            request.managed.get_or_insert_default();
+        }
+    }
+
+    /// The same rule for a part: returns an SSE-S3 cipher if `upload` is unencrypted, and this copy may still choose its key.
+    pub(crate) async fn encrypting_cipher(
+        &self,
+        upload: &OpenUpload,
+        source: &SourceObject,
+    ) -> Result<Option<BodyCipher>, OperationError> {
+        let is_plain = upload.key().is_none_or(|key| key.envelope().is_none());
+        if !(source.is_encrypted() && is_plain && upload.is_key_undecided()) {
+            return Ok(None);
+        }
+        let request = EncryptionRequest {
+            managed: Some(ManagedEncryption::default()),
+            ..EncryptionRequest::default()
+        };
+        self.new_cipher(&request, None).await.map(Some)
+    }
+
     /// Returns a cipher with the source's data key, wrapped again for the copy. Returns `None` if the request asks for different
     /// protection than the source has.
     pub(crate) async fn shared_cipher(

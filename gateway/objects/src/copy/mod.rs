@@ -33,6 +33,11 @@ impl SourceObject {
     pub(crate) fn body_key(&self) -> Option<&BodyKey> {
         self.version.cipher.key.as_ref()
     }
+
+    /// Whether the source has server-side encryption of any kind.
+    fn is_encrypted(&self) -> bool {
+        self.version.head.body.envelope().is_some()
+    }
 }
 
 /// Returns the reason why this object has no chunks that a copy could share. For example, the body may be in a remote store.

@@ -2,7 +2,8 @@
 //!
 //! All parts of an upload are encrypted with one data key. UploadPartCopy can share its source's bytes on disk, but only if the
 //! upload uses the source's data key. So if the first part is such a copy, the upload adopts the source's data key. Otherwise the
-//! upload keeps the data key that it was created with.
+//! upload keeps the data key that it was created with, unless it is unencrypted and the first part is a copy of an encrypted
+//! object: it then gets a fresh key with SSE-S3.
 //!
 //! No part is encrypted until the choice is committed.
 
@@ -22,7 +23,7 @@ use ringfort_wire::task::boxed;
 /// The mutation that decides which data key encrypts an upload's parts, unless another part has already decided that.
 struct DecideKey {
     upload: UploadId,
-    /// The copy source's key to adopt, or `None` to keep the upload's own key.
+    /// The key to adopt, or `None` to keep the upload's own key.
     adopted: Option<(StoredKey, KeyOrigin)>,
 }
 

@@ -137,6 +137,9 @@ impl ObjectHandle<'_> {
         let size = range.end - range.start;
         check_copy_size(size)?;
         let cipher = self.admit_part(upload, encryption, size).await?;
+        let encrypting = self.encrypting_cipher(upload, source).await?;
+        let fresh_key = encrypting.as_ref().and_then(|it| it.key.clone());
+        let cipher = encrypting.unwrap_or(cipher);
 
         let mut links = self.link_source(source, &upload.extensions).await?;
         let key = source.body_key().map(BodyKey::stored);
@@ -145,6 +148,7 @@ impl ObjectHandle<'_> {
             links = Err(MoveReason::Encryption);
         }
         let offered = key.filter(|_| links.is_ok());
+        let offered = offered.or(fresh_key.as_ref().map(BodyKey::stored));
         let (upload, cipher) = self.decided(upload, cipher, offered).await?;
         if links.is_ok() && cipher.data_key() != source.body_key().map(BodyKey::data_key) {
             links = Err(MoveReason::UploadKey);

@@ -73,7 +73,10 @@ fn a_copy_links_only_with_the_same_encryption_and_key() {
                 let (_, traffic) = store.copy(&borrowed(&headers)).await;
                 let read = to.headers("x-amz", false);
                 store.assert_reads(COPY, &borrowed(&read), 3_000).await;
-                if from == to {
+                // A copy that names no encryption gets SSE-S3 if its source has any.
+                let is_encrypted = store.head(COPY).await.body.envelope().is_some();
+                assert_eq!(is_encrypted, (from, to) != (Plain, Plain));
+                if from == to || (from, to) == (Kind::S3, Plain) {
                     assert_eq!(traffic, Traffic::only_links(1), "{from:?}");
                     let (source, copy) = (store.head(SOURCE).await, store.head(COPY).await);
                     assert!(from == Plain || source.body.key() != copy.body.key());

@@ -85,10 +85,23 @@ fn a_copy_joins_many_short_chunks() {
 fn parts_link_only_without_encryption_or_with_sse_s3_on_both_sides() {
     on_store(async |store| {
         let plain: Headers<'_> = &[];
-        for (from, to) in [(KMS, KMS), (plain, S3), (S3, plain)] {
+        for (from, to) in [(KMS, KMS), (plain, S3), (KMS, plain)] {
             store.put(SOURCE, from, BYTES).await;
             let (_, traffic) = store.copy_in_parts((SOURCE, COPY), to, 8_000).await;
             assert_eq!(traffic.links, 0, "{from:?} to {to:?}");
+        }
+    });
+}
+
+#[test]
+fn a_copy_in_parts_of_an_encrypted_source_is_encrypted() {
+    on_store(async |store| {
+        let plain: Headers<'_> = &[];
+        for (from, links) in [(plain, 3 * 4), (S3, 3 * 4), (KMS, 0)] {
+            store.put(SOURCE, from, BYTES).await;
+            let (_, traffic) = store.copy_in_parts((SOURCE, COPY), plain, 8_000).await;
+            let is_encrypted = store.head(COPY).await.body.envelope().is_some();
+            assert_eq!((is_encrypted, traffic.links), (from != plain, links));
         }
     });
 }

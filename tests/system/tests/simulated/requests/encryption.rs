@@ -215,8 +215,10 @@ fn older_versions_of_every_kind_are_read_and_copied_to_every_kind() {
                     assert_eq!(other.must(range).await.body, rest);
                 }
                 for to in [Plain, S3, Kms, Customer(2)] {
-                    to.confirmed(&other, from.source(&path, to.write("PUT /bucket/copy")))
-                        .await;
+                    let copy = from.source(&path, to.write("PUT /bucket/copy"));
+                    // A copy of an encrypted object is never plaintext.
+                    let to = if to == Plain && from != Plain { S3 } else { to };
+                    to.confirmed(&other, copy).await;
                     let read = to.assert_reads(&root, "/bucket/copy", body).await;
                     assert_eq!(read.header(SHA256).unwrap(), sha256(body));
                 }
