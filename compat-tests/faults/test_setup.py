@@ -112,13 +112,19 @@ def test_a_doubtful_file_is_explained_and_stops_no_start(start, tmp_path):
     assert refused.returncode == 2 and "{env: NAME}" in refused.stderr
     assert "typo-key" in store.run("jobs").stdout and "typo-key" not in store.run("key", "list").stdout
 
-    written(file, GUIDE.replace("{Prefix: tmp/}", "{Prefix: }").replace("download", "null").replace("shop-key", "new-key"))
+    written(file, GUIDE.replace("{Prefix: tmp/}", "{Prefix: }"))
+    refused = store.run("apply", file)
+    assert refused.returncode == 2 and "a blank `Prefix`" in refused.stderr
+    store.stop()
+    assert "tmp/" in str(store.start().s3().get_bucket_lifecycle_configuration(Bucket="uploads")["Rules"])
+
+    written(file, GUIDE.replace("{Prefix: tmp/}", '{Prefix: ""}').replace("download", "null").replace("shop-key", "new-key"))
     plan = subprocess.run([store.binary, "apply", file, "--dry-run", "--data", store.data], capture_output=True, text=True, check=True)
     shown = " ".join(plan.stdout.split())
     assert store.admin in shown and SHOP.secret_key not in shown
     assert '- Prefix: tmp/ + Prefix: "" ! deletes objects: expires every object in the whole bucket' in shown
     assert "shop-key of the user shop: it is not revoked" in shown and "`policy`, which makes it public" in shown
-    assert "a blank `Prefix`" in plan.stderr and "`policy` is null" in plan.stderr
+    assert "`policy` is null" in plan.stderr
 
 
 def test_the_first_keys_secret_changes_and_does_not_come_back(start, tmp_path, monkeypatch):

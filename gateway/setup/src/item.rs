@@ -15,6 +15,9 @@ use std::fmt;
 /// The longest session of a role that says nothing, as in IAM.
 pub(crate) const DEFAULT_SESSION_S: u32 = 3_600;
 
+/// The field of a bucket that holds its lifecycle rules.
+pub(crate) const LIFECYCLE: &str = "lifecycle";
+
 /// What a plan shows in place of a secret.
 pub(crate) const HIDDEN: &str = "(secret)";
 

@@ -2,7 +2,7 @@
 
 use super::tree::{Content, Node};
 use crate::error::remark;
-use crate::item::{Fields, Item, Items};
+use crate::item::{Fields, Item, Items, LIFECYCLE};
 use crate::model::Setup;
 use ringfort_admin_api::setup::{Remark, SetupChange};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +23,8 @@ const BRACKETS: [(&str, &str); 7] = [
 pub struct Doubts {
     /// All of it.
     pub warnings: Vec<Remark>,
-    /// The warnings about secrets that are written as nothing but a variable's name.
+    /// The warnings about fields that a template has not filled in: a secret that is nothing but a variable's name, and lifecycle
+    /// rules with a blank filter.
     pub placeholders: Vec<Remark>,
 }
 
@@ -36,7 +37,7 @@ impl Doubts {
         doubts
     }
 
-    /// The placeholders that these changes would store as secrets. One that the store already has may be in use.
+    /// The placeholders that these changes would store. One that the store already has may be in use.
     #[must_use]
     pub fn new_placeholders(&self, changes: &[SetupChange]) -> Vec<Remark> {
         let fields = changes.iter().flat_map(|change| {
@@ -123,7 +124,12 @@ impl Doubts {
                 });
             }
             _ if node.is_blank() && matches!(path.last(), Some(&("Prefix" | "Filter"))) => {
-                "a blank `Prefix` or `Filter` selects every object: write \"\" if you mean that"
+                let why = "a blank `Prefix` or `Filter` selects every object: write `Prefix: \"\"` or `Filter: {}` if you mean that";
+                if path.first() == Some(&LIFECYCLE) {
+                    self.placeholders
+                        .push(item.locate(remark(&[LIFECYCLE], why)));
+                }
+                why
             }
             _ if node.is_blank() => {
                 "a blank value counts as empty text: write \"\" if you mean that"

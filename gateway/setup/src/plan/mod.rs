@@ -12,7 +12,7 @@ mod statements;
 mod undeclared;
 
 use crate::error::remark;
-use crate::item::{Fields, Item, Items, Kind, add_rights, without_defaults};
+use crate::item::{Fields, Item, Items, Kind, LIFECYCLE, add_rights, without_defaults};
 use crate::model::Setup;
 use crate::read::{Snapshot, principal_key, principal_of};
 use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
@@ -86,6 +86,16 @@ impl Change {
         self.goal.insert("secret".to_owned(), old.clone());
         self.fields.retain(|it| it.name != "secret");
         !self.fields.is_empty() && self.risks.is_empty() && !self.appoints_operator()
+    }
+
+    /// Takes the new lifecycle rules out of a bucket's change. Returns whether anything is left to do.
+    fn keep_old_rules(&mut self) -> bool {
+        self.goal.remove(LIFECYCLE);
+        let stored = self.before.get(LIFECYCLE).cloned();
+        self.goal
+            .extend(stored.map(|it| (LIFECYCLE.to_owned(), it)));
+        self.fields.retain(|it| it.name != LIFECYCLE);
+        self.action == SetupAction::Create || !self.fields.is_empty()
     }
 }
 
@@ -313,14 +323,18 @@ impl Plan {
         }
     }
 
-    /// Drops the changes of the items whose fields these remarks are about. A key is still disabled or restricted.
+    /// Drops the changes of the items whose fields these remarks are about. A key is still disabled or restricted, and a bucket
+    /// still gets its other settings.
     pub fn withhold(&mut self, remarks: &[Remark]) {
         let items: BTreeSet<&[String]> = remarks
             .iter()
             .filter_map(|it| Some(it.path.split_last()?.1))
             .collect();
-        self.changes
-            .retain_mut(|it| !items.contains(&it.item.path()[..]) || it.keep_old_secret());
+        self.changes.retain_mut(|it| match it.item.kind {
+            _ if !items.contains(&it.item.path()[..]) => true,
+            Kind::Bucket => it.keep_old_rules(),
+            _ => it.keep_old_secret(),
+        });
     }
 
     /// Drops the changes that an earlier run with these failures has made. What somebody has revoked since then stays revoked.

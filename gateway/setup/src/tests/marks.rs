@@ -184,6 +184,27 @@ fn a_withheld_secret_holds_back_no_revocation() {
 }
 
 #[test]
+fn a_blank_filter_expires_nothing_and_holds_back_no_other_setting() {
+    let file = |filter: &str, policy: &str| {
+        let rule = format!("{{Status: Enabled, Filter: {filter}, Expiration: {{Days: 7}}}}");
+        format!("buckets: {{one: {{policy: {policy}, lifecycle: [{rule}]}}}}")
+    };
+    let changes = |store: &str, text: &str| {
+        let mut plan = plan_for(store, text, &PlanOptions::default());
+        plan.withhold(&parse(text).doubts.new_placeholders(&plan.report().changes));
+        plan.changes
+    };
+    let (old, blank) = (file("{Prefix: tmp/}", "download"), "{Prefix: }");
+    assert!(changes(&old, &file(blank, "download")).is_empty());
+    let closing = changes(&old, &file(blank, "none"));
+    assert!(closing[0].touches("policy") && !closing[0].touches("lifecycle"));
+    assert!(closing[0].goal["lifecycle"].to_string().contains("tmp/"));
+    let creation = changes("{}", &file(blank, "none"));
+    assert!(!creation[0].goal.contains_key("lifecycle"));
+    assert!(changes(&old, &file("{Prefix: ''}", "download"))[0].touches("lifecycle"));
+}
+
+#[test]
 fn sizes_and_spans_have_short_forms() {
     let short = "quota: 1.5TB\nbuckets: {one: {quota: 10Gi, feed: {retention_s: 1d12h}}}";
     let long = "quota: {bytes: 1500GB}\nbuckets: {one: {quota: {bytes: 10GiB}, feed: {retention_s: 129600}}}";
