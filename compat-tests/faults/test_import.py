@@ -131,6 +131,18 @@ def test_minio_whose_buckets_arrive_before_their_users(minio, target):
     s3_client(f"http://{target.endpoint}", user).put_object(Bucket="first", Key="key")
 
 
+def test_minio_whose_import_is_started_again_without_its_limits(minio, target):
+    for bucket in ("wanted", "other"):
+        minio.client().create_bucket(Bucket=bucket)
+    limits = (["--bucket", "wanted"], ["--no-identities"])
+    target.start_import(minio.endpoint, minio, *limits[0], *limits[1])
+    for limit in limits:
+        with pytest.raises(AssertionError, match="this import began with"):
+            target.start_import(minio.endpoint, minio, *limit)
+    target.start_import(minio.endpoint, minio, *limits[0], *limits[1], "--finish")
+    assert [it["Name"] for it in target.s3().list_buckets()["Buckets"]] == ["wanted"]
+
+
 def test_minio_with_a_page_that_ends_at_a_null_version(minio, target):
     s3 = minio.client()
     s3.create_bucket(Bucket="deep")

@@ -62,8 +62,18 @@ impl Imports<'_> {
             },
             ..Job::default()
         };
+        let continued = known
+            .as_ref()
+            .filter(|it| !it.is_over() && it.goal != Goal::DryRun);
+        let continued = continued.map(|it| it.secrets);
         // A request that will be refused must not leave its secrets behind.
         new.clone().start(known)?;
+        // An earlier request that cannot be read any more, as after the loss of the master key, must be replaceable.
+        if let Some(secrets) = continued
+            && let Ok(earlier) = source::load_request(&self.0.import_secrets(name), secrets).await
+        {
+            refuse_widening(&earlier, request)?;
+        }
         tokio::time::timeout(PROBE_TIMEOUT, probe(&remote, &request.buckets).boxed())
             .await
             .map_err(|_| ImportError::Source("it does not answer".to_owned()))?
@@ -185,6 +195,21 @@ fn refuse_volume(job: &Job) -> Result<(), ImportError> {
     if job.is_from_volume() {
         return Err(ImportError::Conflict(
             "this import is the takeover of MinIO's volume, which only the server's own start can change: choose another --name",
+        ));
+    }
+    Ok(())
+}
+
+/// Somebody who repeats `start` for a new key may forget an option. That must not bring in more buckets, or let the source's users in.
+fn refuse_widening(earlier: &StartImport, request: &StartImport) -> Result<(), ImportError> {
+    if earlier.no_identities && !request.no_identities {
+        return Err(ImportError::Conflict(
+            "this import began with --no-identities: give it again, or cancel the import",
+        ));
+    }
+    if !earlier.buckets.is_empty() && request.buckets.is_empty() {
+        return Err(ImportError::Conflict(
+            "this import began with --bucket: name its buckets again, and any further ones",
         ));
     }
     Ok(())
