@@ -319,6 +319,7 @@ def check_settings(folder, *words):
     [
         (["--data", "new"], 0, "valid"),
         (["--data", "new", "--data", "other", "--replicas", "3"], 2, "3 disks"),
+        (["--data", "new", "--data", "other"], 2, "no mirror"),
         (["--data", "new", "--data", "new"], 2, "twice"),
         (["--data", "new", "--listen", "9000"], 2, "not an address"),
         (["--data", "new", "--advertise", "h:1"], 2, "--node-listen"),

@@ -18,6 +18,8 @@ class Store:
         self.data = self.disks[0]
         self.endpoint, self.admin = (f"127.0.0.1:{number}" for number in (port or free_ports(1)[0], *free_ports(1)))
         argv = [self.binary, "server", "--listen", self.endpoint, "--admin-listen", self.admin, *more]
+        if len(self.disks) == 2 and "--replicas" not in more:
+            argv += ["--replicas", "1"]
         for disk in self.disks:
             argv += ["--data", disk]
         self.process = ManagedProcess("server", argv, folder / "server.log")

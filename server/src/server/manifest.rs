@@ -283,6 +283,12 @@ impl ClusterShape {
         let replicas = args.replicas.unwrap_or(default_replicas(disks));
         let is_store = args.nodes.is_none_or(|nodes| nodes == 1);
         let partitions = args.partitions.unwrap_or(256);
+        if is_store && disks == 2 && args.replicas.is_none() && !args.has_minio_defaults {
+            return Err(Failure::usage(
+                "two --data folders are no mirror: they hold one replica, so either disk's failure loses objects. Name a \
+                 third disk, give one folder on RAID 1, or accept the risk with --replicas 1",
+            ));
+        }
         if is_store && usize::from(replicas) <= disks {
             // In a store, each replica needs a disk, not a node.
             check_sizes(u16::from(replicas), replicas, partitions).map_err(Failure::usage)?;
@@ -427,9 +433,11 @@ mod tests {
                 .map(|shape| (shape.nodes, shape.replicas, shape.is_store))
                 .map_err(|refusal| refusal.message)
         };
-        for (folders, replicas) in [(1, 1), (2, 1), (3, 3), (7, 3)] {
+        for (folders, replicas) in [(1, 1), (3, 3), (7, 3)] {
             assert_eq!(shape(folders, None, None), Ok((1, replicas, true)));
         }
+        assert!(shape(2, None, None).unwrap_err().contains("--replicas 1"));
+        assert_eq!(shape(2, None, Some(1)), Ok((1, 1, true)));
         assert_eq!(shape(5, None, Some(5)), Ok((1, 5, true)));
         assert_eq!(shape(3, Some(1), Some(1)), Ok((1, 1, true)));
         assert_eq!(shape(1, Some(3), None), Ok((3, 3, false)));

@@ -32,8 +32,8 @@ with_gateway_settings! { with_storage_settings! {
         #[arg(long, env = "RINGFORT_ADMIN_LISTEN", value_parser = listen_at)]
         #[serde(deserialize_with = "read_listen_at")]
         pub(crate) admin_listen: Option<SocketAddr>,
-        /// The data folder (repeatable; each further one is another disk). With one or two folders at the first start, each
-        /// object has one replica; with three or more, it has three on different disks [default: ./ringfort-data]
+        /// The data folder (repeatable; each further one is another disk). With one folder at the first start, each object
+        /// has one replica; with three or more, it has three on different disks. Two need --replicas 1 [default: ./ringfort-data]
         #[arg(long, env = "RINGFORT_DATA", value_delimiter = ',', num_args = 1..)]
         #[serde(deserialize_with = "read_folders")]
         pub(super) data: Vec<PathBuf>,
