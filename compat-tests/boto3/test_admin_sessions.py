@@ -177,6 +177,10 @@ def test_an_operators_rights_follow_the_command(cluster):
     key = cluster.admin("operator", "add", "olga", "--read-only")
     bearer = f"{key['access_key']}:{key['secret_key']}"
     assert cluster.run("status", "--json", "--admin-endpoint", f"http://{cluster.node_admin[0]}", "--admin-token", bearer)["nodes"]
+    with pytest.raises(AssertionError, match="would get every right"):
+        cluster.admin("operator", "create", "olga")
+    with pytest.raises(AssertionError, match="choose another name"):
+        cluster.admin("account", "create", "ringfort:operators")
     browser = signed_in(cluster, key)
     assert "admin:SetLimits" in browser.call("PUT accounts/root/quota", 403, objects=999)["message"]
     assert cluster.admin("operator", "add", "olga", "--right", "SetLimits")["access_key"] is None

@@ -44,6 +44,8 @@ def test_a_profiles_token_goes_only_to_its_own_endpoint(cluster, ringfort):
     assert os.stat(ringfort("profile show --json")["file"]).st_mode & 0o777 == 0o600
     ringfort("--profile default key list", RINGFORT_ADMIN_TOKEN="of another store")
     assert "no admin token" in ringfort(f"key list {other}", 2, RINGFORT_PROFILE="default")
+    for name in ("RINGFORT_PROFILE", "RINGFORT_ADMIN_ENDPOINT"):
+        assert "set but empty" in ringfort("key list", 2, **{name: ""})
     assert "nothing was saved" in ringfort(f"profile create wrong {other} --admin-token wrong", 1)
     ringfort("profile delete default")
     assert ringfort("profile list --json") == {"profiles": []}

@@ -238,4 +238,4 @@ def test_proxy_and_copies_off_site(machine):
         OFFSITE_ACCESS_KEY=others["access_key"], OFFSITE_SECRET_KEY=others["secret_key"],
     )  # fmt: skip
     client(machine, "get", others, "http://127.0.0.1:9100")
-    machine.run(f"cd /tmp\n{backup}\nringfort backup show metadata.backup")
+    machine.run(f"cd /tmp\n{backup}\nringfort backup show metadata.backup --key-file backup.key")

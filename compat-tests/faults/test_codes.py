@@ -175,7 +175,13 @@ def test_a_cluster_that_lost_too_many_fragments_recovers_and_gets_its_code_back(
         cluster.join_node(name)
     wait_until(lambda: sum(node["is_reachable"] for node in cluster.status()["nodes"]) == 3, "the new nodes", 60)
     apply(cluster, "--use", "n4", "--use", "n5", "--class", "STANDARD:code=2+1")
-    apply(cluster, "--remove", "n2", "--remove", "n3")
+    # The removed disks hold the only other fragments of the lost object.
+    cluster.admin("verify", "--objects", codes=(1,))
+    wait_until(lambda: "body_lost" in str(cluster.admin("damage", "list", codes=(0, 1))), "the record of the loss", 60)
+    removal = ("--remove", "n2", "--remove", "n3")
+    with pytest.raises(AssertionError, match="--yes is not enough"):
+        apply(cluster, *removal)
+    apply(cluster, *removal, "--preview", cluster.admin("layout", "plan", *removal)["effect"]["preview"])
     objects.put("coded", 400_000)
     objects.check()
 

@@ -58,7 +58,11 @@ class Store:
 
     def accept_as_printed(self):
         (finding,) = [it for it in self.cluster.admin("doctor", codes=(1,))["findings"] if it["code"] == "versions-lost"]
-        self.cluster.admin(*shlex.split(re.findall("`ringfort (damage accept .*?)`", finding["remedy"])[0]))
+        words = shlex.split(re.findall("`ringfort (damage accept .*?)`", finding["remedy"])[0])
+        # Nobody can answer the question, and the records are discarded for good.
+        with pytest.raises(AssertionError, match="add --dry-run"):
+            self.cluster.admin(*words)
+        self.cluster.admin(*words, "--yes", "--preview", self.cluster.admin(*words, "--dry-run")["preview"])
 
 
 @pytest.fixture

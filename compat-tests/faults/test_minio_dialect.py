@@ -235,7 +235,7 @@ def test_only_sites_with_the_same_rule_pair_and_the_follower_refuses_extensions(
 
 def test_a_backup_remembers_the_rule(store, new_store):
     saved = new_store("--leading-slash", "drop")
-    saved.ringfort("backup", "create", "--output", saved.folder / "backup")
+    saved.ringfort("backup", "create", "--unsealed", "--output", saved.folder / "backup")
     restore = ("backup", "restore", saved.folder / "backup", "--buckets-and-keys")
     assert saved.ringfort(*restore)["problems"] == []
     assert "--leading-slash drop" in store.run(*restore).stdout

@@ -43,7 +43,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 format!("Earlier metadata backups cannot restore the objects that were encrypted in the tier {name}, or came from another tier. Buckets: {buckets}."),
                 [
                     run(format!("Run `ringfort tier sweep {name} --wait`.")),
-                    run("Then run `ringfort backup create --output FILE`."),
+                    run("Then run `ringfort backup create --output FILE --key-file KEY_FILE`."),
                 ],
             ));
         }

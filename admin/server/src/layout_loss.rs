@@ -5,7 +5,7 @@ use crate::error::ApiError;
 use crate::evidence::status;
 use crate::layout::off_thread;
 use ringfort_admin_api::change::short_id;
-use ringfort_admin_api::effect::PartitionEffect;
+use ringfort_admin_api::effect::{LAST_COPIES, PartitionEffect};
 use ringfort_admin_api::message::ClusterStatus;
 use ringfort_doctor::margin::member_states;
 use ringfort_ring::capacity::MemberState;
@@ -47,7 +47,7 @@ fn judge(status: &ClusterStatus, layout: &Layout, mut next: Layout) -> LayoutLos
     }
     let is_log_read = status.damage.as_ref().is_some_and(|it| it.error.is_none());
     if next.disks.len() < layout.disks.len() && (status.may_need_old_disks() || !is_log_read) {
-        given_up.push("any last copies of lost versions that the removed disks hold".to_owned());
+        given_up.push(LAST_COPIES.to_owned());
     }
     if let count @ 1.. = thinned(layout, &next) {
         given_up.push(format!("some replicas of {count} partitions"));

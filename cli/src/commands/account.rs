@@ -9,6 +9,7 @@ use crate::failure::Failure;
 use clap::{Args, Subcommand};
 use ringfort_admin_api::message::{CreateKey, KeyRole};
 use ringfort_admin_api::quota::{AccountInfo, GetAccounts};
+use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
 
 const HEADER: [&str; 6] = ["ACCOUNT", "BUCKETS", "OBJECTS", "SIZE", "QUOTA", "LIMIT"];
 
@@ -58,6 +59,11 @@ pub(crate) async fn run(command: AccountCommand) -> Result<(), Failure> {
 }
 
 async fn create(NameArgs { name, admin }: NameArgs) -> Result<(), Failure> {
+    if name == OPERATORS_ACCOUNT {
+        return Err(Failure::usage(format!(
+            "{OPERATORS_ACCOUNT} has every right over the cluster: choose another name, or use `ringfort operator create`"
+        )));
+    }
     // Otherwise a new tenant would get the key to another one's data.
     let accounts = admin.call(GetAccounts {}).await?.accounts;
     if accounts.iter().any(|it| it.name == name) {

@@ -34,8 +34,8 @@ use std::process::ExitCode;
 /// What to do with backups.
 #[derive(Subcommand)]
 pub(crate) enum BackupCommand {
-    /// Write the layout, buckets, access keys and the index of all objects to a file, without the objects' data. The file
-    /// contains the SECRETS of all access keys, targets, remotes and tiers: protect it, or seal it with --key-file
+    /// Write the layout, buckets, access keys and the index of all objects to a file, without the objects' data. It
+    /// needs --key-file or --unsealed
     #[command(alias = "metadata")]
     Create(MetadataArgs),
     /// Verify a backup and show its contents
@@ -82,6 +82,9 @@ pub(crate) struct MetadataArgs {
     output: PathBuf,
     #[command(flatten)]
     seal: SealArgs,
+    /// Write the SECRETS of all access keys, targets, remotes and tiers in the clear
+    #[arg(long, conflicts_with = "key_file")]
+    unsealed: bool,
     #[command(flatten)]
     admin: AdminArgs,
 }
@@ -164,6 +167,12 @@ pub(crate) async fn run(command: BackupCommand) -> Result<ExitCode, Failure> {
 
 async fn metadata(args: &MetadataArgs) -> Result<(), Failure> {
     let key = args.seal.key()?;
+    if key.is_none() && !args.unsealed {
+        return Err(Failure::usage(
+            "a backup holds the secrets of all access keys: seal it with --key-file FILE (`openssl rand -base64 32` makes a \
+             key), or add --unsealed to write them in the clear",
+        ));
+    }
     let client = args.admin.client()?;
     let about = client.call(GetBackupLayout {}).await?;
     let mut writer = BackupWriter::begin(&args.output, key.clone())?;

@@ -20,7 +20,8 @@ use ringfort_admin_api::change::{
     CHECK_PENDING, ChangeRequest, PostLayoutChange, PostLayoutPlan, WantedChange,
 };
 use ringfort_admin_api::client::{AdminClient, AdminError};
-use ringfort_admin_api::layout::{Changed, GetLayout};
+use ringfort_admin_api::effect::LAST_COPIES;
+use ringfort_admin_api::layout::{Changed, GetLayout, LayoutPlan};
 use ringfort_admin_api::message::{GetStatus, NodeState};
 use ringfort_doctor::moves::MoveGoal;
 use std::time::Duration;
@@ -112,7 +113,7 @@ pub(crate) struct ApplyArgs {
     /// The speed that the estimated duration assumes, in bytes per second into each node [default: 64MiB]
     #[arg(long, value_name = "SIZE")]
     rate: Option<Size>,
-    /// Do not ask for confirmation
+    /// Do not ask for confirmation. A change that can cost data also needs --preview
     #[arg(long, short)]
     yes: bool,
     /// Stop if the loss has grown since the preview that printed this id
@@ -334,6 +335,12 @@ async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
     let plan = client.call(PostLayoutPlan { body }).await;
     if args.yes {
         request.preview.clone_from(&args.preview);
+        if args.preview.is_none() && plan.as_ref().is_ok_and(costs_data) {
+            return Err(Failure::usage(
+                "this change can make objects unreadable or lose their last copies, so --yes is not enough: run `ringfort \
+                 layout plan` with the same flags, and then the command that it prints",
+            ));
+        }
         // The process that is asked may know an older layout, and is not the one that judges the change.
         for warning in plan.iter().flat_map(|plan| &plan.warnings) {
             errln!("warning: {warning}");
@@ -358,6 +365,13 @@ async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
         until_moved(&client, goal, args.admin.json).await?;
     }
     Ok(())
+}
+
+/// Whether a change gives up more than redundancy.
+fn costs_data(plan: &LayoutPlan) -> bool {
+    let effect = plan.effect.as_ref();
+    effect.is_some_and(|it| it.readable_after < it.readable_before)
+        || plan.given_up.iter().any(|it| it == LAST_COPIES)
 }
 
 /// Asks on the terminal. Anything but yes is no.

@@ -16,12 +16,13 @@ use serde_json::json;
 
 /// The inline policy that holds an operator's rights.
 const POLICY_NAME: &str = "operator";
+const ALL_RIGHTS: &str = "admin:*";
 const HEADER: [&str; 4] = ["OPERATOR", "RIGHTS", "ACCESS KEYS", "STATUS"];
 
 /// What to do with operators.
 #[derive(Subcommand)]
 pub(crate) enum OperatorCommand {
-    /// Create an operator and print its access key. If it exists, only its rights are replaced
+    /// Create an operator and print its access key. If it exists, --read-only or --right replaces its rights
     Create(AddArgs),
     /// List operators
     List(AdminArgs),
@@ -118,7 +119,7 @@ impl AddArgs {
     fn rights(&self) -> Vec<&'static str> {
         match self.right[..] {
             [] if self.read_only => vec!["admin:Read*"],
-            [] => vec!["admin:*"],
+            [] => vec![ALL_RIGHTS],
             _ => self.right.clone(),
         }
     }
@@ -134,6 +135,15 @@ fn set_rights(user: String, rights: &[&str]) -> IdentityChange {
 }
 
 async fn add(args: AddArgs) -> Result<(), Failure> {
+    if !args.read_only && args.right.is_empty() {
+        let users = operators(&args.admin).list().await?.users;
+        if identity::find(&users, &args.name).is_some_and(is_limited) {
+            return Err(Failure::failed(format!(
+                "the operator {} exists, and would get every right: name its rights with --read-only or --right",
+                printable(&args.name)
+            )));
+        }
+    }
     let (rights, name) = (args.rights(), args.name);
     let key = grant(&args.admin.client()?, &name, &rights).await?;
     let (id, secret) = key.map(|key| (key.access_key, key.secret_key)).unzip();
@@ -150,6 +160,14 @@ async fn add(args: AddArgs) -> Result<(), Failure> {
         );
     }
     Ok(())
+}
+
+/// Whether an operator has been given something other than all rights. An interrupted `create` leaves a user with nothing.
+fn is_limited(user: &IdentityInfo) -> bool {
+    let lists = [&user.attached, &user.groups, &user.access_keys];
+    let is_blank = user.inline.is_empty() && lists.iter().all(|it| it.is_empty());
+    let mut granted = user.inline.iter().filter_map(granted_by);
+    !is_blank && !granted.any(|it| it == ALL_RIGHTS)
 }
 
 /// Returns a new key unless the operator has one. Repeating the call finishes an interrupted one.

@@ -16,7 +16,14 @@ use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 
 /// An empty variable counts as unset, except these: their defaults would open another store, or turn all clients away.
-const NEVER_EMPTY: [&str; 4] = ["data", "disk", "config", "region"];
+const NEVER_EMPTY: [&str; 6] = [
+    "data",
+    "disk",
+    "config",
+    "region",
+    "profile",
+    "admin_endpoint",
+];
 
 /// The process's environment.
 pub(crate) type Variables = BTreeMap<OsString, OsString>;

@@ -7,6 +7,9 @@ use utoipa::ToSchema;
 /// The code of the refusal that a request gets if its `preview` does not cover its loss.
 pub const PREVIEW_OUTDATED: &str = "PreviewOutdated";
 
+/// The entry in a plan's `given_up` for the removal of disks that repair may still need.
+pub const LAST_COPIES: &str = "any last copies of lost versions that the removed disks hold";
+
 /// How many partitions clients can use, before and after a destructive command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PartitionEffect {

@@ -68,7 +68,7 @@ function create() {
     submit: "Download",
     effect: "To seal the file with a key, or to make one every night, use the command with `--key-file`.",
     fields: <Notice tone="warn">The file holds the secrets of all access keys, targets, remotes and tiers.</Notice>,
-    command: ringfort("backup create", [], { output: name }),
+    command: ringfort("backup create", [], { output: name, unsealed: true }),
     async onSubmit() {
       const file = await chooseFile(name);
       if (!file) return;

@@ -15,7 +15,7 @@ pub(crate) struct Consent {
     /// Only show what would be accepted
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
-    /// Do not ask at a terminal before giving up metadata or a catalog record
+    /// Give up metadata or a catalog record without a question
     #[arg(long, short)]
     yes: bool,
     /// Stop if the loss has grown since the preview that printed this id
@@ -40,7 +40,7 @@ pub(super) async fn run(
     let accept_all = || pages(selection, false, |body| PostDamageAccept { body });
     let may_ask = !consent.yes && !admin.json && can_prompt();
     let needs_preview = consent.dry_run || consent.preview.is_some();
-    if !may_ask && !needs_preview {
+    if consent.yes && !needs_preview {
         return accept_all().await.map(Some);
     }
     let Preview { all, requests } = match preview(&admin.client()?, selection).await {
@@ -71,6 +71,10 @@ pub(super) async fn run(
             outln!("nothing was accepted");
             return Ok(None);
         }
+    } else if !consent.yes && !needs_preview && discarded(&page) > 0 {
+        return Err(Failure::usage(
+            "this discards lost metadata or a catalog record for good: add --dry-run, and run the command that it prints",
+        ));
     }
 
     let mut accepted = AllPages::default();
