@@ -14,10 +14,8 @@ def guest(cluster, is_external):
     """Somebody of another account."""
     if is_external:
         pytest.skip("needs an account of its own")
-    made = cluster.run(
-        "key", "create", "--admin-endpoint", f"http://{cluster.node_admin[0]}",
-        "--admin-token", cluster.admin_token, "--owner", "guest", "--role", "read-write", "--json",
-    )  # fmt: skip
+    cluster.admin("account", "create", "guest")
+    made = cluster.admin("key", "create", "--owner", "guest", "--role", "read-write")
     return s3_client(cluster.endpoints[1], Keys(made["access_key"], made["secret_key"]))
 
 

@@ -138,6 +138,8 @@ def test_a_user_gets_what_its_policy_allows(cluster, s3):
     assert user.send("GET s3/files?x-key=k")[:2] == (200, b"content")
     for request in [
         ("GET s3/files?x-key=k", None, {"x-forwarded-for": "192.0.2.1"}),
+        ("GET s3/files?x-key=k", None, {"x-real-ip": "192.0.2.1"}),
+        ("GET s3/files?x-key=k", None, {"x-forwarded-proto": "https"}),
         ("PUT s3/files?x-key=k", bytes(32 << 20)),
         ("DELETE s3/files?x-key=k",),
         ("GET s3",),

@@ -138,6 +138,7 @@ def test_changes_of_s3_requests_name_the_key_the_client_and_the_request(server, 
 def test_changes_of_the_admin_api_name_the_client(server, client):
     bucket, account = fresh_name(), fresh_name()
     client.create_bucket(Bucket=bucket)
+    server.run("account", "create", account)
     key = server.run("key", "create", "--owner", account, "--role", "read-only")
     server.run("key", "limit", key["access_key"], "--requests", "5", "--bytes", "1MiB")
     server.run("bucket", "limit", bucket, "--requests", "7")

@@ -6,6 +6,7 @@ import pytest
 from botocore import UNSIGNED
 from harness.clients import error_of, iam_client, s3_client
 from harness.cluster import Keys
+from harness.fetch import fetch
 
 DENIED = (403, "AccessDenied")
 
@@ -36,6 +37,7 @@ def nobody(cluster):
 def guest_key(cluster, is_external):
     if is_external:
         pytest.skip("needs the admin API")
+    cluster.admin("account", "create", "guests")
     return cluster.admin("key", "create", "--name", "visitor", "--role", "read-write", "--owner", "guests")
 
 
@@ -162,8 +164,8 @@ def test_tags_of_objects_have_a_case(s3, guest, bucket):
     assert error_of(guest.get_object, Bucket=bucket, Key="none") == DENIED
 
 
-def test_nobody_else_says_who_may_use_a_bucket(cluster, s3, nobody, bucket):
-    stranger = cluster.admin("key", "create", "--role", "admin", "--owner", "guests")
+def test_nobody_else_says_who_may_use_a_bucket(cluster, s3, nobody, bucket, guest_key):
+    stranger = cluster.admin("key", "create", "--role", "admin", "--owner", guest_key["owner"])
     stranger = s3_client(cluster.endpoints[1], Keys(stranger["access_key"], stranger["secret_key"]))
     everything = statement(bucket, "s3:*", resource="*")
     put_policy(s3, bucket, everything)
@@ -271,3 +273,15 @@ def test_a_decision_is_explained(cluster, s3, guest_key, bucket):
     told = cluster.admin("policy", "explain", bucket, "--action", "s3:ListBucket")
     assert (told["is_allowed"], told["reason"]) == (True, "an access list allows it")
     assert explain("a")[1] == "nothing allows it; the object's ACL was not read, and can change this"
+
+
+def test_a_proxy_that_is_not_trusted_opens_no_local_bucket(cluster, is_external, s3, bucket):
+    if is_external:
+        pytest.skip("needs a local gateway that trusts no proxy")
+    s3.put_object(Bucket=bucket, Key="doc", Body=b"internal")
+    put_policy(s3, bucket, statement(bucket, "s3:GetObject", Condition={"IpAddress": {"aws:SourceIp": "127.0.0.0/8"}}))
+    url = f"{cluster.endpoints[0]}/{bucket}/doc"
+    assert fetch("GET", url)[:2] == (200, b"internal")
+    for header in ({"X-Forwarded-For": "203.0.113.9"}, {"Forwarded": "for=127.0.0.1"}, {"X-Real-IP": "203.0.113.9"}):
+        assert fetch("GET", url, headers=header)[0] == 403, header
+    assert "--trusted-proxy" in cluster.gateways[0].log_with("whose client is unknown")

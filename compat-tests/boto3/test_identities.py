@@ -142,7 +142,7 @@ def test_groups_and_managed_policies_add_up(cluster, iam, person, s3, bucket):
 
 def test_another_accounts_bucket_needs_both_policies(cluster, s3, bucket):
     account = fresh_name()
-    admin = to_keys(cluster.admin("key", "create", "--role", "admin", "--owner", account))
+    admin = to_keys(cluster.admin("account", "create", account))
     guest = Person(cluster, iam_client(cluster.endpoints[0], admin))
     s3.put_object(Bucket=bucket, Key="a", Body=b"x")
     theirs = {**statement("s3:GetObject", f"arn:aws:s3:::{bucket}/*"), "Principal": {"AWS": guest.made["Arn"]}}
@@ -331,7 +331,8 @@ def test_a_key_and_a_user_cannot_share_a_name(cluster, iam):
     wanted = {"name": "", "role": "read-only", "access_key": user, "secret_key": "a-long-secret"}
     headers = {"Authorization": f"Bearer {cluster.admin_token}", "Content-Type": "application/json"}
     assert fetch("POST", f"http://{cluster.node_admin[0]}/admin/v1/keys", json.dumps(wanted), headers)[0] == 409
-    cluster.admin("key", "create", "--role", "read-only", "--name", user, "--owner", fresh_name())
+    elsewhere = cluster.admin("account", "create", fresh_name())["owner"]
+    cluster.admin("key", "create", "--role", "read-only", "--name", user, "--owner", elsewhere)
     cluster.admin("key", "create", "--role", "read-only", "--name", key)
     assert error_of(iam.create_user, UserName=key) == (409, "EntityAlreadyExists")
 

@@ -97,8 +97,8 @@ def test_parts_count_and_completing_them_moves_nothing(cluster, s3, bucket):
 
 def test_the_buckets_of_an_account_share_its_quota(cluster):
     account = fresh_name()
+    made = cluster.admin("account", "create", account)
     quota_of(cluster, "account", account, objects="2")
-    made = cluster.admin("key", "create", "--owner", account, "--role", "admin")
     client = s3_client(cluster.endpoints[0], Keys(made["access_key"], made["secret_key"]))
     first, second = fresh_name(), fresh_name()
     for name in (first, second):
@@ -116,3 +116,23 @@ def test_the_buckets_of_an_account_share_its_quota(cluster):
     client.put_object(Bucket=first, Key="more", Body=b"x")
     for name in (first, second):
         empty_bucket(client, name)
+
+
+def test_a_misspelt_account_is_not_created(cluster):
+    name = fresh_name()
+    commands = [
+        ("account", "quota", name),
+        ("account", "quota", name, "--bytes", "1GiB"),
+        ("account", "limit", name, "--requests", "5"),
+        ("key", "create", "--owner", name),
+        ("user", "create", "ann", "--account", name),
+    ]
+    for command in commands:
+        with pytest.raises(AssertionError, match="exited 1.*`ringfort account create`"):
+            cluster.admin(*command)
+    assert name not in [it["name"] for it in cluster.admin("account", "list")["accounts"]]
+    cluster.admin("account", "create", name)
+    with pytest.raises(AssertionError, match="exited 1.*exists"):
+        cluster.admin("account", "create", name)
+    for command in commands:
+        cluster.admin(*command)

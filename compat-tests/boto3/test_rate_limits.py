@@ -191,6 +191,7 @@ def test_an_accounts_limit_covers_the_keys_that_it_creates(cluster):
         made = cluster.admin("key", "create", "--role", "admin", "--owner", account)
         return s3_client(cluster.endpoints[0], Keys(made["access_key"], made["secret_key"]), retries={"total_max_attempts": 1})
 
+    cluster.admin("account", "create", account)
     older = new_client()
     older.create_bucket(Bucket=bucket)
     cluster.admin("account", "limit", account, "--requests", "1")

@@ -211,7 +211,7 @@ def test_a_bucket_in_a_host_that_the_gateway_does_not_know(cluster, is_external,
     with LoopbackNames():
         for call, args in (
             (client.put_object, {"Key": key, "Body": b""}), (client.list_objects_v2, {}), (client.put_object, {"Key": f"{key}/a"}),
-            (client.put_object, {"Key": key, "Body": b"no document"}),
+            (client.put_object, {"Key": key, "Body": b"no document"}), (client.list_objects, {}), (client.delete_object, {"Key": key}),
         ):  # fmt: skip
             with pytest.raises(ClientError, match="--base-domain"):
                 call(Bucket=bucket, **args)

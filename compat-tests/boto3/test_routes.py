@@ -207,6 +207,7 @@ class Server(Store):
         self.iam.create_user(UserName="plain")
         self.role = self.iam.create_role(RoleName="all", AssumeRolePolicyDocument=TRUST)["Role"]["Arn"]
         self.iam.put_role_policy(RoleName="all", PolicyName="all", PolicyDocument=EVERYTHING)
+        self.ringfort("account", "create", "others")
         self.callers = {
             "anonymous": None,
             "plain user": key("--user", "plain"),

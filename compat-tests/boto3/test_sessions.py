@@ -148,9 +148,10 @@ def test_a_session_policy_leaves_no_more_than_it_allows(cluster, s3, sts, bucket
 
 
 def test_a_trust_policy_decides_who_may_assume_a_role(cluster, sts, make_role):
+    elsewhere = cluster.admin("account", "create", fresh_name())["owner"]
     reader, stranger = (
         cluster.admin("key", "create", "--name", name, "--role", role, "--owner", owner)
-        for name, role, owner in (("reader", "read-only", "root"), ("stranger", "admin", fresh_name()))
+        for name, role, owner in (("reader", "read-only", "root"), ("stranger", "admin", elsewhere))
     )
     clients = [client("sts", cluster.endpoints[1], Keys(key["access_key"], key["secret_key"])) for key in (reader, stranger)]
     own, foreign = clients
@@ -193,12 +194,14 @@ def test_an_account_without_access_keys_has_roles(cluster, sts, tmp_path):
     for file, document in files.items():
         (tmp_path / file).write_text(document)
     create = ["role", "create", name, "--account", account, "--trust", tmp_path / "trust", "--policy", tmp_path / "all"]
+    first = cluster.admin("account", "create", account)
     # Nothing is left of a role that lacks a policy: its name is free.
     with pytest.raises(AssertionError, match="exited 1"):
         cluster.admin(*create, "--policy", tmp_path / "wrong")
     (tmp_path / "deny").write_text(policy({"Effect": "Deny", "Action": "s3:PutObject", "Resource": "*"}))
     role = cluster.admin(*create, "--policy", tmp_path / "deny")
     assert [entry["name"] for entry in role["policies"]] == ["all", "deny"]
+    cluster.admin("key", "delete", first["access_key"])
     for arn in (role["arn"], f"arn:aws:iam::{account}:role/{name}"):
         credentials = sts.assume_role(RoleArn=arn, RoleSessionName="monday")["Credentials"]
         session = client("s3", cluster.endpoints[1], credentials)
@@ -213,6 +216,7 @@ def test_an_account_without_access_keys_has_roles(cluster, sts, tmp_path):
 def test_admin_commands_reach_accounts_and_roles_named_with_dots(cluster, tmp_path, name):
     (tmp_path / "trust").write_text(trust({"AWS": "root"}))
     (tmp_path / "all").write_text(policy({"Action": "*", "Resource": "*"}))
+    cluster.admin("account", "create", name)
     role = cluster.admin("role", "create", name, "--account", name, "--trust", tmp_path / "trust", "--policy", tmp_path / "all")
     assert cluster.admin("role", "show", name, "--account", name)["arn"] == role["arn"]
     cluster.admin("role", "delete", name, "--account", name)

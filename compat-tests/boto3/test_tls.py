@@ -58,7 +58,7 @@ class TlsServer:
             self.binary, "server", "--data", self.data, "--partitions", "16", "--disk-reserve-mib", "1",
             "--listen", f"127.0.0.1:{self.s3}", "--admin-listen", f"127.0.0.1:{self.admin}",
             "--tls-cert", self.certificate, "--tls-key", self.key, "--tls-cert", other, "--tls-key", other_key,
-            "--trusted-proxy", "127.0.0.1", "--default-encryption", "AES256",
+            "--trusted-proxy", "127.0.0.1", "--default-encryption", "AES256", "--public-url", "https://Files.other.test:8443",
         ]  # fmt: skip
         self.process = ManagedProcess("server", argv, self.folder / "log", env=env)
         self.env = env
@@ -198,6 +198,33 @@ def test_the_log_names_the_client_behind_a_trusted_proxy(server):
     assert 'client="203.0.113.7" tls=false' in plain, plain
     status, text = server.get(server.s3, path, {"X-Forwarded-For": "203.0.113.7", "Forwarded": "for=10.0.0.1"})
     assert status == 400 and "<Code>InvalidRequest</Code>" in text
+
+
+def test_a_bucket_before_a_name_of_the_certificate_is_not_mistaken_for_another(server):
+    s3, photos, logs = server.client(server.certificate), fresh_name(), fresh_name()
+    for bucket in (photos, logs):
+        s3.create_bucket(Bucket=bucket)
+    s3.put_object(Bucket=logs, Key="a", Body=b"a log")
+
+    def read_at(host):
+        """A presigned URL as a client of this host would send it."""
+        url = s3_client(f"https://{host}", server.keys).generate_presigned_url("get_object", {"Bucket": logs, "Key": "a"})
+        return server.get(server.s3, url.removeprefix(f"https://{host}"), {"Host": host})
+
+    status, text = read_at(f"{photos}.other.test")
+    assert status == 400 and "--base-domain other.test" in text and "path style" in text
+    assert read_at(f"{photos}.wild.test") == (200, "a log")
+
+    files = [server.folder / "other.crt", server.folder / "other.key"]
+    hosts = f"DNS:other.test,DNS:*.wild.test,DNS:{photos}.other.test"
+    for renewed, file in zip(make_certificate(server.folder, "wild", hosts, "-newkey", "rsa:2048"), files, strict=True):
+        renewed.replace(file)
+    wait_until(lambda: server.shown("other.test") == files[0].read_text(), "the renewed certificate", READY_SECONDS)
+    assert read_at(f"{photos}.wild.test")[0] == 400
+    assert read_at(f"{photos}.other.test") == (200, "a log")
+
+    s3.create_bucket(Bucket="files")
+    assert read_at("files.other.test") == (200, "a log")
 
 
 def test_a_renewed_certificate_replaces_the_old_one_under_traffic(server):

@@ -149,7 +149,7 @@ def test_no_route_answers_without_its_right(store):
 
 def test_another_account_reaches_nothing(store):
     add_ann(store)
-    tenant = admin(store, keys_from(store, "key", "create", "--role", "admin", "--owner", "tenant"))
+    tenant = admin(store, keys_from(store, "account", "create", "tenant"))
     own = {"list-users", "groups", "list-canned-policies", "add-canned-policy", "remove-canned-policy", "entities", "info"}
     own |= {"add-service-account", "list-service-accounts", "datausageinfo", "accountinfo"}
     assert {name for name, call in calls(tenant).items() if status_of(call) == 200} == own

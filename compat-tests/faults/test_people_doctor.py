@@ -13,7 +13,7 @@ def test_a_process_without_the_settings_reports_missing_people(tmp_path):
 
         ann = directory.add_person("ann")
         staff = directory.add_group("staff", ann)
-        store.ringfort("key", "create", "--role", "admin", "--account", "firm")
+        store.ringfort("account", "create", "firm")
         store.ringfort("group", "create", "staff", "--account", "firm")
         store.ringfort("group", "add-user", "staff", "--link", f"ldap:{staff}", "--account", "firm")
         sign_in(f"http://{store.endpoint}", "ann")

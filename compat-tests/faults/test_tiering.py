@@ -56,6 +56,11 @@ def new_keys(store, *words):
     return Keys(made["access_key"], made["secret_key"])
 
 
+def new_account(store, name):
+    made = store.ringfort("account", "create", name)
+    return Keys(made["access_key"], made["secret_key"])
+
+
 def count_tiered(s3, named):
     return sum("x-ringfort-tier" in s3.head_object(**it)["ResponseMetadata"]["HTTPHeaders"] for it in named)
 
@@ -208,7 +213,7 @@ def test_a_definition_is_tested_and_offered_only_to_its_accounts(store, remote, 
     assert "--replace" in refusal(store, *add(store, remote, "GLACIER", cold))
     assert "is a tier" in refusal(store, "layout", "apply", "--class", "GLACIER:replicas=1", "--yes")
 
-    other = s3_client(f"http://{store.endpoint}", new_keys(store, "--role", "admin", "--owner", "tenant"))
+    other = s3_client(f"http://{store.endpoint}", new_account(store, "tenant"))
     other.create_bucket(Bucket="theirs")
     assert error_of(move_everything, other, "theirs", "GLACIER") == (400, "InvalidStorageClass")
     other.put_object(Bucket="theirs", Key="a", Body=body(1), StorageClass="GLACIER")
@@ -250,7 +255,7 @@ def test_a_backup_brings_back_tiered_objects(store, remote, cold, tmp_path, then
     there.delete_object(Bucket=cold, Key=gone)
 
     with running_target(tmp_path / "new", more=FAST) as new:
-        stranger = s3_client(f"http://{new.endpoint}", new_keys(new, "--role", "admin", "--owner", "stranger"))
+        stranger = s3_client(f"http://{new.endpoint}", new_account(new, "stranger"))
         stranger.create_bucket(Bucket="taken", ObjectLockEnabledForBucket=True)
         new.ringfort("kms", "import", exported)
         restore = ("backup", "restore", backup, "--buckets-and-keys", "--tiered-objects")

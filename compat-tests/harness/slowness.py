@@ -96,6 +96,7 @@ def slow_cluster(fault: str, folder: Path) -> Iterator[Cluster]:
         stack.callback(cluster.stop)
         clients = {}
         for account, endpoint in zip(["shop", "lab"], cluster.endpoints, strict=True):
+            cluster.admin("account", "create", account)
             made = cluster.admin("key", "create", "--account", account, "--name", "app", "--role", "admin")
             clients[account] = s3 = s3_client(endpoint, Keys(made["access_key"], made["secret_key"]))
             s3.create_bucket(Bucket=account)

@@ -15,7 +15,7 @@ def policy(**statement):
 READ = policy(Action="s3:GetObject", Resource="*")
 TRUST = policy(Action="sts:AssumeRole", Principal={"AWS": "*"})
 DOCUMENTS = {
-    "POST keys": {"name": "k", "role": "read-only", "buckets": ["fuzz"], "owner": "other", "expires_ms": 2**42},
+    "POST keys": {"name": "k", "role": "read-only", "buckets": ["fuzz"], "owner": "root", "new_account": False, "expires_ms": 2**42},
     "PUT keys/NONE": {"is_active": True},
     "POST identities/root": {"change": "set-policy", "name": "p", "document": READ},
     "POST roles/root": {"account": "root", "name": "r", "description": "d", "session_max_s": 3600, "trust": TRUST},

@@ -96,7 +96,8 @@ test("the lines for a new key work until it is disabled", async () => {
 });
 
 test("the admin token acts in the chosen account", async () => {
-  await api("POST", "keys", {}, '{"role": "admin", "owner": "tenant"}', { "content-type": "application/json" });
+  const first = '{"role": "admin", "owner": "tenant", "new_account": true}';
+  await api("POST", "keys", {}, first, { "content-type": "application/json" });
   await signIn();
   await follow("Buckets");
   await field("Account").selectOption("tenant");
@@ -108,7 +109,7 @@ test("the admin token acts in the chosen account", async () => {
 
 test("another account's bucket is never taken for one's own", async () => {
   const json = { "content-type": "application/json" };
-  await api("POST", "keys", {}, '{"role": "admin", "owner": "neighbour"}', json);
+  await api("POST", "keys", {}, '{"role": "admin", "owner": "neighbour", "new_account": true}', json);
   await api("PUT", "s3/next-door", { "x-account": "neighbour" });
   await signIn();
   await follow("Buckets");

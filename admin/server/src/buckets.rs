@@ -40,7 +40,7 @@ pub(crate) async fn create(
     let name = parse_name(&request.name)?;
     if owner != DEFAULT_ACCOUNT && !state.catalog.has_account(owner).await? {
         return Err(ApiError::invalid(
-            "there is no such account: create its first key with `ringfort key create --account`",
+            "there is no such account: check its name, or create it with `ringfort account create`",
         ));
     }
     let sharing = Sharing::new(state.default_object_ownership, owner);

@@ -58,7 +58,7 @@ impl Client {
         Self {
             peer,
             is_ambiguous: origin.is_err(),
-            origin: origin.unwrap_or(Origin::without_headers(peer)),
+            origin: origin.unwrap_or(Origin::unverified(peer)),
             method: parts.method.clone(),
             headers: Arc::new(parts.headers.clone()),
         }
@@ -76,8 +76,7 @@ impl Client {
             is_presigned: false,
             is_form: false,
             headers: &self.headers,
-            address: self.origin.address,
-            is_encrypted: self.origin.is_secure,
+            origin: self.origin,
             now_ms: state.now_ms(),
             region: state.catalog.region(),
         }

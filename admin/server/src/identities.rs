@@ -1,6 +1,7 @@
 //! Users, groups and managed policies of accounts.
 
 use crate::AdminState;
+use crate::accounts::require_existing;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::people::{self, AccountFacts};
@@ -10,7 +11,6 @@ use ringfort_admin_api::identity::{
     InlinePolicy, PolicyInfo, PostIdentityChange,
 };
 use ringfort_admin_api::people::PersonInfo;
-use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
 use ringfort_catalog::{
     Catalog, CatalogError, GroupLink, Identity, IdentityError, IdentityKind, IdentityRef,
     ManagedPolicy, NewIdentity,
@@ -123,14 +123,7 @@ pub(crate) async fn change(
     }: PostIdentityChange,
 ) -> Result<IdentityChanged, ApiError> {
     let catalog = &state.catalog;
-    if account != OPERATORS_ACCOUNT && !catalog.has_account(&account).await? {
-        return Err(ApiError::not_found(
-            "NoSuchAccount",
-            format!(
-                "there is no account {account:?}: an account is created with its first access key (`ringfort key create --owner`) or its first role (`ringfort role create --account`)"
-            ),
-        ));
-    }
+    require_existing(catalog, &account).await?;
     let (action, mut done) = apply(catalog, &account, &change).await?;
     let theirs = state.identities.people.account();
     if matches!(change, IdentityChange::LinkGroup { .. })

@@ -3,7 +3,7 @@
 use crate::AdminState;
 use crate::caller::{Caller, DEFAULT_ACCOUNT};
 use crate::error::ApiError;
-use crate::rate_limits;
+use crate::{accounts, rate_limits};
 use ringfort_admin_api::identity::{KeyStatus, PutKeyStatus};
 use ringfort_admin_api::message::{
     CreatedKey, DeleteKey, Deleted, GetKeys, KeyInfo, KeyList, KeyRole, PostKey, PostKeySecret,
@@ -29,6 +29,10 @@ pub(crate) async fn create(
     // A list of buckets can reach into other accounts, and all accounts share one space of ids.
     if request.buckets.is_some() || request.access_key.is_some() || request.secret_key.is_some() {
         caller.require(Right::ManageAccounts)?;
+    }
+    match request.new_account {
+        true => accounts::require_new(catalog, account).await?,
+        false => accounts::require_existing(catalog, account).await?,
     }
     let terms = KeyTerms {
         expires_ms: request.expires_ms,

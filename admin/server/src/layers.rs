@@ -39,9 +39,17 @@ pub(crate) async fn isolate(request: Request, next: Next) -> Response {
 }
 
 /// Logs refused requests, those that may change something, and backups, which export every secret.
-pub(crate) async fn audit(client: Client, request: Request, next: Next) -> Response {
+pub(crate) async fn audit(
+    State(state): State<AdminState>,
+    client: Client,
+    request: Request,
+    next: Next,
+) -> Response {
     let uri = request.uri().clone();
     let response = next.run(request).await;
+    if response.status() == StatusCode::FORBIDDEN {
+        state.identities.note_denial(client.origin);
+    }
     let is_refused = matches!(
         response.status(),
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN

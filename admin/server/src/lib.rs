@@ -4,6 +4,7 @@
 //! only when the key is created and in a backup. Not included: the listener, `/metrics` and `/health`, which the process mounts
 //! alongside these routes.
 
+mod accounts;
 mod admin_token;
 mod audit;
 mod auth;

@@ -18,6 +18,7 @@ use ringfort_catalog::{
 };
 use ringfort_policy::{Effect, Policy, Request, Statement, Verdict};
 use ringfort_s3::access_list::allows::is_by_object;
+use ringfort_s3::origin::Origin;
 use ringfort_s3::sigv4::SignatureInfo;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -54,8 +55,7 @@ pub(crate) async fn explain(
         is_presigned: false,
         is_form: false,
         headers: &HeaderMap::new(),
-        address: None,
-        is_encrypted: false,
+        origin: Origin::default(),
         now_ms: state.now_ms(),
         region: &bucket.region,
     };

@@ -1,6 +1,7 @@
 //! The usage and quotas of buckets and accounts.
 
 use crate::AdminState;
+use crate::accounts::require_existing;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::rate_limits::{self, in_words};
@@ -42,6 +43,10 @@ pub(crate) async fn set_of_account(
 ) -> Result<QuotaInfo, ApiError> {
     check_level(&state.catalog)?;
     let quota = of_info(body);
+    // A removal creates nothing. It may end the account, and must be safe to repeat.
+    if quota != Quota::default() {
+        require_existing(&state.catalog, &name).await?;
+    }
     state.catalog.set_account_quota(&name, quota).await?;
     let value = in_words(quota.objects, "objects", quota.bytes);
     caller.changed(&name, "SetAccountQuota", &name, &value);

@@ -1,6 +1,7 @@
 //! The rate limits of accounts, access keys and buckets.
 
 use crate::AdminState;
+use crate::accounts::require_existing;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use ringfort_admin_api::rate_limit::{
@@ -16,6 +17,10 @@ pub(crate) async fn set_of_account(
     PutAccountRateLimit { name, body }: PutAccountRateLimit,
 ) -> Result<RateLimitInfo, ApiError> {
     let limit = of_info(body);
+    // A removal creates nothing. It may end the account, and must be safe to repeat.
+    if !limit.is_none() {
+        require_existing(&state.catalog, &name).await?;
+    }
     state.catalog.set_account_rate_limit(&name, limit).await?;
     let value = in_words(limit.requests, "requests", limit.bytes);
     caller.changed(&name, "SetAccountLimit", &name, &value);

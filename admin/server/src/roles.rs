@@ -1,6 +1,7 @@
 //! Roles that can be assumed: create, list, show, delete.
 
 use crate::AdminState;
+use crate::accounts::require_existing;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use ringfort_admin_api::message::Deleted;
@@ -17,6 +18,7 @@ pub(crate) async fn create(
     PostRole { account, body }: PostRole,
 ) -> Result<RoleInfo, ApiError> {
     let catalog = &state.catalog;
+    require_existing(catalog, &account).await?;
     let new = NewIdentity {
         name: body.name,
         ..NewIdentity::default()

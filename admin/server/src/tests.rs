@@ -1,5 +1,6 @@
 //! The whole router over a cluster of one node in memory.
 
+mod accounts;
 mod console;
 mod endpoints;
 mod limits;

@@ -2,7 +2,7 @@
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::key;
-use crate::commands::output::{missing, print_record, print_table, printable};
+use crate::commands::output::{missing, print_record, print_table};
 use crate::commands::quota::{self, QuotaArgs, usage_in_words};
 use crate::commands::rate_limit::{self, RateLimitArgs};
 use crate::failure::Failure;
@@ -64,19 +64,12 @@ async fn create(NameArgs { name, admin }: NameArgs) -> Result<(), Failure> {
             "{OPERATORS_ACCOUNT} has every right over the cluster: choose another name, or use `ringfort operator create`"
         )));
     }
-    // Otherwise a new tenant would get the key to another one's data.
-    let accounts = admin.call(GetAccounts {}).await?.accounts;
-    if accounts.iter().any(|it| it.name == name) {
-        return Err(Failure::failed(format!(
-            "the account {} exists: `ringfort key create --account` adds a key to it",
-            printable(&name)
-        )));
-    }
     let first = CreateKey {
         name: String::new(),
         role: KeyRole::Admin,
         buckets: None,
         owner: Some(name),
+        new_account: true,
         access_key: None,
         secret_key: None,
         user: None,
@@ -84,6 +77,13 @@ async fn create(NameArgs { name, admin }: NameArgs) -> Result<(), Failure> {
         policy: None,
     };
     key::create_and_print(&admin, first).await
+}
+
+/// The failure of a command that changes an account which does not exist.
+pub(super) fn not_found(name: &str) -> Failure {
+    Failure::failed(format!(
+        "there is no account {name:?}: check its name, or create it with `ringfort account create`"
+    ))
 }
 
 fn row(account: &AccountInfo) -> Vec<String> {

@@ -72,7 +72,7 @@ pub(crate) struct CreateArgs {
     /// A file with a policy (JSON, as on AWS) that limits the key: it can do only what this policy also allows
     #[arg(long, value_name = "FILE")]
     policy_file: Option<PathBuf>,
-    /// The account of the key, which also owns the buckets that the key creates [default: root]
+    /// The existing account of the key, which also owns the buckets that the key creates [default: root]
     #[arg(long, visible_alias = "account")]
     owner: Option<String>,
     /// The access key id [default: generated]
@@ -153,6 +153,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
             .transpose()?,
         buckets: Some(args.buckets).filter(|buckets| !buckets.is_empty()),
         owner: args.owner,
+        new_account: false,
         access_key: args.access_key,
         secret_key: args
             .secret_key_file

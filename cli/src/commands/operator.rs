@@ -196,6 +196,7 @@ async fn grant(
         role: KeyRole::ByPolicy,
         buckets: None,
         owner: Some(OPERATORS_ACCOUNT.to_owned()),
+        new_account: false,
         access_key: None,
         secret_key: None,
         user: Some(name.to_owned()),

@@ -1,5 +1,6 @@
 //! `ringfort bucket quota` and `ringfort account quota`.
 
+use crate::commands::account;
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{bytes, printable};
 use crate::failure::Failure;
@@ -8,6 +9,7 @@ use ringfort_admin_api::message::GetBucket;
 use ringfort_admin_api::quota::{
     GetAccounts, PutAccountQuota, PutBucketQuota, QuotaInfo, UsageInfo,
 };
+use ringfort_catalog::ROOT_ACCOUNT;
 
 /// Whose quota, and what it becomes.
 #[derive(Args)]
@@ -33,6 +35,10 @@ pub(crate) async fn run_of_account(args: &QuotaArgs) -> Result<(), Failure> {
     let accounts = args.admin.call(GetAccounts {}).await?;
     let mut accounts = accounts.accounts.into_iter();
     let there = accounts.find(|account| account.name == args.name);
+    // A cluster without keys does not list its first account yet.
+    if there.is_none() && args.name != ROOT_ACCOUNT {
+        return Err(account::not_found(&args.name));
+    }
     let now = there.map(|account| account.quota).unwrap_or_default();
     if let Some(body) = args.wanted(now) {
         let name = args.name.clone();

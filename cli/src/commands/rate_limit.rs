@@ -1,5 +1,6 @@
 //! `ringfort account limit`, `ringfort key limit` and `ringfort bucket limit`: rate limits.
 
+use crate::commands::account;
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{bytes, printable};
 use crate::commands::quota::{Limit, count, size};
@@ -35,7 +36,7 @@ pub(crate) async fn run_of_account(args: &RateLimitArgs) -> Result<(), Failure> 
     let account = list.accounts.iter().find(|it| it.name == args.name);
     let now = account
         .map(|it| it.rate_limit)
-        .ok_or_else(|| Failure::failed("there is no such account: `ringfort account list`"))?;
+        .ok_or_else(|| account::not_found(&args.name))?;
     if let Some(body) = args.wanted(now) {
         let name = args.name.clone();
         args.admin.call(PutAccountRateLimit { name, body }).await?;

@@ -168,6 +168,10 @@ impl Condition {
         if context.is_waived(&self.key) {
             return effect == Effect::Allow;
         }
+        // An unknown value is not an absent one, which would satisfy `Null`, `IfExists` and the negated operators.
+        if context.is_unknown(&self.key) || self.values.iter().any(|it| it.is_unknown(context)) {
+            return effect == Effect::Deny;
+        }
         let (operator, values) = (self.operator, context.get(&self.key));
         if operator.test == Test::Null {
             // A set operator ignores absence, so the answer is always the same.

@@ -23,6 +23,8 @@ pub struct Context {
     spellings: HashMap<String, HashMap<String, Vec<String>>>,
     /// Prefixes of the keys whose conditions count in the requester's favour.
     waived: &'static [&'static str],
+    /// Keys that have a value, but nobody knows which. In lower case.
+    unknown: Vec<&'static str>,
 }
 
 impl Context {
@@ -62,6 +64,20 @@ impl Context {
         self.waived.iter().any(|prefix| key.starts_with(prefix))
     }
 
+    /// Says that the request has a value for these lower-case keys, but that it could be any. Whatever depends on one of them
+    /// fails in an `Allow` and holds in a `Deny`, so the request gets no more than it would with its true value.
+    pub fn mark_unknown(&mut self, keys: &[&'static str]) {
+        self.unknown.extend(keys);
+    }
+
+    pub(crate) fn has_unknown(&self) -> bool {
+        !self.unknown.is_empty()
+    }
+
+    pub(crate) fn is_unknown(&self, key: &str) -> bool {
+        self.unknown.contains(&key)
+    }
+
     pub(crate) fn spellings(&self, key: &str, value: &str) -> &[String] {
         let found = self.spellings.get(key).and_then(|all| all.get(value));
         found.map_or(&[], Vec::as_slice)
@@ -69,7 +85,9 @@ impl Context {
 
     /// Removes all values of a key.
     pub fn remove(&mut self, key: &str) {
-        self.values.remove(&folded(key));
+        let key = folded(key);
+        self.values.remove(&key);
+        self.unknown.retain(|it| *it != key);
     }
 
     /// This context with one more value.

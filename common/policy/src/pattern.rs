@@ -93,7 +93,8 @@ impl Template {
         self.0.iter().all(|part| matches!(part, Part::Char(_)))
     }
 
-    /// The text with the request's values for its variables; `None`: one has no value.
+    /// The text with the request's values for its variables; `None`: one has no value. An unknown value could be any, so it
+    /// becomes `*`.
     pub(crate) fn resolve(&self, context: &Context) -> Option<Cow<'_, [Part]>> {
         if !self.has_variables() {
             return Some(Cow::Borrowed(&self.0));
@@ -104,6 +105,10 @@ impl Template {
                 resolved.push(part.clone());
                 continue;
             };
+            if context.is_unknown(name) {
+                resolved.push(Part::Many);
+                continue;
+            }
             // With several values, the variable is ambiguous.
             let value = match context.get(name) {
                 [value] => value,
@@ -126,6 +131,14 @@ impl Template {
             Part::Variable { name, .. } => name.starts_with(prefix),
             _ => false,
         })
+    }
+
+    /// Whether a variable stands for a value that the request has, but that nobody knows.
+    pub(crate) fn is_unknown(&self, context: &Context) -> bool {
+        let mut parts = self.0.iter();
+        context.has_unknown()
+            && parts
+                .any(|part| matches!(part, Part::Variable { name, .. } if context.is_unknown(name)))
     }
 
     fn has_variables(&self) -> bool {

@@ -203,11 +203,12 @@ impl Statement {
 
 impl Patterns {
     /// A pattern with a variable that the request has no value for matches nothing. Nothing is allowed because of that.
+    /// If the value is unknown, the pattern matches whatever it could where that restricts the caller, and otherwise nothing.
     fn include(&self, text: &str, context: &Context, effect: Effect) -> bool {
         let respelled = other_spelling(text, "aws:resourceaccount", context);
+        let is_restriction = (effect == Effect::Deny) != self.is_negated;
         // IAM's names ignore case, so a name in another case must not escape a restriction.
-        let ignores_case =
-            text.starts_with(IAM_PREFIX) && (effect == Effect::Deny) != self.is_negated;
+        let ignores_case = text.starts_with(IAM_PREFIX) && is_restriction;
         let fits = |pattern: &[Part]| {
             std::iter::once(text)
                 .chain(respelled.as_deref())
@@ -224,6 +225,7 @@ impl Patterns {
             .any_of
             .iter()
             .any(|pattern| match pattern.resolve(context) {
+                Some(_) if !is_restriction && pattern.is_unknown(context) => false,
                 Some(resolved) => fits(&resolved),
                 None => {
                     is_unknown = true;

@@ -2,12 +2,19 @@
 
 use crate::oidc::Providers;
 use crate::people::People;
+use parking_lot::Mutex;
 use quick_cache::sync::Cache;
 use ringfort_catalog::{AccessKey, CacheGeneration, Catalog};
+use ringfort_s3::origin::Origin;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// How many sessions a gateway caches.
 const SESSIONS_CACHED: usize = 10_000;
+
+/// How often the log mentions denied requests whose client is unknown. Anybody can send those.
+const UNKNOWN_CLIENT_LOG_EVERY: Duration = Duration::from_secs(60);
 
 /// Resolves credentials, and backs the IAM and STS APIs.
 pub struct IdentityService {
@@ -18,6 +25,7 @@ pub struct IdentityService {
     pub oidc_providers: Providers,
     /// Signs people in as users.
     pub people: Arc<People>,
+    unknown_client_logged: Mutex<Option<Instant>>,
 }
 
 impl IdentityService {
@@ -40,6 +48,7 @@ impl IdentityService {
             sessions: Cache::new(SESSIONS_CACHED),
             oidc_providers,
             people: Arc::new(people),
+            unknown_client_logged: Mutex::default(),
         })
     }
 
@@ -47,6 +56,24 @@ impl IdentityService {
     #[must_use]
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
+    }
+
+    /// Tells the operator if a request may have been denied because policies did not know its client's address.
+    ///
+    /// The client's error does not say so, because it must reveal nothing about the policies or the object.
+    pub fn note_denial(&self, origin: Origin) {
+        if !origin.is_address_unknown {
+            return;
+        }
+        let mut logged = self.unknown_client_logged.lock();
+        if logged.is_none_or(|at| at.elapsed() >= UNKNOWN_CLIENT_LOG_EVERY) {
+            *logged = Some(Instant::now());
+            tracing::info!(
+                forwarded_by = origin.address.map(tracing::field::display),
+                "denied a forwarded request whose client is unknown. If a policy depends on aws:SourceIp or TLS, name each of \
+                 your proxies with --trusted-proxy, and make them send X-Forwarded-For"
+            );
+        }
     }
 
     pub(crate) fn now_ms(&self) -> u64 {

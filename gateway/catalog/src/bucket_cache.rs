@@ -11,6 +11,11 @@ use ringfort_s3::names::BucketName;
 use ringfort_wire::task::boxed;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How old the answer of [`Catalog::recent_bucket`] may be.
+const RECENT: Duration = Duration::from_secs(1);
 
 impl Catalog {
     /// The cached bucket, however stale.
@@ -45,6 +50,31 @@ impl Catalog {
         self.unfinal.notice(&bucket);
         self.live.insert(name.clone(), Arc::clone(&bucket));
         Ok(Some(bucket))
+    }
+
+    /// The bucket with this name or alias, as it was at most a second ago. Unlike [`Catalog::bucket`], this also remembers that
+    /// there is none, so every request can afford to ask.
+    ///
+    /// # Errors
+    /// As [`Catalog::bucket`].
+    #[boxed]
+    pub async fn recent_bucket(&self, name: &BucketName) -> Lookup {
+        let Some(name) = self.real_name(name).await? else {
+            return Ok(None);
+        };
+        let cached = self.live.get(&*name);
+        // A bucket can leave the cache at any time, and must not pass for missing then.
+        if let Some((read_at, did_exist)) = self.recent_reads.get(&*name)
+            && read_at.elapsed() < RECENT
+            && (cached.is_some() || !did_exist)
+        {
+            return Ok(cached);
+        }
+        let began = Instant::now();
+        let found = self.bucket_fresh(&name).await?;
+        self.recent_reads
+            .insert(name.into_owned(), (began, found.is_some()));
+        Ok(found)
     }
 
     /// The bucket with a name that an operator has typed, read fresh. The bucket must exist.
@@ -114,6 +144,30 @@ mod tests {
     use super::*;
     use futures_util::future::{join, join_all};
     use ringfort_s3::ownership::ObjectOwnership;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_recent_answer_costs_one_read_a_second() {
+        let (node, name) = (OneNode::default(), BucketName::parse("site").unwrap());
+        let catalog = node.catalog();
+        let exists = async || catalog.recent_bucket(&name).await.unwrap().is_some();
+        assert!(!exists().await);
+        let before = node.count("Read");
+        assert!(!exists().await);
+        assert_eq!(node.count("Read"), before);
+
+        let sharing = Sharing::new(ObjectOwnership::default(), "root");
+        node.catalog()
+            .create_bucket(&name, "root", &Default::default(), None, &sharing)
+            .await
+            .unwrap();
+        tokio::time::advance(RECENT).await;
+        assert!(exists().await);
+        let before = node.count("Read");
+        assert!(exists().await);
+        assert_eq!(node.count("Read"), before);
+        catalog.forget_bucket(&name);
+        assert!(exists().await);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_crowd_shares_reads_and_keeps_the_cached_bucket_meanwhile() {

@@ -142,6 +142,9 @@ use strangers::UnknownKeyLimiter;
 /// How many buckets a gateway caches.
 const BUCKETS_CACHED: usize = 10_000;
 
+/// For how many bucket names a gateway remembers that it has just read them.
+const RECENT_READS_REMEMBERED: usize = 256;
+
 /// How many existing accounts a gateway remembers.
 const ACCOUNTS_CACHED: usize = 10_000;
 
@@ -164,6 +167,8 @@ pub struct Catalog {
     has_unsealed: Arc<AtomicBool>,
     coordinator: Arc<Coordinator>,
     live: Arc<Cache<BucketName, Arc<Bucket>>>,
+    /// When [`Catalog::recent_bucket`] last read each name, and whether a bucket had it.
+    recent_reads: Arc<Cache<BucketName, (tokio::time::Instant, bool)>>,
     without_snapshots: Arc<state::WithoutSnapshots>,
     /// The bucket that each generated alias belongs to.
     aliased_names: Arc<Cache<BucketName, BucketName>>,
@@ -215,6 +220,7 @@ impl Catalog {
             has_unsealed: Arc::default(),
             coordinator,
             live: Arc::new(Cache::new(BUCKETS_CACHED)),
+            recent_reads: Arc::new(Cache::new(RECENT_READS_REMEMBERED)),
             without_snapshots: Arc::default(),
             aliased_names: Arc::new(Cache::new(BUCKETS_CACHED)),
             bucket_reads: Arc::new(Cache::new(BUCKETS_CACHED)),

@@ -10,7 +10,9 @@ pub use ringfort_objects::damage::VerificationPace;
 use ringfort_s3::encryption::ManagedEncryption;
 use ringfort_s3::origin::Network;
 use ringfort_s3::ownership::ObjectOwnership;
+use ringfort_tls::Served;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The settings of a gateway's S3 listener. The gateway's components are passed to its constructors, and do not belong in this
@@ -27,6 +29,10 @@ pub struct GatewayConfig {
     pub cors_origins: Vec<String>,
     /// Domains under which `<bucket>.<domain>` names a bucket. If empty, only path-style requests work.
     pub base_domains: Vec<String>,
+    /// The host name at which the operator says that clients reach S3, in lower case.
+    pub public_host: Option<String>,
+    /// The certificates that the gateway presents. Their names are its own.
+    pub certificates: Option<Arc<Served>>,
     /// Whether the gateway serves websites instead of S3. `base_domains` are then website domains.
     pub is_website: bool,
     /// The address of this process's web console. Browsers that open the S3 port are directed there.
@@ -100,6 +106,8 @@ impl Default for GatewayConfig {
             allow_reserved_bucket_names: false,
             cors_origins: Vec::new(),
             base_domains: Vec::new(),
+            public_host: None,
+            certificates: None,
             is_website: false,
             console_address: None,
             allow_signature_v2: false,

@@ -44,7 +44,7 @@ impl Imports<'_> {
             || (account != ROOT_ACCOUNT && !self.0.has_account(account).await?)
         {
             return Err(invalid(
-                "--account must name an existing account other than the operators': see `ringfort account list`",
+                "--account must name an existing account other than the operators': check its name, or create it with `ringfort account create`",
             ));
         }
         let remote = client.connect(self.0, request)?;

@@ -244,7 +244,7 @@ impl Translation {
         let mut conditions = groups.keys().flat_map(BTreeMap::values);
         if conditions.any(|keys| keys.contains_key("aws:SourceIp")) {
             let reason = "MinIO took aws:SourceIp from any X-Forwarded-For. Behind a proxy, set --trusted-proxy: \
-                otherwise every client has the proxy's address";
+                otherwise no address is allowed";
             omissions.push(Omission::note(item, reason));
         }
         let result = if is_allow {

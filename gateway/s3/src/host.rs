@@ -10,7 +10,6 @@ use super::names::BucketName;
 use super::query::Query;
 use http::HeaderMap;
 use http::header::{CONTENT_LENGTH, HOST};
-use std::net::Ipv4Addr;
 
 /// Extracts the bucket's name from `host`: with the base domain `s3.example.com`, `photos.s3.example.com` gives `photos`. The
 /// longest matching base domain is used. Returns `None` if the host names no bucket, so that the bucket must be in the path.
@@ -36,7 +35,7 @@ pub(super) fn bucket_label(host: &str, base_domains: &[String]) -> Option<String
 /// bucket from the path, although the client may have meant the bucket `photos`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnknownHost {
-    /// The host's first label: `photos` in `photos.example.com`.
+    /// What may be a bucket's name: `photos` in `photos.example.com`.
     pub label: String,
     /// The rest of the host: `example.com` in `photos.example.com`.
     pub domain: String,
@@ -47,12 +46,10 @@ impl UnknownHost {
     /// matches a base domain.
     #[must_use]
     pub fn find(host: Option<&str>, base_domains: &[String]) -> Option<Self> {
-        let host = host?;
+        // Most requests name an IPv4 address or a single label, and end here.
+        let host = host.filter(|it| it.contains('.') && it.contains(char::is_alphabetic))?;
         let name = name_of(host)?;
-        if name.parse::<Ipv4Addr>().is_ok()
-            || is_base_domain(&name, base_domains)
-            || bucket_label(host, base_domains).is_some()
-        {
+        if is_base_domain(&name, base_domains) || bucket_label(host, base_domains).is_some() {
             return None;
         }
         let (label, domain) = name.split_once('.')?;
@@ -60,6 +57,41 @@ impl UnknownHost {
             label: label.to_owned(),
             domain: domain.to_owned(),
         })
+    }
+
+    /// Returns each way to read the host as `BUCKET.NAME`, where NAME is the gateway's own. A bucket's name may contain dots, so
+    /// there can be several.
+    ///
+    /// The gateway's own names are `localhost`, the names below it, and `own_names`, which are in lower case. There, `*.NAME`
+    /// also counts for NAME. A host that is itself in `own_names` is an endpoint, and contains no bucket.
+    #[must_use]
+    pub fn under_own_names(&self, own_names: &[&str]) -> Vec<Self> {
+        let host = format!("{}.{}", self.label, self.domain);
+        if own_names.contains(&host.as_str()) {
+            return Vec::new();
+        }
+        let is_own = |domain: &str| {
+            let mut names = own_names.iter();
+            domain.rsplit('.').next() == Some("localhost")
+                || names.any(|name| name.strip_prefix("*.").unwrap_or(name) == domain)
+        };
+        host.match_indices('.')
+            .map(|(at, _)| (&host[..at], &host[at + 1..]))
+            .filter(|(label, domain)| is_own(domain) && BucketName::parse_addressed(label).is_ok())
+            .map(|(label, domain)| Self {
+                label: label.to_owned(),
+                domain: domain.to_owned(),
+            })
+            .collect()
+    }
+
+    /// Builds the error for a request whose host names one of the caller's buckets, while its path names another or none.
+    #[must_use]
+    pub fn wrong_bucket(&self) -> S3Error {
+        let advice = self.advice();
+        S3Error::invalid_request(format!(
+            "{advice} If this host is the endpoint itself, name it with --public-url."
+        ))
     }
 
     /// Returns advice for an error message: configure the base domain, or switch the client to path style.
@@ -167,7 +199,8 @@ pub(super) fn is_upload(headers: &HeaderMap) -> bool {
 }
 
 /// The Host's name in lower case, without port and final period; `None` for an IPv6 address.
-fn name_of(host: &str) -> Option<String> {
+#[must_use]
+pub fn name_of(host: &str) -> Option<String> {
     if host.starts_with('[') {
         return None;
     }
@@ -215,6 +248,31 @@ mod tests {
         );
         assert!(unknown.advice().contains("--base-domain store.lan"));
     }
+
+    #[test]
+    fn only_a_name_of_the_gateway_can_follow_a_bucket() {
+        let own = ["s3.test", "*.wild.test", "exact.wild.test", "files.s3.test"];
+        for (host, buckets) in [
+            ("photos.localhost:9000", &["photos"][..]),
+            ("Photos.Store.localhost.", &["photos", "photos.store"]),
+            ("photos.s3.test", &["photos"]),
+            ("my.photos.s3.test", &["my.photos"]),
+            ("photos.wild.test", &["photos"]),
+            ("photos.exact.wild.test", &["photos", "photos.exact"]),
+            ("exact.wild.test", &[]),
+            ("files.s3.test:443", &[]),
+            ("files.example.com", &[]),
+            ("photos.notlocalhost", &[]),
+            ("photos.localhost.example.com", &[]),
+            ("s3.localhost", &[]),
+        ] {
+            let found = UnknownHost::find(Some(host), &[]).unwrap();
+            let readings = found.under_own_names(&own);
+            let labels = Vec::from_iter(readings.iter().map(|it| it.label.as_str()));
+            assert_eq!(labels, buckets, "{host}");
+        }
+    }
+
     #[test]
     fn the_address_is_what_the_client_addressed() {
         let mut headers = HeaderMap::new();

@@ -182,3 +182,84 @@ fn a_proxys_tls_version_is_not_the_clients() {
         (None, Some("1.3"))
     );
 }
+
+const STRANGER: &str = "198.51.100.1";
+
+#[test]
+fn any_proxys_header_from_an_untrusted_peer_makes_the_address_unknown() {
+    let direct = of(STRANGER, false, &[("user-agent", "curl")]).unwrap();
+    assert!(direct.unknown_keys().is_empty());
+    let others = [
+        "forwarded",
+        "via",
+        "x-forwarded-for",
+        "x-forwarded-proto",
+        "x-forwarded-port",
+    ];
+    for name in others.into_iter().chain(CALLER_HEADERS) {
+        for value in ["203.0.113.7", STRANGER, ""] {
+            let origin = of(STRANGER, false, &[(name, value)]).unwrap();
+            assert_eq!(origin.unknown_keys(), ["aws:sourceip"], "{name}: {value}");
+            // Otherwise a header would hide a client from the log, and from the limit on failed sign-ins.
+            assert_eq!(origin.address, direct.address);
+        }
+    }
+}
+
+#[test]
+fn a_trusted_proxy_must_name_the_client_itself() {
+    const FOR: &str = "x-forwarded-for";
+    let is_unknown =
+        |headers: &[(&str, &str)]| of(PROXY, false, headers).unwrap().is_address_unknown;
+    for headers in [
+        &[][..],
+        &[(FOR, "203.0.113.7")],
+        &[(FOR, "203.0.113.7, 10.0.0.7"), ("x-real-ip", "10.0.0.7")],
+        &[
+            (FOR, "203.0.113.7"),
+            ("x-real-ip", "203.0.113.7"),
+            ("via", "1.1 Caddy"),
+        ],
+        &[(FOR, "10.0.0.8, 10.0.0.7")],
+        &[
+            (FOR, "203.0.113.7"),
+            ("forwarded", "proto=http, proto=http"),
+        ],
+        &[("forwarded", "for=203.0.113.7, for=10.0.0.7")],
+    ] {
+        assert!(!is_unknown(headers), "{headers:?}");
+    }
+    for headers in [
+        // No usable address.
+        &[(FOR, "unknown")][..],
+        &[(FOR, "")],
+        &[("forwarded", "for=_hidden")],
+        &[("x-forwarded-proto", "https")],
+        &[("x-real-ip", "203.0.113.7")],
+        // An untrusted proxy stands before the trusted one.
+        &[(FOR, "203.0.113.7, 192.168.0.1")],
+        &[("forwarded", "for=203.0.113.7, for=192.168.0.1")],
+        &[(FOR, "192.168.0.1"), ("cf-connecting-ip", "203.0.113.7")],
+    ] {
+        assert!(is_unknown(headers), "{headers:?}");
+    }
+}
+
+#[test]
+fn tls_to_an_untrusted_proxy_counts_unless_it_reports_plain_http() {
+    for (is_tls, header, is_unknown) in [
+        (true, ("via", "1.1 office"), false),
+        (true, ("x-forwarded-proto", "https"), false),
+        (true, ("x-forwarded-proto", "http"), true),
+        (true, ("forwarded", "for=203.0.113.7;proto=http"), true),
+        (false, ("x-forwarded-proto", "https"), false),
+    ] {
+        let origin = of(STRANGER, is_tls, &[header]).unwrap();
+        let is_listed = origin.unknown_keys().contains(&"aws:securetransport");
+        assert_eq!(
+            (origin.is_secure, is_listed),
+            (is_tls, is_unknown),
+            "{header:?}"
+        );
+    }
+}

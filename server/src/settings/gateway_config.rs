@@ -8,10 +8,12 @@ use crate::machine::MACHINE;
 use crate::settings::gateway::GatewayFlags;
 use crate::settings::kms;
 use crate::settings::{self, DurationArg};
+use ringfort_admin_server::parse_endpoint;
 use ringfort_coordinator::CoordinatorOptions;
 use ringfort_gateway::config::{GatewayConfig, VerificationPace};
 use ringfort_kms::KeyName;
 use ringfort_s3::encryption::ManagedEncryption;
+use ringfort_s3::host::name_of;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -22,6 +24,7 @@ impl GatewayFlags {
         settings::check_base_domains(&self.base_domain)?;
         check_websites(self.website_listen, &self.website_domain)?;
         let defaults = GatewayConfig::default();
+        let public_url = self.public_url.as_deref().and_then(parse_endpoint);
         let ownership = self.default_object_ownership.as_deref();
         Ok(GatewayConfig {
             region: self.region.as_ref().unwrap_or(&defaults.region).clone(),
@@ -29,6 +32,7 @@ impl GatewayFlags {
             allow_reserved_bucket_names: self.allow_reserved_bucket_names.unwrap_or_default(),
             cors_origins: cors_origins(&self.cors_origin)?,
             base_domains: self.base_domain.clone(),
+            public_host: public_url.and_then(|(_, host)| name_of(&host)),
             allow_signature_v2: self.allow_signature_v2.unwrap_or_default(),
             allow_sse_c_over_http: self.allow_sse_c_over_http.unwrap_or_default(),
             default_encryption: self

@@ -84,6 +84,7 @@ impl Process {
         admin_endpoint::record(&plan.data, &admin, tls.as_ref());
         let admin_address = admin.local_addr().map_err(Failure::failed)?;
         plan.gateway.console_address = Some(admin_address);
+        plan.gateway.certificates.clone_from(&certificates);
         let endpoint = Endpoint::new(
             s3.as_ref().map(S3Listeners::address),
             admin_address,

@@ -138,13 +138,7 @@ function CreateKey() {
       </div>
       {can("ManageAccounts") && (
         <div className="fields">
-          <Field
-            label="Account"
-            name="account"
-            isRequired
-            defaultValue={is_account_admin ? account : "root"}
-            hint="A new name starts a new account."
-          />
+          <Field label="Account" name="account" isRequired defaultValue={is_account_admin ? account : "root"} />
           <Field
             label="Only these buckets"
             name="buckets"

@@ -19,7 +19,7 @@ import { OPERATORS } from "./operators";
 
 type Account = Received<"AccountInfo">;
 
-const create = (taken: Account[]) =>
+const create = () =>
   openAction({
     title: "Create an account",
     submit: "Create",
@@ -28,10 +28,9 @@ const create = (taken: Account[]) =>
     command: (values) => ringfort("account create", [values.text("name").trim() || "NAME"]),
     async onSubmit(values) {
       const owner = values.text("name").trim();
-      // The request would hand out a key to the existing account.
-      if (owner === OPERATORS || taken.some(({ name }) => name === owner))
-        throw new Error("An account of this name exists.");
-      const key = await unwrap(admin.POST("/admin/v1/keys", { body: { name: "admin", role: "admin", owner } }));
+      if (owner === OPERATORS) throw new Error("An account of this name exists.");
+      const body = { name: "admin", role: "admin", owner, new_account: true } as const;
+      const key = await unwrap(admin.POST("/admin/v1/keys", { body }));
       openDialog(<NewKey id={key.access_key} secret={key.secret_key} />);
     },
   });
@@ -49,9 +48,8 @@ export function AccountsPage() {
       title="Accounts"
       summary="Each tenant has its own buckets, users and keys, within the limits that you set."
       actions={
-        can("ManageAccounts") &&
-        list.data && (
-          <Button icon={Plus} variant="primary" onPress={() => create(list.data.accounts)}>
+        can("ManageAccounts") && (
+          <Button icon={Plus} variant="primary" onPress={create}>
             Create account
           </Button>
         )

@@ -17,6 +17,7 @@ use hyper_util::rt::TokioIo;
 use percent_encoding::percent_decode_str;
 use ringfort_catalog::AccessKey;
 use ringfort_s3::operation::Operation;
+use ringfort_s3::origin::is_from_proxy;
 use ringfort_s3::route::route;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -33,8 +34,6 @@ const REQUEST_HEADERS: &[&str] = &[
     "expires",
     "user-agent",
     "referer",
-    "forwarded",
-    "x-forwarded-",
 ];
 /// The signer sets these.
 const SIGNATURE_HEADERS: &[&str] = &["x-amz-date", "x-amz-content-sha256", "x-amz-security-token"];
@@ -136,6 +135,12 @@ async fn forward(
         .map_err(|error| ApiError::invalid(error.to_string()))?;
     let headers = request.headers_mut();
     *headers = select(&client.headers, REQUEST_HEADERS);
+    // The gateway gets the same peer and the same forwarding headers, so it finds the same origin.
+    for (name, value) in client.headers.iter() {
+        if is_from_proxy(name.as_str()) {
+            headers.append(name, value.clone());
+        }
+    }
     for name in SIGNATURE_HEADERS {
         headers.remove(*name);
     }
@@ -237,7 +242,7 @@ async fn acting_key(
         (None, Some(account)) => {
             if account != DEFAULT_ACCOUNT && !state.catalog.has_account(account).await? {
                 return Err(ApiError::invalid(format!(
-                    "there is no account {account:?}"
+                    "there is no account {account:?}: check its name, or create it with `ringfort account create`"
                 )));
             }
             Ok(token_key(Some(account)))

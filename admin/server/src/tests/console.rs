@@ -17,7 +17,7 @@ impl Process {
         self.send_as(&key, "GET layout", &Value::Null).await.status != 403
     }
 
-    async fn with_first_key() -> (Self, AccessKey) {
+    pub(super) async fn with_first_key() -> (Self, AccessKey) {
         let process = Self::new(&OneNode::default());
         let catalog = &process.catalog;
         catalog

@@ -329,6 +329,10 @@ async fn conditions_apply_to_operators() {
             process.send_as(&key, "GET keys", &Value::Null).await.status,
             status
         );
+        let bearer = format!("Bearer {}:{}", key.id, key.secret);
+        let forwarded = [("authorization", &*bearer), ("x-real-ip", "203.0.113.9")];
+        let reply = process.send("GET keys", &forwarded, &Value::Null).await;
+        assert_eq!(reply.status, 403);
     }
 }
 

@@ -66,6 +66,9 @@ pub struct CreateKey {
     /// The account that owns what it makes, and whose buckets it is good for; `None`: the first key's.
     #[serde(default)]
     pub owner: Option<String>,
+    /// Whether this is the first key of a new account. If so, `owner` must not exist yet. Otherwise it must.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub new_account: bool,
     /// `None`: one is drawn.
     #[serde(default)]
     pub access_key: Option<String>,

@@ -204,3 +204,83 @@ fn a_denial_of_a_kms_key_by_its_arn_covers_its_bare_name() {
         }
     }
 }
+
+fn from_unknown_address() -> Context {
+    // The address that the connection has must not count.
+    let mut context = Context::default().with("aws:SourceIp", "10.0.0.1");
+    context.mark_unknown(&["aws:sourceip"]);
+    context.with("aws:Referer", "10.0.0.1")
+}
+
+#[test]
+fn an_unknown_address_satisfies_no_allow_and_every_deny() {
+    let context = from_unknown_address();
+    let mut conditions = Vec::new();
+    for set in ["", "ForAllValues:", "ForAnyValue:"] {
+        for value in ["true", "false"] {
+            conditions.push(format!(r#""{set}Null": {{"aws:SourceIp": "{value}"}}"#));
+        }
+        for operator in ["IpAddress", "NotIpAddress", "StringLike", "StringNotEquals"] {
+            for (end, value) in [
+                ("", "10.0.0.1"),
+                ("IfExists", "10.0.0.1"),
+                ("", "192.0.2.1"),
+            ] {
+                conditions.push(format!(
+                    r#""{set}{operator}{end}": {{"AWS:sourceip": "{value}"}}"#
+                ));
+            }
+        }
+    }
+    for operator in ["StringEquals", "StringNotEquals", "StringLike"] {
+        for variable in ["${aws:SourceIp}", "${aws:SourceIp, '10.0.0.1'}"] {
+            conditions.push(format!(r#""{operator}": {{"aws:Referer": "{variable}"}}"#));
+        }
+    }
+    for condition in conditions {
+        let more = format!(r#""Condition": {{{condition}}}"#);
+        for (effect, expected) in [("Allow", Verdict::Silent), ("Deny", Verdict::Denied(0))] {
+            let policy = policy(&statement(effect, &more));
+            let verdict = judge(&policy, None, "s3:GetObject", "/a", &context);
+            assert_eq!(verdict, expected, "{effect} {condition}");
+        }
+    }
+}
+
+#[test]
+fn an_unknown_address_in_a_resource_could_be_any() {
+    let context = from_unknown_address();
+    for variable in ["${aws:SourceIp}", "${aws:SourceIp, '10.0.0.1'}"] {
+        for (effect, element, applies_inside, applies_outside) in [
+            ("Allow", "Resource", false, false),
+            ("Allow", "NotResource", false, true),
+            ("Deny", "Resource", true, false),
+            ("Deny", "NotResource", true, true),
+        ] {
+            let more = format!(r#""{element}": "arn:aws:s3:::photos/by/{variable}/*""#);
+            let policy = policy(&statement(effect, &more));
+            let applies =
+                |key| judge(&policy, None, "s3:GetObject", key, &context) != Verdict::Silent;
+            for key in ["/by/10.0.0.1/a", "/by/192.0.2.1/a"] {
+                assert_eq!(applies(key), applies_inside, "{effect} {more} {key}");
+            }
+            assert_eq!(applies("/other"), applies_outside, "{effect} {more}");
+        }
+    }
+}
+
+#[test]
+fn a_given_value_replaces_an_unknown_one() {
+    let mut context = from_unknown_address();
+    context.remove("aws:SourceIp");
+    context.add("aws:SourceIp", "10.0.0.2");
+    let more = r#""Condition": {"IpAddress": {"aws:SourceIp": "10.0.0.0/8"}}"#;
+    let verdict = judge(
+        &policy(&statement("Allow", more)),
+        None,
+        "s3:GetObject",
+        "/a",
+        &context,
+    );
+    assert_ne!(verdict, Verdict::Silent);
+}

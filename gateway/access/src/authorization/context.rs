@@ -5,10 +5,10 @@ use super::identity::{caller, principal_of};
 use http::{HeaderMap, HeaderValue};
 use ringfort_catalog::{AccessKey, Bucket, Provider};
 use ringfort_policy::{Context, Permission, Request};
+use ringfort_s3::origin::Origin;
 use ringfort_s3::sigv4::SignatureInfo;
 use ringfort_s3::time::iso8601;
 use std::borrow::Cow;
-use std::net::IpAddr;
 
 /// What is known about a request.
 pub struct RequestFacts<'a> {
@@ -18,9 +18,7 @@ pub struct RequestFacts<'a> {
     /// Whether it is a form upload.
     pub is_form: bool,
     pub headers: &'a HeaderMap,
-    /// The client's address, if known.
-    pub address: Option<IpAddr>,
-    pub is_encrypted: bool,
+    pub origin: Origin,
     pub now_ms: u64,
     pub region: &'a str,
 }
@@ -136,10 +134,11 @@ impl RequestFacts<'_> {
     }
 
     fn add_connection(&self, context: &mut Context) {
-        if let Some(address) = self.address {
+        context.mark_unknown(self.origin.unknown_keys());
+        if let Some(address) = self.origin.address {
             context.add("aws:SourceIp", address.to_canonical().to_string());
         }
-        context.add("aws:SecureTransport", self.is_encrypted.to_string());
+        context.add("aws:SecureTransport", self.origin.is_secure.to_string());
         context.add("aws:CurrentTime", iso8601(self.now_ms));
         context.add("aws:EpochTime", (self.now_ms / 1000).to_string());
         context.add("aws:RequestedRegion", self.region);

@@ -21,7 +21,8 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
 use ringfort_catalog::audit::{AuditEvent, excerpt};
 use ringfort_catalog::{
-    Catalog, CatalogError, Identity, IdentityError, IdentityRights, Person, SessionSeed,
+    Catalog, CatalogError, Identity, IdentityError, IdentityRights, Person, ROOT_ACCOUNT,
+    SessionSeed,
 };
 use ringfort_directory::DirectoryError;
 use std::sync::Arc;
@@ -194,8 +195,20 @@ impl People {
         self.catalog.coordinator().environment().now_ms()
     }
 
+    /// Refuses a sign-in that would create the people's account, whose name may be misspelt.
+    async fn require_account(&self) -> Result<(), SignInError> {
+        let account = self.account();
+        if account == ROOT_ACCOUNT || self.catalog.has_account(account).await? {
+            return Ok(());
+        }
+        Err(SignInError::Denied(format!(
+            "There is no account {account:?}: ask an administrator to correct --people-account, or to run `ringfort account create`"
+        )))
+    }
+
     /// Refuses a person who would have no right. An account has room for only so many users.
     async fn require_rights(&self, person: &Person) -> Result<(), SignInError> {
+        self.require_account().await?;
         let linked = self.catalog.linked_groups(self.account()).await?;
         if person.policies.is_empty() && linked.matching(person, &person.groups).is_empty() {
             return Err(SignInError::Denied(format!(

@@ -41,6 +41,8 @@ impl People {
             ));
         }
 
+        // A claim can create one of MinIO's policies, and that would create the account.
+        self.require_account().await?;
         let fault = match claims::rights(web, config) {
             Ok(rights) => {
                 (person.groups, person.policies) = rights;

@@ -99,8 +99,7 @@ impl QueryRequest {
             is_presigned: false,
             is_form: false,
             headers: &self.headers,
-            address: self.origin.address,
-            is_encrypted: self.origin.is_secure,
+            origin: self.origin,
             now_ms: self.now_ms(),
             region: self.service.catalog().region(),
         }

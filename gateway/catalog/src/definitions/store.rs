@@ -285,7 +285,7 @@ impl<T: Definition> Definitions<'_, T> {
             for account in accounts {
                 if account != ROOT_ACCOUNT && !self.catalog.has_account(account).await? {
                     return invalid(format!(
-                        "there is no account {account:?}: `ringfort key list` shows the accounts"
+                        "there is no account {account:?}: check its name, or create it with `ringfort account create`"
                     ));
                 }
             }

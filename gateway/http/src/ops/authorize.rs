@@ -451,8 +451,7 @@ impl RequestContext {
             is_presigned: self.verified.is_presigned(),
             is_form: matches!(self.verified.payload(), PayloadMode::File(_)),
             headers: self.headers(),
-            address: self.origin.address,
-            is_encrypted: self.origin.is_secure,
+            origin: self.origin,
             now_ms: self.now_ms(),
             region: &self.gateway.config().region,
         }

@@ -61,6 +61,7 @@ mod upload_access;
 mod upload_part;
 mod upload_part_copy;
 mod versions;
+mod wrong_bucket;
 
 use crate::exchange::{RequestBody, RequestTask, Response, throttle};
 use crate::rate_limits::Throttle;
@@ -223,7 +224,7 @@ impl RequestContext {
         UNIX_EPOCH + Duration::from_millis(self.now_ms())
     }
 
-    /// Returns the Host if it looks like `bucket.domain` for a domain that is not configured. Errors use it to give a hint.
+    /// Returns the Host if it looks like `bucket.domain` for a domain that is not configured.
     fn unknown_host(&self) -> Option<UnknownHost> {
         let host = self.headers().get(HOST).and_then(|host| host.to_str().ok());
         UnknownHost::find(host, &self.gateway.config().base_domains)
@@ -309,6 +310,10 @@ pub(crate) async fn run(
         let limits = request.gateway.rate_limits();
         limits.enter_key(&mut pace, key, request.routed.operation)?;
         incoming.set_throttle(&pace);
+        if let Some(host) = request.unknown_host() {
+            let checked = request.refuse_wrong_bucket(&host, key).await;
+            checked.map_err(|failure| refusal(&failure))?;
+        }
     }
 
     if !request.routed.operation.streams_body() {

@@ -61,7 +61,7 @@ pub(super) async fn answer(
     let audit = Box::new(RequestLog {
         request_id: hex::encode_upper(&random[..8]),
         peer: peer_text,
-        origin: *origin.as_ref().unwrap_or(&Origin::without_headers(peer)),
+        origin: *origin.as_ref().unwrap_or(&Origin::unverified(peer)),
         method: request.method().clone(),
         path: request.uri().path().to_owned(),
         is_control: control::is_control(request.uri().path(), request.headers()),
@@ -187,6 +187,10 @@ async fn respond(
     let mut answer = finish(&gateway, handled, is_head, must_close, &progress, &audit);
     if let Some(cors) = cors {
         cors.finish(&gateway, &audit, &mut answer).await;
+    }
+
+    if answer.status() == StatusCode::FORBIDDEN {
+        gateway.identities().note_denial(audit.origin);
     }
 
     let operation = audit.operation();

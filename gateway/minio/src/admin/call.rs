@@ -50,8 +50,7 @@ impl Call {
             is_presigned: false,
             is_form: false,
             headers: &request.headers,
-            address: request.origin.address,
-            is_encrypted: request.origin.is_secure,
+            origin: request.origin,
             now_ms: catalog.coordinator().environment().now_ms(),
             region: catalog.region(),
         };

@@ -21,7 +21,7 @@ const OF_REQUEST: &[&str] = &[
 /// These depend on how clients reach the store.
 #[rustfmt::skip]
 const OF_CONNECTION: [(&str, &str); 3] = [
-    ("aws:sourceip", "aws:SourceIp is the address that Ringfort sees, which may be a private one, or that of a proxy unless you \
+    ("aws:sourceip", "aws:SourceIp is the address that Ringfort sees, which may be a private one. Behind a proxy, it is unknown unless you \
         set --trusted-proxy: check that the statement still applies to the same clients"),
     ("aws:securetransport", "aws:SecureTransport is false for every request unless Ringfort or a trusted proxy serves TLS"),
     ("s3:tlsversion", "s3:TlsVersion has a value only where Ringfort itself serves TLS"),

@@ -9,6 +9,7 @@ use crate::model::{BUILT_IN_POLICY, Target};
 use crate::policy::{self, Holder};
 use crate::read::{principal_key, principal_of};
 use crate::values::Document;
+use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
 use ringfort_admin_api::setup::Remark;
 use ringfort_admin_api::target::MessageFormat;
 use ringfort_catalog::{KEYS_MAX, POLICIES_MAX, ROOT_ACCOUNT, aws_policies, count_max};
@@ -148,8 +149,27 @@ impl Directory {
 struct Lookups<'a> {
     before: Directory,
     goal: Directory,
+    /// The accounts that have any item in the store, if only a bucket or a limit.
+    stored_accounts: BTreeSet<&'a str>,
     built_in: BTreeSet<String>,
     buckets: BTreeMap<&'a str, &'a Item>,
+}
+
+/// A bucket or a limit alone creates no account: nobody could use it, so its name is probably misspelt.
+fn check_owner(item: &Item, lookups: &Lookups<'_>) -> Option<Remark> {
+    let account = item.account.as_str();
+    let exists = account == OPERATORS_ACCOUNT
+        || lookups.goal.has_account(account)
+        || lookups.before.has_account(account)
+        || lookups.stored_accounts.contains(account);
+    let needs_account = item.kind == Kind::Bucket || item.kind.is_limit();
+    (needs_account && !exists).then(|| remark(&[], no_account(account)))
+}
+
+fn no_account(name: &str) -> String {
+    format!(
+        "there is no account {name}: check its name, or create it by declaring a key or a user in it"
+    )
 }
 
 impl Draft<'_> {
@@ -160,6 +180,7 @@ impl Draft<'_> {
         let lookups = Lookups {
             before: Directory::of(&self.before, &self.snapshot.people),
             goal: Directory::of(&self.goal, &self.snapshot.people),
+            stored_accounts: self.before.keys().map(|it| it.account.as_str()).collect(),
             built_in: built_in
                 .map(|it| format!("{BUILT_IN_POLICY}{}", it.name))
                 .collect(),
@@ -172,6 +193,7 @@ impl Draft<'_> {
             };
             let mut found = self.check_links(item, fields, &lookups);
             found.extend(self.check_lists(item, fields, &lookups));
+            found.extend(check_owner(item, &lookups));
             found.extend(self.check_dialects(item, fields).err());
             let (wrong, doubtful) = self.check_policies(item, fields, &lookups);
             mistakes.extend(found.into_iter().chain(wrong).map(|it| item.locate(it)));
@@ -240,10 +262,7 @@ impl Draft<'_> {
             return mistakes;
         }
         for account in names(fields, "accounts").filter(|it| !lookups.goal.has_account(it)) {
-            let why = format!(
-                "there is no account {account}: an account exists once it has a key or a user"
-            );
-            mistakes.push(remark(&["accounts", account], why));
+            mistakes.push(remark(&["accounts", account], no_account(account)));
         }
         // Any account can take a free name, and must not thereby hand its bucket to this key.
         let had: BTreeSet<&str> = before

@@ -318,3 +318,29 @@ fn a_retry_for_a_user_repeats_only_the_policies_that_wait_for_it() {
     left.sort();
     assert_eq!(left, ["create user bob:", "update bucket one: policy"]);
 }
+
+#[test]
+fn a_limit_or_a_bucket_creates_no_account() {
+    let options = PlanOptions::default();
+    let store = "accounts: {data: {users: {ann: {}}}, keyless: {buckets: {left: {}}}}";
+    for item in [
+        "quota: {objects: 5}",
+        "rate_limit: {requests: 5}",
+        "buckets: {photos: {}}",
+    ] {
+        let file = |account: &str| format!("accounts: {{{account}: {{{item}}}}}");
+        refuses(store, &file("dtaa"), &options, "there is no account dtaa");
+        for account in ["data", "keyless", "root"] {
+            assert_eq!(changes(store, &file(account), &options).len(), 1);
+        }
+        let with_user = format!("accounts: {{new: {{users: {{bob: {{}}}}, {item}}}}}");
+        assert_eq!(changes(store, &with_user, &options).len(), 2);
+        // A file that an earlier release has applied must not stop the next start.
+        assert_eq!(
+            plan_for(&file("dtaa"), &file("dtaa"), &options).mistakes,
+            []
+        );
+    }
+    let no_limit = "accounts: {dtaa: {quota: {}, rate_limit: {}}}";
+    assert!(changes(store, no_limit, &options).is_empty());
+}

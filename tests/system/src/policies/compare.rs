@@ -6,7 +6,7 @@ use super::spoil::spoiled;
 use super::text;
 use super::uses::{Uses, add_uses, none};
 use super::verdict::{Verdict, judge, statements};
-use super::{Request, User};
+use super::{Request, User, is_same_key};
 use crate::random::Random;
 use ringfort_policy::Verdict as Said;
 use ringfort_policy::{Caller, Context, Grant, Policy, PolicyError, Who};
@@ -61,6 +61,7 @@ pub fn run(first_seed: u64, count: u64) -> Compared {
         let case = case(&mut random);
         add_uses(&mut compared.uses, &case);
         compare(&mut compared, seed, &case);
+        compare_forwarded(&mut compared, seed, &case);
         if let Some(policy) = &case.bucket {
             compare_document(&mut compared, seed, &spoiled(&mut random, policy));
         }
@@ -83,7 +84,7 @@ fn compare(compared: &mut Compared, seed: u64, case: &Case) {
         bucket,
     } = case;
     let expected = judge(identity.as_ref(), bucket.as_ref(), request);
-    let found = product(case);
+    let found = product(case, &[]);
     compared.cases += 1;
     compared.allowed += u64::from(expected == Verdict::Allowed);
     if found == Ok(expected) {
@@ -108,6 +109,21 @@ fn compare(compared: &mut Compared, seed: u64, case: &Case) {
         json!(identity),
         json!(bucket)
     ));
+}
+
+/// A client that hides its address gains nothing: what the product allows then, AWS allows from the true address too.
+fn compare_forwarded(compared: &mut Compared, seed: u64, case: &Case) {
+    let expected = judge(case.identity.as_ref(), case.bucket.as_ref(), &case.request);
+    let mut forwarded = case.clone();
+    let context = &mut forwarded.request.context;
+    context.retain(|key, _| !is_same_key(key, "aws:SourceIp"));
+    context.insert("aws:SourceIp".to_owned(), vec!["203.0.113.7".to_owned()]);
+    if expected != Verdict::Allowed
+        && product(&forwarded, &["aws:sourceip"]) == Ok(Verdict::Allowed)
+    {
+        let difference = format!("seed {seed}: allowed only from an unknown address\n{case:#?}");
+        compared.differences.push(difference);
+    }
 }
 
 fn compare_document(compared: &mut Compared, seed: u64, document: &Value) {
@@ -144,10 +160,11 @@ fn has_values(value: &Value, request: &Request) -> bool {
     }
 }
 
-/// What the product decides.
-fn product(case: &Case) -> Result<Verdict, String> {
+/// What the product decides, if it does not know the values of these keys.
+fn product(case: &Case, unknown_keys: &[&'static str]) -> Result<Verdict, String> {
     let request = &case.request;
     let mut context = Context::default();
+    context.mark_unknown(unknown_keys);
     for (key, values) in &request.context {
         values.iter().for_each(|value| context.add(key, value));
     }

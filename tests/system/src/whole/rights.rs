@@ -161,6 +161,7 @@ impl<'a> Administrator<'a> {
             role: KeyRole::ByPolicy,
             buckets: None,
             owner: None,
+            new_account: false,
             access_key: None,
             secret_key: None,
             user: Some(user.to_owned()),

@@ -84,6 +84,10 @@ fn element<'a>(reply: &'a str, name: &str) -> &'a str {
 
 impl Company {
     async fn new() -> Self {
+        Self::with_people_in("root").await
+    }
+
+    async fn with_people_in(account: &str) -> Self {
         let (node, directory) = (OneNode::default(), Arc::new(FakeDirectory::default()));
         let (layout, known) = watch::channel(Some(Arc::new(layout(Level::NEWEST))));
         let environment =
@@ -109,7 +113,7 @@ impl Company {
                 scopes: Vec::new(),
                 keys_last: HOUR,
             }),
-            ..PeopleConfig::default()
+            account: account.to_owned(),
         };
         let audiences = ["store".to_owned(), "ci".to_owned()];
         let providers = Providers::new(&[ISSUER.parse().unwrap()], &audiences);

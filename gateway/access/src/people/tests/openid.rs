@@ -214,3 +214,18 @@ async fn a_newcomer_with_an_imported_policy_stays_in_that_imports_buckets() {
         assert_eq!(company.reads(&key, "secret").await, !is_confined);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_sign_in_does_not_create_the_peoples_account() {
+    let company = Company::with_people_in("frim").await;
+    let claims = json!({"policy": "AmazonS3FullAccess"});
+    assert_eq!(company.present(claims.clone()).await, Err("AccessDenied"));
+    assert!(!company.catalog().has_account("frim").await.unwrap());
+
+    let first = ringfort_catalog::NewKey {
+        owner: Some("frim".to_owned()),
+        ..ringfort_catalog::NewKey::drawn(ringfort_catalog::Role::Admin)
+    };
+    company.catalog().create_key(first).await.unwrap();
+    company.present(claims).await.unwrap();
+}

@@ -328,8 +328,11 @@ impl Client {
         self.send_to("s3", request).await
     }
 
-    async fn send_to(&self, service: &str, request: Request) -> Answer {
-        let mut request = request.header("host", "gateway");
+    pub(super) async fn send_to(&self, service: &str, request: Request) -> Answer {
+        let mut request = match request.headers.iter().any(|(name, _)| name == "host") {
+            true => request,
+            false => request.header("host", "gateway"),
+        };
         if let Some(key) = &self.key {
             let now = iso8601(self.cluster.client_clock.environment(0).now_ms());
             let time = now[..19].replace(['-', ':'], "") + "Z";

@@ -6,6 +6,8 @@ mod client;
 mod encryption;
 mod events;
 mod examples;
+mod forwarded;
+mod hosts;
 mod limited_keys;
 mod minio;
 mod notifications;

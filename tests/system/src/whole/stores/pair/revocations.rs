@@ -76,6 +76,7 @@ pub(super) fn new_key() -> CreateKey {
         role: KeyRole::ReadOnly,
         buckets: None,
         owner: None,
+        new_account: false,
         access_key: None,
         secret_key: None,
         user: None,

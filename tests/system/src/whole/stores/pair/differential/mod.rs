@@ -314,7 +314,7 @@ fn first_end(cluster: &Cluster) -> End {
 #[boxed(?Send)]
 async fn furnish(end: &End, workload: &mut Workload) -> Result<(), String> {
     let key = tenant_key();
-    let key = json!({"role": "admin", "owner": ACCOUNTS[1], "access_key": key.id, "secret_key": key.secret});
+    let key = json!({"role": "admin", "owner": ACCOUNTS[1], "new_account": true, "access_key": key.id, "secret_key": key.secret});
     Call::admin("POST /keys").body(key).demand(end).await?;
     for bucket in [LOCKED, SHARED, RENTED] {
         s3::create_bucket(bucket).demand(end).await?;
