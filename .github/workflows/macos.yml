@@ -21,6 +21,8 @@ jobs:
       - name: Store an object, and read it back
         shell: bash
         env:
+          RINGFORT_ACCESS_KEY: example
+          RINGFORT_SECRET_KEY: example-secret
           AWS_ACCESS_KEY_ID: example
           AWS_SECRET_ACCESS_KEY: example-secret
           AWS_DEFAULT_REGION: us-east-1

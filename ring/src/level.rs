@@ -155,6 +155,9 @@ pub const LOST_ROWS: Level = Level(6);
 
 // Level 7 has not shipped yet: add the capabilities of release 0.7.0 here.
 
+/// Every process remembers a secret before it replaces or revokes it. So a start can tell that any other secret is a new one.
+pub const KNOWN_SECRETS: Level = Level(7);
+
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

@@ -4,12 +4,14 @@
 //! lock                held while a process uses the folder
 //! identity.json       the process's id
 //! settings.json       the settings of the first start
+//! protections.json    the settings that a start keeps if it leaves them out, such as TLS
 //! membership.json     cluster and seeds; exists once the process is a member
 //! layout              the newest layout known
 //! control             what a node has promised and accepted for the next layouts
 //! tls/                the certificate of --tls-self-signed, and ca.crt for clients
 //! admin-endpoint.json where the last start served the admin API
 //! admin-token         0600, on the process that made the cluster, unless it had --no-secret-files
+//! admin-token.history 0600: the hashes of the admin tokens that starts have seen
 //! root-key.json       0600, likewise: the first access key, kept before it is proposed
 //! root-key.made       exists once the first access key is in the catalog, so a deleted key stays deleted
 //! root-key.former     0600: the hashes of its rotated secrets, which the environment cannot bring back

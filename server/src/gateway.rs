@@ -85,7 +85,8 @@ with_gateway_settings! { with_nothing_else! {
     }
 }}
 
-fn layers(flags: GatewayArgs) -> Result<(GatewayArgs, PathBuf), Failure> {
+/// Returns the settings, the defaults that the gateway has joined with, and its folder.
+fn layers(flags: GatewayArgs) -> Result<(GatewayArgs, GatewayFlags, PathBuf), Failure> {
     let said = match &flags.config {
         Some(path) => settings::layered(&[&flags, &settings::read_file(path)?])?,
         None => flags,
@@ -93,11 +94,14 @@ fn layers(flags: GatewayArgs) -> Result<(GatewayArgs, PathBuf), Failure> {
     let data = data_folder(said.data.as_ref())?;
     // Before anything of the folder is read: the settings of another role would look like damage.
     member::load(&data, Role::Gateway)?;
-    let args = match folder::read_json::<GatewayArgs>(&remembered_path(&data))? {
-        Some(kept) => settings::layered(&[&said, &kept])?,
-        None => said,
+    let mut kept: GatewayArgs = folder::read_json(&remembered_path(&data))?.unwrap_or_default();
+    // This start does not state these, so what a later start has recorded comes first.
+    let defaults = GatewayFlags {
+        region: kept.region.take(),
+        base_domain: std::mem::take(&mut kept.base_domain),
+        ..GatewayFlags::default()
     };
-    Ok((args, data))
+    Ok((settings::layered(&[&said, &kept])?, defaults, data))
 }
 
 /// Runs until a signal.
@@ -118,13 +122,19 @@ impl ProcessKind for GatewayProcess {
     const FIRST_WAIT: &'static str = "it has just started";
 
     fn plan(flags: GatewayArgs) -> Result<(Self, Plan), Failure> {
-        let (args, data) = layers(flags)?;
+        let (args, defaults, data) = layers(flags)?;
         MissingFolders::find(std::slice::from_ref(&data), &data)?;
         let listen = or_loopback(args.listen, 9000);
         let admin_listen = or_loopback(args.admin_listen, 9001);
         let drain = DrainOptions::new(args.drain_delay, args.drain_timeout);
         let s3 = Some(("--listen", listen));
-        let mut plan = Plan::new(data, s3, admin_listen, GatewayFlags::from(&args), drain)?;
+        let mut plan = Plan::new(
+            data,
+            s3,
+            admin_listen,
+            (&GatewayFlags::from(&args), &defaults),
+            drain,
+        )?;
         let mut variables = MinioVariables::of_process();
         plan.add_providers(&mut variables, false)?;
         variables.warn_of_unused();
@@ -210,8 +220,6 @@ impl GatewayProcess {
             listen: Some(self.listen),
             admin_listen: Some(plan.admin_listen),
             name: Some(name.to_owned()),
-            region: self.args.region.clone(),
-            base_domain: self.args.base_domain.clone(),
             ..GatewayArgs::default()
         };
         folder::write_json(&remembered_path(&plan.data), &kept, Secrecy::Plain)
@@ -252,8 +260,8 @@ impl GatewayProcess {
             member::ask_layout(connections.transport),
             process.stops.clone(),
         ));
-        let access =
-            admin_token::access(membership.admin_token_hash()?, Some(&connections.identity));
+        let token_hash = admin_token::settle(&plan.data, membership.admin_token_hash()?)?;
+        let access = admin_token::access(token_hash, Some(&connections.identity));
         Ok(Parts::new(plan, Arc::new(coordinator), access))
     }
 }

@@ -24,3 +24,5 @@ pub mod server;
 pub mod settings;
 pub mod start_advice;
 mod startup;
+
+pub use startup::setup::apply as apply_setup_at_start;

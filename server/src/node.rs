@@ -18,11 +18,13 @@ pub use unused::check_unused;
 use crate::drain::Signals;
 use crate::failure::Failure;
 use crate::folder::first_secret::FirstSecret;
-use crate::folder::{self, first_key};
+use crate::folder::{self, admin_token, first_key};
 use crate::listen::{self, ReservedListener};
 use crate::machine::MACHINE;
 use crate::member::{self, Connections, Credentials, Membership, removed};
 use crate::missing::{self, MissingFolders};
+use crate::secrets::{self, GivenKeys};
+use crate::settings::gateway::GatewayFlags;
 use crate::settings::minio_variables::MinioVariables;
 use crate::settings::storage::{StorageSettings, open_node};
 use crate::startup::nodes::{self, ClusterNetwork};
@@ -77,7 +79,13 @@ impl ProcessKind for NodeProcess {
         let settings = NodeSettings::new(&args, &data, NodeId::default())?;
         let s3 = args.s3_listen.map(|address| ("--s3-listen", address));
         let flags = settings::gateway_flags(&args)?;
-        let mut plan = Plan::new(data, s3, settings.admin_listen, flags, storage.drain())?;
+        let mut plan = Plan::new(
+            data,
+            s3,
+            settings.admin_listen,
+            (&flags, &GatewayFlags::default()),
+            storage.drain(),
+        )?;
         let mut variables = MinioVariables::of_process();
         plan.add_providers(&mut variables, false)?;
         variables.warn_of_unused();
@@ -158,8 +166,12 @@ impl ProcessKind for NodeProcess {
             return Ok(None);
         };
         missing::record(&[std::slice::from_ref(&settings.data), &settings.disks].concat());
+        let token_hash = admin_token::settle(&process.plan.data, membership.admin_token_hash()?)?;
         let network = self.network(process, folder.listener, &membership, layouts, open.node())?;
-        let token_hash = membership.admin_token_hash()?;
+        if let Some(bootstrap) = &network.bootstrap {
+            // The token may have been exchanged since the authority's own file was written.
+            bootstrap.hand_out_admin_token(token_hash);
+        }
         let node = Arc::clone(open.node());
         let open = vec![open];
         let network = Some(network);
@@ -176,7 +188,8 @@ impl ProcessKind for NodeProcess {
         let owes_key = propose_first_key(&process.plan.data, &parts);
         let secret = FirstSecret {
             folder: process.plan.data.clone(),
-            given: None,
+            given: given_first_key(&process.plan.data),
+            was_followed: false,
             has_cache: process.s3.is_some(),
         };
         secret.start(&parts.gateway, &process.stops).await;
@@ -239,8 +252,6 @@ impl NodeProcess {
                 .map_err(Failure::start)?;
             let (joined, expected) = bootstrap.progress();
             tracing::info!(joined, expected, "this node can admit members");
-            // The token may have been exchanged since the authority's own file was written.
-            bootstrap.hand_out_admin_token(membership.admin_token_hash()?);
         }
         let connections = Connections::new(data, layouts, environment, MACHINE.client())?;
         let authority = CertificateAuthority::load(data).map_err(Failure::start)?;
@@ -256,6 +267,16 @@ impl NodeProcess {
             authority: authority.map(Arc::new),
         })
     }
+}
+
+/// The first key as the environment gives it, on the node that has created that key. A mistake there must not stop a node.
+fn given_first_key(data: &Path) -> Option<GivenKeys> {
+    let given = first_key::is_made(data).and_then(|is_made| match is_made {
+        true => secrets::root_keys(&secrets::environment),
+        false => Ok(None),
+    });
+    let given = given.inspect_err(|failure| tracing::error!(%failure, "cannot read the first key's secret from the environment"));
+    given.ok().flatten()
 }
 
 /// Brings the key of `cluster init` to the catalog, in the background. The flag says whether that is still to do: a health check

@@ -21,21 +21,11 @@ pub struct GivenKeys {
     pub access_key: String,
     /// The secret half.
     pub secret_key: String,
-    /// Whether they were meant for Ringfort, not for AWS's tools in general.
-    pub is_ours: bool,
 }
 
-/// The root key as the environment gives it, if it does.
+/// The root key as the environment gives it, if it does. The variables of AWS's tools never count: they hold a key for another service.
 pub fn root_keys(lookup: Lookup<'_>) -> Result<Option<GivenKeys>, Failure> {
-    match pair(lookup, "RINGFORT_ACCESS_KEY", "RINGFORT_SECRET_KEY")? {
-        Some(ours) => Ok(Some(ours)),
-        // Temporary credentials end, and their requests carry a token that no key of ours has.
-        None if lookup("AWS_SESSION_TOKEN").is_some() => Ok(None),
-        None => pair(lookup, "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"),
-    }
-}
-
-fn pair(lookup: Lookup<'_>, access: &str, secret: &str) -> Result<Option<GivenKeys>, Failure> {
+    let (access, secret) = ("RINGFORT_ACCESS_KEY", "RINGFORT_SECRET_KEY");
     match (variable(lookup, access)?, variable(lookup, secret)?) {
         (Some(access_key), Some(secret_key)) => {
             check_access_key(access, &access_key)?;
@@ -43,7 +33,6 @@ fn pair(lookup: Lookup<'_>, access: &str, secret: &str) -> Result<Option<GivenKe
             Ok(Some(GivenKeys {
                 access_key,
                 secret_key,
-                is_ours: access.starts_with("RINGFORT_"),
             }))
         }
         (None, None) => Ok(None),
@@ -177,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn our_variables_come_before_those_of_aws() {
+    fn the_variables_of_aws_give_no_key() {
         let aws = [
             ("AWS_ACCESS_KEY_ID", "AKIDAWS"),
             ("AWS_SECRET_ACCESS_KEY", "secretaws"),
@@ -186,14 +175,12 @@ mod tests {
             ("RINGFORT_ACCESS_KEY", "'AKIDOURS'\r"),
             ("RINGFORT_SECRET_KEY", "secretours"),
         ];
-        assert_eq!(keys(&aws).unwrap().unwrap().access_key, "AKIDAWS");
+        assert!(keys(&aws).unwrap().is_none());
         assert_eq!(
             keys(&[aws, ours].concat()).unwrap().unwrap().access_key,
             "AKIDOURS"
         );
         assert!(keys(&[]).unwrap().is_none());
-        let temporary = [&aws[..], &[("AWS_SESSION_TOKEN", "x")]].concat();
-        assert!(keys(&temporary).unwrap().is_none());
     }
 
     #[test]
@@ -202,7 +189,7 @@ mod tests {
             why(&[("RINGFORT_SECRET_KEY", "")]).contains("RINGFORT_SECRET_KEY is set but empty")
         );
         assert!(why(&[("RINGFORT_ACCESS_KEY", "abcd")]).contains("RINGFORT_SECRET_KEY is not"));
-        assert!(why(&[("AWS_SECRET_ACCESS_KEY", "abcd")]).contains("AWS_ACCESS_KEY_ID is not"));
+        assert!(why(&[("RINGFORT_SECRET_KEY", "abcd")]).contains("RINGFORT_ACCESS_KEY is not"));
         let with = |access, secret| {
             why(&[
                 ("RINGFORT_ACCESS_KEY", access),

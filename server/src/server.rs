@@ -42,7 +42,7 @@ use crate::member::recovery::has_lost_replicas;
 use crate::member::removed;
 use crate::missing::{self, MissingFolders};
 use crate::run_as;
-use crate::secrets::GivenKeys;
+use crate::secrets::{self, GivenKeys};
 use crate::settings::gateway::GatewayFlags;
 use crate::settings::minio_variables::MinioVariables;
 use crate::settings::storage::StorageSettings;
@@ -56,6 +56,7 @@ use ringfort_control::file::FolderLock;
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_gateway::Gateway;
 use ringfort_storage_node::node::Node;
+use ringfort_wire::environment::Environment;
 use ringfort_wire::task::{boxed, spawn_boxed};
 use scratch::Scratch;
 use std::path::PathBuf;
@@ -72,8 +73,8 @@ use welcome::{StartupSummary, print_welcome};
 /// The data folder if none is given.
 pub const DEFAULT_DATA: &str = "ringfort-data";
 const DEFAULT_BUCKETS: &str = "MINIO_DEFAULT_BUCKETS";
-/// How long the welcome is held back until the master key is loaded.
-const MASTER_KEY_WITHIN: Duration = Duration::from_secs(1);
+/// How long the welcome is held back for the region, and for the master key.
+const READ_WITHIN: Duration = Duration::from_secs(1);
 
 /// Runs until a signal.
 #[boxed(?Send)]
@@ -134,19 +135,11 @@ impl ProcessKind for ServerProcess {
         let named = data_folders(&args)?;
         let listen = or_loopback(args.listen, 9000);
         let admin_listen = or_loopback(args.admin_listen, 9001);
-        let first = named[0].clone();
-        let s3 = Some(("--listen", listen));
-        let flags = GatewayFlags::from(&args);
-        let mut plan = Plan::new(first, s3, admin_listen, flags, storage.drain())?;
-        if is_minio {
-            plan.add_webhooks(&mut variables);
-        }
+        let (given, drain) = (GatewayFlags::from(&args), storage.drain());
 
         let missing = find_missing(&named, &args, &variables, is_minio)?;
         let takeover = Takeover::plan(&named, &args, &variables, is_minio)?;
-        plan.has_takeover = takeover.is_active();
-        plan.gateway.allow_anonymous_kms = takeover.replaces_minio;
-        let scratch = (task == Task::DryRun).then(|| Scratch::create(&plan.environment));
+        let scratch = (task == Task::DryRun).then(|| Scratch::create(&Environment::os()));
         let scratch = scratch.transpose()?;
         let mut folders = takeover.folders.clone();
         if let Some(scratch) = &scratch {
@@ -158,12 +151,27 @@ impl ProcessKind for ServerProcess {
 
         settle_user(&args, &folders, &takeover.drives, &variables)?;
         let home = ServerHome::find(&folders, is_check)?;
-        home.path().clone_into(&mut plan.data);
         let made = manifest::find(home.folders());
         if let Some(wanted) = &args.store_id {
             expected::check_id(wanted, &named[0], made.as_ref())?;
         }
-        let kept_defaults = made.as_ref().map(|it| it.has_minio_defaults);
+        // An upgrade must not open a store that MinIO's command line has not created.
+        args.has_minio_defaults = is_minio && made.as_ref().is_none_or(|it| it.has_minio_defaults);
+        let defaults = minio::defaults(is_minio, args.has_minio_defaults);
+        let s3 = Some(("--listen", listen));
+        let mut plan = Plan::new(
+            home.source().to_owned(),
+            s3,
+            admin_listen,
+            (&given, &defaults),
+            drain,
+        )?;
+        home.path().clone_into(&mut plan.data);
+        if is_minio {
+            plan.add_webhooks(&mut variables);
+        }
+        plan.has_takeover = takeover.is_active();
+        plan.gateway.allow_anonymous_kms = takeover.replaces_minio;
         for folder in folders.iter().filter(|_| made.is_none()) {
             folder::warn_of_other_files(folder);
             if !is_check {
@@ -178,9 +186,8 @@ impl ProcessKind for ServerProcess {
         }
         let is_made_with = made.as_ref().map_or(is_minio, |it| it.has_minio_identity);
         args.has_minio_identity = plan.add_providers(&mut variables, is_made_with)?;
-        if let Some(mode) = minio_mode.filter(|_| kept_defaults.unwrap_or(true)) {
-            args.has_minio_defaults = true;
-            mode.apply_open_defaults(&mut plan);
+        if let Some(mode) = minio_mode.filter(|_| args.has_minio_defaults) {
+            mode.listen_on_both_families(&mut plan);
         }
         if task != Task::Serve {
             plan.make_one_off();
@@ -248,13 +255,9 @@ impl ProcessKind for ServerProcess {
         let is_external = plan.gateway.kms.is_external();
         let given = keys::given(data, &mut self.variables, self.is_minio)?;
         self.variables.warn_of_unused();
-        self.given = given.clone().filter(|it| it.is_ours);
+        self.given = given.clone();
         self.key = keys::first_access_key(data, given, is_external, environment)?;
-        let admin_token = match admin_token::chosen_for_new_folder(data)? {
-            Some(given) if is_external => given,
-            _ => admin_token::read_or_create(data, environment)?,
-        };
-        let token_hash = ringfort_admin_server::hash_token(&admin_token);
+        let token_hash = admin_token::of_server(data, is_external, environment)?;
         plan.report_secret_files();
         plan.fit_open_files(self.home.disk_count().max(made.nodes.len()));
         Ok((lock, (made, token_hash)))
@@ -374,9 +377,14 @@ impl ProcessKind for ServerProcess {
         let secret = FirstSecret {
             folder: process.plan.data.clone(),
             given: self.given.take(),
+            was_followed: self.is_minio || secrets::root_keys(&secrets::environment)?.is_some(),
             has_cache: true,
         };
         secret.start(gateway, &process.stops).await;
+        // The welcome names the region. Requests read it themselves, so a store that does not answer is no reason to wait.
+        if let Ok(Err(error)) = timeout(READ_WITHIN, gateway.catalog().recorded_region()).await {
+            tracing::warn!(%error, "cannot read the store's region yet");
+        }
         self.is_prepared.send_replace(true);
         Box::pin(self.takeover.run(process, gateway)).await?;
         if self.args.task != Task::Serve {
@@ -401,7 +409,7 @@ impl ProcessKind for ServerProcess {
         print_welcome(&StartupSummary {
             endpoint: &process.endpoint,
             data,
-            config: gateway.config(),
+            region: gateway.catalog().region(),
             key: unless_deleted(gateway, self.key.as_ref()).await.as_ref(),
             has_key_file: folder::root_key_path(data).exists(),
             full_below: full_below(&parts.nodes),
@@ -543,7 +551,7 @@ fn damage_notice(parts: &Parts) -> Option<String> {
 async fn master_key_wait(gateway: &Gateway) -> Option<String> {
     let kms = gateway.catalog().kms().clone();
     let loading = spawn_boxed(async move { kms.prepare().await });
-    match timeout(MASTER_KEY_WITHIN, loading).await {
+    match timeout(READ_WITHIN, loading).await {
         Ok(Ok(Ok(_))) => None,
         _ => gateway.catalog().kms().why_unready(),
     }

@@ -11,6 +11,7 @@ pub(crate) mod ldap;
 pub(crate) mod minio_identity;
 pub(crate) mod minio_variables;
 pub(crate) mod oidc;
+pub(crate) mod protections;
 pub mod storage;
 
 use crate::failure::Failure;

@@ -8,7 +8,7 @@ mod plan;
 mod process;
 mod processors;
 mod providers;
-mod setup;
+pub(crate) mod setup;
 mod surroundings;
 
 pub(crate) use plan::Plan;
@@ -56,6 +56,12 @@ async fn serve<K: ProcessKind>(mut kind: K, mut plan: Plan) -> Result<ExitCode, 
     let Some(mut parts) = kind.assemble(folder, &process, &mut signals).await? else {
         return Ok(interrupted);
     };
+    if !process.plan.is_one_off {
+        process
+            .plan
+            .remembered
+            .save(&process.plan.data, parts.gateway.catalog().audit_log());
+    }
     // The start may have written files.
     copies::mend(&process.plan.data);
     let starts = crashes::Starts::record(lock, &process.plan.data, parts.gateway.coordinator());

@@ -29,6 +29,7 @@ mod overload;
 mod people;
 pub mod planner;
 mod processes;
+mod protections;
 mod redundancy;
 pub mod replication;
 mod rescue;
@@ -80,6 +81,7 @@ const LOOKS: &[fn(&ClusterStatus, &mut Vec<Finding>)] = &[
     backup_pin::look,
     hold::look,
     people::look,
+    protections::look,
     jobs::look,
     log::look,
     control::restored,

@@ -282,7 +282,7 @@ fn first_access_key(data: &Path, environment: &Environment) -> Result<RootKey, F
     if let Some(kept) = folder::root_key(data)? {
         return Ok(kept);
     }
-    let given = secrets::root_keys(&secrets::environment)?.filter(|given| given.is_ours);
+    let given = secrets::root_keys(&secrets::environment)?;
     folder::create_root_key(data, given, environment)
 }
 
@@ -298,7 +298,7 @@ fn unstored_token(
             path.display()
         )));
     }
-    if secrets::root_keys(&secrets::environment)?.is_some_and(|given| given.is_ours) {
+    if secrets::root_keys(&secrets::environment)?.is_some() {
         return Err(Failure::usage(
             "--no-secret-files creates no access key: unset RINGFORT_ACCESS_KEY and RINGFORT_SECRET_KEY, and give the key to \
              `ringfort key create` once the cluster runs",

@@ -197,9 +197,7 @@ async fn rotate(args: RotateArgs) -> Result<(), Failure> {
             None => outln!("secret key  {}   (shown only once)", key.secret_key),
         }
         outln!("operator    {}", if key.is_operator { "yes" } else { "no" });
-        outln!(
-            "If a set-up file has the old secret, change it there too: applying it would bring that secret back."
-        );
+        outln!("If a set-up file has the old secret, change it there too.");
     })?;
     print_warnings(&key.warnings);
     // The secret has changed, so a profile that cannot be read or written does not fail the command.

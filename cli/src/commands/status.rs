@@ -4,7 +4,7 @@
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::doctor;
 use crate::commands::layout::moves;
-use crate::commands::output::{bytes, moment, print_json, print_table, span};
+use crate::commands::output::{bytes, moment, print_json, print_table, printable, span};
 use crate::failure::{FAILED, Failure};
 use clap::Args;
 use ringfort_admin_api::client::{AdminClient, AdminError};
@@ -156,6 +156,20 @@ fn summary(status: &ClusterStatus, report: Result<&Diagnosis, &String>) -> Vec<S
         lines.push(format!(
             "store       NEW: the server found none, and created this one at {at}"
         ));
+    }
+    for (name, value) in &status.protections {
+        lines.push(format!(
+            "recorded    --{} {}",
+            printable(name),
+            printable(value)
+        ));
+    }
+    if let Some(why) = status
+        .protections_error
+        .as_ref()
+        .filter(|_| status.is_ready)
+    {
+        lines.push(format!("recorded    unknown: {why}"));
     }
     lines
 }

@@ -389,6 +389,10 @@ findings! {
     LogLinesDropped = "log-lines-dropped", Cluster, [], "If it recurs, give the log more room or a faster reader.";
     /// A target of the audit log has failed for ten seconds, or has lost records within a day.
     AuditTargetFailing = "audit-target-failing", Cluster, [], "Repair the target. Look for lost records in the process's own log.";
+    /// A process lacks a setting that the store has recorded, or runs with another value.
+    SettingsConflict = "settings-conflict", Cluster, [], "Restart it with the settings that `ringfort status` shows, or state the new ones on every process.";
+    /// A start has not applied a secret from a variable or a set-up file, because it may be one that was revoked.
+    StaleSecret = "stale-secret", Cluster, [], "Correct the variable or the file, and restart. Or set its secret with the command that the finding names.";
     /// A disk takes five times as long as the others to answer.
     DiskLagging = "disk-lagging", Cluster, [SameSubject(&[DiskSlow])], "Check the device, and what else uses it. `ringfort trace` shows who waits.";
     /// Calls to a node take five times as long as others, and it reports no slow disk.

@@ -19,6 +19,11 @@ const RETRIES_WITHIN_S: u64 = 70;
 /// The unit of progress that marks the status of a stalled item. [`JobStatus`] cannot gain a field or a state.
 pub const STALLED_UNIT: &str = "seconds without progress";
 
+/// The job whose error says how a process's settings conflict with the store's protections.
+pub const PROTECTIONS_JOB: &str = "keep-protections";
+/// The job whose error says that a start has not applied a secret. Its subject is the variable or the file.
+pub const STALE_SECRET_JOB: &str = "report-stale-secret";
+
 tokio::task_local! {
     pub(crate) static CURRENT: Arc<Mutex<Tracker>>;
 }

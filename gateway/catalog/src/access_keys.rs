@@ -124,8 +124,7 @@ impl Catalog {
     /// `NoSuchKey`; or if registers could not be changed, in which case the key may still work until the call is repeated.
     #[boxed]
     pub async fn delete_key(&self, id: &str) -> Result<(), CatalogError> {
-        let register = register_name(id)?;
-        let was_there = self.registers.remove(&register).await?;
+        let was_there = self.remove_key(id).await?;
         // Even if the key is already gone: an earlier attempt may have stopped before this step.
         self.settle_keys().await?;
         was_there.then_some(()).ok_or(CatalogError::NoSuchKey)
@@ -133,8 +132,7 @@ impl Catalog {
 
     /// Removes a key that nobody can use any more.
     pub(super) async fn forget_key(&self, id: &str) -> Result<(), CatalogError> {
-        let register = register_name(id)?;
-        self.registers.remove(&register).await.map(drop)
+        self.remove_key(id).await.map(drop)
     }
 
     /// A key as it is stored, usable or not. Its policies are not looked up.
@@ -203,6 +201,8 @@ impl Catalog {
             if terms == old.terms && record.secret == old.secret {
                 return Ok(());
             }
+            self.prepare_secret(&key.id, &old.secret, &record.secret)
+                .await?;
             record.set_terms(&terms);
             let record = self.seal(&register, record).await?;
             if found.swap(Some(&record)).await? {

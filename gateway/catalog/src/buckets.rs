@@ -328,7 +328,7 @@ impl Catalog {
             name: name.as_str().to_owned(),
             owner: owner.to_owned(),
             created_ms: environment.now_ms(),
-            region: self.region.to_string(),
+            region: self.region().to_owned(),
             shard_count: SHARD_COUNT,
             // The id is new: no node holds another generation of it, so none needs raising.
             generation: first_generation(self.era()),

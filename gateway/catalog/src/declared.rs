@@ -4,8 +4,8 @@
 //! numbers and the names of standalone keys, and finally calls [`Catalog::settle_keys`].
 
 use crate::access_keys::{PREFIX, register_name, to_key};
-use crate::record::KeyRecord;
-use crate::registers::Update;
+use crate::record::{self, KeyRecord};
+use crate::registers::{ATTEMPTS_MAX, decode};
 use crate::{
     AccessKey, Bucket, BucketPolicy, Catalog, CatalogError, CreateOutcome, KeyTerms, NewKey,
     RateLimit, Sharing,
@@ -73,37 +73,61 @@ impl Catalog {
         self.check_document_levels(terms.policy.as_deref())?;
         let new = self.new_key(spec, &terms)?;
         let register = register_name(&new.id)?;
-        let (new, terms, name) = (&new, &terms, register.as_str());
-        let put = |found: Option<KeyRecord>| async move {
-            let mut record = new.clone();
-            if let Some(known) = found {
-                if known.owner != record.owner {
-                    return Err(CatalogError::KeyExists);
-                }
-                // Whoever may choose a secret must not become an operator by that.
-                let is_operator = known.terms().is_ok_and(|it| it.is_operator)
-                    && match self.unseal(name, known.clone()).await {
-                        Err(error) if error.is_secret_lost() => false,
-                        opened => opened?.secret == record.secret,
-                    };
-                (record.created_ms, record.extensions) = (known.created_ms, known.extensions);
-                // The notes only record what `mc` was given, so a set-up does not declare them.
-                let old = record.terms().unwrap_or_default();
-                let mut notes = old.notes;
-                if let Some(notes) = notes.as_mut().filter(|_| old.policy != terms.policy) {
-                    // MinIO's clients would go on showing a limit that the key no longer has.
-                    notes.source = None;
-                }
-                record.set_terms(&KeyTerms {
-                    notes,
-                    is_operator: is_operator || terms.is_operator,
-                    ..terms.clone()
-                });
-            }
+        for attempt in 0..ATTEMPTS_MAX {
+            // A plain compare-and-set would miss a key that was created and deleted in between.
+            let (write, found) = self.registers.prepare(&register).await?;
+            let known = found.map(|it| decode(&register, &it)).transpose()?;
+            let mut record = self
+                .declared_over(known, new.clone(), terms.clone())
+                .await?;
             limit.write(&mut record.extensions);
-            Ok(Update::Set(self.seal(name, record).await?, ()))
+            let sealed = record::encode(&self.seal(&register, record).await?);
+            match self.registers.commit(write, Some(sealed.into())).await {
+                Err(CatalogError::Busy) => self.registers.back_off(attempt).await,
+                Ok(()) if self.is_start => return self.remember(&new.id, &new.secret).await,
+                written => return written,
+            }
+        }
+        Err(CatalogError::Busy)
+    }
+
+    /// Returns the record that replaces a `known` key with a `new` one.
+    #[boxed]
+    async fn declared_over(
+        &self,
+        known: Option<KeyRecord>,
+        mut new: KeyRecord,
+        mut terms: KeyTerms,
+    ) -> Result<KeyRecord, CatalogError> {
+        let Some(known) = known else {
+            self.prepare_secret(&new.id, "", &new.secret).await?;
+            return Ok(new);
         };
-        self.registers.update_async(name, put).await
+        if known.owner != new.owner {
+            return Err(CatalogError::KeyExists);
+        }
+        let old_secret = match self.unseal(&register_name(&new.id)?, known.clone()).await {
+            Err(error) if error.is_secret_lost() => String::new(),
+            opened => opened?.secret,
+        };
+        self.prepare_secret(&new.id, &old_secret, &new.secret)
+            .await?;
+
+        let old = known.terms().unwrap_or_default();
+        if old_secret == new.secret {
+            // Whoever may choose a secret must not become an operator by that.
+            terms.is_operator |= old.is_operator;
+            terms.is_inactive |= old.is_inactive && self.is_start;
+        }
+        // The notes only record what `mc` was given, so a set-up does not declare them.
+        terms.notes = old.notes;
+        if let Some(notes) = terms.notes.as_mut().filter(|_| old.policy != terms.policy) {
+            // MinIO's clients would go on showing a limit that the key no longer has.
+            notes.source = None;
+        }
+        (new.created_ms, new.extensions) = (known.created_ms, known.extensions);
+        new.set_terms(&terms);
+        Ok(new)
     }
 
     /// Creates a bucket with its protections, unless it exists.

@@ -34,6 +34,7 @@ mod key_cache;
 mod key_lookup;
 mod key_rules;
 mod kms_registry;
+mod known_secrets;
 mod leading_slash;
 mod mirror;
 mod model;
@@ -43,6 +44,7 @@ mod paired_bucket;
 #[cfg(test)]
 mod pin_tests;
 mod poll;
+mod protections;
 mod quota;
 mod rate_limit;
 mod record;
@@ -94,6 +96,7 @@ pub use identities::{
 pub use import_jobs::ImportPages;
 pub use key_rules::{check_id as check_key_id, check_secret as check_key_secret};
 pub use key_rules::{check_owner as check_account, check_shown};
+pub use known_secrets::OfferedSecret;
 pub use mirror::{BucketAccess, IdentityRecord, MirrorWrite};
 pub use model::bucket::{
     Bucket, BucketImport, BucketPairing, BucketPolicy, BucketRole, KeptCopy, RoleState, Sharing,
@@ -110,6 +113,7 @@ pub use model::limits::{Quota, RateLimit, SharedLimit};
 pub use model::person::{
     Confirmation, GroupLink, PERSON_GROUPS_MAX, PERSON_TEXT_BYTES_MAX, Person, Provider, Suspension,
 };
+pub use model::protections::{Protections, ProviderSettings};
 pub use model::snapshots::{
     RecoveryHold, SNAPSHOT_NAME_BYTES_MAX, SNAPSHOTS_MAX, Snapshot, SnapshotError, SnapshotNotes,
     SnapshotSchedule, Snapshots, check_snapshot_name,
@@ -193,14 +197,18 @@ pub struct Catalog {
     clone_started: Arc<tokio::sync::Notify>,
     /// See [`Catalog::pinned_to`].
     pin: Option<Arc<state::PinnedName>>,
-    region: Arc<str>,
+    /// See [`Catalog::for_start`].
+    is_start: bool,
+    /// The region if neither the process nor the store names one.
+    default_region: Arc<str>,
+    protections: Arc<protections::KnownProtections>,
     leading_slash: Arc<state::CachedRule>,
     token_key: Arc<std::sync::OnceLock<Arc<[u8]>>>,
     session_key: Arc<std::sync::OnceLock<Arc<[u8]>>>,
 }
 
 impl Catalog {
-    /// A catalog over this coordinator. New buckets are in `region`.
+    /// A catalog over this coordinator. New buckets are in `region`, unless the [`Protections`] name another.
     #[must_use]
     pub fn new(coordinator: Arc<Coordinator>, region: &str) -> Self {
         Self::with_kms(coordinator, region, KmsConfig::default())
@@ -239,17 +247,13 @@ impl Catalog {
             clone_started: Arc::default(),
             import_updates: Default::default(),
             pin: None,
-            region: Arc::from(region),
+            is_start: false,
+            default_region: Arc::from(region),
+            protections: Arc::default(),
             leading_slash: Arc::default(),
             token_key: Arc::default(),
             session_key: Arc::default(),
         }
-    }
-
-    /// The region of new buckets.
-    #[must_use]
-    pub fn region(&self) -> &str {
-        &self.region
     }
 
     /// The registers of the system bucket, where jobs keep their records.

@@ -37,7 +37,7 @@ pub trait Record: StoredValue {
 }
 
 /// The record of a value that has no extensions of its own.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Stored<T> {
     pub value: T,
     pub extensions: Extensions,

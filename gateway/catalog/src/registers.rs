@@ -9,6 +9,7 @@ mod records;
 mod typed;
 
 pub(crate) use lost::unless_lost;
+pub(crate) use typed::decode;
 pub use typed::{Register, Update};
 
 use super::error::CatalogError;

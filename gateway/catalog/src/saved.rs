@@ -5,8 +5,8 @@ use super::definitions::{DEFINITIONS_PREFIX, DefinitionBackup};
 use super::identities::{Entity, Identity, IdentityKind, ManagedPolicy};
 use super::model::limits::Quota;
 use super::quota;
-use super::record::{self, BucketRecord, KeyRecord, SecretRecord};
-use super::{BucketPolicy, Catalog, CatalogError, CreateOutcome, NewKey, RateLimit};
+use super::record::{self, BucketRecord, KeyRecord, SecretRecord, Stored};
+use super::{BucketPolicy, Catalog, CatalogError, CreateOutcome, NewKey, Protections, RateLimit};
 use crate::model::key::KeyTerms;
 use crate::registers::READS_AT_ONCE;
 use futures_util::FutureExt as _;
@@ -35,6 +35,8 @@ pub enum BackupEntry {
     Definition(Box<DefinitionBackup>),
     /// The store dropped leading slashes.
     DropsLeadingSlash,
+    /// The settings that protected the store.
+    Protections(Protections),
 }
 
 /// A bucket without its contents.
@@ -79,6 +81,11 @@ impl BackupEntry {
         }
         if name == crate::leading_slash::REGISTER {
             return Ok(Self::DropsLeadingSlash);
+        }
+        if name == crate::protections::REGISTER {
+            let saved: Stored<Protections> =
+                record::decode(value).map_err(|why| why.to_string())?;
+            return Ok(Self::Protections(saved.value));
         }
         if quota::is_of_account(name) {
             let (account, quota, limit) =
@@ -172,6 +179,8 @@ impl Catalog {
         names.retain(|name| !name.starts_with(crate::replication::PREFIX));
         names.retain(|name| !name.starts_with(crate::snapshot_schedule::PREFIX));
         names.retain(|name| !name.starts_with(ringfort_types::catalog::UNCONFIRMED_PREFIX));
+        // Another store would hash with another key.
+        names.retain(|name| !name.starts_with(crate::known_secrets::PREFIX));
         // A restored site must not speak for the one that was paired.
         names.retain(|name| name != crate::site_key::REGISTER);
         // Restored people wait for a new check: some may have left since.

@@ -2,12 +2,12 @@
 
 use ringfort_access::oidc::{Issuer, Kubernetes};
 use ringfort_access::people::PeopleConfig;
+use ringfort_catalog::Protections;
 use ringfort_import::SourceClient;
 use ringfort_kms::KmsConfig;
 pub use ringfort_notify::AuditTarget;
 use ringfort_notify::WebhookClient;
 pub use ringfort_objects::damage::VerificationPace;
-use ringfort_s3::encryption::ManagedEncryption;
 use ringfort_s3::origin::Network;
 use ringfort_s3::ownership::ObjectOwnership;
 use ringfort_tls::Served;
@@ -19,7 +19,7 @@ use std::time::Duration;
 /// struct.
 #[derive(Clone, Debug)]
 pub struct GatewayConfig {
-    /// The region that signatures must name, and that buckets are in.
+    /// The region that signatures must name, and that buckets are in, if neither `protections` nor the store names one.
     pub region: String,
     /// Whether signatures and new buckets may name any other region, too.
     pub allow_any_region: bool,
@@ -43,8 +43,8 @@ pub struct GatewayConfig {
     pub allow_sse_c_over_http: bool,
     /// Whether anonymous clients may read public SSE-KMS objects, as on MinIO.
     pub allow_anonymous_kms: bool,
-    /// The encryption that new objects get if neither the request nor the bucket specifies any.
-    pub default_encryption: Option<ManagedEncryption>,
+    /// The store's protections, as far as this process's settings state them.
+    pub protections: Protections,
     /// Proxies that are trusted to report a client's address and scheme.
     pub trusted_proxies: Vec<Network>,
     /// The object ownership of new buckets, unless CreateBucket sets it.
@@ -113,7 +113,7 @@ impl Default for GatewayConfig {
             allow_signature_v2: false,
             allow_sse_c_over_http: false,
             allow_anonymous_kms: false,
-            default_encryption: None,
+            protections: Protections::default(),
             trusted_proxies: Vec::new(),
             default_object_ownership: ObjectOwnership::default(),
             oidc_issuers: Vec::new(),

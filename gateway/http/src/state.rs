@@ -22,7 +22,7 @@ use ringfort_s3::error::S3Error;
 use ringfort_s3::sigv4::Verifier;
 use ringfort_site::Sites;
 use ringfort_tiers::Tiers;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 /// A gateway: speaks S3 to clients, and coordinates quorums of storage nodes.
@@ -39,7 +39,10 @@ pub struct Gateway {
     identities: Arc<IdentityService>,
     pub(crate) minio_admin: Arc<MinioAdmin>,
     config: GatewayConfig,
+    /// For the default region.
     pub(crate) verifier: Verifier,
+    /// For the store's recorded region, once that is known.
+    recorded_verifier: OnceLock<Verifier>,
     pub(crate) outcomes: Arc<Outcomes>,
     /// Who holds the permits of `requests`.
     pub(crate) occupancy: Arc<Occupancy>,
@@ -63,24 +66,16 @@ impl Gateway {
         crate::metrics::describe();
         let id = coordinator.environment().random_id();
 
-        let mut verifier = Verifier::new(config.region.clone());
-        if config.allow_any_region {
-            verifier = verifier.allowing_any_region();
-        }
-        if config.allow_signature_v2 {
-            verifier = verifier.allowing_version_2(config.base_domains.clone());
-        }
-
         let catalog =
-            Catalog::with_kms(Arc::clone(&coordinator), &config.region, config.kms.clone());
+            Catalog::with_kms(Arc::clone(&coordinator), &config.region, config.kms.clone())
+                .stating(config.protections.clone());
         let objects = Objects::new(catalog.clone())
             .with_tier_stores(TierStores::new(
                 catalog.clone(),
                 config.source_client.0.clone(),
             ))
             .with_lifecycle_day(config.lifecycle_day)
-            .with_part_bytes_min(config.part_bytes_min)
-            .with_default_encryption(config.default_encryption.clone());
+            .with_part_bytes_min(config.part_bytes_min);
 
         let notifier = Notifier::new(catalog.clone(), config.webhook_client.clone());
         objects.feeds().register(Arc::new(notifier.clone()));
@@ -115,7 +110,8 @@ impl Gateway {
             minio_admin: MinioAdmin::new(catalog.clone(), Arc::clone(&identities.people)),
             identities,
             catalog,
-            verifier,
+            verifier: verifier(&config, &config.region),
+            recorded_verifier: OnceLock::new(),
             outcomes: Arc::default(),
             occupancy: Occupancy::new(config.requests_max),
             requests: Arc::new(Semaphore::new(config.requests_max)),
@@ -153,6 +149,7 @@ impl Gateway {
                 ..self.config.clone()
             },
             verifier: Verifier::new(self.config.region.clone()),
+            recorded_verifier: OnceLock::new(),
             outcomes: Arc::clone(&self.outcomes),
             occupancy: Arc::clone(&self.occupancy),
             requests: Arc::clone(&self.requests),
@@ -176,6 +173,17 @@ impl Gateway {
     pub(crate) fn admit_unverified(&self) -> Result<SemaphorePermit<'_>, S3Error> {
         let busy = |_| refusal(&S3Error::slow_down("this gateway reads too many forms").into());
         self.unverified_bodies.try_acquire().map_err(busy)
+    }
+
+    /// Returns the verifier for the region in which this gateway serves.
+    pub(crate) async fn verifier_for_region(&self) -> Result<&Verifier, S3Error> {
+        let recorded = self.catalog.recorded_region().await;
+        Ok(match recorded.map_err(|error| refusal(&error.into()))? {
+            Some(region) => self
+                .recorded_verifier
+                .get_or_init(|| verifier(&self.config, region)),
+            None => &self.verifier,
+        })
     }
 
     /// The registry of long-running requests, in which a retry can find its earlier try.
@@ -256,4 +264,15 @@ impl Gateway {
     pub fn begin_drain(&self) {
         self.is_draining.send_replace(true);
     }
+}
+
+fn verifier(config: &GatewayConfig, region: &str) -> Verifier {
+    let mut verifier = Verifier::new(region);
+    if config.allow_any_region {
+        verifier = verifier.allowing_any_region();
+    }
+    if config.allow_signature_v2 {
+        verifier = verifier.allowing_version_2(config.base_domains.clone());
+    }
+    verifier
 }

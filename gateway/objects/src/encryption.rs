@@ -125,13 +125,12 @@ impl ObjectHandle<'_> {
         Ok(version.cipher.open_checksums(&mut version.head.checksums)?)
     }
 
-    /// Returns the encryption for new objects whose request specifies none: the bucket's default, or else the default that the
-    /// operator has configured.
-    #[must_use]
-    pub fn default_encryption(&self) -> Option<&ManagedEncryption> {
-        self.encryption_setting()
-            .and_then(|it| it.default.as_ref())
-            .or(self.objects.default_encryption())
+    /// Returns the encryption for new objects whose request specifies none: the bucket's default, or else the store's.
+    pub async fn default_encryption(&self) -> Result<Option<ManagedEncryption>, OperationError> {
+        match self.encryption_setting().and_then(|it| it.default.clone()) {
+            None => Ok(self.objects.catalog.default_encryption().await?),
+            of_bucket => Ok(of_bucket),
+        }
     }
 
     /// The paired site's replicas skip a setting that was copied from there. That site has applied it to every object that was
@@ -155,7 +154,11 @@ impl ObjectHandle<'_> {
         request: &EncryptionRequest,
         data_key: Option<DataKey>,
     ) -> Result<BodyCipher, OperationError> {
-        let managed = request.managed.as_ref().or(self.default_encryption());
+        let default = match (&request.customer, &request.managed) {
+            (None, None) => self.default_encryption().await?,
+            _ => None,
+        };
+        let managed = request.managed.as_ref().or(default.as_ref());
         let mut label = None;
         let encryption = match (&request.customer, managed) {
             (Some(customer), _) => {

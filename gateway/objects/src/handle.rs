@@ -8,7 +8,6 @@ use ringfort_catalog::{Bucket, Catalog};
 use ringfort_coordinator::Coordinator;
 use ringfort_feed::Feeds;
 use ringfort_ring::ballot::Ballot;
-use ringfort_s3::encryption::ManagedEncryption;
 use ringfort_s3::lifecycle::{LifecycleDay, RuleSubject, ScheduledExpiry};
 use ringfort_s3::names::VersionId;
 use ringfort_s3::versioning::{Versioning, id_text};
@@ -29,7 +28,6 @@ pub struct Objects {
     tier_stores: TierStores,
     lifecycle_day: LifecycleDay,
     pub(crate) part_bytes_min: u64,
-    default_encryption: Option<ManagedEncryption>,
 }
 
 impl Objects {
@@ -45,7 +43,6 @@ impl Objects {
             catalog,
             lifecycle_day: LifecycleDay::lasting(Duration::from_hours(24)),
             part_bytes_min: crate::limits::PART_BYTES_MIN,
-            default_encryption: None,
         }
     }
 
@@ -60,13 +57,6 @@ impl Objects {
     #[must_use]
     pub fn with_part_bytes_min(mut self, bytes: u64) -> Self {
         self.part_bytes_min = bytes;
-        self
-    }
-
-    /// Sets the encryption that new objects get if neither the request nor the bucket specifies any.
-    #[must_use]
-    pub fn with_default_encryption(mut self, encryption: Option<ManagedEncryption>) -> Self {
-        self.default_encryption = encryption;
         self
     }
 
@@ -101,10 +91,6 @@ impl Objects {
     #[must_use]
     pub fn lifecycle_day(&self) -> LifecycleDay {
         self.lifecycle_day
-    }
-
-    pub(crate) fn default_encryption(&self) -> Option<&ManagedEncryption> {
-        self.default_encryption.as_ref()
     }
 
     /// The coordinator that performs quorum reads and writes.

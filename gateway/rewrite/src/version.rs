@@ -66,13 +66,13 @@ async fn try_rewrite(
         return Ok(RewriteOutcome::Unchanged);
     };
     // Going from SSE-KMS to SSE-S3 would let anonymous readers of a public bucket in.
-    let is_as_strict = |it: &&ManagedEncryption| {
+    let is_as_strict = |it: &ManagedEncryption| {
         it.algorithm == SseAlgorithm::Kms || own.algorithm != SseAlgorithm::Kms
     };
-    let new_encryption = match object.default_encryption().filter(is_as_strict) {
+    let new_encryption = match object.default_encryption().await?.filter(is_as_strict) {
         Some(default) => ManagedEncryption {
             context: own.context,
-            ..default.clone()
+            ..default
         },
         None => own,
     };

@@ -4,6 +4,7 @@ mod files;
 mod marks;
 mod people;
 mod plans;
+mod starts;
 mod stores;
 
 use crate::file::{FileError, SetupFile, Sources};
@@ -49,7 +50,10 @@ fn parse(text: &str) -> SetupFile {
 }
 
 fn store(node: &OneNode) -> Store {
-    let catalog = node.catalog();
+    store_of(node.catalog())
+}
+
+fn store_of(catalog: ringfort_catalog::Catalog) -> Store {
     Store {
         notifier: Notifier::new(catalog.clone(), Default::default()),
         replicator: Replicator::new(catalog.clone(), Default::default()),

@@ -1,40 +1,191 @@
-//! Where the admin token of a folder comes from: the first start, or `ringfort cluster admin-token`.
+//! Where the admin token of a folder comes from: the first start, a new value in the environment, or `ringfort cluster admin-token`.
+//!
+//! An environment that nobody has updated must not undo a replacement, so the folder remembers the hash of every token it has seen.
 
 use crate::failure::Failure;
 use crate::folder;
 use crate::input::text::unquote;
 use crate::member;
 use crate::secrets;
-use ringfort_admin_server::AdminAccess;
+use ringfort_admin_server::{AdminAccess, hash_token};
+use ringfort_control::file::Secrecy;
+use ringfort_control::layout_store::look_at_layout;
+use ringfort_gateway::Gateway;
+use ringfort_jobs::report::{self, STALE_SECRET_JOB};
+use ringfort_ring::level;
 use ringfort_wire::authority::Authority;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::identity::Identity;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::path::Path;
+use tokio::sync::watch;
 
 /// Fewer characters could be guessed.
 pub const CHARS_MIN: usize = 32;
+pub(crate) const HISTORY_FILE: &str = "admin-token.history";
 const VARIABLE: &str = "RINGFORT_ADMIN_TOKEN";
+
+/// The tokens that the starts of a process have seen, by their hashes in hexadecimal.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+struct TokenHistory {
+    /// The token of the last start. Empty before the first.
+    current: String,
+    /// Whether nothing else in the folder says what that token is.
+    is_only_record: bool,
+    /// The tokens that were replaced, or that a start has refused.
+    former: BTreeSet<String>,
+    /// Whether a start has had the variable.
+    has_seen_variable: bool,
+}
+
+#[cfg(test)]
+ringfort_pins::pin_json!(TokenHistory);
+
+impl TokenHistory {
+    /// Without its history, a process refuses the variable's token once. That is no reason not to start.
+    fn read(data: &Path) -> Self {
+        let read = folder::read_json(&data.join(HISTORY_FILE));
+        let read =
+            read.inspect_err(|failure| tracing::warn!(%failure, "going on without this file"));
+        read.ok().flatten().unwrap_or_default()
+    }
+
+    /// Notes a start with the token `kept`, and returns whether the `given` one replaces it. `is_complete`: whether the history
+    /// covers every replacement that the environment could undo.
+    fn start(&mut self, kept: String, given: Option<String>, is_complete: bool) -> bool {
+        let can_tell = self.has_seen_variable || is_complete && !self.current.is_empty();
+        self.has_seen_variable |= given.is_some();
+        let last = std::mem::replace(&mut self.current, kept.clone());
+        self.former
+            .extend(Some(last).filter(|it| !it.is_empty() && *it != kept));
+
+        let Some(given) = given.filter(|it| *it != kept) else {
+            return false;
+        };
+        let is_new = can_tell && !self.former.contains(&given);
+        let dead = if is_new {
+            std::mem::replace(&mut self.current, given)
+        } else {
+            given
+        };
+        self.former.insert(dead);
+        is_new
+    }
+}
 
 /// The folder's token. A new folder gets the one in the environment, or a generated one.
 pub fn read_or_create(data: &Path, environment: &Environment) -> Result<String, Failure> {
     if let Some(token) = chosen_for_new_folder(data)? {
         folder::write_admin_token(data, &token)?;
     }
-    let token = folder::admin_token(data, environment)?;
-    match secrets::variable(&secrets::environment, VARIABLE) {
-        Ok(Some(given)) if given != unquote(&token) => tracing::warn!(
-            "ignoring {VARIABLE}, because the data folder has another admin token: replace it with `ringfort cluster admin-token`"
-        ),
-        Ok(_) => {}
-        Err(error) => tracing::warn!(%error, "using the admin token of the data folder"),
+    folder::admin_token(data, environment)
+}
+
+/// The hash of a server's token. If the master key `is_external`, a token from the environment stays off the disks.
+pub(crate) fn of_server(
+    data: &Path,
+    is_external: bool,
+    environment: &Environment,
+) -> Result<[u8; 32], Failure> {
+    let history = TokenHistory::read(data);
+    let is_former = |token: &String| history.former.contains(&hex::encode(hash_token(token)));
+    let given = chosen_for_new_folder(data)?.filter(|it| !is_former(it));
+    let mut last = [0; 32];
+    let has_last =
+        history.is_only_record && hex::decode_to_slice(&history.current, &mut last).is_ok();
+    let kept = match given {
+        Some(given) if is_external => hash_token(&given),
+        Some(given) => folder::write_admin_token(data, &given).map(|()| hash_token(&given))?,
+        None if has_last && !folder::admin_token_path(data).exists() => last,
+        None => hash_token(&folder::admin_token(data, environment)?),
+    };
+    settle(data, kept)
+}
+
+/// Returns the hash of the token that this start uses: the environment's if that is a new one, and otherwise `kept`.
+pub(crate) fn settle(data: &Path, kept: [u8; 32]) -> Result<[u8; 32], Failure> {
+    // Commands read the same variable. There it may hold an operator's key, or a signed token, which must not gain all rights.
+    let is_token =
+        |it: &String| is_choosable(it) && !it.contains(':') && !it.starts_with("rfadmin1-");
+    let given = given().filter(is_token);
+    let layout = look_at_layout(data).ok().flatten();
+    let is_complete = layout.is_some_and(|it| it.level >= level::KNOWN_SECRETS);
+    let before = TokenHistory::read(data);
+    let mut history = before.clone();
+    let given_hash = given.as_deref().map(|it| hex::encode(hash_token(it)));
+    let is_replaced = history.start(hex::encode(kept), given_hash, is_complete);
+
+    let has_file = folder::admin_token_path(data).exists();
+    let is_member = !data.join("server.json").exists();
+    let mut hash = kept;
+    if let Some(token) = given.filter(|_| is_replaced) {
+        hash = hash_token(&token);
+        if has_file {
+            folder::write_admin_token(data, &token)?;
+        }
+        if is_member {
+            member::exchange_admin_token(data, hash)?;
+        }
+        tracing::warn!("the admin token is now the new one in {VARIABLE}");
     }
-    Ok(token)
+    history.is_only_record = !has_file && !is_member;
+    // A process must be able to start on a full disk.
+    if history != before
+        && let Err(failure) =
+            folder::write_json(&data.join(HISTORY_FILE), &history, Secrecy::Secret)
+    {
+        tracing::error!(%failure, "cannot remember the admin token's hash");
+    }
+    Ok(hash)
+}
+
+/// Has `doctor` say so if the environment holds another token than the one in use.
+pub(crate) fn report_if_stale(
+    access: &AdminAccess,
+    gateway: &Gateway,
+    stops: &watch::Receiver<bool>,
+) {
+    // Old folders hold a token with the quotes that an env file had around it.
+    let is_in_use = |it: &String| {
+        let spellings = [it.clone(), format!("'{it}'"), format!("\"{it}\"")];
+        spellings
+            .iter()
+            .any(|it| hash_token(it) == access.token_hash)
+    };
+    if given().is_none_or(|it| is_in_use(&it)) {
+        return;
+    }
+    let why = format!(
+        "A start has not applied {VARIABLE}, because that token may have been replaced, or is not fit to be one. If the store is \
+         right, correct or unset the variable, and restart. If the variable is right, run `ringfort cluster admin-token --data \
+         FOLDER --admin-token-file FILE`, and restart"
+    );
+    tracing::warn!("{why}");
+    let jobs = gateway
+        .coordinator()
+        .jobs()
+        .for_subject(VARIABLE.to_owned());
+    jobs.spawn(STALE_SECRET_JOB, stops, move || {
+        let why = why.clone();
+        async move {
+            report::error(why);
+            std::future::pending().await
+        }
+    });
+}
+
+/// The token in the environment. A variable that cannot be read does not stop a process that has a token.
+fn given() -> Option<String> {
+    let given = secrets::variable(&secrets::environment, VARIABLE);
+    let given = given
+        .inspect_err(|error| tracing::warn!(%error, "using the admin token of the data folder"));
+    given.ok().flatten()
 }
 
 /// Whether the environment holds this token.
 pub fn is_given(token: &str) -> bool {
-    let given = secrets::variable(&secrets::environment, VARIABLE);
-    given.is_ok_and(|given| given.as_deref() == Some(unquote(token)))
+    given().as_deref() == Some(unquote(token))
 }
 
 /// Rejects a token in the environment that a start would reject.
@@ -48,11 +199,15 @@ pub fn chosen_for_new_folder(data: &Path) -> Result<Option<String>, Failure> {
         return Ok(None);
     }
     match secrets::variable(&secrets::environment, VARIABLE)? {
-        Some(token) if !is_usable(&token) || token.contains(' ') => Err(Failure::usage(format!(
+        Some(token) if !is_choosable(&token) => Err(Failure::usage(format!(
             "{VARIABLE} needs at least {CHARS_MIN} printable ASCII characters without spaces; if it is not set, a token is generated"
         ))),
         token => Ok(token),
     }
+}
+
+fn is_choosable(token: &str) -> bool {
+    is_usable(token) && !token.contains(' ')
 }
 
 /// Whether a token is long enough, and fits in a header.
@@ -82,5 +237,43 @@ pub fn of_folder(data: &Path) -> Result<String, Failure> {
              set, or give --admin-token-file. If all are lost, `ringfort cluster admin-token` sets a new token",
             data.display()
         ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each step is a start with a variable, a start without one (`-`), or a command that sets a token (`=TOKEN`). Returns the
+    /// token after each start.
+    fn tokens(first: &str, steps: &str, is_complete: bool) -> String {
+        let (mut history, mut kept) = (TokenHistory::default(), first.to_owned());
+        let mut after = Vec::new();
+        for step in steps.split(' ') {
+            if let Some(token) = step.strip_prefix('=') {
+                token.clone_into(&mut kept);
+                continue;
+            }
+            let given = (step != "-").then(|| step.to_owned());
+            if history.start(kept.clone(), given, is_complete) {
+                step.clone_into(&mut kept);
+            }
+            after.push(kept.clone());
+        }
+        after.join(" ")
+    }
+
+    #[test]
+    fn a_new_token_takes_effect_and_a_replaced_one_returns_only_by_a_command() {
+        assert_eq!(tokens("a", "a b a - b", true), "a b b b b");
+        assert_eq!(tokens("a", "a =b a c b", true), "a b c c");
+        assert_eq!(tokens("a", "a b =a a b", true), "a b a a");
+        assert_eq!(tokens("a", "- b", true), "a b");
+    }
+
+    #[test]
+    fn a_folder_without_a_history_refuses_the_first_variable_that_differs() {
+        assert_eq!(tokens("b", "a a c", true), "b b c");
+        assert_eq!(tokens("b", "- a a c", false), "b b b c");
     }
 }

@@ -13,6 +13,8 @@ use std::path::Path;
 const FILES: &[(&str, Secrecy)] = &[
     ("identity.json", Secrecy::Plain),
     ("settings.json", Secrecy::Plain),
+    (crate::settings::protections::FILE, Secrecy::Plain),
+    (super::admin_token::HISTORY_FILE, Secrecy::Secret),
     ("membership.json", Secrecy::Secret),
     ("server.json", Secrecy::Plain),
     ("takeover.json", Secrecy::Plain),

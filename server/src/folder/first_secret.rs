@@ -1,7 +1,8 @@
 //! Keeps the first key's secret in step between the catalog, `root-key.json` and the environment.
 //!
 //! The catalog decides, and the file follows it. A new secret in the environment replaces the catalog's, as in MinIO. But an
-//! environment that nobody has updated must not undo a rotation, so the folder remembers the hashes of rotated secrets.
+//! environment that nobody has updated must not undo a rotation, so a start applies only a secret that the store does not know.
+//! The folder remembers the hashes of rotated secrets too, including those from before the catalog did.
 
 use super::first_key::ROOT_ACCOUNT;
 use super::{RootKey, root_key, root_key_path, write_json};
@@ -9,10 +10,10 @@ use crate::failure::Failure;
 use crate::input::text::unquote;
 use crate::secrets::GivenKeys;
 use ringfort_catalog::audit::AuditEvent;
-use ringfort_catalog::{AccessKey, Catalog, KeyTerms};
+use ringfort_catalog::{AccessKey, Catalog, KeyTerms, OfferedSecret};
 use ringfort_control::file::{self, Secrecy};
 use ringfort_gateway::Gateway;
-use ringfort_jobs::report;
+use ringfort_jobs::report::{self, STALE_SECRET_JOB};
 use ringfort_ring::level;
 use ringfort_wire::blocking::{spawn_blocking, wait_in_place};
 use ringfort_wire::link::Pulse;
@@ -24,6 +25,8 @@ use tokio::time::{sleep, timeout};
 
 /// The hashes, one in each line.
 pub(crate) const FORMER_FILE: &str = "root-key.former";
+/// Names the variables as a source of secrets.
+const SOURCE: &str = "RINGFORT_SECRET_KEY or MINIO_ROOT_PASSWORD";
 /// The first pause after a failure.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// The longest pause. A change of keys that this process makes or notices ends it.
@@ -37,6 +40,8 @@ pub(crate) struct FirstSecret {
     pub(crate) folder: PathBuf,
     /// The key in the environment, if it was meant for this store.
     pub(crate) given: Option<GivenKeys>,
+    /// Whether this source has always replaced the secret. Then a current `root-key.json` proves that an unknown one is new.
+    pub(crate) was_followed: bool,
     /// Whether the process serves S3, and so caches keys.
     pub(crate) has_cache: bool,
 }
@@ -45,7 +50,7 @@ impl FirstSecret {
     /// Starts the job. Waits a while if the environment may change the secret.
     #[boxed]
     pub(crate) async fn start(self, gateway: &Gateway, stops: &watch::Receiver<bool>) {
-        let catalog = gateway.catalog().clone();
+        let catalog = gateway.catalog().for_start();
         // With an external master key, no new secret reaches the disks.
         let kept = root_key(&self.folder).map(|it| it.filter(|_| !catalog.kms().is_external()));
         let kept = match kept {
@@ -53,8 +58,15 @@ impl FirstSecret {
             Ok(kept) => kept,
             Err(failure) => return tracing::warn!(%failure, "cannot read the first access key"),
         };
-        let both = kept.as_ref().zip(self.given.as_ref());
-        let waits = both.is_some_and(|(kept, given)| kept.secret_key != given.secret_key);
+        let is_kept = |given: &GivenKeys| {
+            kept.as_ref()
+                .is_some_and(|it| it.secret_key == given.secret_key)
+        };
+        let waits = self.has_cache && self.given.as_ref().is_some_and(|it| !is_kept(it));
+        let (jobs, until) = (
+            gateway.coordinator().jobs().for_subject(SOURCE.to_owned()),
+            stops.clone(),
+        );
         let (compared, mut comparisons) = watch::channel(());
         let environment = gateway.coordinator().environment().clone();
         let job = move || {
@@ -65,11 +77,20 @@ impl FirstSecret {
                 compared.clone(),
             );
             let pulse = Pulse::new(environment.now_ms());
+            let (jobs, until) = (jobs.clone(), until.clone());
             async move {
-                while let Err(failure) = this.take_given(&catalog, &mut kept).await {
-                    report::error(&failure);
+                let refused = loop {
+                    match this.take_given(&catalog, &mut kept).await {
+                        Ok(refused) => break refused,
+                        Err(failure) => report::error(&failure),
+                    }
                     report::pass_finished();
                     sleep(LOOK_EVERY).await;
+                };
+                if let Some(refused) = refused {
+                    let catalog = catalog.clone();
+                    let job = move || report_refused(catalog.clone(), refused.clone());
+                    jobs.spawn(STALE_SECRET_JOB, &until, job);
                 }
                 compared.send_replace(());
                 report::pass_finished();
@@ -102,54 +123,49 @@ impl FirstSecret {
         }
     }
 
-    /// Gives the key the environment's secret, or says why not.
+    /// Gives the key the environment's secret if that is a new one. Returns the offer if it is refused.
     #[boxed]
     async fn take_given(
         &self,
         catalog: &Catalog,
         kept: &mut Option<RootKey>,
-    ) -> Result<(), Failure> {
-        let Some(GivenKeys {
-            access_key,
-            secret_key,
-            ..
-        }) = &self.given
-        else {
-            return Ok(());
+    ) -> Result<Option<OfferedSecret>, Failure> {
+        let Some(given) = &self.given else {
+            return Ok(None);
         };
-        let key = match catalog.access_key(access_key).await {
+        let secret = &given.secret_key;
+        let mut offer = OfferedSecret {
+            key_id: given.access_key.clone(),
+            secret: secret.clone(),
+            is_current: false,
+            enables: false,
+        };
+        let key = match catalog.known_key(&offer.key_id).await {
             Err(error) if error.is_secret_lost() => None,
             found => found.map_err(Failure::failed)?,
         };
         let Some(key) = key.filter(|it| it.owner == ROOT_ACCOUNT) else {
-            tracing::warn!(
-                access_key,
-                "the access key in the environment has no effect: the store has no such key in use"
-            );
-            return Ok(());
+            return Ok(Some(offer));
         };
-        if unquote(&key.secret) == unquote(secret_key) {
-            return Ok(());
-        }
-        let is_former = wait_in_place(|| former(&self.folder))?.contains(&hash(secret_key));
+        offer.is_current = unquote(&key.secret) == unquote(secret);
+
         // Unless the file is current, it has missed secrets, and this may be one of them.
-        let Some(kept) = kept
-            .as_mut()
-            .filter(|it| it.secret_key == key.secret && !is_former)
-        else {
-            tracing::warn!(
-                access_key,
-                "ignoring the secret key or root password in the environment, because the key has another secret: update the \
-                 variable, or set the secret with `ringfort key rotate --secret-key-file`"
-            );
-            return kept.as_ref().map_or(Ok(()), |_| {
-                wait_in_place(|| remember(&self.folder, secret_key))
-            });
-        };
-        replace_secret(catalog, &key, secret_key).await?;
-        wait_in_place(|| store(&self.folder, secret_key))?;
-        kept.secret_key.clone_from(secret_key);
-        Ok(())
+        let is_file_current = kept.as_ref().is_some_and(|it| it.secret_key == key.secret);
+        let offers = std::slice::from_ref(&offer);
+        let refused = catalog.refused_secrets(SOURCE, offers, self.was_followed && is_file_current);
+        let is_refused = !refused.await.map_err(Failure::failed)?.is_empty();
+        if offer.is_current {
+            return Ok(None);
+        }
+        if is_refused || wait_in_place(|| former(&self.folder))?.contains(&hash(secret)) {
+            return Ok(Some(offer));
+        }
+        replace_secret(catalog, &key, secret).await?;
+        if let Some(kept) = kept {
+            wait_in_place(|| follow_file(&self.folder, &kept.secret_key, secret))?;
+            kept.secret_key.clone_from(secret);
+        }
+        Ok(None)
     }
 
     /// Writes the catalog's secret to the file, if it has changed. Returns whether the file is current.
@@ -175,8 +191,7 @@ impl FirstSecret {
                 kept.secret_key.clone(),
                 key.secret.clone(),
             );
-            let written =
-                spawn_blocking(move || remember(&folder, &old).and_then(|()| store(&folder, &new)));
+            let written = spawn_blocking(move || follow_file(&folder, &old, &new));
             match written.await.map_err(Failure::failed).and_then(|it| it) {
                 Ok(()) => kept.secret_key.clone_from(&key.secret),
                 Err(failure) => report::error(&failure),
@@ -184,6 +199,15 @@ impl FirstSecret {
         }
         key.secret == kept.secret_key
     }
+}
+
+async fn report_refused(catalog: Catalog, refused: OfferedSecret) {
+    let remedy = format!(
+        "If the store is right, correct or unset {SOURCE}, and restart. If the variable is right, run `ringfort key rotate {} \
+         --secret-key-file FILE`, or `ringfort key create` if the key is gone",
+        refused.key_id
+    );
+    catalog.report_refused_secrets(&[refused], &remedy).await;
 }
 
 /// Whoever sets a server's environment is its operator, so the key keeps its rights.
@@ -209,8 +233,9 @@ async fn replace_secret(catalog: &Catalog, key: &AccessKey, secret: &str) -> Res
     Ok(())
 }
 
-/// A file that the operator has taken away stays away.
-fn store(folder: &Path, secret: &str) -> Result<(), Failure> {
+/// Replaces the `old` secret in the file. A file that the operator has taken away stays away.
+fn follow_file(folder: &Path, old: &str, secret: &str) -> Result<(), Failure> {
+    remember(folder, old)?;
     let Some(mut key) = root_key(folder)? else {
         return Ok(());
     };

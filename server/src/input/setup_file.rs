@@ -34,11 +34,6 @@ impl LoadedSetup {
     /// # Errors
     /// What is wrong, with the lines.
     pub fn read(path: &Path, key_file: Option<&Path>, lookup: Lookup<'_>) -> Result<Self, Failure> {
-        let sources = Surroundings {
-            folder: path.parent().unwrap_or(path),
-            keys: key_file.map(read_keys).transpose()?.unwrap_or_default(),
-            lookup,
-        };
         let is_piped = path == Path::new("-");
         let yaml = text::read(
             "set-up",
@@ -48,7 +43,25 @@ impl LoadedSetup {
                 path
             },
         )?;
-        let file = SetupFile::parse(&yaml, &sources).map_err(|error| {
+        Self::parse(path, &yaml, key_file, lookup)
+    }
+
+    /// Checks the text of the file at `path`.
+    ///
+    /// # Errors
+    /// As [`LoadedSetup::read`].
+    pub fn parse(
+        path: &Path,
+        yaml: &str,
+        key_file: Option<&Path>,
+        lookup: Lookup<'_>,
+    ) -> Result<Self, Failure> {
+        let sources = Surroundings {
+            folder: path.parent().unwrap_or(path),
+            keys: key_file.map(read_keys).transpose()?.unwrap_or_default(),
+            lookup,
+        };
+        let file = SetupFile::parse(yaml, &sources).map_err(|error| {
             let mut why = harmless(&error.message);
             // The parser may notice a wrong character only in the next line.
             let mut near = yaml

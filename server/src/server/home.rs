@@ -103,6 +103,13 @@ impl ServerHome {
         &self.folders[0]
     }
 
+    /// Where those files can be read before the folder is open. A new first folder gets them from the newest copy.
+    pub(super) fn source(&self) -> &Path {
+        let newest = self.copies.iter().max_by_key(|(_, copy)| copy.rank());
+        let newest = newest.filter(|_| !self.path().join(MADE).exists());
+        newest.map_or(self.path(), |(folder, _)| folder)
+    }
+
     /// That folder, followed by the further ones that answer.
     pub(super) fn folders(&self) -> &[PathBuf] {
         &self.folders

@@ -9,17 +9,16 @@ use crate::settings::minio_variables::MinioVariables;
 use ringfort_wire::environment::Environment;
 use std::path::Path;
 
-/// The key that the environment gives: in Ringfort's variables, else in MinIO's, else in those of AWS.
+/// The key that the environment gives: in Ringfort's variables, or else in MinIO's.
 ///
-/// Unless the command line `is_minio`'s, an existing store ignores another key in MinIO's variables, which may be meant for a MinIO.
+/// Unless the command line `is_minio`'s, an existing store ignores another key id in MinIO's variables, which may be meant for a MinIO.
 pub(super) fn given(
     data: &Path,
     variables: &mut MinioVariables,
     is_minio: bool,
 ) -> Result<Option<GivenKeys>, Failure> {
-    let other = secrets::root_keys(&secrets::environment)?;
-    if other.as_ref().is_some_and(|keys| keys.is_ours) {
-        return Ok(other);
+    if let own @ Some(_) = secrets::root_keys(&secrets::environment)? {
+        return Ok(own);
     }
     let mut remaining = variables.clone();
     let mut of_minio = remaining.take_root_key();
@@ -39,9 +38,8 @@ pub(super) fn given(
         }
     }
     let is_kept = |given: &GivenKeys| {
-        kept.as_ref().is_none_or(|it| {
-            it.access_key == given.access_key && (is_minio || it.secret_key == given.secret_key)
-        })
+        kept.as_ref()
+            .is_none_or(|it| it.access_key == given.access_key)
     };
     let is_new = kept.is_none() && !first_key::is_made(data)?;
     match of_minio {
@@ -57,13 +55,13 @@ pub(super) fn given(
         ))),
         Err(failure) if is_minio || is_new => Err(failure),
         _ => {
-            if is_minio && is_new && other.is_none() {
+            if is_minio && is_new {
                 tracing::warn!(
                     "there is no default key minioadmin, so one is generated: to choose it, start an empty folder with MINIO_ROOT_USER \
                      and MINIO_ROOT_PASSWORD"
                 );
             }
-            Ok(other)
+            Ok(None)
         }
     }
 }
@@ -111,22 +109,15 @@ fn agree(kept: &RootKey, given: Option<&GivenKeys>) -> Result<(), Failure> {
         );
         return Ok(());
     }
-    if given.is_ours && given.access_key == kept.access_key {
+    if given.access_key == kept.access_key {
         // Only the catalog can tell whether the secret is a new one.
         return Ok(());
     }
-    if given.is_ours {
-        return Err(Failure::usage(format!(
-            "RINGFORT_ACCESS_KEY and RINGFORT_SECRET_KEY are not the first access key of this folder ({}): unset them, and \
-             create more keys with `ringfort key create`",
-            kept.access_key
-        )));
-    }
-    tracing::warn!(
-        access_key = %kept.access_key,
-        "ignoring AWS_ACCESS_KEY_ID in the environment, because it is not the first access key of this folder"
-    );
-    Ok(())
+    Err(Failure::usage(format!(
+        "RINGFORT_ACCESS_KEY and RINGFORT_SECRET_KEY are not the first access key of this folder ({}): unset them, and create \
+         more keys with `ringfort key create`",
+        kept.access_key
+    )))
 }
 
 #[cfg(test)]
@@ -135,26 +126,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_keys_than_the_kept_ones_are_refused_where_they_were_meant_for_us() {
+    fn other_keys_than_the_kept_ones_are_refused() {
         let kept = RootKey {
             access_key: "one".to_owned(),
             secret_key: "secretone".to_owned(),
             is_given: true,
         };
-        let given = |access: &str, is_ours| GivenKeys {
+        let given = |access: &str| GivenKeys {
             access_key: access.to_owned(),
             secret_key: "secretone".to_owned(),
-            is_ours,
         };
         let quoted = RootKey {
             secret_key: "'secretone'".to_owned(),
             ..kept.clone()
         };
-        assert!(agree(&quoted, Some(&given("one", true))).is_ok());
+        assert!(agree(&quoted, Some(&given("one"))).is_ok());
         assert!(agree(&kept, None).is_ok());
-        assert!(agree(&kept, Some(&given("one", true))).is_ok());
-        assert!(agree(&kept, Some(&given("two", false))).is_ok());
-        let refusal = agree(&kept, Some(&given("two", true))).unwrap_err();
+        assert!(agree(&kept, Some(&given("one"))).is_ok());
+        let refusal = agree(&kept, Some(&given("two"))).unwrap_err();
         assert!(refusal.message.contains("ringfort key create"));
         assert!(!refusal.message.contains("secretone"));
     }

@@ -8,11 +8,13 @@ use crate::failure::Failure;
 use crate::folder;
 use crate::input::{paths, ranges, text};
 use crate::listen::has_dual_stack;
+use crate::settings::gateway::GatewayFlags;
 use crate::settings::gateway_config::is_origin_pattern;
 use crate::settings::minio_variables::MinioVariables;
 use crate::settings::{absolute, listen_at};
 use crate::startup::Plan;
 use clap::Args;
+use ringfort_catalog::Protections;
 use ringfort_control::file::Secrecy;
 use std::net::{Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
@@ -21,6 +23,7 @@ use std::path::{Path, PathBuf};
 const REDIRECT_FILE: &str = "server-folders.json";
 const BITNAMI_DATA: &str = "/bitnami/minio/data";
 const CORS_ORIGINS: &str = "MINIO_API_CORS_ALLOW_ORIGIN";
+const AUTO_ENCRYPTION: &str = "MINIO_KMS_AUTO_ENCRYPTION";
 const S3_PORT: u16 = 9000;
 
 #[derive(Args, Clone, Debug, Default)]
@@ -49,15 +52,23 @@ pub(crate) struct MinioArgs {
 pub(super) struct MinioMode {
     /// Whether the S3 port and the admin port are given without a host.
     is_hostless: [bool; 2],
-    has_no_origins: bool,
+}
+
+/// The defaults of the S3 settings. MinIO's command line has its own, and a store that `is_open` also allows every origin.
+pub(super) fn defaults(is_minio: bool, is_open: bool) -> GatewayFlags {
+    GatewayFlags {
+        // Even with a region of its own, MinIO's clients ask for a bucket's location in us-east-1.
+        allow_any_region: is_minio.then_some(true),
+        allow_signature_v2: is_minio.then_some(true),
+        allow_reserved_bucket_names: is_minio.then_some(true),
+        cors_origin: Vec::from_iter(is_open.then(|| "*".to_owned())),
+        ..GatewayFlags::default()
+    }
 }
 
 impl MinioMode {
-    /// Opens the server as far as MinIO is open. Only for a store that has always been so: an upgrade must not open one.
-    pub(super) fn apply_open_defaults(&self, plan: &mut Plan) {
-        if self.has_no_origins {
-            plan.gateway.cors_origins = vec!["*".to_owned()];
-        }
+    /// Lets the ports without a host take IPv6 too, as MinIO's do.
+    pub(super) fn listen_on_both_families(&self, plan: &mut Plan) {
         let s3 = plan.s3_listen.as_mut().map(|(_, address)| address);
         let addresses = [s3, Some(&mut plan.admin_listen)];
         for (address, is_hostless) in addresses.into_iter().zip(self.is_hostless) {
@@ -94,10 +105,7 @@ impl MinioArgs {
             self.set_certificate(args)?;
             let is_hostless = self.set_addresses(args, variables)?;
             set_s3(args, variables)?;
-            return Ok(Some(MinioMode {
-                is_hostless,
-                has_no_origins: args.cors_origin.is_empty(),
-            }));
+            return Ok(Some(MinioMode { is_hostless }));
         }
         if variables.has("MINIO_ROOT") {
             check_bitnami(args)?;
@@ -231,10 +239,6 @@ fn set_s3(args: &mut ServerArgs, variables: &mut MinioVariables) -> Result<(), F
             .iter()
             .find_map(|name| variables.take(name));
     }
-    // Even with a region of its own, MinIO's clients ask for a bucket's location in us-east-1.
-    args.allow_any_region.get_or_insert(true);
-    args.allow_signature_v2.get_or_insert(true);
-    args.allow_reserved_bucket_names.get_or_insert(true);
     if args.cors_origin.is_empty() && variables.has(CORS_ORIGINS) {
         let origins = variables.take_list(CORS_ORIGINS).into_iter();
         let (usable, others): (Vec<_>, Vec<_>) = origins.partition(|it| is_origin_pattern(it));
@@ -254,8 +258,9 @@ fn set_s3(args: &mut ServerArgs, variables: &mut MinioVariables) -> Result<(), F
     if args.public_url.is_none() {
         args.public_url = variables.take("MINIO_SERVER_URL");
     }
-    if args.default_encryption.is_none() && variables.take_switch("MINIO_KMS_AUTO_ENCRYPTION")? {
-        args.default_encryption = Some("AES256".to_owned());
+    if args.default_encryption.is_none() && variables.has(AUTO_ENCRYPTION) {
+        let is_on = variables.take_switch(AUTO_ENCRYPTION)?;
+        args.default_encryption = Some(if is_on { "AES256" } else { Protections::OFF }.to_owned());
     }
     Ok(())
 }

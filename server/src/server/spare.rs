@@ -8,6 +8,7 @@ use super::folders::{FOLDER, has_copy};
 use super::manifest::ServerManifest;
 use crate::failure::Failure;
 use crate::folder;
+use crate::settings::protections;
 use crate::start_advice::missing_disk;
 use ringfort_control::acceptor::ControlAcceptor;
 use ringfort_control::file::{self, FileError, Secrecy};
@@ -28,7 +29,9 @@ const AGAIN_AFTER: Duration = Duration::from_secs(5);
 const FILES: &[(&str, Secrecy)] = &[
     ("settings.json", Secrecy::Plain),
     ("layout", Secrecy::Plain),
+    (protections::FILE, Secrecy::Plain),
     ("admin-token", Secrecy::Secret),
+    (folder::admin_token::HISTORY_FILE, Secrecy::Secret),
     (folder::first_secret::FORMER_FILE, Secrecy::Secret),
     ("root-key.json", Secrecy::Secret),
     ("root-key.made", Secrecy::Plain),
@@ -150,7 +153,8 @@ fn copy_files(from: &Path, to: &Path) -> Result<(), FileError> {
 /// them.
 pub(super) fn bring_back(copy: &Path, first: &Path) -> Result<(), FileError> {
     copy_some(copy, first, |name| {
-        matches!(name, "settings.json" | "recovery") || !first.join(name).exists()
+        matches!(name, "settings.json" | protections::FILE | "recovery")
+            || !first.join(name).exists()
     })
 }
 

@@ -8,7 +8,6 @@ use crate::folder::{self, RootKey};
 use crate::listen::Endpoint;
 use crate::output::print_line;
 use ringfort_admin_api::figures::{bytes, quoted};
-use ringfort_gateway::config::GatewayConfig;
 use ringfort_ring::layout::{DiskEntry, Layout};
 use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
@@ -18,7 +17,7 @@ use std::path::Path;
 pub(super) struct StartupSummary<'a> {
     pub(super) endpoint: &'a Endpoint,
     pub(super) data: &'a Path,
-    pub(super) config: &'a GatewayConfig,
+    pub(super) region: &'a str,
     /// The first access key; `None` if it was deleted.
     pub(super) key: Option<&'a RootKey>,
     /// Whether the folder keeps the first access key.
@@ -103,7 +102,7 @@ fn welcome(up: &StartupSummary<'_>, is_terminal: bool) -> String {
         authority,
     } = up.endpoint;
     let s3 = s3.as_deref().unwrap_or_default();
-    let region = &up.config.region;
+    let region = up.region;
     let data = up.data.display();
     let drawn = up.key.filter(|key| folder::is_drawn(key));
     let shown = drawn.filter(|_| is_terminal);
@@ -226,7 +225,7 @@ mod tests {
         let up = StartupSummary {
             endpoint: &Endpoint::new(Some(any), any, None),
             data: Path::new("/d"),
-            config: &GatewayConfig::default(),
+            region: "us-east-1",
             key,
             has_key_file: true,
             full_below: None,
@@ -242,7 +241,7 @@ mod tests {
         let up = StartupSummary {
             endpoint: &Endpoint::new(Some(any), any, None),
             data: Path::new("/d"),
-            config: &GatewayConfig::default(),
+            region: "us-east-1",
             key: None,
             has_key_file: true,
             full_below: Some(1 << 30),

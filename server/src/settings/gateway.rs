@@ -32,13 +32,13 @@ macro_rules! with_gateway_settings {
         with_gateway_settings! {
             @ $inner $(#[$of_struct])* struct $name { $($own)* }
             /// A PEM file with the TLS certificate for the S3 and admin ports, and the intermediate certificates (repeatable:
-            /// clients get the certificate for the host name that they request)
+            /// clients get the certificate for the host name that they request). Remembered; `none` turns TLS off
             #[arg(long, env = "RINGFORT_TLS_CERT", value_delimiter = ',')]
             tls_cert: Vec<std::path::PathBuf>,
             /// The private key of each --tls-cert [default: in the same file]
             #[arg(long, env = "RINGFORT_TLS_KEY", value_delimiter = ',')]
             tls_key: Vec<std::path::PathBuf>,
-            /// Serve TLS with a certificate that is generated in --data, for trying it out
+            /// Serve TLS with a certificate that is generated in --data, for trying it out. Remembered; `=false` turns it off
             #[arg(long, env = "RINGFORT_TLS_SELF_SIGNED")]
             #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
             tls_self_signed: Option<bool>,
@@ -46,7 +46,7 @@ macro_rules! with_gateway_settings {
             /// such as 10.0.0.0/8 (repeatable)
             #[arg(long, env = "RINGFORT_TRUSTED_PROXY", value_delimiter = ',')]
             trusted_proxy: Vec<String>,
-            /// The region in the signatures of clients [default: us-east-1]
+            /// The region in the signatures of clients; the store records it [default: as recorded, or else us-east-1]
             #[arg(long, env = "RINGFORT_REGION", value_parser = clap::builder::NonEmptyStringValueParser::new())]
             region: Option<String>,
             /// Also accept signatures and new buckets that name another region
@@ -61,7 +61,7 @@ macro_rules! with_gateway_settings {
             /// [default: none]
             #[arg(long, env = "RINGFORT_CORS_ORIGIN", value_delimiter = ',')]
             cors_origin: Vec<String>,
-            /// A domain for virtual-host-style requests, to `<bucket>.<domain>` (repeatable)
+            /// A domain for virtual-host-style requests, to `<bucket>.<domain>` (repeatable). Remembered; `none` removes them
             #[arg(long, env = "RINGFORT_BASE_DOMAIN", value_delimiter = ',')]
             base_domain: Vec<String>,
             /// Also accept Signature Version 2, which is less secure
@@ -72,7 +72,8 @@ macro_rules! with_gateway_settings {
             #[arg(long, env = "RINGFORT_ALLOW_SSE_C_OVER_HTTP")]
             #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
             allow_sse_c_over_http: Option<bool>,
-            /// Encrypt new objects in buckets without a default of their own: `AES256` or `aws:kms:NAME`. Set it on every gateway
+            /// Encrypt new objects in buckets without a default of their own: `AES256`, `aws:kms:NAME` or `none`. The store records
+            /// it for all gateways [default: as recorded]
             #[arg(long, env = "RINGFORT_DEFAULT_ENCRYPTION")]
             default_encryption: Option<String>,
             /// Where static websites are served; the port must differ from the S3 port
@@ -110,7 +111,8 @@ macro_rules! with_gateway_settings {
             /// Further scopes that the console asks for to get those claims, separated by commas
             #[arg(long, env = "RINGFORT_OIDC_SCOPES", value_name = "SCOPES")]
             oidc_scopes: Option<String>,
-            /// The --oidc-issuer whose people become users, if there are several. Their tokens must name the first --oidc-audience
+            /// The --oidc-issuer whose people become users, if there are several. Their tokens must name the first
+            /// --oidc-audience. The store records it; `none` removes the provider
             #[arg(long, env = "RINGFORT_OIDC_PEOPLE_ISSUER", value_name = "URL")]
             oidc_people_issuer: Option<String>,
             /// How long a person's keys work after their last sign-in at the provider [default: 30d]
@@ -122,7 +124,8 @@ macro_rules! with_gateway_settings {
             /// The folder with the pod's own `token` and `ca.crt` [default: /var/run/secrets/kubernetes.io/serviceaccount]
             #[arg(long, env = "RINGFORT_OIDC_KUBERNETES_FOLDER", value_name = "FOLDER")]
             oidc_kubernetes_folder: Option<std::path::PathBuf>,
-            /// The LDAP server or Active Directory whose people become users: ldaps://HOST, or ldap://HOST for StartTLS
+            /// The LDAP server or Active Directory whose people become users: ldaps://HOST, or ldap://HOST for StartTLS. The
+            /// store records it; `none` removes the directory
             #[arg(long, env = "RINGFORT_LDAP_URL")]
             ldap_url: Option<String>,
             /// `verify` checks the directory's certificate, `skip-verify` accepts any, and `off` sends passwords in the clear
@@ -211,7 +214,7 @@ macro_rules! with_gateway_settings {
             /// How often every version's chunks and key are verified; 0: never. Use the same in every process [default: 7d]
             #[arg(long, env = "RINGFORT_VERIFY_INTERVAL")]
             verify_interval: Option<$crate::settings::DurationArg>,
-            /// Also send this process's audit log to this event target (see `ringfort target`)
+            /// Also send this process's audit log to this event target (see `ringfort target`). Remembered; `none` stops it
             #[arg(long, env = "RINGFORT_AUDIT_TARGET")]
             audit_target: Option<String>,
             /// For tests: the length of a day for lifecycle rules; must be the same on every gateway [default: 24h]

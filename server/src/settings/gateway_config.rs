@@ -23,6 +23,10 @@ impl GatewayFlags {
         settings::check_region(self.region.as_deref())?;
         settings::check_base_domains(&self.base_domain)?;
         check_websites(self.website_listen, &self.website_domain)?;
+        self.default_encryption
+            .as_deref()
+            .map(check_encryption)
+            .transpose()?;
         let defaults = GatewayConfig::default();
         let public_url = self.public_url.as_deref().and_then(parse_endpoint);
         let ownership = self.default_object_ownership.as_deref();
@@ -35,11 +39,6 @@ impl GatewayFlags {
             public_host: public_url.and_then(|(_, host)| name_of(&host)),
             allow_signature_v2: self.allow_signature_v2.unwrap_or_default(),
             allow_sse_c_over_http: self.allow_sse_c_over_http.unwrap_or_default(),
-            default_encryption: self
-                .default_encryption
-                .as_deref()
-                .map(default_encryption)
-                .transpose()?,
             shutdown_grace: drain.timeout,
             download_stall_timeout: download_stall_timeout(self.download_stall_timeout)?,
             lifecycle_day: lifecycle_day(self.lifecycle_day)?,
@@ -109,13 +108,13 @@ fn cors_origins(given: &[String]) -> Result<Vec<String>, Failure> {
     }
 }
 
-fn default_encryption(text: &str) -> Result<ManagedEncryption, Failure> {
+fn check_encryption(text: &str) -> Result<(), Failure> {
     let refuse = |why: &str| Failure::usage(format!("--default-encryption {text}: {why}"));
     let encryption: ManagedEncryption = text.parse().map_err(refuse)?;
     if let Some(id) = &encryption.key_id {
         KeyName::from_key_id(id).map_err(|error| refuse(&error.to_string()))?;
     }
-    Ok(encryption)
+    Ok(())
 }
 
 /// How long a client may stop reading a response, from settings.

@@ -170,7 +170,6 @@ impl MinioVariables {
                     return Ok(Some(GivenKeys {
                         access_key,
                         secret_key,
-                        is_ours: true,
                     }));
                 }
                 _ => {

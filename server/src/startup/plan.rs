@@ -8,6 +8,7 @@ use crate::listen::tls::TlsSettings;
 use crate::machine::MACHINE;
 use crate::settings::gateway::GatewayFlags;
 use crate::settings::kms;
+use crate::settings::protections::{self, Remembered};
 use ringfort_coordinator::CoordinatorOptions;
 use ringfort_gateway::config::{AuditTarget, GatewayConfig};
 use ringfort_wire::environment::Environment;
@@ -34,19 +35,24 @@ pub(crate) struct Plan {
     pub(crate) admin: AdminApi,
     pub(super) tls: TlsSettings,
     pub(super) flags: GatewayFlags,
+    pub(super) remembered: Remembered,
     pub(super) audit_targets: Vec<Arc<AuditTarget>>,
     pub(super) drain: DrainOptions,
 }
 
 impl Plan {
-    /// Validates the settings that every kind of process takes.
+    /// Validates the settings that every kind of process takes: the `given` ones, those that `data` remembers, and `defaults`.
     pub(crate) fn new(
         data: PathBuf,
         s3_listen: Option<(&'static str, SocketAddr)>,
         admin_listen: SocketAddr,
-        flags: GatewayFlags,
+        (given, defaults): (&GatewayFlags, &GatewayFlags),
         drain: DrainOptions,
     ) -> Result<Self, Failure> {
+        let (remembered, flags) = Remembered::recall(&data, given, defaults)?;
+        let flags = protections::without_turned_off(&flags)?;
+        let mut gateway = flags.config(drain)?;
+        protections::add_stated(given, &mut gateway.protections)?;
         let audit = flags.audit_target.clone();
         Ok(Self {
             audit_targets: Vec::from_iter(audit.map(|it| AuditTarget::new(it, None))),
@@ -54,14 +60,17 @@ impl Plan {
             s3_listen,
             admin_listen,
             environment: Environment::os(),
-            gateway: flags.config(drain)?,
+            gateway,
             setup: super::setup::load(&flags)?,
             admin: AdminApi::new(&flags)?,
             coordinator: flags.coordinator_options()?,
-            tls: flags.tls()?,
+            tls: flags
+                .tls()
+                .map_err(|it| remembered.explain_tls(given, it))?,
             has_takeover: false,
             is_one_off: false,
             flags,
+            remembered,
             drain,
         })
     }

@@ -2,7 +2,7 @@
 
 use super::Plan;
 use crate::failure::Failure;
-use crate::folder::admin_endpoint;
+use crate::folder::{admin_endpoint, admin_token};
 use crate::listen::s3::{S3Listeners, S3Server, gateway_ready};
 use crate::listen::tls::Tls;
 use crate::listen::{self, AdminListener, Endpoint, ReadinessCheck};
@@ -118,8 +118,9 @@ impl Process {
         self.start_audit_log(parts);
         match self.plan.s3_listen {
             Some(_) => parts.gateway.start_background(&self.stops),
-            None => parts.gateway.start_common_jobs(&self.stops),
+            None => parts.gateway.start_common_jobs(false, &self.stops),
         }
+        admin_token::report_if_stale(&parts.access, &parts.gateway, &self.stops);
         parts.gateway.coordinator().jobs().adopt(&self.early_jobs);
         super::surroundings::watch(self, parts);
     }

@@ -3,9 +3,10 @@
 use super::Plan;
 use crate::failure::Failure;
 use crate::secrets::{self, read_spellings};
+use crate::settings::gateway::GatewayFlags;
 use crate::settings::minio_identity::{self, ProviderSecrets};
 use crate::settings::minio_variables::MinioVariables;
-use crate::settings::{ldap, oidc};
+use crate::settings::{ldap, oidc, protections};
 use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
 
 impl Plan {
@@ -69,6 +70,14 @@ impl Plan {
             None => {}
         }
 
+        // MinIO's variables have added flags, and the people's issuer need not be named.
+        let stated = GatewayFlags {
+            region: None,
+            oidc_people_issuer: people.openid.as_ref().map(|it| it.issuer.to_string()),
+            ..flags.clone()
+        };
+        protections::add_stated(&stated, &mut self.gateway.protections)?;
+
         self.gateway.oidc_kubernetes = oidc::kubernetes(flags, &issuers, &secrets::environment)?;
         self.gateway.oidc_issuers = issuers;
         self.gateway.oidc_audiences.clone_from(&flags.oidc_audience);
@@ -95,7 +104,7 @@ mod tests {
             "data".into(),
             None,
             or_loopback(None, 0),
-            parse(settings).unwrap(),
+            (&parse(settings).unwrap(), &GatewayFlags::default()),
             drain,
         )
         .unwrap();

@@ -1,15 +1,18 @@
 //! Applies the file of `--setup`: before S3 opens, or as soon as that is possible.
 //!
-//! It never removes anything. Several processes may do it at once, because every change is safe to repeat.
+//! It never removes anything, and brings back no revoked secret.
+//! Several processes may do it at once, because every change is safe to repeat.
 
 use crate::failure::Failure;
 use crate::input::setup_file::LoadedSetup;
 use crate::secrets;
 use crate::settings::gateway::GatewayFlags;
+use ringfort_admin_api::figures::quoted;
 use ringfort_admin_api::setup::{Remark, SetupAction, SetupReport};
+use ringfort_catalog::OfferedSecret;
 use ringfort_catalog::skip::MaybeDamage as _;
 use ringfort_gateway::Gateway;
-use ringfort_jobs::report;
+use ringfort_jobs::report::{self, STALE_SECRET_JOB};
 use ringfort_setup::{Author, PlanOptions, SetupError, Store};
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
@@ -47,13 +50,13 @@ pub(super) fn load(flags: &GatewayFlags) -> Result<Option<Arc<LoadedSetup>>, Fai
 ///
 /// # Errors
 /// The file has mistakes, and the store has no buckets yet. A store in use must start even if it has drifted from its file.
-pub(super) async fn apply(
+pub async fn apply(
     file: &Arc<LoadedSetup>,
     gateway: &Gateway,
     stops: &watch::Receiver<bool>,
 ) -> Result<(), Failure> {
     let store = Store {
-        catalog: gateway.catalog().clone(),
+        catalog: gateway.catalog().for_start(),
         notifier: gateway.notifier().clone(),
         replicator: gateway.replicator().clone(),
         tiers: gateway.tiers().clone(),
@@ -61,7 +64,16 @@ pub(super) async fn apply(
     };
     let (verdict, mut verdicts) = watch::channel(None);
     let file = Arc::clone(file);
-    let job = move || until_applied(store.clone(), Arc::clone(&file), verdict.clone());
+    let (refused, refusals) = watch::channel(Vec::new());
+    report_refused(&file, gateway, refusals, stops);
+    let job = move || {
+        until_applied(
+            store.clone(),
+            Arc::clone(&file),
+            verdict.clone(),
+            refused.clone(),
+        )
+    };
     let coordinator = gateway.coordinator();
     coordinator.jobs().spawn("apply-setup", stops, job);
     let patience = coordinator
@@ -73,6 +85,35 @@ pub(super) async fn apply(
     verdicts.borrow().clone().map_or(Ok(()), Err)
 }
 
+/// Starts the job that shows `doctor` the secrets which the latest pass has refused.
+fn report_refused(
+    file: &LoadedSetup,
+    gateway: &Gateway,
+    refusals: watch::Receiver<Vec<OfferedSecret>>,
+    stops: &watch::Receiver<bool>,
+) {
+    let path = file.path().display().to_string();
+    let remedy = format!(
+        "If the store is right, correct the set-up file, and restart. If the file is right, run `ringfort apply {}`",
+        quoted(&path)
+    );
+    let catalog = gateway.catalog().clone();
+    let jobs = gateway.coordinator().jobs().for_subject(path);
+    jobs.spawn(STALE_SECRET_JOB, stops, move || {
+        let (catalog, mut refusals, remedy) = (catalog.clone(), refusals.clone(), remedy.clone());
+        async move {
+            loop {
+                let refused = refusals.borrow_and_update().clone();
+                tokio::select! {
+                    biased;
+                    Ok(()) = refusals.changed() => {}
+                    () = catalog.report_refused_secrets(&refused, &remedy) => {}
+                }
+            }
+        }
+    });
+}
+
 /// Why a pass has not brought the store into line with the file.
 enum Setback {
     Unreadable(String),
@@ -81,15 +122,27 @@ enum Setback {
     Failures(String),
 }
 
+impl From<SetupError> for Setback {
+    fn from(error: SetupError) -> Self {
+        match error {
+            SetupError::Catalog(error) if error.damage().is_some() => {
+                Self::Damaged(error.to_string())
+            }
+            error => Self::Unreadable(error.to_string()),
+        }
+    }
+}
+
 /// `verdict` gets a value once the start need not wait any more: the failure that ends it, if any.
 async fn until_applied(
     store: Store,
     file: Arc<LoadedSetup>,
     verdict: watch::Sender<Option<Failure>>,
+    refused: watch::Sender<Vec<OfferedSecret>>,
 ) {
     let (mut pause, mut failed_passes, mut last) = (FIRST_PAUSE, 0, String::new());
     let mut failures = Vec::new();
-    while let Err(setback) = pass(&store, &file, &mut failures).await {
+    while let Err(setback) = pass(&store, &file, &mut failures, &refused).await {
         let why = match setback {
             Setback::Unreadable(why) => why,
             // Only an operator can end this, and needs a running server for it.
@@ -128,18 +181,13 @@ async fn pass(
     store: &Store,
     file: &LoadedSetup,
     failures: &mut Vec<Remark>,
+    refused: &watch::Sender<Vec<OfferedSecret>>,
 ) -> Result<(), Setback> {
     let options = PlanOptions {
         appoints_operators: true,
         ..PlanOptions::default()
     };
-    let plan = store.plan(file.setup(), options).await;
-    let mut plan = plan.map_err(|error| match error {
-        SetupError::Catalog(error) if error.damage().is_some() => {
-            Setback::Damaged(error.to_string())
-        }
-        error => Setback::Unreadable(error.to_string()),
-    })?;
+    let mut plan = store.plan(file.setup(), options).await?;
     if !plan.mistakes.is_empty() {
         let buckets = store.catalog.list_buckets().await;
         return Err(Setback::Mistakes {
@@ -155,6 +203,7 @@ async fn pass(
     // Earlier releases accepted such a file, so it must not keep the rest from being applied.
     let withheld = file.doubts().new_placeholders(&plan.report().changes);
     plan.withhold(&withheld);
+    refused.send_replace(store.withhold_revoked(&mut plan, &path).await?);
     match failures.is_empty() {
         true => log_plan(&plan.report(), file),
         false => plan.keep_only(failures),

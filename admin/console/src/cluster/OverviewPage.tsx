@@ -4,7 +4,7 @@ import { FirstSteps } from "../buckets/FirstSteps";
 import { useBuckets } from "../buckets/queries";
 import { bytes, capitalize, dateTime, number, sum, withLocalTimes } from "../lib/format";
 import { useSession } from "../session/session";
-import { Card, Page } from "../ui/layout";
+import { Card, Facts, Page } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { Notice, Prose } from "../ui/status";
 import { CapacityTable } from "./Capacity";
@@ -56,6 +56,7 @@ export function OverviewPage() {
                   )}
                 </Card>
               )}
+              <Protections status={status} />
               <Card title="Evidence" summary="What the report rests on.">
                 <ClaimTable report={report} />
               </Card>
@@ -68,6 +69,19 @@ export function OverviewPage() {
 }
 
 const Start = () => useBuckets().data?.length === 0 && <FirstSteps />;
+
+function Protections({ status }: { status: Status }) {
+  const recorded = Object.entries(status.protections ?? {}).map(([name, value]) => [`--${name}`, value]);
+  return (
+    <Card title="Recorded settings" summary="A start that leaves one of these out does not weaken the store.">
+      {status.protections_error && <p>They could not be read: {status.protections_error}</p>}
+      {!status.protections_error && recorded.length === 0 && (
+        <p className="muted">No start has stated a default encryption, a region or a provider of people.</p>
+      )}
+      {recorded.length > 0 && <Facts facts={Object.fromEntries(recorded)} />}
+    </Card>
+  );
+}
 
 function Verdict({ status, report }: { status: Status; report: Report }) {
   const { nodes } = status;

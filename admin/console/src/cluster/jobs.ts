@@ -21,6 +21,8 @@ const TITLES: Record<string, string> = {
   compact: "Freeing disk space",
   conductor: "Planning repairs and moves",
   "copy-keys": "Copying built-in encryption keys",
+  "keep-protections": "Comparing settings with the store’s",
+  "report-stale-secret": "Watching for secrets that a start has refused",
   "follow-first-key": "Keeping the first key’s file current",
   "copy-server-files": "Copying the server’s own files",
   "delete-chunks": "Erasing deleted data",

@@ -262,6 +262,14 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
         DiskNearlyFull => disk(it).free_bytes = 1,
         DiskSlow => disk(it).health.get_or_insert_default().slow_since_ms = Some(1),
         AuditTargetFailing => job(it, AUDIT_JOB, "siem", STALLED_UNIT, error),
+        SettingsConflict => job(it, ringfort_jobs::report::PROTECTIONS_JOB, "", "", error),
+        StaleSecret => job(
+            it,
+            ringfort_jobs::report::STALE_SECRET_JOB,
+            "setup.yaml",
+            "",
+            error,
+        ),
         DiskLagging => lag(it, true),
         LinkLagging => lag(it, false),
         ProcessorsBusy => {

@@ -58,6 +58,10 @@ pub(crate) async fn restore(
                 "the saved store dropped the slash at the start of a key, and this one keeps it: if applications use such keys, \
                  restore into a store that was created with --leading-slash drop".to_owned()
             }),
+            Ok(BackupEntry::Protections(saved)) => {
+                let loaded = catalog.load_saved_protections(saved).await;
+                loaded.err().map(|error| error.to_string())
+            }
             Ok(BackupEntry::Account(account, quota, limit)) => {
                 let loaded = load_saved_account(catalog, &caller, &account, quota, limit).await;
                 loaded.err().map(|error| error.to_string())

@@ -43,13 +43,14 @@ pub(crate) async fn gather_planning_for(state: &AdminState, limit: Duration) -> 
 /// Asks all nodes, and builds the status from those that answer. It plans no steps.
 pub(crate) async fn observe(state: &AdminState) -> ClusterStatus {
     let replicator = &state.replicator;
-    let (status, damage, vanished_buckets, links, tiers, site) = tokio::join!(
+    let (status, damage, vanished_buckets, links, tiers, site, protections) = tokio::join!(
         Box::pin(gather_nodes(state)),
         crate::damage::for_status(state),
         Box::pin(super::vanished::buckets(&state.coordinator)),
         in_time(Box::pin(try_join(replicator.links(), replicator.roles()))),
         in_time(Box::pin(crate::tiers::describe_all(state))),
-        in_time(Box::pin(state.sites.status()))
+        in_time(Box::pin(state.sites.status())),
+        in_time(Box::pin(state.catalog.stored_protections()))
     );
     let bucket_replication_error = links.as_ref().err().cloned();
     let (bucket_replication, bucket_roles) = links.unwrap_or_default();
@@ -63,6 +64,10 @@ pub(crate) async fn observe(state: &AdminState) -> ClusterStatus {
         bucket_roles,
         site_error: site.as_ref().err().cloned(),
         site: site.ok().and_then(|it| it.site),
+        protections: (protections.iter().flat_map(|it| it.in_force()))
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .collect(),
+        protections_error: protections.err(),
         tiers_error: tiers.as_ref().err().cloned(),
         tiers: tiers.unwrap_or_default(),
         ..status

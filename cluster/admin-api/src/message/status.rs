@@ -116,6 +116,12 @@ pub struct ClusterStatus {
     /// Why they could not be read.
     #[serde(default)]
     pub clones_error: Option<String>,
+    /// The settings that the store has recorded, by the names of their flags.
+    #[serde(default)]
+    pub protections: std::collections::BTreeMap<String, String>,
+    /// Why they could not be read.
+    #[serde(default)]
+    pub protections_error: Option<String>,
     /// What brings the nodes and disks back to health, in order. Empty if they need nothing, and from older releases.
     #[serde(default)]
     pub steps: Vec<crate::step::Step>,

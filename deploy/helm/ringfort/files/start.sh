@@ -45,8 +45,7 @@ others_are_new() {
 }
 
 create() {
-  RINGFORT_ACCESS_KEY_FILE="$KEYS/access-key" RINGFORT_SECRET_KEY_FILE="$KEYS/secret-key" RINGFORT_NODES="$NODES" \
-    ringfort cluster init --gateways 0 >/dev/null ||
+  RINGFORT_NODES="$NODES" ringfort cluster init --gateways 0 >/dev/null ||
     echo "Creating the cluster failed. Trying to start from the existing folder."
 }
 
@@ -56,6 +55,8 @@ if [ ! -e /proc/net/if_inet6 ]; then
 fi
 busybox mkdir -p "$RINGFORT_DATA"
 if [ "$role" = node ]; then
+  # The node that has created the cluster also applies a new secret of this key.
+  export RINGFORT_ACCESS_KEY_FILE="$KEYS/access-key" RINGFORT_SECRET_KEY_FILE="$KEYS/secret-key"
   # From now on, restore.sh refuses the names that it has used on this volume.
   for mark in "$RINGFORT_DATA"/restoring-*; do
     [ ! -e "$mark" ] || busybox mv "$mark" "$RINGFORT_DATA/restored-${mark##*/restoring-}"

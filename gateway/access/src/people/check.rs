@@ -6,7 +6,8 @@ use super::{LdapPeople, People, SignInError};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use ringfort_catalog::{
-    CatalogError, DIRECTORY_JOB_REGISTER, DirectoryCheck, Provider, Register, Stored,
+    CatalogError, DIRECTORY_JOB_REGISTER, DirectoryCheck, Provider, ProviderSettings, Register,
+    Stored,
 };
 use ringfort_directory::DirectoryError;
 use ringfort_jobs::{
@@ -116,7 +117,9 @@ impl SharedJob for CheckJob {
 impl CheckJob {
     async fn is_due(&self) -> Result<bool, CatalogError> {
         let Self(people, ldap) = self;
-        if people.catalog.require_people().is_err() {
+        // A gateway that cannot check leaves the lease to one that can.
+        let has_settings = people.catalog.has_settings_of(ProviderSettings::LDAP);
+        if people.catalog.require_people().is_err() || !has_settings.await? {
             return Ok(false);
         }
         let last = people.catalog.directory_check(people.account()).await?;
@@ -158,6 +161,7 @@ impl People {
     #[boxed]
     pub async fn check(&self) -> Result<Option<String>, SignInError> {
         let (ldap, catalog, account) = (self.require_ldap()?, &self.catalog, self.account());
+        self.require_settings(ProviderSettings::LDAP).await?;
         let last = catalog.directory_check(account).await?;
         let mut check = catalog.begin_directory_check(millis(ldap.keys_last))?;
         ldap.directory.probe().await?;

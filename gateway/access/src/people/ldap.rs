@@ -6,7 +6,7 @@ use super::{
 };
 use ringfort_catalog::{
     CatalogError, GroupLink, Identity, IdentityKind, PERSON_GROUPS_MAX, PERSON_TEXT_BYTES_MAX,
-    Person, Provider, Suspension, dn_key,
+    Person, Provider, ProviderSettings, Suspension, dn_key,
 };
 use ringfort_directory::{DirectoryError, Entry, EntryKey};
 use ringfort_wire::task::boxed;
@@ -49,7 +49,7 @@ impl People {
         client: Option<IpAddr>,
     ) -> Result<SignedIn, SignInError> {
         let ldap = self.require_ldap()?;
-        self.catalog.require_people()?;
+        self.require_settings(ProviderSettings::LDAP).await?;
         // Many servers treat a bind without a password as anonymous, and accept it.
         if password.is_empty() || login.len().max(password.len()) > PERSON_TEXT_BYTES_MAX {
             return Err(SignInError::WrongCredentials);

@@ -21,8 +21,8 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
 use ringfort_catalog::audit::{AuditEvent, excerpt};
 use ringfort_catalog::{
-    Catalog, CatalogError, Identity, IdentityError, IdentityRights, Person, ROOT_ACCOUNT,
-    SessionSeed,
+    Catalog, CatalogError, Identity, IdentityError, IdentityRights, Person, ProviderSettings,
+    ROOT_ACCOUNT, SessionSeed,
 };
 use ringfort_directory::DirectoryError;
 use std::sync::Arc;
@@ -204,6 +204,14 @@ impl People {
         Err(SignInError::Denied(format!(
             "There is no account {account:?}: ask an administrator to correct --people-account, or to run `ringfort account create`"
         )))
+    }
+
+    /// Refuses to use a provider with fewer settings than the store has recorded for it.
+    async fn require_settings(&self, provider: ProviderSettings) -> Result<(), SignInError> {
+        self.catalog.require_people()?;
+        let why = "This gateway lacks one of the provider's settings: `ringfort doctor` names it";
+        let has_all = self.catalog.has_settings_of(provider).await?;
+        has_all.then_some(()).ok_or(SignInError::Off(why))
     }
 
     /// Refuses a person who would have no right. An account has room for only so many users.

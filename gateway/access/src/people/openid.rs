@@ -4,7 +4,7 @@
 use super::{People, SignInError, SignedIn, claims, has_same_rights, until_written};
 use crate::oidc::WebIdentity;
 use ringfort_catalog::audit::excerpt;
-use ringfort_catalog::{Identity, Person, Suspension};
+use ringfort_catalog::{Identity, Person, ProviderSettings, Suspension};
 use ringfort_wire::task::boxed;
 
 /// How far the clocks of two gateways may differ.
@@ -30,7 +30,7 @@ impl People {
         let config = config.ok_or(SignInError::Off(
             "Tokens of this issuer and audience need a RoleArn",
         ))?;
-        self.catalog.require_people()?;
+        self.require_settings(ProviderSettings::OPENID).await?;
         let denied = |why: &str| SignInError::Denied(why.to_owned());
         let person = claims::identify(web, config, self.now_ms());
         let mut person = person.ok_or_else(|| denied("The token's subject is too long"))?;

@@ -7,4 +7,5 @@ pub(crate) mod key;
 pub(crate) mod leading_slash;
 pub(crate) mod limits;
 pub(crate) mod person;
+pub(crate) mod protections;
 pub(crate) mod snapshots;

@@ -2,8 +2,8 @@
 
 use super::Registers;
 use crate::leading_slash::{self, SlashRecord};
-use crate::record::{self, EpochRecord};
-use crate::{Catalog, CatalogError, directory_check, tier_ledger};
+use crate::record::{self, EpochRecord, Stored};
+use crate::{Catalog, CatalogError, directory_check, known_secrets, tier_ledger};
 use bytes::Bytes;
 use ringfort_coordinator::{Loss, ReadError, Seen};
 use ringfort_types::id::BucketId;
@@ -21,6 +21,7 @@ pub(super) fn is_expendable(name: &str) -> bool {
         "lifecycle/",
         directory_check::PREFIX,
         directory_check::DIRECTORY_JOB_REGISTER,
+        known_secrets::PREFIX,
         leading_slash::REGISTER,
     ];
     prefixes.iter().any(|it| name.starts_with(it))
@@ -31,6 +32,10 @@ fn replacement(name: &str) -> Option<Bytes> {
     if name.starts_with(EPOCHS) {
         // Without a new version, a gateway that last saw no epoch would notice no change.
         return Some(record::encode(&EpochRecord::default()).into());
+    }
+    if name.starts_with(known_secrets::PREFIX) {
+        // Its name is all that it says.
+        return Some(record::encode(&Stored::<()>::default()).into());
     }
     // This rule is never removed, and its record has no contents.
     (name == leading_slash::REGISTER).then(|| record::encode(&SlashRecord::default()).into())

@@ -94,7 +94,7 @@ impl Registers {
     }
 }
 
-pub(super) fn decode<T: Record>(name: &str, body: &[u8]) -> Result<T, CatalogError> {
+pub(crate) fn decode<T: Record>(name: &str, body: &[u8]) -> Result<T, CatalogError> {
     record::decode(body).map_err(|source| CatalogError::Record {
         register: name.to_owned(),
         source,

@@ -453,7 +453,7 @@ impl RequestContext {
             headers: self.headers(),
             origin: self.origin,
             now_ms: self.now_ms(),
-            region: &self.gateway.config().region,
+            region: self.gateway.catalog().region(),
         }
     }
 

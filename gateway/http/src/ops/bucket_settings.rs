@@ -1,7 +1,6 @@
 //! Get, Put and Delete for every setting in the table of [`ringfort_s3::settings`].
 
 use super::{RequestContext, bucket_error};
-use crate::config::GatewayConfig;
 use crate::exchange::{Response, empty, xml};
 use http::StatusCode;
 use ringfort_catalog::Bucket;
@@ -11,23 +10,19 @@ use ringfort_s3::settings::{BucketSettings, Setting};
 use ringfort_s3::xml::encryption::{read_encryption_rule, summarize};
 use std::sync::Arc;
 
-/// The bucket's own settings, with the operator's defaults where it has none.
-fn effective_settings(bucket: &Bucket, config: &GatewayConfig) -> BucketSettings {
-    let mut settings = BucketSettings::clone(&bucket.settings);
-    if let Some(default) = &config.default_encryption {
-        let encryption = Arc::make_mut(settings.encryption.get_or_insert_default());
-        encryption.default.get_or_insert_with(|| default.clone());
-    }
-    settings
-}
-
-/// Shows the setting that is in effect.
-pub(super) fn get(
+/// Shows the setting that is in effect: the bucket's own, or else the store's default.
+pub(super) async fn get(
     request: &RequestContext,
     bucket: &Bucket,
     setting: Setting,
 ) -> Result<Response, OperationError> {
-    let settings = effective_settings(bucket, request.gateway.config());
+    let mut settings = BucketSettings::clone(&bucket.settings);
+    if setting == Setting::BucketEncryption
+        && let Some(default) = request.gateway.catalog().default_encryption().await?
+    {
+        let encryption = Arc::make_mut(settings.encryption.get_or_insert_default());
+        encryption.default.get_or_insert(default);
+    }
     let missing = || bucket_error(setting.spec().missing, bucket);
     Ok(xml(settings.document(setting).ok_or_else(missing)?))
 }

@@ -33,7 +33,7 @@ pub(super) async fn copy_object(
     // Copying an older version onto its own key is allowed, because it makes that version the newest again.
     let restores = named.version.is_some() && bucket.versioning != Versioning::Unversioned;
     let encrypts = request.parameters.encryption != EncryptionRequest::default()
-        || object.default_encryption().is_some();
+        || object.default_encryption().await?.is_some();
     if !restores && !encrypts {
         named.refuse_onto_itself(&bucket.name, request.object_key()?, request.headers())?;
     }

@@ -85,7 +85,7 @@ pub(super) async fn create_bucket(request: &RequestContext) -> Result<Response, 
     }
 
     check_namespace(request.headers(), name.as_str())?;
-    let region = &request.gateway.config().region;
+    let region = request.gateway.catalog().region();
     let asked = &request.parameters;
     request
         .check_parameters()

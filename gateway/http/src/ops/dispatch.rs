@@ -88,9 +88,7 @@ pub(super) fn dispatch<'a>(
         Operation::PutBucketNotificationConfiguration => {
             bucket_notification::put(request, bucket, document).boxed()
         }
-        Operation::GetSetting(setting) => {
-            ready(bucket_settings::get(request, bucket, setting)).boxed()
-        }
+        Operation::GetSetting(setting) => bucket_settings::get(request, bucket, setting).boxed(),
         Operation::PutSetting(Setting::Replication) => {
             replication::put_bucket_replication(request, bucket, document).boxed()
         }

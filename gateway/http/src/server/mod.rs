@@ -45,7 +45,7 @@ impl Gateway {
     /// Starts all background tasks. They run until `shutdown` turns true.
     pub fn start_background(self: &Arc<Self>, shutdown: &watch::Receiver<bool>) {
         let jobs = self.coordinator().jobs();
-        self.start_common_jobs(shutdown);
+        self.start_common_jobs(true, shutdown);
 
         let catalog = self.catalog().clone();
         jobs.spawn("seal-credentials", shutdown, move || {
@@ -130,11 +130,20 @@ impl Gateway {
         }
     }
 
-    /// Starts the jobs that every process needs, even one that serves no S3. They report traces, record damage, finalise
-    /// snapshots, and renew the Vault token if there is one. Every process needs the snapshot job, because a snapshot can be
-    /// taken through any node's admin API.
-    pub fn start_common_jobs(&self, shutdown: &watch::Receiver<bool>) {
+    /// Starts the jobs that every process needs, even one that serves no S3. They keep the store's protections, report
+    /// traces, record damage, finalise snapshots, and renew the Vault token if there is one. Every process needs the snapshot
+    /// job, because a snapshot can be taken through any node's admin API.
+    pub fn start_common_jobs(&self, serves_s3: bool, shutdown: &watch::Receiver<bool>) {
         let jobs = self.coordinator().jobs();
+        let catalog = self.catalog().clone();
+        jobs.spawn(
+            ringfort_jobs::report::PROTECTIONS_JOB,
+            shutdown,
+            move || {
+                let catalog = catalog.clone();
+                async move { catalog.keep_protections(serves_s3).await }
+            },
+        );
         let damage = self.damage().clone();
         let coordinator = Coordinator::clone(self.coordinator());
         jobs.spawn("trace", shutdown, move || {

@@ -411,9 +411,8 @@ pub(super) async fn authenticate(
     };
 
     let now = UNIX_EPOCH + Duration::from_millis(gateway.coordinator().environment().now_ms());
-    let verified = gateway
-        .verifier
-        .verify_for(operation, auth, parts, &key.secret, now);
+    let verifier = gateway.verifier_for_region().await?;
+    let verified = verifier.verify_for(operation, auth, parts, &key.secret, now);
     audit.record_key(&key, verified.is_ok());
     Ok((verified?, key))
 }
@@ -431,7 +430,7 @@ fn finish(
         Ok(answer) => answer,
         Err(error) => {
             let mut answer = error_response(&error, is_head, audit, gateway.host_id());
-            if let Some(region) = region_hint(&error, audit, &gateway.config().region)
+            if let Some(region) = region_hint(&error, audit, gateway.catalog().region())
                 && let Ok(region) = HeaderValue::from_str(region)
             {
                 answer.headers_mut().insert("x-amz-bucket-region", region);

@@ -141,7 +141,7 @@ impl ObjectHandle<'_> {
 
         let usage = UsageDelta::of_object(replica.size);
         self.precheck_quota(usage, async { Some(usage) }).await?;
-        let name = self.upload_name(version, replica);
+        let name = self.upload_name(version, replica).await?;
         let upload = match self.find_pieces(name).await? {
             Some(found) if found.units() == units && self.is_usable(&found).await? => found,
             _ => self.open_pieces(name, replica, &object, units).await?,
@@ -218,7 +218,8 @@ impl ObjectHandle<'_> {
         if replica.size <= WHOLE_BYTES {
             return Ok(None);
         }
-        let Some(upload) = self.find_pieces(self.upload_name(version, replica)).await? else {
+        let name = self.upload_name(version, replica).await?;
+        let Some(upload) = self.find_pieces(name).await? else {
             return Ok(None);
         };
         let chunks = join(self.all_parts(upload.id).await?, upload.units()).ok();
@@ -284,8 +285,12 @@ impl ObjectHandle<'_> {
     ///
     /// The name is a hash of the properties that get verified, and of the settings that affect how chunks are stored. If any of
     /// them changes, a resumed transfer gets a new upload, and does not reuse the earlier data.
-    fn upload_name(&self, version: &ForeignVersion, replica: &ReplicaObject) -> Ballot {
-        let default = self.default_encryption();
+    async fn upload_name(
+        &self,
+        version: &ForeignVersion,
+        replica: &ReplicaObject,
+    ) -> Result<Ballot, OperationError> {
+        let default = self.default_encryption().await?;
         let content = (
             replica.size,
             &replica.etag,
@@ -296,7 +301,7 @@ impl ObjectHandle<'_> {
         let digest = blake3::hash(&encode(&(version.id.as_str(), content, storage)));
         // Other internal uploads are named after version ids. A version id contains no space, so this name cannot collide with
         // theirs.
-        Alias::row_for(&format!("pieces {digest}"))
+        Ok(Alias::row_for(&format!("pieces {digest}")))
     }
 
     async fn find_pieces(&self, name: Ballot) -> Result<Option<PieceUpload>, OperationError> {

@@ -343,7 +343,9 @@ mod tests {
         let node = OneNode::default();
         let catalog = node.catalog_with_keys(&[1]);
         let bucket = new_bucket(&catalog, Versioning::Unversioned).await;
-        let objects = Objects::new(catalog).with_default_encryption(Some(Default::default()));
+        let mut given = ringfort_catalog::Protections::default();
+        given.set("default-encryption", "AES256");
+        let objects = Objects::new(catalog.stating(given));
         let key = ObjectKey::parse("key").unwrap();
         let object = objects.object(&System, &bucket, &key);
         put_text(object, "one", PutOptions::default())

@@ -15,7 +15,7 @@ use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::stream::{self, StreamExt as _};
 use ringfort_admin_api::setup::{Remark, SetupAction};
 use ringfort_catalog::audit::AuditEvent;
-use ringfort_catalog::{CatalogError, PrincipalResolver};
+use ringfort_catalog::{CatalogError, OfferedSecret, PrincipalResolver};
 use ringfort_kms::{KeyName, KmsError};
 use ringfort_wire::task::boxed;
 use std::collections::BTreeSet;
@@ -76,6 +76,23 @@ impl Store {
             plan.mistakes = mistakes.collect();
         }
         Ok(plan)
+    }
+
+    /// Takes out of a start's plan whatever would bring back a revoked secret, and returns that. `source` names the file.
+    ///
+    /// # Errors
+    /// If the store's record of secrets could not be used.
+    #[boxed]
+    pub async fn withhold_revoked(
+        &self,
+        plan: &mut Plan,
+        source: &str,
+    ) -> Result<Vec<OfferedSecret>, SetupError> {
+        let refused = self
+            .catalog
+            .refused_secrets(source, &plan.secrets, false)
+            .await?;
+        Ok(plan.withhold_revoked(refused))
     }
 
     #[boxed]

@@ -7,6 +7,7 @@ mod guards;
 mod merge;
 mod normalize;
 mod references;
+mod revoked;
 mod risks;
 mod statements;
 mod undeclared;
@@ -19,6 +20,7 @@ use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
 use ringfort_admin_api::setup::{
     FieldChange, Remark, SetupAction, SetupChange, SetupReport, SetupRisk,
 };
+use ringfort_catalog::OfferedSecret;
 use ringfort_s3::ownership::ObjectOwnership;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,6 +51,8 @@ pub struct Plan {
     pub(crate) changes: Vec<Change>,
     /// The account of each bucket in the goal.
     pub(crate) bucket_owners: BTreeMap<String, String>,
+    /// The secrets that the set-up gives to access keys.
+    pub(crate) secrets: Vec<OfferedSecret>,
 }
 
 /// What happens to one item.
@@ -137,6 +141,7 @@ pub fn plan(snapshot: &Snapshot, wanted: &Setup, options: &PlanOptions) -> Plan 
     Plan {
         changes: draft.changes(),
         undeclared: draft.undeclared(),
+        secrets: draft.offered_secrets(),
         bucket_owners: buckets
             .map(|it| (it.name.clone(), it.account.clone()))
             .collect(),

@@ -8,8 +8,11 @@ use super::theme::Theme;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// Only [`Theme::Pair`] checks these, and no seed draws that theme by itself.
-const ONLY_IN_PAIR: [Promise; 2] = [Promise::CopyEqual, Promise::NoInventedLock];
+/// The themes that no seed draws by itself, with the promises that only they check.
+pub const OWN_PROMISES: [(Theme, &[Promise]); 2] = [
+    (Theme::Pair, &[Promise::CopyEqual, Promise::NoInventedLock]),
+    (Theme::Restarts, &[Promise::StartsWeakenNothing]),
+];
 
 /// The counts. A seed that is excused in one case may still check the promise in others.
 #[derive(Default)]
@@ -50,9 +53,10 @@ impl PromiseCoverage {
     /// The promises that no seed has checked, among those that a run with this `--theme` answers for.
     #[must_use]
     pub fn never_checked(&self, theme: Option<Theme>) -> Vec<Promise> {
-        let is_pair = theme == Some(Theme::Pair);
+        let own = OWN_PROMISES.iter().find(|it| Some(it.0) == theme);
         let all = Promise::ALL.iter().copied();
-        let due = all.filter(|it| ONLY_IN_PAIR.contains(it) == is_pair);
+        let due =
+            all.filter(|promise| OWN_PROMISES.iter().find(|it| it.1.contains(promise)) == own);
         due.filter(|it| !self.checked.contains_key(it)).collect()
     }
 }
@@ -140,13 +144,19 @@ mod tests {
     }
 
     #[test]
-    fn each_promise_is_due_in_either_a_plain_run_or_a_run_of_pairs() {
+    fn each_promise_is_due_in_exactly_one_kind_of_run() {
         let coverage = PromiseCoverage::default();
         let plain = coverage.never_checked(None);
         let pair = coverage.never_checked(Some(Theme::Pair));
         assert_eq!(pair, [Promise::CopyEqual, Promise::NoInventedLock]);
+        let restarts = coverage.never_checked(Some(Theme::Restarts));
         for promise in Promise::ALL {
-            assert_ne!(plain.contains(promise), pair.contains(promise), "{promise}");
+            let runs = [&plain, &pair, &restarts].into_iter();
+            assert_eq!(
+                runs.filter(|it| it.contains(promise)).count(),
+                1,
+                "{promise}"
+            );
         }
     }
 

@@ -19,6 +19,7 @@ use ringfort_gateway::config::GatewayConfig;
 use ringfort_gateway::probe::{self, PortCheck};
 use ringfort_ring::id::NodeId;
 use ringfort_s3::names::BucketName;
+use ringfort_server::input::setup_file::LoadedSetup;
 use ringfort_wire::transport::Transport;
 use std::io;
 use std::sync::Arc;
@@ -34,6 +35,8 @@ pub struct GatewayMachine {
     pub clock: SimulatedClock,
     /// The settings with which it starts.
     pub config: GatewayConfig,
+    /// Its `--setup`.
+    pub setup: Option<Arc<LoadedSetup>>,
     /// Its `--peer` flags.
     pub peers: Vec<String>,
     /// Its `--zone`.
@@ -55,6 +58,7 @@ impl GatewayMachine {
         Self {
             clock,
             config: GatewayConfig::default(),
+            setup: None,
             peers: Vec::new(),
             zone: None,
             running: None,
@@ -122,6 +126,13 @@ impl GatewayMachine {
             gateway.objects().feeds().register(Arc::clone(consumer));
         }
         gateway.start_background(&stops);
+        if let Some(file) = self.setup.clone() {
+            let (gateway, stops) = (Arc::clone(&gateway), stops.clone());
+            process.spawn(async move {
+                let applied = ringfort_server::apply_setup_at_start(&file, &gateway, &stops).await;
+                applied.expect("the set-up file has no mistake");
+            });
+        }
         let name = super::network::short(self.id);
         process.spawn(Coordinator::clone(gateway.coordinator()).report_jobs(self.id, name));
         gateway.start_probe(own_port(&gateway, &stops), &stops);

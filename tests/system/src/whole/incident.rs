@@ -64,6 +64,7 @@ impl<'a> Incident<'a> {
             | Theme::Feed
             | Theme::Advice
             | Theme::Pair
+            | Theme::Restarts
             | Theme::Rewrites => return Ok(()),
             Theme::NarrowLinks => (Promise::NarrowLinkServes, self.narrow_link().await),
             Theme::BusyKeys => (Promise::NoStarvation, self.busy_key(report).await),

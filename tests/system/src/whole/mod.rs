@@ -25,6 +25,7 @@
 //! - [`feed`]: clients and a consumer of a change feed;
 //! - [`stores`]: the other stores, for tiers, replication and imports;
 //! - [`joins`]: who joins meanwhile; `rights`: administrators who grant and revoke rights in parallel;
+//! - `restarts`: gateways that restart with missing, old and new settings;
 //! - [`fault`], [`faults`]: what goes wrong meanwhile; `damage`: what takes away synced bytes, and whose;
 //! - `ageing`: the disk faults that seeds take turns in; `scattered`: a little damage on several disks at once;
 //! - [`relocation`]: new addresses, and lost system disks; [`restore`]: backups of all machines;
@@ -80,6 +81,7 @@ pub mod pieces;
 pub mod promise;
 pub mod relocation;
 pub mod rest;
+mod restarts;
 pub mod restore;
 mod rewrites;
 mod rights;

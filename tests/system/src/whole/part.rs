@@ -149,6 +149,9 @@ impl Parts {
         if settings.theme == Theme::Feed {
             parts.push(Box::<super::feed::FeedClients>::default());
         }
+        if settings.theme == Theme::Restarts {
+            parts.push(Box::<super::restarts::Restarts>::default());
+        }
         if settings.has_rewriters() {
             parts.push(Box::<super::rewrites::Rewriters>::default());
         }

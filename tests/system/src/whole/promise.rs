@@ -38,6 +38,7 @@ promises! {
     LevelRises: "the feature level can be raised while clients work",
     JoinsOnce: "a join token admits once",
     RightsHold: "a grant or a revocation holds at every gateway when its call returns",
+    StartsWeakenNothing: "no start brings back a secret or stops encrypting unasked, and new settings take effect",
     SurvivesClocks: "writes and expiry go on after a wrong clock",
     SpaceReturns: "deleted data frees its space",
 

@@ -38,6 +38,8 @@ pub enum Theme {
     Advice,
     /// Two small sites get requests for every route, and switch. Nothing else runs. Only a flag chooses this theme.
     Pair,
+    /// Gateways restart with missing, old and new settings amid any faults. Only a flag chooses this theme.
+    Restarts,
 }
 
 impl Theme {
@@ -67,7 +69,7 @@ impl Theme {
     pub fn parse(name: &str) -> Option<Self> {
         Self::CYCLE
             .into_iter()
-            .chain([Self::Advice, Self::Pair])
+            .chain([Self::Advice, Self::Pair, Self::Restarts])
             .find(|it| format!("{it:?}") == name)
     }
 
@@ -199,6 +201,17 @@ impl Theme {
                     ..light
                 }
             }
+            Self::Restarts => Settings {
+                gateways: random.pick(&[1, 2, 3, 3]),
+                has_versions: false,
+                contested_keys: 0,
+                accept_jitter_ms: random.pick(&[0, 10, 120]),
+                // Clients must expect gateways to go away.
+                faults: [&mixed.faults[..], &[Fault::GatewayKilled]].concat(),
+                calm_ms: random.pick(&[1_500, 5_000]),
+                lasts: Duration::from_secs(30),
+                ..light
+            },
             Self::Codes => with_code(light, random),
             Self::Recovery => Settings {
                 faults: with_another(&[Fault::Storm]),

@@ -26,6 +26,11 @@ const RETRY_EVERY: Duration = Duration::from_millis(300);
 pub(super) fn draw_levels(settings: &mut Settings, seed: u64, bias: &Bias) {
     let mut random = Random::new(mix(seed ^ LEVELS));
     let older = Level(random.pick(&[2, 5, 3, 4, 6]));
+    let older = if settings.theme == Theme::Restarts {
+        Level(6)
+    } else {
+        older
+    };
     let drawn = random.pick(&[older, Level::NEWEST]).min(settings.level);
     let needs_third = matches!(settings.theme, Theme::Codes | Theme::Feed | Theme::Rewrites)
         || settings.faults.contains(&Fault::Recoded);

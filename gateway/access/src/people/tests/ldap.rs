@@ -525,3 +525,17 @@ async fn the_job_suspends_a_leaver_within_ten_minutes_and_records_an_outage() {
     assert_eq!(status.error.as_deref(), Some("it is down"));
     job.abort();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_gateway_that_lacks_a_recorded_setting_signs_nobody_in_and_confirms_nobody() {
+    let company = Company::new().await;
+    let mut stated = ringfort_catalog::Protections::default();
+    stated.set("ldap-url", "ldaps://directory");
+    stated.set("people-account", "staff");
+    let other = company.node.catalog().stating(stated);
+    other.protections().await.unwrap();
+    other.settle_keys().await.unwrap();
+    assert!(company.sign_in("ann").await.is_err());
+    assert!(company.service.people.check().await.is_err());
+    assert!(company.user_names().await.is_empty());
+}

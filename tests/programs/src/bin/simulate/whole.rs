@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 use ringfort_ring::level::Level;
-use ringfort_tests::whole::coverage::{FaultCoverage, PromiseCoverage};
+use ringfort_tests::whole::coverage::{FaultCoverage, OWN_PROMISES, PromiseCoverage};
 use ringfort_tests::whole::exemption::{Exemption, Ground};
 use ringfort_tests::whole::fault::Fault;
 use ringfort_tests::whole::feature::Feature;
@@ -49,7 +49,7 @@ simulate --whole [FLAGS]
   --mutation NAME      tell one lie that the checks must notice; --mutations tries each
 With --fault, --theme or --mutation, seeds have only the features that --features names, and one disk in each machine.
 A run of 5 minutes or more that no flag narrows also fails if it has never checked some promise.
-The promises that only --theme Pair checks are required of such a run with that flag instead.";
+The promises that only --theme Pair or --theme Restarts checks are required of such a run with that flag instead.";
 
 /// The first of every so many seeds runs twice: its trace must be the same. Later in a run, fewer do.
 const TWICE_EVERY: usize = 8;
@@ -320,7 +320,9 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         && arguments.having.is_empty()
         && *bias
             == Bias {
-                theme: bias.theme.filter(|it| *it == Theme::Pair),
+                theme: bias
+                    .theme
+                    .filter(|it| OWN_PROMISES.iter().any(|own| own.0 == *it)),
                 without: bias.without.clone(),
                 ..Bias::default()
             };

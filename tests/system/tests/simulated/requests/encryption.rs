@@ -371,7 +371,7 @@ fn a_new_default_applies_at_a_gateway_that_has_cached_the_bucket() {
                     .await;
             }
         }
-        root.reconfigure(|config| config.default_encryption = "AES256".parse().ok())
+        root.reconfigure(|config| config.protections.set("default-encryption", "AES256"))
             .await;
         assert_eq!(
             element(

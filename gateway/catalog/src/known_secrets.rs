@@ -1,0 +1,215 @@
+//! Remembers which secrets an access key has had, so that no start brings one back (docs/internals/design/protections.md).
+//!
+//! Each known secret has an empty register, named by a keyed hash. A secret becomes known before it is replaced or revoked, and
+//! when a start applies it, finds it in force, or refuses it. Commands may set a known secret again. A start may not.
+
+use crate::access_keys::register_name;
+use crate::record::{KeyRecord, Stored};
+use crate::registers::{READS_AT_ONCE, Update};
+use crate::{Catalog, CatalogError};
+use futures_util::FutureExt as _;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use ringfort_coordinator::WriteError;
+use ringfort_ring::level;
+use ringfort_wire::task::boxed;
+
+pub(super) const PREFIX: &str = "known-secret/";
+
+/// In the place of a key's id, this marks a source whose secrets have all been looked at once. No key has this id.
+const SOURCE: &str = "";
+
+/// A secret that a variable or a set-up file gives to an access key.
+#[derive(Clone)]
+pub struct OfferedSecret {
+    /// The key's id.
+    pub key_id: String,
+    /// The secret.
+    pub secret: String,
+    /// Whether the key has it now.
+    pub is_current: bool,
+    /// Whether the source also wants the key enabled.
+    pub enables: bool,
+}
+
+impl Catalog {
+    /// Returns this catalog for a start's use: it refuses to give a key a known secret, and never enables the secret that a
+    /// disabled key has. That holds even if the key is revoked between a start's decision and its write.
+    #[must_use]
+    pub fn for_start(&self) -> Self {
+        Self {
+            is_start: true,
+            ..self.clone()
+        }
+    }
+
+    /// Returns those of a source's offers that a start must not apply, because their secrets are known.
+    ///
+    /// Secrets may have been revoked before the store began to remember them. So until it can tell, the first look at a source
+    /// refuses all that differ. `is_source_newer` says that the caller has its own evidence.
+    ///
+    /// # Errors
+    /// If a register or the master key could not be used.
+    #[boxed]
+    pub async fn refused_secrets(
+        &self,
+        source: &str,
+        offers: &[OfferedSecret],
+        is_source_newer: bool,
+    ) -> Result<Vec<OfferedSecret>, CatalogError> {
+        let can_tell = is_source_newer
+            || self.is_known(SOURCE, source).await?
+            || self.knows_all_secrets().await?;
+        let judge = |offer: OfferedSecret| async move {
+            let (id, secret) = (&offer.key_id, &offer.secret);
+            if can_tell && !offer.is_current && !self.is_known(id, secret).await? {
+                return Ok(None);
+            }
+            self.remember(id, secret).await?;
+            Ok::<_, CatalogError>((!offer.is_current).then_some(offer))
+        };
+        let judged = Vec::from_iter(offers.iter().map(|it| judge(it.clone()).boxed()));
+        let refused: Vec<_> = stream::iter(judged)
+            .buffered(READS_AT_ONCE)
+            .try_collect()
+            .await?;
+        self.remember(SOURCE, source).await?;
+        Ok(refused.into_iter().flatten().collect())
+    }
+
+    /// The job that names the keys whose offers a start has refused, for as long as they differ from the store. Never returns.
+    #[boxed]
+    pub async fn report_refused_secrets(&self, refused: &[OfferedSecret], remedy: &str) {
+        let look = || async {
+            let mut stale = Vec::new();
+            for offer in refused {
+                let key = match self.known_key(&offer.key_id).await {
+                    Err(error) if error.is_secret_lost() => None,
+                    found => found?,
+                };
+                let key = key.filter(|it| !(offer.enables && it.terms.is_inactive));
+                if key.is_none_or(|it| it.secret != offer.secret) {
+                    stale.push(offer.key_id.as_str());
+                }
+            }
+            let keys = match stale[..] {
+                [] => return Ok(None),
+                [id] => format!("the key {id}"),
+                [id, ..] => format!("the key {id} and {} more", stale.len() - 1),
+            };
+            Ok(Some(format!(
+                "A start has not applied its secret for {keys}, which may have been replaced, disabled or deleted. {remedy}"
+            )))
+        };
+        self.report_objection(&|| look().boxed()).await;
+    }
+
+    /// Call this after reading a key, and before the compare-and-set that replaces its `old` secret. A revocation remembers first
+    /// and writes second, so either this check sees it, or the compare-and-set fails.
+    pub(super) async fn prepare_secret(
+        &self,
+        id: &str,
+        old: &str,
+        new: &str,
+    ) -> Result<(), CatalogError> {
+        if old == new {
+            return Ok(());
+        }
+        if self.is_start && self.is_known(id, new).await? {
+            let why = "its secret has just been replaced or revoked";
+            return Err(CatalogError::Invalid(why.to_owned()));
+        }
+        self.retire_secret(id, old).await
+    }
+
+    /// Removes a key, and returns whether it was there.
+    #[boxed]
+    pub(super) async fn remove_key(&self, id: &str) -> Result<bool, CatalogError> {
+        let register = register_name(id)?;
+        let read = async {
+            let Some(record) = self.registers.read::<KeyRecord>(&register).await?.record else {
+                return Ok(());
+            };
+            let secret = self.unseal(&register, record).await?.secret;
+            self.retire_secret(id, &secret).await
+        };
+        unless_obstacle(id, read.await)?;
+        self.registers.remove(&register).await
+    }
+
+    /// `secret` is empty if the key is new, or its secret is lost.
+    async fn retire_secret(&self, id: &str, secret: &str) -> Result<(), CatalogError> {
+        match secret {
+            "" => Ok(()),
+            _ => unless_obstacle(id, self.remember(id, secret).await),
+        }
+    }
+
+    #[boxed]
+    pub(super) async fn remember(&self, id: &str, secret: &str) -> Result<(), CatalogError> {
+        let create = |found: Option<Stored<()>>| match found {
+            Some(_) => Ok(Update::Keep(())),
+            None => Ok(Update::Set(Stored::default(), ())),
+        };
+        self.registers
+            .update(&self.register_of(id, secret).await?, create)
+            .await
+    }
+
+    #[boxed]
+    async fn is_known(&self, id: &str, secret: &str) -> Result<bool, CatalogError> {
+        self.registers
+            .exists(&self.register_of(id, secret).await?)
+            .await
+    }
+
+    /// Whether every secret that a start could bring back is known. Below the level, a process may revoke without remembering.
+    /// And hashes under a key that has since been lost match nothing.
+    #[boxed]
+    async fn knows_all_secrets(&self) -> Result<bool, CatalogError> {
+        let own = self.hashes_prefix().await?;
+        let (first, _) = self.registers.names(PREFIX, None, 1).await?;
+        let (later, _) = self
+            .registers
+            .names(PREFIX, Some(&format!("{own}~")), 1)
+            .await?;
+        let has_one_key = later.is_empty() && first.iter().all(|it| it.starts_with(&own));
+        Ok(has_one_key && self.level() >= Some(level::KNOWN_SECRETS))
+    }
+
+    async fn register_of(&self, id: &str, secret: &str) -> Result<String, CatalogError> {
+        // No id contains a space.
+        let hash = self.keyed_hash(&format!("{id} {secret}")).await?;
+        Ok(self.hashes_prefix().await? + &hex::encode(&hash[..16]))
+    }
+
+    /// The beginning of all registers whose hashes were made with the present key.
+    async fn hashes_prefix(&self) -> Result<String, CatalogError> {
+        Ok(format!(
+            "{PREFIX}{}/",
+            hex::encode(&self.keyed_hash("").await?[..4])
+        ))
+    }
+
+    /// The master key seals the hash's key, so a stolen disk does not let anybody test guesses of a password.
+    async fn keyed_hash(&self, text: &str) -> Result<[u8; 32], CatalogError> {
+        let key = blake3::derive_key("ringfort known secrets", &self.session_key().await?);
+        Ok(blake3::keyed_hash(&key, text.as_bytes()).into())
+    }
+}
+
+/// A revocation goes ahead without its record if the key store is down, a record is lost, or the disks are full. A secret that a
+/// start has seen is known already.
+fn unless_obstacle(id: &str, remembered: Result<(), CatalogError>) -> Result<(), CatalogError> {
+    let Err(error) = &remembered else {
+        return Ok(());
+    };
+    let lasts = matches!(
+        error,
+        CatalogError::Kms(_) | CatalogError::Record { .. } | CatalogError::Write(WriteError::Full)
+    );
+    if !lasts && !error.is_lost() {
+        return remembered;
+    }
+    tracing::warn!(%error, access_key = id, "cannot remember the secret that is being revoked");
+    Ok(())
+}
