@@ -152,8 +152,8 @@ def copy(texts):
     """Writes the sources with their mutations. What is the same stays as it is, so that it is not built again."""
     workspace = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]
     files = [ROOT / name for name in ("Cargo.toml", "Cargo.lock", "rust-toolchain.toml", ".cargo/config.toml", "run-server")]
-    # Some tests read the reference, the example deployments and the pins.
-    folders = [*workspace["members"], "docs/reference", "deploy", "tests/stored/pins"]
+    # Some tests read the docs, the example deployments and the pins.
+    folders = [*workspace["members"], "docs", "deploy", "tests/stored/pins"]
     files += [file for folder in folders for file in (ROOT / folder).rglob("*") if file.is_file()]
     files = [file for file in files if "node_modules" not in file.parts]
     wanted = {file: file.read_bytes() for file in files}

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes a sealed object to stdout, using only disk folders, docs/reference/formats.md and the `cryptography` package.
+"""Writes a sealed object to stdout, using only disk folders, docs/internals/formats.md and the `cryptography` package.
 
 It demonstrates the format: it reads whole disks into memory, skips their checksums, and takes the key's newest row in any bucket.
 """

@@ -214,7 +214,7 @@ fn a_damaged_store_prevents_the_clean_up() {
         .read_dir()
         .unwrap()
         .flatten();
-    // Damaging every large chunk hits the live ones too. docs/reference/formats.md describes a record's head.
+    // Damaging every large chunk hits the live ones too. docs/internals/formats.md describes a record's head.
     let is_large_chunk = |head: &[u8]| {
         head.starts_with(b"RFr1\x03") && u32::from_le_bytes(head[20..24].try_into().unwrap()) > 8192
     };

@@ -1,4 +1,4 @@
-"""What stands in a disk's segment files, record by record, by docs/reference/formats.md: for tests that break bytes, or that look what
+"""What stands in a disk's segment files, record by record, by docs/internals/formats.md: for tests that break bytes, or that look what
 is stored behind the server's back. Checks no checksum: it is for files that are whole, or was told to be so by a scrub.
 """
 

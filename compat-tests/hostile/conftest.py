@@ -1,6 +1,6 @@
 """The `h` fixture: a bucket with a victim object, ways to send bad requests, and the rule checked after each test.
 
-The rule (for every row of `docs/internals/hostile-requests.md`): no 5xx but 501 and 503, a whole answer or a closed connection
+The rule (for every row of `README.md`): no 5xx but 501 and 503, a whole answer or a closed connection
 within a minute, a well-formed error document, the connection in step, and nothing changed: the bucket holds exactly what
 the test says it holds.
 """

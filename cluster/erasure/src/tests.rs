@@ -6,7 +6,7 @@ fn code(text: &str) -> Code {
     text.parse().unwrap()
 }
 
-/// Seals `len` zeros. With a `len` of 100,000, this is the example in docs/reference/formats.md.
+/// Seals `len` zeros. With a `len` of 100,000, this is the example in docs/internals/formats.md.
 fn sealer(len: usize) -> ChunkSealer {
     let mut sealer = ChunkSealer::new(&DataKey::new([7; 32]), [1; 16], len);
     sealer.push(&vec![0; len]);
@@ -89,7 +89,7 @@ fn a_wrong_fragment_with_a_valid_mac_does_not_spread() {
 
 #[test]
 fn the_formats_page_has_the_right_vectors() {
-    let page = include_str!("../../../docs/reference/formats.md");
+    let page = include_str!("../../../docs/internals/formats.md");
     for code in ["2+1", "4+2", "8+3", "12+4"].map(code) {
         let data: Vec<_> = (0..)
             .take(code.k())
@@ -123,7 +123,7 @@ fn product(mut one: u8, other: u8) -> u8 {
     sum
 }
 
-/// Computes fragment `at` without the library, as docs/reference/formats.md defines it: the polynomial through the data
+/// Computes fragment `at` without the library, as docs/internals/formats.md defines it: the polynomial through the data
 /// fragments, evaluated at `at`.
 fn interpolated(data: &[(u8, Bytes)], at: u8) -> Vec<u8> {
     let inverse = |of| (1..=u8::MAX).find(|it| product(of, *it) == 1).unwrap();

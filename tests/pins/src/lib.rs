@@ -148,7 +148,7 @@ impl Pins {
         assert!(
             std::env::var_os("RINGFORT_WRITE_PINS").is_some(),
             "These forms have no pin. Make sure that older releases never meet them, describe them in \
-             docs/reference/formats.md, and run this test with RINGFORT_WRITE_PINS=1.\n{new}"
+             docs/internals/formats.md, and run this test with RINGFORT_WRITE_PINS=1.\n{new}"
         );
         fs::write(path, join(self.lines.iter())).expect("the pins can be written");
     }

@@ -1,4 +1,4 @@
-// The metadata backup file without a seal, as `ringfort backup` writes and reads it. docs/reference/formats.md describes it.
+// The metadata backup file without a seal, as `ringfort backup` writes and reads it. docs/internals/formats.md describes it.
 
 import { blake3 } from "@noble/hashes/blake3.js";
 import { bytesToHex, concatBytes, hexToBytes, utf8ToBytes } from "@noble/hashes/utils.js";

@@ -7,7 +7,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-const TABLE: &str = "docs/internals/admin-operations.md";
+const TABLE: &str = "cli/src/commands/tree/operations.md";
 const PREFIX: &str = "/admin/v1/";
 
 struct Row {

@@ -5,7 +5,7 @@
 //! request line and headers) is forwarded whole or not at all. Body bytes are counted and forwarded as they arrive.
 //!
 //! This module does no IO and reads no clock. It follows RFC 9112. The row numbers in test names refer to
-//! `docs/internals/hostile-requests.md`.
+//! `compat-tests/hostile/README.md`.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use http::header::ALLOW;

@@ -1,5 +1,5 @@
 //! Tests that verify bodies against the lengths and digests in their headers. A test named `row_N_...` covers row N of the tables
-//! in `docs/internals/hostile-requests.md`.
+//! in `compat-tests/hostile/README.md`.
 
 use super::{BodyDigests, PayloadReader, body_length};
 use crate::checksum::{ChecksumAlgorithm, Hasher};

@@ -1,5 +1,5 @@
 //! What stands in a disk's segment files, as far as it takes to damage them as real disks do: bits flip in files that are
-//! complete, and the last write before a crash is torn. [The format page](../../../docs/reference/formats.md) draws them.
+//! complete, and the last write before a crash is torn. [The format page](../../../docs/internals/formats.md) draws them.
 
 use ringfort_tests::random::Random;
 use std::fs::{File, OpenOptions, read_dir};

@@ -1,5 +1,5 @@
 //! Tests of `x-amz-content-sha256`, which says how a request's body is encoded and signed. A test named `row_N_...` covers row N
-//! of the tables in `docs/internals/hostile-requests.md`.
+//! of the tables in `compat-tests/hostile/README.md`.
 
 use super::*;
 

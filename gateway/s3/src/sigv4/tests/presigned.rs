@@ -1,5 +1,5 @@
 //! Tests of valid and invalid presigned URLs. A test named `row_N_...` covers row N of the tables in
-//! `docs/internals/hostile-requests.md`.
+//! `compat-tests/hostile/README.md`.
 
 use super::*;
 

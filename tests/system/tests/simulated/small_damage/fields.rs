@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::Path;
 
-const FORMATS: &str = include_str!("../../../../../docs/reference/formats.md");
+const FORMATS: &str = include_str!("../../../../../docs/internals/formats.md");
 pub(super) const HEAD_LEN: u64 = 64;
 pub(super) const SECTOR_LEN: u64 = 4_096;
 /// The files of a disk that are empty, are never read by a node, or belong to a real server.
