@@ -1,4 +1,4 @@
-//! The deletion hold, which stops background jobs from deleting data (docs/internals/design/deletion-hold.md).
+//! The deletion hold, which stops background jobs from deleting data (docs/internals/design/restores.md).
 //!
 //! A restore or a recovery can bring back old lifecycle rules, and undo newer locks. So the first layout of each era carries a
 //! hold, and no process can work in that era without having seen it. Only an operator releases it.

@@ -1,5 +1,5 @@
 //! The rules for *salvaging* a partition: a recovery merges the copies of all its members, because too few of them are intact
-//! (docs/internals/design/salvage.md).
+//! (docs/internals/design/restores.md).
 //!
 //! A *damaged* member has ended its identity, but still holds whatever the damage has not touched. It may have the only copy of an
 //! acknowledged write. It may also have forgotten a deletion.

@@ -1,4 +1,4 @@
-//! Plans the way from a cluster's faults back to health (docs/internals/design/advice.md). Pure.
+//! Plans the way from a cluster's faults back to health (docs/internals/design/health.md). Pure.
 //!
 //! A status has one plan, and all findings about nodes and disks share it. The plan first tries to bring back what is away. Its
 //! fallback assumes that all of that is lost, and is printed only if it has led to health on a copy of the layout.

@@ -1,4 +1,4 @@
-//! The finding for partitions that damaged disks have left without a majority (docs/internals/design/salvage.md).
+//! The finding for partitions that damaged disks have left without a majority (docs/internals/design/restores.md).
 
 use super::problem;
 use ringfort_admin_api::finding::FindingCode;

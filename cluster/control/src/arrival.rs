@@ -1,5 +1,5 @@
 //! A node that starts at a new address, or with the disks of a node that it replaces, may be a copy of one that still runs. It
-//! changes the layout only once its disks have passed their claims (docs/internals/design/addresses.md).
+//! changes the layout only once its disks have passed their claims (docs/internals/design/moves.md).
 
 use crate::follow::AskLayout;
 use crate::{entries, replacement};

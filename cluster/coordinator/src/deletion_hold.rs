@@ -1,4 +1,4 @@
-//! Tells background jobs whether they may delete data (docs/internals/design/deletion-hold.md).
+//! Tells background jobs whether they may delete data (docs/internals/design/restores.md).
 
 use crate::Coordinator;
 use futures_util::future::join_all;

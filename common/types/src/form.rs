@@ -20,7 +20,7 @@ pub struct ExtensionTag {
     number: u8,
 }
 
-/// What a pair of sites does with an extension of a version or of a bucket (docs/internals/design/mirror.md). The records of
+/// What a pair of sites does with an extension of a version or of a bucket (docs/internals/design/site.md). The records of
 /// identities are copied whole.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mirroring {

@@ -1,4 +1,4 @@
-//! Reads the drives of a stopped MinIO: a single drive, or one erasure set. docs/internals/design/minio-volume.md has the format.
+//! Reads the drives of a stopped MinIO: a single drive, or one erasure set. docs/internals/design/takeover.md has the format.
 //!
 //! Nothing here writes, starts a thread or reads a clock. Every call blocks, and reaches files only through [`Drive`].
 //!

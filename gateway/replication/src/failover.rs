@@ -1,4 +1,4 @@
-//! Switches a bucket between two sites (docs/internals/design/failover.md).
+//! Switches a bucket between two sites (docs/internals/design/site.md).
 //!
 //! A role changes in two ways only: by this site's operator, or by the authenticated answer of a destination that this site has asked
 //! itself. Whatever another site pushes is a hint to ask.

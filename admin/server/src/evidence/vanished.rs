@@ -1,4 +1,4 @@
-//! Finds the buckets whose record a recovery has lost (docs/internals/design/salvage.md).
+//! Finds the buckets whose record a recovery has lost (docs/internals/design/restores.md).
 
 use super::deadline::in_time;
 use ringfort_coordinator::Coordinator;

@@ -1,4 +1,4 @@
-//! What an operator must know before a recovery merges damaged copies (docs/internals/design/salvage.md).
+//! What an operator must know before a recovery merges damaged copies (docs/internals/design/restores.md).
 
 use super::{Recoverer, RecoveryForecast};
 use ringfort_ring::ballot::Ballot;

@@ -1,4 +1,4 @@
-//! Applies another site's locks to a version (docs/internals/design/mirror.md#locks).
+//! Applies another site's locks to a version (docs/internals/design/site.md#locks).
 //!
 //! A copy gets the sender's retention, or keeps its own. Only the leader of a pair can weaken a retention, only one in governance
 //! mode, and only if this site's operator agrees. Every write here passes the coordinator's check of locks, like a client's.

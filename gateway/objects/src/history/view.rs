@@ -1,4 +1,4 @@
-//! Defines when two sites have the same version (docs/internals/design/mirror.md). No IO.
+//! Defines when two sites have the same version (docs/internals/design/site.md). No IO.
 //!
 //! [`ReplicaObject::of`] says what is copied. The sender sends that, the receiver stores it, and a [`MirrorView`] sums it up for a
 //! comparison. Each of them names every field, so a new one does not compile until all three handle it. The table of

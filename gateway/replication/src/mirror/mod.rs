@@ -1,4 +1,4 @@
-//! Keeps a planned switch of a pair from changing what clients read (docs/internals/design/mirror.md).
+//! Keeps a planned switch of a pair from changing what clients read (docs/internals/design/site.md).
 
 mod differences;
 pub(crate) mod kept;

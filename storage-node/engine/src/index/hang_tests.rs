@@ -1,7 +1,7 @@
 //! A checkpoint can hang in any disk call, while redb holds any of its locks. Readers run on async workers, and must not wait for it.
 //!
 //! This test stops checkpoints at each of their calls, and reads the index from another thread meanwhile. It also guards the proof
-//! in docs/internals/design/index-file.md against a new version of redb.
+//! in docs/internals/design/disks.md against a new version of redb.
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 use crate::disk::simulated::SimulatedDisk;

@@ -1,6 +1,6 @@
 //! One read transaction per commit, which all readers share. So a reader never waits for a checkpoint, even if its disk hangs.
 //!
-//! redb holds several locks across disk calls. docs/internals/design/index-file.md shows why readers take none of them. The proof
+//! redb holds several locks across disk calls. docs/internals/design/disks.md shows why readers take none of them. The proof
 //! needs two rules: only the writer begins and ends read transactions, and it does neither during a commit.
 
 use super::IndexError;

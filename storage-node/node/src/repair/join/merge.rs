@@ -2,7 +2,7 @@
 //! (docs/internals/design/restores.md). Each member collects the rows and chunks from all restored disks, and only then starts
 //! voting. Every step is safe to repeat.
 //!
-//! A salvage of damaged disks uses the same merge, but reads only the partition's members (docs/internals/design/salvage.md).
+//! A salvage of damaged disks uses the same merge, but reads only the partition's members (docs/internals/design/restores.md).
 
 mod rows;
 
