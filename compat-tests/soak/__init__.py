@@ -1,1 +1,1 @@
-"""The soak test: every feature at once on real processes, with a fault every few minutes. docs/internals/testing.md describes it."""
+"""The soak test: every feature at once on real processes, with a fault every few minutes. README.md describes it."""

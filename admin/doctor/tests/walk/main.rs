@@ -1,5 +1,9 @@
 //! The exhaustive walk: every fault and every pair of faults in small stores, each followed by `doctor`'s advice until the store is
-//! healthy (docs/internals/testing.md). An independent count checks five properties:
+//! healthy. The planner, the report, layout changes, recovery, the failure detector and the conductor are real. A model supplies the
+//! nodes' reports; it has no single objects, storage classes, restores or lower feature levels.
+//!
+//! Faults count as alike if their nodes and disks have the same roles in the control set, in the move and in the first fault. Of those,
+//! the walk takes the one that shares the most partitions with the first. An independent count checks five properties:
 //!
 //! 1. Every printed step is accepted, in order, and the moves that it starts can finish.
 //! 2. No step makes a readable partition unreadable, except during a restart.
