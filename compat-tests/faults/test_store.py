@@ -302,8 +302,8 @@ def test_the_first_start_takes_the_admin_token_from_a_file(tmp_path, monkeypatch
         store.stop()
         token.write_text("b" * 32)
         store.start()
-        store.process.log_with("ignoring RINGFORT_ADMIN_TOKEN")
-        assert (store.data / "admin-token").read_text().strip() == "a" * 32
+        assert store.ringfort("status")["is_ready"]
+        assert (store.data / "admin-token").read_text().strip() == "b" * 32
     finally:
         store.process.terminate()
 
