@@ -58,6 +58,23 @@ def test_a_server_starts_with_the_guides_file(start, tmp_path):
     assert error_of(lambda: shop.get_object(Bucket="uploads", Key="a")) == (403, "InvalidAccessKeyId")
 
 
+def test_an_export_gives_a_namesake_no_rights(start):
+    store = start("store")
+    allow = {"Effect": "Allow", "Principal": {"AWS": "arn:aws:iam::root:user/ann"}, "Action": "s3:GetObject"}
+    policy = {"Bucket": "hers", "Policy": json.dumps({"Statement": allow | {"Resource": "arn:aws:s3:::hers/*"}})}
+    store.ringfort("user", "create", "ann")
+    store.s3().create_bucket(Bucket="hers")
+    store.s3().put_bucket_policy(**policy)
+    store.ringfort("user", "delete", "ann")
+    assert store.run("export").returncode == 0
+
+    store.ringfort("user", "create", "ann")
+    refused = store.run("export")
+    assert refused.returncode == 1 and "user/ann" in refused.stderr and not refused.stdout, refused.stderr
+    store.s3().put_bucket_policy(**policy)
+    assert store.run("export").returncode == 0
+
+
 def test_an_export_of_every_setting_makes_an_equal_store(start, tmp_path, monkeypatch):
     far, first, second = (start(name) for name in ("far", "first", "second"))
     far.s3().create_bucket(Bucket="cold")

@@ -20,6 +20,13 @@ pub(crate) async fn export(
         caller.require(Right::Backup)?;
     }
     let mut snapshot = store(&state).read().await?;
+    if !snapshot.namesakes.is_empty() {
+        return Err(ApiError::refused(format!(
+            "{}. An export would give those rights to whoever has that name now: take the name out of the policy, or set the \
+             policy again if you mean that",
+            snapshot.namesakes.join("; ")
+        )));
+    }
     if query.operator != Some(true) || state.catalog.level() < Some(level::EXPORTED_OPERATORS) {
         let accounts = snapshot.setup.accounts.values_mut();
         accounts

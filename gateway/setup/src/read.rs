@@ -31,6 +31,8 @@ pub struct Snapshot {
     pub setup: Setup,
     /// What it lacks, or would do differently in another store.
     pub warnings: Vec<String>,
+    /// The policies that name a former holder of a name that is in use again. In a file, they would apply to the present holder.
+    pub namesakes: Vec<String>,
     /// The buckets that hold objects, of those that a plan would remove.
     pub occupied: BTreeSet<String>,
     /// The principals in bucket and trust policies that are not bound to whoever has their name now. See [`principal_key`].
@@ -290,9 +292,14 @@ impl Reader {
 
     fn finish(mut self) -> Snapshot {
         for (item, principal, id) in self.bindings {
-            if self.holders.get(&principal).map_or("", String::as_str) != id {
-                self.found.warnings.push(format!(
-                    "the policy of the {item} names {principal}, which was deleted or renamed: whoever has that name in the file gets its rights"
+            let holder = self.holders.get(&principal);
+            if holder.map_or("", String::as_str) != id {
+                let list = match holder {
+                    Some(_) => &mut self.found.namesakes,
+                    None => &mut self.found.warnings,
+                };
+                list.push(format!(
+                    "the policy of the {item} names {principal}, which was deleted or renamed"
                 ));
                 self.found.stale.entry(item).or_default().insert(principal);
             }
