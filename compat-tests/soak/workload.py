@@ -126,6 +126,8 @@ class Worker(Client):
         if original and original.expires_at == math.inf and original.size and self.random.random() < 0.3:
             version = replace(version, content=original.content, size=original.size)
             copy = {"x-amz-copy-source": str(source)}
+            if original.encryption and not version.encryption and not customer_headers(key):
+                version = replace(version, encryption="AES256")
         if self.random.random() < (0.6 if version.size > PART_BYTES else 0.05):
             self.upload(key, version, headers, copy)
             return
