@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import subprocess
 
 import pytest
 from harness.made import made_bytes
@@ -90,3 +91,24 @@ def test_a_third_disk_lets_any_disk_fail(server):
     store.stop()
     shutil.rmtree(store.disks[1])
     assert_kept(store.start())
+
+
+def test_an_existing_store_starts_with_two_folders_and_no_flag(server):
+    store = server("a", "b")
+    fill_and_stop(store)
+    argv = store.process.restart_argv
+    at = argv.index("--replicas")
+    del argv[at : at + 2]
+    assert_kept(store.start())
+
+
+def test_a_script_removes_no_disk_whose_plan_it_cannot_see(server):
+    fill_and_stop(server("old"))
+    store = server("old", "new").start()
+    removal = ("layout", "apply", "--yes", "--remove", disk_ids(store, 2)[1])
+    token = "{access_key}:{secret_key}".format(**store.ringfort("operator", "create", "blind", "--right", "ChangeLayout"))
+    argv = [store.binary, *removal, "--admin-endpoint", f"http://{store.admin}", "--admin-token", token]
+    refused = subprocess.run(argv, capture_output=True, text=True, timeout=60)
+    assert refused.returncode == 1 and "admin:ReadCluster" in refused.stderr, refused.stderr
+    disk_ids(store, 2)
+    store.ringfort(*removal)

@@ -335,13 +335,16 @@ async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
     let plan = client.call(PostLayoutPlan { body }).await;
     if args.yes {
         request.preview.clone_from(&args.preview);
-        if args.preview.is_none() && plan.as_ref().is_ok_and(costs_data) {
+        // The process that is asked may know an older layout, and is not the one that judges the change. So only a change
+        // that gives something up needs its plan.
+        let is_unchecked = args.preview.is_none() && request.changes.iter().any(gives_up);
+        let plan = if is_unchecked { Some(plan?) } else { plan.ok() };
+        if args.preview.is_none() && plan.as_ref().is_some_and(costs_data) {
             return Err(Failure::usage(
                 "this change can make objects unreadable or lose their last copies, so --yes is not enough: run `ringfort \
                  layout plan` with the same flags, and then the command that it prints",
             ));
         }
-        // The process that is asked may know an older layout, and is not the one that judges the change.
         for warning in plan.iter().flat_map(|plan| &plan.warnings) {
             errln!("warning: {warning}");
         }
@@ -365,6 +368,14 @@ async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
         until_moved(&client, goal, args.admin.json).await?;
     }
     Ok(())
+}
+
+/// Whether a change takes a node or a disk away.
+fn gives_up(change: &WantedChange) -> bool {
+    matches!(
+        change,
+        WantedChange::Out { .. } | WantedChange::Remove { .. }
+    )
 }
 
 /// Whether a change gives up more than redundancy.

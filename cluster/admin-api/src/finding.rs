@@ -161,7 +161,7 @@ findings! {
     TierStranded = "tier-stranded", Tier, [],
         "After a recovery, run `ringfort backup restore --tiered-objects`. Otherwise, look for a running copy of this cluster.";
     /// Earlier metadata backups cannot restore some tiered objects.
-    TierBackupOutdated = "tier-backup-outdated", Tier, [], "Run `ringfort tier sweep`, then `ringfort backup create`.";
+    TierBackupOutdated = "tier-backup-outdated", Tier, [], "Run `ringfort tier sweep`, then `ringfort backup create` with `--key-file`.";
     /// The lifecycle rules of a tier's bucket cannot be checked.
     TierRulesUnchecked = "tier-rules-unchecked", Tier, [Any(QUORUM)], "Allow the tier's key `s3:GetLifecycleConfiguration`.";
     /// The tiers, or the definition of one, could not be read.
