@@ -116,7 +116,8 @@ impl ObjectHandle<'_> {
     ) -> Result<PutResult, OperationError> {
         let head = &source.version.head;
         check_copy_size(head.size)?;
-        self.keep_copy_encrypted(&mut options.encryption, source);
+        self.keep_copy_encrypted(&mut options.encryption, source)
+            .await?;
         let mut cipher = self.new_cipher(&options.encryption, None).await?;
         // `precheck_copy` recognises a retry by a hash that normally includes the body's MD5, and takes that MD5 from the stored
         // ETag. With SSE-C and SSE-KMS, the ETag is no MD5 and differs with each try. So hash the source's name instead.

@@ -19,17 +19,18 @@ use ringfort_wire::task::boxed;
 impl ObjectHandle<'_> {
     /// Adds SSE-S3 to a request whose copy of an encrypted source would otherwise be plaintext. AWS gives the same result, because
     /// SSE-S3 is the default of every bucket there.
-    pub(crate) fn keep_copy_encrypted(
+    pub(crate) async fn keep_copy_encrypted(
         &self,
         request: &mut EncryptionRequest,
         source: &SourceObject,
-    ) {
+    ) -> Result<(), OperationError> {
         if source.is_encrypted()
             && request.customer.is_none()
-            && self.default_encryption().is_none()
+            && self.default_encryption().await?.is_none()
         {
             request.managed.get_or_insert_default();
         }
+        Ok(())
     }
 
     /// The same rule for a part: returns an SSE-S3 cipher if `upload` is unencrypted, and this copy may still choose its key.
