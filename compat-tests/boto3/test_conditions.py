@@ -5,7 +5,6 @@ import io
 
 import pytest
 from botocore.exceptions import ClientError
-from harness import forms
 from harness.clients import error_of, s3_client
 from harness.raw import RawConnection, request_bytes
 from harness.sigv4 import Signer, sha256_hex
@@ -111,8 +110,6 @@ def test_an_empty_if_match_changes_nothing(s3, bucket, etag):
     named, refused = {"Bucket": bucket, "Key": "k", "IfMatch": ""}, (400, "InvalidArgument")
     assert error_of(s3.put_object, **named, Body=b"new") == refused
     assert error_of(s3.delete_object, **named) == refused
-    form = s3.generate_presigned_post(bucket, "k", Fields={"If-Match": ""}, Conditions=[{"If-Match": ""}])
-    assert forms.send(form["url"], form["fields"], b"new")[0] == 400
     assert s3.get_object(**named)["Body"].read() == b"old"
 
 

@@ -11,7 +11,7 @@ use http::request::Parts;
 use http::{HeaderMap, StatusCode};
 use ringfort_access::sts;
 use ringfort_minio::extension::check_form;
-use ringfort_s3::empty_headers::{refuse_empty_if_match, without_empty_headers};
+use ringfort_s3::empty_headers::without_empty_headers;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::form::{
     BEHIND_BYTES_MAX, PostForm, PostPolicy, SuccessAction, boundary, encoded_key, write_posted,
@@ -86,7 +86,6 @@ pub(super) async fn post_object(
     let query = Query::parse(parts.uri.query().unwrap_or_default())?;
     let sent = with_query_headers(&parts.headers, &query)?;
     let headers = form.headers(sent.as_ref().unwrap_or(&parts.headers))?;
-    refuse_empty_if_match(&headers)?;
     let headers = without_empty_headers(&headers).unwrap_or(headers);
     refuse_unsupported_headers(Operation::PutObject, &headers)?;
     let path = encoded_key(key.as_str());
