@@ -2,7 +2,6 @@
 
 use crate::commands::admin_args::AdminArgs;
 use clap::{Arg, Args, Command};
-use ringfort_server::server::ServerArgs;
 use std::collections::BTreeMap;
 
 const PROCESSES: [&str; 3] = ["server", "node", "gateway"];
@@ -15,6 +14,8 @@ A node takes the settings for S3 together with `--s3-listen`. [Logging](commands
 ";
 
 const COMMANDS: &str = "# Commands
+
+`ringfort COMMAND --help` explains a command and its options. [Settings](settings.md) lists those of `server`, `node` and `gateway`.
 
 | Exit code | Meaning |
 |---|---|
@@ -50,90 +51,42 @@ pub(super) fn settings(root: &Command) -> String {
     page
 }
 
-/// Every command with its own options.
+/// One line for each command. Its own options are left to `--help`.
 pub(super) fn commands(root: &Command) -> String {
     let admin = rows(&AdminArgs::augment_args(Command::new("admin")));
-    let text = format!(
-        "{COMMANDS}\n## Options of all commands\n{}\n## Admin options\n\nCommands marked `[ADMIN]` call a running process. [Profiles](../guide/configure.md#profiles) explains which options win.\n{}",
+    let mut page = format!(
+        "{COMMANDS}\n## Options of all commands\n{}\n## Admin options\n\nCommands that call a running process take these. [Profiles](../guide/configure.md#profiles) explains which options win.\n{}",
         table(&rows(root)),
         table(&admin)
     );
-    let mut page = CommandsPage {
-        text,
-        admin,
-        server: rows(&ServerArgs::augment_args(Command::new("server"))),
-        previous: (String::new(), Vec::new()),
-    };
     for command in root.get_subcommands().filter(|it| !it.is_hide_set()) {
-        page.text += &format!("\n## {}\n", command.get_name());
-        page.add("ringfort", command);
+        page += &format!("\n## {}\n\n{}", command.get_name(), lines("", command));
     }
-    page.text
+    page
 }
 
-struct CommandsPage {
-    text: String,
-    admin: Vec<String>,
-    server: Vec<String>,
-    /// The last command that has a table, and its rows.
-    previous: (String, Vec<String>),
-}
-
-impl CommandsPage {
-    fn add(&mut self, parent: &str, command: &Command) {
-        let name = format!("{parent} {}", command.get_name());
-        let about = command.get_long_about().or(command.get_about());
-        let about = about
-            .map(ToString::to_string)
-            .unwrap_or_default()
-            .replace("\n\n", ". ");
-        let about = about.trim_end_matches('.');
-        if PROCESSES.contains(&command.get_name()) {
-            self.text += &format!("\n**`{name}`**: {about}. See [settings](settings.md).\n");
-        } else if !command.is_subcommand_required_set() {
-            let mut rows = rows(command);
-            let mut usage = name.clone();
-            for arg in command.get_arguments() {
-                if arg.is_required_set() {
-                    usage += &format!(" {}", spelling(arg));
-                } else if arg.is_positional() {
-                    usage += &format!(" [{}]", spelling(arg));
-                }
+/// The lines of a command and of its subcommands. `parents` is empty, or ends in a space.
+fn lines(parents: &str, command: &Command) -> String {
+    let name = format!("{parents}{}", command.get_name());
+    let mut text = String::new();
+    if !command.is_subcommand_required_set() {
+        let mut usage = name.clone();
+        for arg in command.get_arguments().filter(|it| !it.is_hide_set()) {
+            if arg.is_required_set() {
+                usage += &format!(" {}", spelling(arg));
+            } else if arg.is_positional() {
+                usage += &format!(" [{}]", spelling(arg));
             }
-            if remove_all(&mut rows, &self.server) {
-                usage += " [SERVER SETTINGS]";
-            }
-            if remove_all(&mut rows, &self.admin) {
-                usage += " [ADMIN]";
-            }
-            self.text += &format!("\n**`{usage}`**: {about}.\n");
-            self.add_options(name.clone(), rows);
         }
-        for inner in command.get_subcommands().filter(|it| !it.is_hide_set()) {
-            self.add(&name, inner);
-        }
+        let about = command.get_about().map(ToString::to_string);
+        let about = about.unwrap_or_default();
+        text += &format!("- `{usage}`: {}.\n", about.trim_end_matches('.'));
     }
 
-    fn add_options(&mut self, name: String, rows: Vec<String>) {
-        if rows.is_empty() {
-            return;
-        }
-        if rows == self.previous.1 {
-            self.text += &format!("Options: as for `{}`.\n", self.previous.0);
-        } else {
-            self.text += &table(&rows);
-            self.previous = (name, rows);
-        }
+    for inner in command.get_subcommands().filter(|it| !it.is_hide_set()) {
+        text += &lines(&format!("{name} "), inner);
     }
-}
-
-/// Removes the `shared` rows, if all of them are there.
-fn remove_all(rows: &mut Vec<String>, shared: &[String]) -> bool {
-    let has_all = shared.iter().all(|row| rows.contains(row));
-    if has_all {
-        rows.retain(|row| !shared.contains(row));
-    }
-    has_all
+    text
 }
 
 fn table(rows: &[String]) -> String {
