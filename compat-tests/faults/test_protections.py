@@ -88,7 +88,7 @@ def test_encryption_and_the_region_stay_until_a_start_names_others(store):
 
     store.restart("--default-encryption", "none")
     assert encryption(s3) is None
-    store.process.log_with("value=none")
+    store.process.log_with('action="SetProtection" what="default-encryption" value="none"')
     store.restart()
     assert encryption(s3) is None and not store.findings("settings-conflict")
 
