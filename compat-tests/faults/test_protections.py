@@ -26,8 +26,8 @@ OLD, NEW, NEWEST = (f"{it}-secret-of-at-least-32-characters" for it in ("old", "
 class Restarted(Store):
     """Each start has only the flags and variables that it is given."""
 
-    def __init__(self, folder):
-        super().__init__(folder, more=SMALL)
+    def __init__(self, folder, disks=("data",)):
+        super().__init__(folder, disks, more=SMALL)
         self.bare = self.process.argv[1:]
 
     def launch(self, *flags, **variables):
@@ -143,6 +143,8 @@ def test_a_new_root_secret_takes_effect_and_the_old_one_stays_dead(store, tmp_pa
         store.restart(*flags, RINGFORT_ACCESS_KEY="root-key", RINGFORT_SECRET_KEY=given)
         assert store.accepts("root-key", works) and not store.accepts("root-key", dead), given
     assert "key rotate root-key" in store.finding("stale-secret")
+    store.launch(*flags, RINGFORT_ACCESS_KEY="another-key", RINGFORT_SECRET_KEY=NEWEST)
+    assert store.process.wait(60) == 2 and "(root-key)" in store.process.log_tail()
 
 
 def test_a_new_admin_token_takes_effect_and_the_old_one_stays_dead(store):
@@ -150,6 +152,30 @@ def test_a_new_admin_token_takes_effect_and_the_old_one_stays_dead(store):
         store.restart(RINGFORT_ADMIN_TOKEN=given)
         assert takes_token(store.admin, works) and not takes_token(store.admin, dead), given
     assert "RINGFORT_ADMIN_TOKEN" in store.finding("stale-secret")
+
+
+def test_a_first_disk_that_returns_brings_back_no_old_token_or_setting(tmp_path):
+    store = Restarted(tmp_path, ("a", "b", "c"))
+    with ExitStack() as undo:
+        undo.callback(store.process.terminate)
+        store.restart(RINGFORT_ADMIN_TOKEN=OLD)
+        keys = store.keys()
+        store.s3().create_bucket(Bucket="photos")
+        wait_until(lambda: all((it / "store/root-key.made").exists() for it in store.disks[1:]), "the copies", 30)
+        store.stop()
+        store.data.rename(tmp_path / "away")
+        store.data.mkdir()
+        store.restart("--base-domain", "s3.example", RINGFORT_ADMIN_TOKEN=NEW)
+        store.stop()
+        store.data.rmdir()
+        (tmp_path / "away").rename(store.data)
+
+        for variables in ({}, {"RINGFORT_ADMIN_TOKEN": OLD}):
+            store.restart(**variables)
+            assert takes_token(store.admin, NEW) and not takes_token(store.admin, OLD)
+            assert store.accepts(keys.access_key, keys.secret_key)
+            answer = urllib3.request("GET", f"http://{store.endpoint}/key", headers={"Host": "photos.s3.example"})
+            assert b"AccessDenied" in answer.data, answer.data
 
 
 def test_a_gateway_takes_a_new_admin_token(tmp_path):

@@ -114,7 +114,7 @@ fn generations_missing(keys: &KeyEvidence, name: &str, missing: &[&KmsKeyStatus]
     };
     let bring_back = match missing.first().map(|it| it.key.source) {
         Some(KmsSource::File) => manual(
-            "Add its line to every gateway's --kms-key-file, and keep the other lines. No restart is needed.",
+            "Add its line to every gateway's --kms-key-file, and keep the other lines. Only a process that lacks that flag needs a restart.",
         ),
         Some(KmsSource::Vault) => manual(
             "In Vault, lower the transit key's min_decryption_version or restore its backup.",

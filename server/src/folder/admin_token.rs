@@ -140,6 +140,13 @@ pub(crate) fn settle(data: &Path, kept: [u8; 32]) -> Result<[u8; 32], Failure> {
     Ok(hash)
 }
 
+/// Whether the history in the folder `newer` says that the token in `data` has been replaced.
+pub(crate) fn is_revoked(data: &Path, newer: &Path) -> bool {
+    let former = TokenHistory::read(newer).former;
+    let token = secrets::read_line(&folder::admin_token_path(data));
+    token.is_ok_and(|it| former.contains(&hex::encode(hash_token(&it))))
+}
+
 /// Has `doctor` say so if the environment holds another token than the one in use.
 pub(crate) fn report_if_stale(
     access: &AdminAccess,

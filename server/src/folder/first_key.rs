@@ -14,6 +14,7 @@ use std::time::Duration;
 
 /// The account of the first key.
 pub(crate) const ROOT_ACCOUNT: &str = "root";
+const MARK: &str = "root-key.made";
 const AGAIN_AFTER: Duration = Duration::from_millis(250);
 
 /// Whether the first key, or the rule that precedes it, still has to reach the catalog.
@@ -23,9 +24,26 @@ pub(crate) fn is_owed(folder: &Path) -> Result<bool, Failure> {
 
 /// Whether it has reached the catalog.
 pub(crate) fn is_made(folder: &Path) -> Result<bool, Failure> {
-    let made =
-        wait_in_place(|| file::read(&folder.join("root-key.made"))).map_err(Failure::start)?;
-    Ok(made.is_some())
+    Ok(read_mark(folder)?.is_some())
+}
+
+/// Its id, if the folder knows it. An empty marker names none.
+pub(crate) fn id(folder: &Path) -> Result<Option<String>, Failure> {
+    if let Some(kept) = folder::root_key(folder)? {
+        return Ok(Some(kept.access_key));
+    }
+    let id = read_mark(folder)?.and_then(|it| String::from_utf8(it).ok());
+    Ok(id.filter(|it| !it.is_empty()))
+}
+
+fn read_mark(folder: &Path) -> Result<Option<Vec<u8>>, Failure> {
+    wait_in_place(|| file::read(&folder.join(MARK))).map_err(Failure::start)
+}
+
+/// Notes that the key with this id is in the catalog.
+pub(super) fn write_mark(folder: &Path, id: &str) -> Result<(), Failure> {
+    wait_in_place(|| file::write_durably(&folder.join(MARK), id.as_bytes(), Secrecy::Plain))
+        .map_err(Failure::failed)
 }
 
 /// As [`propose`], with the key that the folder keeps. A cluster's first key is no operator.
@@ -79,8 +97,7 @@ pub(crate) async fn propose(
             }
         }
     }
-    let mark = folder.join("root-key.made");
-    wait_in_place(|| file::write_durably(&mark, b"", Secrecy::Plain)).map_err(Failure::failed)?;
+    write_mark(folder, &key.access_key)?;
     catalog.audit_log().record(&AuditEvent {
         by: "first start",
         account: ROOT_ACCOUNT,

@@ -4,7 +4,7 @@
 //! environment that nobody has updated must not undo a rotation, so a start applies only a secret that the store does not know.
 //! The folder remembers the hashes of rotated secrets too, including those from before the catalog did.
 
-use super::first_key::ROOT_ACCOUNT;
+use super::first_key::{self, ROOT_ACCOUNT};
 use super::{RootKey, root_key, root_key_path, write_json};
 use crate::failure::Failure;
 use crate::input::text::unquote;
@@ -155,6 +155,12 @@ impl FirstSecret {
         let refused = catalog.refused_secrets(SOURCE, offers, self.was_followed && is_file_current);
         let is_refused = !refused.await.map_err(Failure::failed)?.is_empty();
         if offer.is_current {
+            // A folder that has not noted the key's id cannot refuse another one. A full disk leaves that to a later start.
+            if first_key::id(&self.folder)?.is_none()
+                && let Err(failure) = first_key::write_mark(&self.folder, &key.id)
+            {
+                tracing::warn!(%failure, "cannot note the first access key's id");
+            }
             return Ok(None);
         }
         if is_refused || wait_in_place(|| former(&self.folder))?.contains(&hash(secret)) {
@@ -203,9 +209,9 @@ impl FirstSecret {
 
 async fn report_refused(catalog: Catalog, refused: OfferedSecret) {
     let remedy = format!(
-        "If the store is right, correct or unset {SOURCE}, and restart. If the variable is right, run `ringfort key rotate {} \
-         --secret-key-file FILE`, or `ringfort key create` if the key is gone",
-        refused.key_id
+        "If the store is right, correct or unset {SOURCE}, and restart. If the variable is right, run `ringfort key rotate {id} \
+         --secret-key-file FILE`. If the key is gone, run `ringfort key create --role admin --access-key {id} --secret-key-file FILE`",
+        id = refused.key_id
     );
     catalog.report_refused_secrets(&[refused], &remedy).await;
 }

@@ -103,10 +103,16 @@ impl ServerHome {
         &self.folders[0]
     }
 
-    /// Where those files can be read before the folder is open. A new first folder gets them from the newest copy.
+    /// Where those files can be read before the folder is open. A first folder that is new, or was away at the last start, gets
+    /// them from the newest copy. Blocks.
     pub(super) fn source(&self) -> &Path {
-        let newest = self.copies.iter().max_by_key(|(_, copy)| copy.rank());
-        let newest = newest.filter(|_| !self.path().join(MADE).exists());
+        let own = LayoutCopy::read(self.path()).ok().flatten();
+        let is_ahead = |copy: &LayoutCopy| match &own {
+            Some(own) => own.layout.cluster == copy.layout.cluster && own.rank() < copy.rank(),
+            None => !self.path().join(MADE).exists(),
+        };
+        let ahead = self.copies.iter().filter(|(_, copy)| is_ahead(copy));
+        let newest = ahead.max_by_key(|(_, copy)| copy.rank());
         newest.map_or(self.path(), |(folder, _)| folder)
     }
 

@@ -37,10 +37,8 @@ pub(super) fn given(
             ),
         }
     }
-    let is_kept = |given: &GivenKeys| {
-        kept.as_ref()
-            .is_none_or(|it| it.access_key == given.access_key)
-    };
+    let first_id = first_key::id(data)?;
+    let is_kept = |given: &GivenKeys| first_id.as_ref().is_none_or(|id| *id == given.access_key);
     let is_new = kept.is_none() && !first_key::is_made(data)?;
     match of_minio {
         Ok(Some(given)) if is_kept(&given) => {
@@ -51,7 +49,7 @@ pub(super) fn given(
             "MINIO_ROOT_USER is not the first access key of this folder, whose name cannot change: set it to `{}`, start the \
              server, and add the other name with `ringfort key create --role admin --access-key NAME`. If a takeover ran with the \
              wrong name, see \"The wrong root user\" in the takeover's reference",
-            kept.as_ref().map_or("", |it| it.access_key.as_str())
+            first_id.unwrap_or_default()
         ))),
         Err(failure) if is_minio || is_new => Err(failure),
         _ => {
@@ -74,8 +72,8 @@ pub(super) fn first_access_key(
     is_external: bool,
     environment: &Environment,
 ) -> Result<Option<RootKey>, Failure> {
+    check(data, given.as_ref())?;
     if let Some(kept) = folder::root_key(data)? {
-        agree(&kept, given.as_ref())?;
         return Ok(Some(kept));
     }
     if first_key::is_made(data)? {
@@ -91,33 +89,25 @@ pub(super) fn first_access_key(
     }
 }
 
-/// Whether the keys of the environment are ones that a start would take.
+/// Keys given again must have the id of the first start: silently accepting others would lock somebody out, or in. Only the
+/// catalog can tell whether their secret is a new one.
 pub(super) fn check(data: &Path, given: Option<&GivenKeys>) -> Result<(), Failure> {
-    let kept = folder::root_key(data)?;
-    kept.map_or(Ok(()), |kept| agree(&kept, given))
-}
-
-/// Keys given again must have the id of the first start: silently accepting others would lock somebody out, or in.
-fn agree(kept: &RootKey, given: Option<&GivenKeys>) -> Result<(), Failure> {
     let Some(given) = given else { return Ok(()) };
-    if (&given.access_key, &given.secret_key) == (&kept.access_key, &kept.secret_key) {
-        return Ok(());
+    if let Some(id) = first_key::id(data)?.filter(|id| *id != given.access_key) {
+        return Err(Failure::usage(format!(
+            "RINGFORT_ACCESS_KEY and RINGFORT_SECRET_KEY are not the first access key of this folder ({id}): unset them, and \
+             create more keys with `ringfort key create`"
+        )));
     }
-    if given.access_key == kept.access_key && given.secret_key == unquote(&kept.secret_key) {
+    let is_quoted = |kept: &RootKey| {
+        kept.secret_key != given.secret_key && unquote(&kept.secret_key) == given.secret_key
+    };
+    if folder::root_key(data)?.as_ref().is_some_and(is_quoted) {
         tracing::warn!(
             "the first secret key was stored with the quotes around it: clients must include them"
         );
-        return Ok(());
     }
-    if given.access_key == kept.access_key {
-        // Only the catalog can tell whether the secret is a new one.
-        return Ok(());
-    }
-    Err(Failure::usage(format!(
-        "RINGFORT_ACCESS_KEY and RINGFORT_SECRET_KEY are not the first access key of this folder ({}): unset them, and create \
-         more keys with `ringfort key create`",
-        kept.access_key
-    )))
+    Ok(())
 }
 
 #[cfg(test)]
@@ -127,23 +117,16 @@ mod tests {
 
     #[test]
     fn other_keys_than_the_kept_ones_are_refused() {
-        let kept = RootKey {
-            access_key: "one".to_owned(),
-            secret_key: "secretone".to_owned(),
-            is_given: true,
-        };
+        let folder = tempfile::tempdir().unwrap();
+        let data = folder.path();
         let given = |access: &str| GivenKeys {
             access_key: access.to_owned(),
             secret_key: "secretone".to_owned(),
         };
-        let quoted = RootKey {
-            secret_key: "'secretone'".to_owned(),
-            ..kept.clone()
-        };
-        assert!(agree(&quoted, Some(&given("one"))).is_ok());
-        assert!(agree(&kept, None).is_ok());
-        assert!(agree(&kept, Some(&given("one"))).is_ok());
-        let refusal = agree(&kept, Some(&given("two"))).unwrap_err();
+        folder::create_root_key(data, Some(given("one")), &Environment::os()).unwrap();
+        assert!(check(data, None).is_ok());
+        assert!(check(data, Some(&given("one"))).is_ok());
+        let refusal = check(data, Some(&given("two"))).unwrap_err();
         assert!(refusal.message.contains("ringfort key create"));
         assert!(!refusal.message.contains("secretone"));
     }

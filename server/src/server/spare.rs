@@ -7,7 +7,7 @@
 use super::folders::{FOLDER, has_copy};
 use super::manifest::ServerManifest;
 use crate::failure::Failure;
-use crate::folder;
+use crate::folder::{self, admin_token};
 use crate::settings::protections;
 use crate::start_advice::missing_disk;
 use ringfort_control::acceptor::ControlAcceptor;
@@ -31,7 +31,7 @@ const FILES: &[(&str, Secrecy)] = &[
     ("layout", Secrecy::Plain),
     (protections::FILE, Secrecy::Plain),
     ("admin-token", Secrecy::Secret),
-    (folder::admin_token::HISTORY_FILE, Secrecy::Secret),
+    (admin_token::HISTORY_FILE, Secrecy::Secret),
     (folder::first_secret::FORMER_FILE, Secrecy::Secret),
     ("root-key.json", Secrecy::Secret),
     ("root-key.made", Secrecy::Plain),
@@ -149,12 +149,14 @@ fn copy_files(from: &Path, to: &Path) -> Result<(), FileError> {
     copy_some(from, to, |_| true)
 }
 
-/// Gives a first folder that has returned what was written in its absence. Its own secrets stay: an operator may have replaced
-/// them.
+/// Gives a first folder that has returned what was written in its absence. Its own secrets stay, because an operator may have
+/// replaced them. Only an admin token that has been revoked meanwhile goes.
 pub(super) fn bring_back(copy: &Path, first: &Path) -> Result<(), FileError> {
-    copy_some(copy, first, |name| {
-        matches!(name, "settings.json" | protections::FILE | "recovery")
-            || !first.join(name).exists()
+    let is_token_revoked = admin_token::is_revoked(first, copy);
+    copy_some(copy, first, |name| match name {
+        "settings.json" | protections::FILE | admin_token::HISTORY_FILE | "recovery" => true,
+        "admin-token" if is_token_revoked => true,
+        _ => !first.join(name).exists(),
     })
 }
 

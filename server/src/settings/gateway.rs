@@ -173,8 +173,8 @@ macro_rules! with_gateway_settings {
             #[arg(long, env = "RINGFORT_MINIO_IDENTITY")]
             #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
             minio_identity: Option<bool>,
-            /// The URL at which clients reach S3. The console's share links use it, and its host is never taken for a bucket
-            /// [default: the console's host and the S3 port]
+            /// The URL at which clients reach S3. The console's share links use it, and its host is never taken for a bucket.
+            /// Remembered; `none` turns it off [default: the console's host and the S3 port]
             #[arg(long, env = "RINGFORT_PUBLIC_URL")]
             public_url: Option<String>,
             /// A file with encryption keys, one NAME:KEY per line; `master` is the key for SSE-S3 and credentials

@@ -33,7 +33,7 @@ pub(super) const RECORDED: [&str; 13] = [
     "oidc-keys-last",
 ];
 /// The remembered settings that `none` turns off. The others are switches, or have their own meaning for that word.
-const TURNED_OFF_BY_NONE: [&str; 3] = ["tls-cert", "base-domain", "audit-target"];
+const TURNED_OFF_BY_NONE: [&str; 4] = ["tls-cert", "base-domain", "public-url", "audit-target"];
 
 /// What a folder remembers, before and after this start.
 pub(crate) struct Remembered {
@@ -62,6 +62,7 @@ impl Remembered {
             tls_key: absolute(&merged.tls_key)?,
             tls_self_signed: merged.tls_self_signed.filter(|is_on| *is_on),
             base_domain: merged.base_domain.clone(),
+            public_url: merged.public_url.clone(),
             audit_target: merged.audit_target.clone(),
             cors_origin: if has_open_default {
                 merged.cors_origin

@@ -31,7 +31,7 @@ const SETTINGS: &[(Kept, &str, &str)] = &[
     (Store, "ldap-check-interval ldap-keys-last oidc-keys-last", "a leaver's keys could work for longer"),
 
     (Folder, "tls-cert tls-key tls-self-signed", "the ports would serve plain HTTP"),
-    (Folder, "base-domain", "a request could change another bucket than the one in its host name"),
+    (Folder, "base-domain public-url", "a request could change another bucket than the one in its host name"),
     (Folder, "audit-target", "the target would miss audit records"),
     (Folder, "cors-origin allow-signature-v2", "MinIO's command line has open defaults for them; elsewhere the default is closed"),
     (Folder, "minio-identity", "MinIO's variables could turn a provider on again"),
@@ -59,7 +59,7 @@ const SETTINGS: &[(Kept, &str, &str)] = &[
     (No, "ldap-user-base ldap-user-filter ldap-group-base ldap-bind-password-file",
         "a recorded setting needs them, so the start refuses"),
     (No, "ldap-ca-file", "the directory's certificate is still verified, and a private one fails"),
-    (No, "public-url zone peer", "they only change links and routes; the layout holds a node's zone"),
+    (No, "zone peer", "they only change routes; the layout holds a node's zone"),
     (No, "index-dir", "an index holds nothing that its disk's log lacks"),
     (No, "tombstone-age orphan-age max-clock-skew-ms",
         "floors and birth bounds keep every value safe: a late operation fails, and nothing returns"),
@@ -119,7 +119,8 @@ fn every_setting_is_classified_once() {
 #[tokio::test]
 async fn a_start_keeps_each_remembered_setting_that_it_lacks() {
     let files = "tls-cert = ['/a.crt']\ntls-key = ['/a.key']\nbase-domain = ['s3.example']\naudit-target = 'siem'
-        cors-origin = ['https://app.example']\nallow-signature-v2 = false\nminio-identity = false";
+        cors-origin = ['https://app.example']\nallow-signature-v2 = false\nminio-identity = false
+        public-url = 'https://s3.example'";
     let self_signed = "tls-self-signed = true\ncors-origin = ['none']\nallow-signature-v2 = false";
     let mut seen = BTreeSet::new();
     for given in [files, self_signed] {

@@ -230,7 +230,13 @@ async fn a_bucket_belongs_either_to_its_import_or_to_everybody_else() {
 async fn a_first_version_costs_one_proposal_and_other_buckets_look_for_no_alias() {
     let mut store = Store::new(Versioning::Enabled).await;
     let counts = |store: &Store| ["Prepare", "Accept", "Read"].map(|name| store.node.count(name));
-    // The first append also loads the quotas, which takes extra messages. So count only those of the second append.
+    let (catalog, (_stop, stopped)) = (
+        store.objects.catalog.clone(),
+        tokio::sync::watch::channel(false),
+    );
+    tokio::spawn(async move { catalog.watch_keys(stopped).await });
+    tokio::time::sleep(Duration::from_millis(10)).await;
+    // The first append also loads the quotas and the protections, which takes extra messages. So count only those of the second append.
     store.append("a", None).await.unwrap();
     store.key = ObjectKey::parse("other").unwrap();
     let [prepares, accepts, reads] = counts(&store);

@@ -195,7 +195,11 @@ fn a_blank_filter_expires_nothing_and_holds_back_no_other_setting() {
         plan.changes
     };
     let (old, blank) = (file("{Prefix: tmp/}", "download"), "{Prefix: }");
-    assert!(changes(&old, &file(blank, "download")).is_empty());
+    assert!(
+        changes(&old, &file(blank, "download")).is_empty(),
+        "{:?}",
+        plan_for(&old, &file(blank, "download"), &PlanOptions::default()).report()
+    );
     let closing = changes(&old, &file(blank, "none"));
     assert!(closing[0].touches("policy") && !closing[0].touches("lifecycle"));
     assert!(closing[0].goal["lifecycle"].to_string().contains("tmp/"));
