@@ -143,8 +143,9 @@ def test_a_node_that_restarts_without_its_flags_says_what_is_off(tmp_path: Path)
             wait_until(lambda: "the storage node is running" in log.read_text(), "the start", 60)
         finally:
             node.terminate()
-        return [it for it in ("serves no S3", "TLS was on") if it in log.read_text()]
+        return [it for it in ("serves no S3",) if it in log.read_text()]
 
     usual = ("--s3-listen", s3, "--tls-self-signed")
     assert notices("plain", "--s3-listen", s3) == notices("first", *usual) == notices("same", *usual) == []
-    assert notices("bare") == ["serves no S3", "TLS was on"]
+    assert notices("bare") == ["serves no S3"]
+    assert json.loads((data / "admin-endpoint.json").read_text())["certificates"], "the admin port has lost its TLS"

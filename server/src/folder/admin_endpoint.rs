@@ -29,11 +29,6 @@ ringfort_pins::pin_json!(AdminEndpoint);
 
 /// Records where the process listens. A process starts even if this fails, as it may on a full disk.
 pub(crate) fn record(data: &Path, listener: &TcpListener, tls: Option<&Tls>) {
-    let had_tls =
-        matches!(AdminEndpoint::recorded(data), Ok(Some(it)) if !it.certificates.is_empty());
-    if had_tls && tls.is_none() {
-        tracing::warn!("TLS was on at the last start, and is now off: give its flags every time");
-    }
     let written = AdminEndpoint::new(listener, tls)
         .and_then(|endpoint| folder::write_json(&data.join(FILE), &endpoint, Secrecy::Plain));
     if let Err(error) = written {
