@@ -106,13 +106,6 @@ def test_put_if_match_on_an_absent_key_is_404(s3, bucket):
     assert error_of(s3.head_object, Bucket=bucket, Key="no")[0] == 404
 
 
-def test_an_empty_if_match_changes_nothing(s3, bucket, etag):
-    named, refused = {"Bucket": bucket, "Key": "k", "IfMatch": ""}, (400, "InvalidArgument")
-    assert error_of(s3.put_object, **named, Body=b"new") == refused
-    assert error_of(s3.delete_object, **named) == refused
-    assert s3.get_object(**named)["Body"].read() == b"old"
-
-
 def test_delete_if_match(s3, bucket, etag):
     assert error_of(s3.delete_object, Bucket=bucket, Key="k", IfMatch=WRONG) == (412, "PreconditionFailed")
     assert body_of(s3, bucket) == b"old"

@@ -1,10 +1,8 @@
 //! Empty headers. SDKs send optional headers empty if the program left a field empty, and S3 ignores them.
 //!
 //! An empty header is treated as absent, on every operation. Headers that verify a body or select the source of a copy are kept
-//! even if empty, because ignoring them could store the wrong bytes. A write with an empty `If-Match` is refused.
+//! even if empty, because ignoring them could store the wrong bytes.
 
-use super::error::S3Error;
-use http::header::IF_MATCH;
 use http::{HeaderMap, HeaderName};
 
 /// The standard HTTP headers that are ignored if empty. `is_optional` handles the `x-amz-*` headers.
@@ -15,21 +13,6 @@ const OPTIONAL: [&str; 5] = [
     "if-unmodified-since",
     "range",
 ];
-
-/// Checks the headers of a write, before the empty ones are removed.
-///
-/// # Errors
-/// `InvalidArgument` for an empty `If-Match`. The client has lost its ETag, and would replace or delete whatever is there.
-pub fn refuse_empty_if_match(headers: &HeaderMap) -> Result<(), S3Error> {
-    if headers
-        .get(IF_MATCH)
-        .is_some_and(http::HeaderValue::is_empty)
-    {
-        let why = "If-Match is empty. Send an ETag, or leave the header out.";
-        return Err(S3Error::invalid_argument(why, "If-Match", ""));
-    }
-    Ok(())
-}
 
 /// Returns the request's headers without the optional headers whose value is empty. Returns `None` if there is nothing to remove.
 #[must_use]

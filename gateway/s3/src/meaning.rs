@@ -1,7 +1,7 @@
 //! Determines a request's operation and normalises its headers: headers sent in the query are added, and empty optional headers
 //! are removed. This module does no IO, and does not authenticate.
 
-use super::empty_headers::{refuse_empty_if_match, without_empty_headers};
+use super::empty_headers::without_empty_headers;
 use super::error::S3Error;
 use super::headers::check_section_size;
 use super::query::Query;
@@ -30,11 +30,7 @@ impl ParsedRequest {
     pub fn of(parts: &Parts, base_domains: &[String]) -> Result<Self, S3Error> {
         let query = Query::parse(parts.uri.query().unwrap_or(""))?;
         let merged = with_query_headers(&parts.headers, &query)?;
-        let sent = merged.as_ref().unwrap_or(&parts.headers);
-        if !parts.method.is_safe() {
-            refuse_empty_if_match(sent)?;
-        }
-        let non_empty = without_empty_headers(sent);
+        let non_empty = without_empty_headers(merged.as_ref().unwrap_or(&parts.headers));
         let headers = non_empty.or(merged);
         let effective = headers.as_ref().unwrap_or(&parts.headers);
         check_section_size(effective)?;
