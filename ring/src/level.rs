@@ -20,8 +20,10 @@ use serde::{Deserialize, Serialize};
 pub struct Level(pub u8);
 
 impl Level {
-    /// The level that every release supports.
+    /// The level of the first stored formats.
     pub const FIRST: Self = Self(0);
+    /// The lowest level at which this release serves. It raises an older store to this level before it opens any disk.
+    pub const OLDEST: Self = Self(6);
     /// The highest level that this release supports.
     pub const NEWEST: Self = Self(7);
 }

@@ -220,7 +220,6 @@ impl Client {
             false => vec![request.body],
         };
         let method = request.method.clone();
-        let is_copy = (request.headers.iter()).any(|(name, _)| *name == "x-amz-copy-source");
         let call = Call {
             method: request.method,
             path: &path,
@@ -236,13 +235,8 @@ impl Client {
             Err(_) => Err(Failure::InDoubt("no answer in time".to_owned())),
         };
         let returned = self.cluster.stamp();
-        let may_miss_its_object = (method == Method::GET || is_copy)
-            && Duration::from_nanos(returned - called) > self.cluster.delete_grace;
         if let Ok(answer) = answer.as_ref()
             && !self.is_owed(&method, answer)
-            && !(may_miss_its_object
-                && answer.status().is_server_error()
-                && (self.cluster.excuses_slow_read)())
         {
             let (status, code) = (answer.status().as_u16(), answer.code());
             self.cluster

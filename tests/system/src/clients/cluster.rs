@@ -32,10 +32,6 @@ pub struct Cluster {
     stamps: Arc<Stamps>,
     pace: Arc<Mutex<Option<Pace>>>,
     surprises: Arc<Mutex<BTreeMap<String, u64>>>,
-    /// How long a replaced object stays readable. A read or copy that takes longer may fail.
-    pub(super) delete_grace: Duration,
-    /// Asked for each such failure.
-    pub(super) excuses_slow_read: fn() -> bool,
 }
 
 struct Stamps {
@@ -57,17 +53,6 @@ impl Cluster {
             }),
             pace: Arc::default(),
             surprises: Arc::default(),
-            delete_grace: Duration::MAX,
-            excuses_slow_read: || true,
-        }
-    }
-
-    /// The same, where replaced objects are deleted so soon that a slow request can miss them.
-    #[must_use]
-    pub fn with_delete_grace(self, delete_grace: Duration) -> Self {
-        Self {
-            delete_grace,
-            ..self
         }
     }
 
@@ -77,15 +62,6 @@ impl Cluster {
         Self {
             access,
             ..self.clone()
-        }
-    }
-
-    /// The same, where the caller decides whether each such miss is excused.
-    #[must_use]
-    pub fn judging_slow_reads(self, excuses_slow_read: fn() -> bool) -> Self {
-        Self {
-            excuses_slow_read,
-            ..self
         }
     }
 

@@ -3,7 +3,6 @@
 use super::admin;
 use super::clock::SimulatedClock;
 use super::disk::MachineDisk;
-use super::exemption::Exemption;
 use super::gateway::{GatewayMachine, Gateways};
 use super::joins::authority;
 use super::machines::Machines;
@@ -104,7 +103,6 @@ impl Cluster {
         };
         world.network.limit_pages(settings.limits.rows_per_page);
         let start = Instant::now();
-        let Settings { level, code, .. } = settings.before_upgrade();
         let machine = |number| {
             let mut machine = Machine::new(&world, number, SimulatedClock::new(start));
             (1..settings.disks).for_each(|_| machine.add_disk());
@@ -135,8 +133,8 @@ impl Cluster {
                 false => settings::REPLICAS,
             },
             partitions: settings.partitions,
-            level,
-            code,
+            level: settings.level,
+            code: settings.code,
             has_zones: settings.has_zones,
             world,
         }
@@ -213,14 +211,7 @@ impl Cluster {
         };
         let reach: Arc<dyn Reach> = Arc::clone(&self.gateways) as _;
         let environment = self.client_clock.environment(seed);
-        // A download has an hour, which is longer than any client here waits.
-        let grace = match self.level < ringfort_ring::level::DOWNLOAD_HOLDS {
-            true => settings::coordinator().delete_grace,
-            false => Duration::MAX,
-        };
         clients::cluster::Cluster::new(reach, access, environment)
-            .judging_slow_reads(|| Exemption::SlowReadAtOldLevel.excuses())
-            .with_delete_grace(grace)
     }
 
     /// A client of a gateway's admin API, with the admin token. It outlives the gateway's restarts.

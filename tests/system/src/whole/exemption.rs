@@ -39,7 +39,6 @@ exemptions! {
     SingleReplica: SurvivesClocks, Design, "with fewer than three replicas, writes need every node";
     FirstWriteAfterJump: SurvivesClocks | AdviceHeals, Design, "after clocks were ahead, a gateway's first write to a partition may get SlowDown";
     SkewedRequests: ValidAnswers, Design, "a gateway whose clock is far off refuses signatures";
-    SlowReadAtOldLevel: ValidAnswers, Design, "below level 4, a read that outlasts the grace period of a replaced object may fail";
     FutureGarbage: Heals, Design, "replicas differ in garbage that is dated far ahead, so their chunks are not compared";
 
     // Incidents
@@ -49,7 +48,6 @@ exemptions! {
     // Health and administration
     NoReportAmidFaults: ReportConsistent, Design, "a gateway that is down or cut off gives no report";
     LossAtAnotherStore: NoFalseAlarm, Design, "a loss that is reported while a tier loses bodies may be real";
-    UnknownAtOldLevel: ReportClears, Design, "below level 4, some checks keep no record, and their claims stay unknown";
     NowhereToMove: DrainEmpties, Design, "a move waits or is refused if no other node can take the data";
     ChangedDuringSearch: SearchMatches, Design, "a replica or an expiry has changed the bucket during the search";
 
@@ -63,24 +61,17 @@ exemptions! {
     FeedGapAfterRecovery: FeedComplete, Design, "a recovery starts a new log, and has told the consumer of the gap";
 
     // Snapshots
-    SourcePrunedAtOldLevel: RewindMatches, Design, "below level 5, a schedule deletes the snapshot that a restore is reading";
     RewoundObjectExpires: RewindMatches, Design, "a lifecycle rule expires an object between its restore and the comparison";
 
     // Other stores
-    CopyForgottenAtOldLevel: StoreReportClears | NoFalseAlarm, Design, "below level 4, erasing a version erases all that names a copy with another ETag (SSE-KMS, or joined parts), so that copy stays current until an operator deletes it, and the report names a key that it pauses";
-    CopyUnconfirmedAtOldLevel: StoreReportClears, Design, "below level 4, checks of a copy keep no record, so the report never confirms it";
-    LateVersionAtOldLevel: ForeignStays, Design, "below level 4, a Ringfort puts a late version on top";
     LateWriteAtPlainStore: ReplicaComplete, Design, "a store that is no Ringfort has applied a request for this key after its sender gave up";
-    LostHistoryNotRefilled: ReplicaComplete, Design, "only a Ringfort, from feature level 4 on, takes a lost version below a newer one";
+    LostHistoryNotRefilled: ReplicaComplete, Design, "only a Ringfort takes a lost version below a newer one";
     ExpiryStaysLocal: ReplicaComplete, Design, "what lifecycle rules remove stays at the destination";
     RecoveryLosesDeletions: ReplicaComplete, Design, "a recovery can lose the events of deletions";
     RecoveryStrandsBodies: TierMatches, Design, "a body from before a recovery stays, because it may be a lost version's last copy";
     TierScanSamples: StoreLossReported, Design, "a scan reads only 16 bodies whole, so a larger tier loses a byte instead of a bit";
 
     // Two sites
-    DeletionHeldAtOldLevel: FollowerMirrors, Design, "below level 5, a follower's snapshot refuses the leader's deletion, and so blocks a switch";
-    DiscardHeldAtOldLevel: SwitchWorks, Design, "below level 5, a deposed site cannot discard a version that a snapshot holds";
-    LockKeptAtOldLevel: FollowerMirrors, Design, "below level 6, an erasure lifts no hold at the follower";
     RetentionKept: CopyEqual, Design, "without `site mirror`, a follower keeps a retention until it ends by the follower's clocks";
     RewriteStaysLocal: CopyEqual, Design, "each site encrypts its existing objects by itself, and a switch asks for that";
     ComplianceStays: SwitchWorks, Design, "no step undoes a COMPLIANCE retention that a deposed site never sent";
@@ -88,10 +79,6 @@ exemptions! {
     OlderCopyKept: SwitchInvisible, Design, "an erased version stays at one site until it is sent back, and no switch makes it current, if the pair lacks `--version-deletes` or an accident has lost its erasure";
     UnsentKept: SwitchInvisible, Design, "a deposed site shows the unsent changes that it has reported and kept";
     RulesRunApart: SwitchInvisible, Design, "a rule or a tier that applies to this version has got further at one site, but no follower has removed what its leader has";
-    EncryptedAtOldLevel: SwitchInvisible, Design, "below level 6, the site that takes over has encrypted a copy more strongly, on arrival or by its own rewrite";
-    KeptCopyAtOldLevel: SwitchInvisible, Design, "below level 5, a switch takes an erased object that the follower wrote for an unsent one";
-    AclAtOldLevel: SwitchInvisible, Design, "below level 5, an object's ACL does not reach the other site";
-    RewriteAtOldLevel: SwitchInvisible, Design, "below level 5, a switch does not compare the encryption of copies";
     RoundRepeated: SwitchWorks, Design, "a command may fail amid faults, if it works at rest";
     DatesAfterJump: SiteOrder, Design, "after a clock has jumped, dates do not order two sites' writes";
     PromotionAfterJump: SwitchComplete, Design, "a promotion's time follows the old leader's clocks, and those of a majority have jumped";

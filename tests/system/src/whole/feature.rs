@@ -4,7 +4,6 @@ use super::focus::Focus;
 use super::settings::Settings;
 use super::theme::Theme;
 use crate::random::{Random, mix};
-use ringfort_ring::level::Level;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -91,25 +90,6 @@ impl Feature {
     #[must_use]
     pub fn needs(self) -> Option<Self> {
         matches!(self, Self::Locks | Self::Replication | Self::Snapshots).then_some(Self::Versions)
-    }
-
-    /// The lowest feature level that has it.
-    #[must_use]
-    pub fn level(self) -> Level {
-        Level(match self {
-            Self::Multipart | Self::FullDisks | Self::Copies => 0,
-            Self::Versions | Self::Locks | Self::Lifecycle | Self::Quotas => 1,
-            Self::Codes
-            | Self::Encryption
-            | Self::Tiers
-            | Self::Feed
-            | Self::Replication
-            | Self::Import
-            | Self::Takeover
-            | Self::Rewrites => 3,
-            Self::TwoSites | Self::Snapshots => 4,
-            Self::People => 6,
-        })
     }
 
     /// Why a seed with these settings cannot have the feature. This is the only table of exclusions.

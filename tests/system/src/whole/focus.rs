@@ -68,10 +68,7 @@ impl Focus {
                     .faults
                     .extend([Fault::StoreLoses, Fault::StoreWrites]);
             }
-            Self::Staged(fault) => {
-                settings.faults.push(fault);
-                settings.end_at_newest_level();
-            }
+            Self::Staged(fault) => settings.faults.push(fault),
             // A restore may refuse the copy of a damaged disk.
             Self::Restore => settings.faults.retain(|it| !it.destroys()),
             Self::Free | Self::Uses(_) | Self::PairedSites | Self::FaultyStore(_) => {}

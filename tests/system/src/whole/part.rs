@@ -11,9 +11,7 @@ use crate::clients::cluster::Cluster as Clients;
 use crate::clients::register::Register;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::{FuturesOrdered, StreamExt as _};
-use ringfort_admin_api::health::Finding;
 use ringfort_gateway::config::GatewayConfig;
-use std::rc::Rc;
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -33,9 +31,6 @@ pub struct Run<'a> {
 /// One step of a part. An error ends the run, as a cluster that does not heal. Other broken promises go into the report.
 pub type Step<'a> = LocalBoxFuture<'a, Result<(), String>>;
 
-/// The answer of [`Part::explains`].
-pub type Explained<'a> = LocalBoxFuture<'a, Result<bool, String>>;
-
 /// A workload with its checks. A run takes these steps in this order, and each step for one part after the other.
 pub trait Part {
     /// Changes the settings of a gateway before its first start.
@@ -49,11 +44,6 @@ pub trait Part {
     /// Runs beside the faults and all other parts, until `stop` turns true.
     fn work<'a>(&'a self, _run: Run<'a>, _stop: watch::Receiver<bool>) -> Step<'a> {
         nothing()
-    }
-
-    /// Whether a problem that `doctor` reports while clients work is real, although no fault has struck.
-    fn explains<'a>(&'a self, _run: Run<'a>, _finding: &'a Finding) -> Explained<'a> {
-        Box::pin(async { Ok(false) })
     }
 
     /// Checks what must hold as soon as the faults have ended.
@@ -92,7 +82,7 @@ fn nothing<'a>() -> Step<'a> {
 }
 
 /// The parts of a seed.
-pub(super) struct Parts(Vec<Rc<dyn Part>>);
+pub(super) struct Parts(Vec<Box<dyn Part>>);
 
 impl Parts {
     /// Lets them configure the gateways, which do not run yet.
@@ -112,13 +102,12 @@ impl Parts {
             parts.push(Box::new(super::views::Views));
             parts.push(Box::<super::watcher::Watcher>::default());
         }
-        let mut parts: Vec<Rc<dyn Part>> = parts.into_iter().map(Rc::from).collect();
         if !settings.features.is_empty() || settings.faults.iter().any(|it| it.is_staged()) {
-            let health = super::health::Health::new(settings, cluster.world.seed, parts.clone());
-            parts.push(Rc::new(health));
+            let health = super::health::Health::new(settings, cluster.world.seed);
+            parts.push(Box::new(health));
         }
         if settings.raised_to.is_some() {
-            parts.insert(0, Rc::<super::upgrade::Upgrade>::default());
+            parts.insert(0, Box::<super::upgrade::Upgrade>::default());
         }
         for gateway in &cluster.gateways.0 {
             for part in &parts {

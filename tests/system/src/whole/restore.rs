@@ -23,7 +23,6 @@ use ringfort_engine::disk::Disk as _;
 use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_engine::restore::{CopyKind, DiskCopy};
 use ringfort_ring::change::LayoutChange;
-use ringfort_ring::level;
 use ringfort_storage_node::restore::PreparedDisk;
 use std::error::Error;
 use std::io::IoSlice;
@@ -388,8 +387,7 @@ async fn back_up(
         cluster.layout().ok_or("there is no layout")?,
         cluster.admin(0),
     );
-    let is_pinned = (source == Source::PinnedFiles || source.is_aged())
-        && layout.level >= level::CLUSTER_RESTORE;
+    let is_pinned = source == Source::PinnedFiles || source.is_aged();
     let no_problems = |problems: Vec<String>| -> Outcome {
         problems
             .first()

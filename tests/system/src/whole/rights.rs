@@ -16,7 +16,6 @@ use ringfort_admin_api::identity::{
 };
 use ringfort_admin_api::message::{CreateKey, DeleteKey, KeyRole, PostKey};
 use ringfort_catalog::{AccessKey, ROOT_ACCOUNT};
-use ringfort_types::form::ExtensionTag;
 use serde::de::DeserializeOwned;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -35,9 +34,7 @@ const GROUP: &str = "staff";
 
 /// Whether a seed has these administrators. Paired sites have their own.
 pub(super) fn is_drawn(run: Run<'_>) -> bool {
-    let first_level = run.settings.created_at.unwrap_or(run.settings.level);
     Random::new(mix(run.cluster.world.seed ^ RIGHTS)).chance(400)
-        && first_level >= ExtensionTag::KEY_TERMS.level()
         && !run.settings.has(Feature::TwoSites)
         && run.cluster.lie.is_none()
 }

@@ -162,7 +162,7 @@ async fn whole(seed: u64, bias: &Bias, folder: &Path, is_shown: bool) -> Report 
     let events_max = EVENTS_PER_NODE_MAX * u64::from(settings.nodes)
         + EVENTS_PER_OPERATION_MAX * u64::from(settings.operations);
     let using = match settings.restore.filter(|_| bias.only_backups) {
-        Some(source) => only_restore(&cluster, &settings, source, &mut report).boxed_local(),
+        Some(source) => only_restore(&cluster, source, &mut report).boxed_local(),
         None => use_it(&cluster, &settings, &mut report).boxed_local(),
     };
     let ended = trace.limit(events_max, using).await;
@@ -246,20 +246,12 @@ async fn use_it(cluster: &Cluster, settings: &Settings, report: &mut Report) -> 
 /// Forms the seed's cluster, and restores it with no data but that of the restore's own check.
 async fn only_restore(
     cluster: &Cluster,
-    settings: &Settings,
     source: Source,
     report: &mut Report,
 ) -> Result<(), String> {
     let clients = cluster.clients(cluster.world.seed);
     cluster.world.trace.begin("setup");
     cluster.form().await?;
-    let run = Run {
-        cluster,
-        clients: &clients,
-        settings,
-        model: &Model::new(settings),
-    };
-    super::upgrade::unlock_features(run).await?;
     cluster.world.trace.begin("restore");
     let mut inventory = Inventory::new(&clients, Vec::new());
     let restored = Box::pin(restore::check(

@@ -82,7 +82,7 @@ pub struct Bias {
     pub least_pause_ms: u64,
     /// Replaces the number of operations that the seed draws.
     pub operations: Option<u32>,
-    /// The feature level at the start, unless the theme needs more.
+    /// The feature level at the start.
     pub level: Option<Level>,
     /// Replaces the number of disks in each machine.
     pub disks: Option<u8>,
@@ -131,8 +131,6 @@ pub struct Settings {
     pub features: Features,
     /// The sizes of pages and batches.
     pub limits: Limits,
-    /// The level at which the cluster is formed and first used, if some features must wait for an upgrade.
-    pub created_at: Option<Level>,
     /// The feature level when the faults begin.
     pub level: Level,
     /// The level to which an operator raises it while clients work.
@@ -214,7 +212,6 @@ impl Settings {
             limits: Limits::usual(),
             partitions: PARTITIONS,
             level: Level::NEWEST,
-            created_at: None,
             raised_to: None,
             code: None,
             has_zones: false,
@@ -265,9 +262,6 @@ impl Settings {
             settings.focus.fit_faults(&mut settings);
         }
         settings.disks = bias.disks.unwrap_or(settings.disks);
-        if settings.faults.contains(&Fault::ReturningDisk) {
-            settings.end_at_newest_level();
-        }
         let may_add =
             !settings.features.is_empty() && bias.faults.is_empty() && !settings.focus.is_staged();
         health::draw_staged(&mut settings, seed, may_add);

@@ -4,7 +4,6 @@ use super::fault::Fault;
 use super::limits::Limits;
 use super::settings::Settings;
 use crate::random::Random;
-use ringfort_ring::level::Level;
 use std::time::Duration;
 
 /// What a seed concentrates on.
@@ -114,12 +113,6 @@ impl Theme {
                 faults: with_another(&[Fault::ClockWithin]),
                 calm_ms: 5_000,
                 accept_jitter_ms: random.pick(&[30, 60, 120]),
-                // Below level 3, these changes take another path.
-                level: if random.chance(300) {
-                    Level(2)
-                } else {
-                    Level::NEWEST
-                },
                 lasts: Duration::from_secs(6),
                 ..faultless
             },
@@ -193,7 +186,6 @@ impl Theme {
                 Settings {
                     nodes: 4,
                     gateways: random.pick(&[2, 3]),
-                    level: Level::NEWEST,
                     contested_keys: 0,
                     accept_jitter_ms: random.pick(&[0, 10, 60]),
                     lasts: Duration::from_secs(8),

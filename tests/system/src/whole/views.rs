@@ -11,7 +11,6 @@ use crate::clients::document::Element;
 use http::Method;
 use ringfort_admin_api::search::{PostSearch, SearchRequest};
 use ringfort_admin_api::setup::{ApplySetup, ExportQuery, GetSetup, PostSetup};
-use ringfort_ring::level::Level;
 use std::time::Duration;
 
 pub(super) struct Views;
@@ -20,10 +19,7 @@ impl Part for Views {
     fn check<'a>(&'a self, run: Run<'a>, report: &'a mut Report) -> Step<'a> {
         Box::pin(async move {
             let admins = Admins::of(run.cluster);
-            // Set-up files need this level.
-            if run.settings.final_level() >= Level(3) {
-                report.check(Promise::ExportMatches, check_export(&admins).await);
-            }
+            report.check(Promise::ExportMatches, check_export(&admins).await);
             report.check(Promise::SearchMatches, check_search(run, &admins).await);
             Ok(())
         })

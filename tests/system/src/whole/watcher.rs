@@ -7,7 +7,6 @@ use super::run::Report;
 use crate::clients::client::{Client, Request};
 use http::Method;
 use ringfort_admin_api::trace::GetTrace;
-use ringfort_ring::level::Level;
 use ringfort_s3::error::ErrorCode;
 use ringfort_wire::message::{TraceQuery, TracedRequest};
 use std::cell::RefCell;
@@ -65,9 +64,8 @@ impl Watcher {
         };
         next().await?;
         sleep(PAUSE).await;
-        let is_shared = run.settings.final_level() >= Level(5);
         let (mut client, mut missing) = (Client::new(run.clients, 10 * PAUSE), BTreeSet::new());
-        for gateway in 0..if is_shared { run.clients.gateways() } else { 1 } {
+        for gateway in 0..run.clients.gateways() {
             let answer = client
                 .demand(gateway, Request::new(Method::GET, "/"))
                 .await?;

@@ -40,7 +40,7 @@ simulate --whole [FLAGS]
   --theme NAME         give every seed this theme; with `Advice`, seeds only meet two faults and follow the printed steps;
                        with `Pair`, two small sites only get requests for every route, and switch
   --disks N            give each machine this many disks, from 1 to 4
-  --level N            start at this feature level, unless the theme needs more; later features follow an upgrade
+  --level N            start at this feature level
   --no-exemptions      fail on the product's known faults too
   --without A,B        turn these exemptions off
   --operations N       replace the number of operations that seeds draw; with 0, clients never hurry
@@ -241,8 +241,12 @@ fn parse_disks(text: &str) -> Result<u8, String> {
 
 fn parse_level(text: &str) -> Result<Level, String> {
     let level = text.parse().ok().map(Level);
-    let level = level.filter(|it| (Level(2)..=Level::NEWEST).contains(it));
-    level.ok_or(format!("{text} is no level from 2 to {}", Level::NEWEST))
+    let level = level.filter(|it| (Level::OLDEST..=Level::NEWEST).contains(it));
+    level.ok_or(format!(
+        "{text} is no level from {} to {}",
+        Level::OLDEST,
+        Level::NEWEST
+    ))
 }
 
 fn parse_list<T: Ord>(text: &str, parse: fn(&str) -> Option<T>) -> Result<BTreeSet<T>, String> {
@@ -283,7 +287,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
             let settings = Settings::of(seed, bias);
             *all.themes.entry(settings.theme).or_default() += 1;
             all.with_several_disks += u64::from(settings.disks > 1);
-            let levels = (settings.before_upgrade().level.0, settings.final_level().0);
+            let levels = (settings.level.0, settings.final_level().0);
             *all.levels.entry(levels).or_default() += 1;
             if is_broken {
                 let promise = report.violations.first().map(|(it, _)| *it);

@@ -17,7 +17,6 @@ use super::promise::Promise;
 use super::run::Report;
 use super::settings::{Bias, Settings};
 use super::theme::Theme;
-use super::upgrade;
 use crate::clients::body;
 use crate::random::{Random, mix};
 use bytes::Bytes;
@@ -26,11 +25,9 @@ use ringfort_admin_api::step::Step;
 use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_ring::layout::Members;
-use ringfort_ring::level::Level;
 use ringfort_wire::task::boxed;
 use std::convert::Infallible;
 use std::time::Duration;
-use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 /// Sets these draws apart from the others of a seed.
@@ -80,9 +77,6 @@ pub(super) fn draw(settings: &mut Settings) {
 #[boxed(?Send)]
 pub(super) async fn check_drawn(cluster: &Cluster, report: &mut Report) -> Result<(), String> {
     cluster.world.trace.begin("advice");
-    if cluster.layout().is_some_and(|it| it.level < Level::NEWEST) {
-        upgrade::raise(cluster, Level::NEWEST, &watch::channel(true).1).await?;
-    }
     let mut random = Random::new(mix(cluster.world.seed ^ ADVICE));
     let strikes = Strike::draw_pair(cluster, &mut random);
     report.faults.insert(Fault::DoubleFault, 1);

@@ -83,9 +83,7 @@ impl Faults<'_> {
             _ => copy_of(bay.machine),
         };
         let machine = &cluster.machines[bay.machine];
-        // Below that level, `doctor` rightly reports the flag until somebody raises the level.
-        let may_move = self.settings.final_level() >= ringfort_ring::level::INDEX_UPGRADE;
-        if !machine.lock().has_index_dir && self.random.chance(700) && may_move {
+        if !machine.lock().has_index_dir && self.random.chance(700) {
             machine.lock().has_index_dir = true;
             self.crash(bay.machine, false);
             self.later(20, End::Start(bay.machine));

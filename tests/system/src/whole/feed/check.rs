@@ -56,12 +56,12 @@ type Firsts<'a> = [(usize, &'a KeyEvent)];
 /// The key, id and ETag of each version.
 pub(in crate::whole) type Stored = BTreeSet<[String; 3]>;
 
-/// `stored`: when the feed began, and now.
+/// `stored`: what the bucket holds now. It was empty when the feed began.
 pub(in crate::whole) fn judge(
     sent: &[Sent],
     events: &[KeyEvent],
     watermarks: &[Watermark],
-    stored: [&Stored; 2],
+    stored: &Stored,
     report: &mut Report,
 ) {
     let mut seen = BTreeSet::new();
@@ -152,9 +152,8 @@ fn check_order(placed: &[(&Sent, Option<usize>)], firsts: &Firsts<'_>) -> Result
 }
 
 /// This also covers the requests whose outcome was unknown.
-fn check_replay(firsts: &Firsts<'_>, [before, stored]: [&Stored; 2]) -> Result<(), String> {
-    let before = before.iter().cloned();
-    let mut versions: BTreeMap<_, _> = before.map(|[key, id, etag]| ((key, id), etag)).collect();
+fn check_replay(firsts: &Firsts<'_>, stored: &Stored) -> Result<(), String> {
+    let mut versions = BTreeMap::new();
     for (_, found @ KeyEvent { key, event }) in firsts {
         let name = (
             key.to_string(),

@@ -175,8 +175,7 @@ impl FeedRun {
         report.check(Promise::FeedComplete, outcome);
         let events = self.sink.events();
         report.asked.insert("event".to_owned(), events.len() as u64);
-        let stored = [&check::Stored::new(), &stored];
-        check::judge(&self.sent, &events, &self.watermarks, stored, report);
+        check::judge(&self.sent, &events, &self.watermarks, &stored, report);
         Ok(())
     }
 

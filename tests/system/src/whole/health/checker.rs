@@ -250,13 +250,7 @@ impl<'a> Checker<'a> {
 
 /// Whether the report of a store without any fault has a problem that it should not have.
 pub(super) fn has_false_alarm(report: &Diagnosis) -> bool {
-    has_problem_besides(report, &[])
-}
-
-/// As [`has_false_alarm`], but the findings that say these things do not count.
-pub(super) fn has_problem_besides(report: &Diagnosis, true_alarms: &[&str]) -> bool {
-    let problems = report.findings.iter().filter(|it| it.is_problem);
-    let mut problems = problems.filter(|it| !true_alarms.contains(&it.what.as_str()));
+    let mut problems = report.findings.iter().filter(|it| it.is_problem);
     // The consumers of a run's feeds fail on purpose.
     problems.any(|it| ![KEY_NOT_EXPORTED, "feed-failing"].contains(&it.code.as_str()))
 }

@@ -30,26 +30,21 @@ use super::settings::Settings;
 use crate::random::{Random, mix};
 use crate::whole::exemption::Exemption;
 use crate::whole::promise::Promise;
-use checker::{has_problem_besides, summary};
+use checker::{has_false_alarm, summary};
 pub(super) use lost_key::KEY_FILE_KEYS;
 use lost_key::KeyFile;
 use ringfort_admin_api::claim::{ClaimKind, ClaimState};
 use ringfort_admin_api::health::Diagnosis;
 use ringfort_gateway::config::GatewayConfig;
-use ringfort_ring::level::Level;
 use stage::Stage;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::rc::Rc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
 /// Sets the draw of a staged fault apart from the others of a seed.
 const STAGED: u64 = 0x73_7461_6765;
-
-/// Below this level, each process has a damage log of its own.
-pub(super) const SHARED_DAMAGE_LOG: Level = Level(4);
 
 /// Gives some seeds a staged fault, and every staged fault the nodes that it needs.
 pub(super) fn draw_staged(settings: &mut Settings, seed: u64, may_add: bool) {
@@ -60,8 +55,6 @@ pub(super) fn draw_staged(settings: &mut Settings, seed: u64, may_add: bool) {
     } else if random.chance(300) && may_add {
         settings.faults.push(Fault::Unserved);
     }
-    let can_stage = settings.final_level() >= SHARED_DAMAGE_LOG;
-    settings.faults.retain(|it| can_stage || !it.is_staged());
     let needs_spare = |it: &Fault| matches!(it, Fault::ThinMargin | Fault::Drain | Fault::Reshaped);
     if settings.faults.iter().any(needs_spare) {
         settings.nodes = settings.nodes.max(4);
@@ -72,14 +65,12 @@ pub(super) fn draw_staged(settings: &mut Settings, seed: u64, may_add: bool) {
 pub(super) struct Health {
     key_file: Option<KeyFile>,
     repeats_passes: bool,
-    /// The parts whose work may cause a true alarm.
-    others: Vec<Rc<dyn Part>>,
     /// The first promise that a report broke while clients worked.
     broken: RefCell<Option<(Promise, String)>>,
 }
 
 impl Health {
-    pub(super) fn new(settings: &Settings, seed: u64, others: Vec<Rc<dyn Part>>) -> Self {
+    pub(super) fn new(settings: &Settings, seed: u64) -> Self {
         let has = |fault| settings.faults.contains(&fault);
         // Without passes, the nodes alone must find a chunk that has rotted.
         let permille = if has(Fault::LostChunk) { 350 } else { 150 };
@@ -87,7 +78,6 @@ impl Health {
         Self {
             key_file: has(Fault::LostKey).then(KeyFile::new),
             repeats_passes: is_drawn || has(Fault::LostKey),
-            others,
             broken: RefCell::default(),
         }
     }
@@ -98,7 +88,7 @@ impl Health {
         while self.broken.borrow().is_none() {
             sleep(Duration::from_millis(random.between(0, 3_000))).await;
             let judged = match checker.unchecked_report().await {
-                Ok(report) => judge((run, &checker), &report, &self.others).await,
+                Ok(report) => judge(run.settings, &checker, &report).await,
                 Err(_) if has_faults(run.settings) && Exemption::NoReportAmidFaults.excuses() => {
                     Ok(())
                 }
@@ -171,11 +161,10 @@ fn has_faults(settings: &Settings) -> bool {
 
 /// Judges a report from the time in which clients work. Only another store loses anything then.
 async fn judge(
-    (run, checker): (Run<'_>, &Checker<'_>),
+    settings: &Settings,
+    checker: &Checker<'_>,
     report: &Diagnosis,
-    others: &[Rc<dyn Part>],
 ) -> Result<(), (Promise, String)> {
-    let settings = run.settings;
     consistency::check(report).map_err(|why| (Promise::ReportConsistent, why))?;
     let mut broken = (report.claims.iter()).filter(|it| it.state == ClaimState::Broken);
     let is_lost = broken.any(|it| matches!(it.kind, ClaimKind::Readable | ClaimKind::Keys));
@@ -188,17 +177,7 @@ async fn judge(
     if has_faults(settings) {
         return Ok(());
     }
-    let mut true_alarms = Vec::new();
-    for part in others {
-        for finding in &report.findings {
-            let is_true = part.explains(run, finding).await;
-            if is_true.map_err(|why| (Promise::NoFalseAlarm, why))? {
-                true_alarms.push(finding.what.as_str());
-            }
-        }
-    }
-    let is_wrong = |report: &Diagnosis| has_problem_besides(report, &true_alarms);
-    let checked = checker.check_twice(report, is_wrong).await;
+    let checked = checker.check_twice(report, has_false_alarm).await;
     checked.map_err(|said| (Promise::NoFalseAlarm, said))?;
     Ok(())
 }

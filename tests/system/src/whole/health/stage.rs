@@ -3,7 +3,7 @@
 use super::census::{self, VersionName};
 use super::checker::{Checker, POLL_EVERY, summary};
 use super::periods::{CLEARS_WITHIN, RESTARTS_WITHIN};
-use super::{Health, SHARED_DAMAGE_LOG, Unserved};
+use super::{Health, Unserved};
 use crate::clients::body;
 use crate::clients::client::{Client, Request, create_bucket};
 use crate::random::{Random, mix};
@@ -87,11 +87,7 @@ impl<'a> Stage<'a> {
     }
 
     pub(super) async fn await_green(&self) -> Result<(), String> {
-        let is_old = self.run.settings.final_level() < SHARED_DAMAGE_LOG;
-        match is_old && Exemption::UnknownAtOldLevel.excuses() {
-            true => self.checker.await_clear(CLEARS_WITHIN).await,
-            false => self.checker.await_green(CLEARS_WITHIN).await,
-        }
+        self.checker.await_green(CLEARS_WITHIN).await
     }
 
     /// After a restart, a broken claim may be unknown for a moment, but never confirmed. The damage log keeps its records.

@@ -32,7 +32,7 @@ use super::feed::check::{self, Sent, Stored};
 use super::part::{Part, Run, Step};
 use super::run::Report;
 use super::settings::Settings;
-use super::{pieces, rewrites, upgrade};
+use super::{pieces, rewrites};
 use crate::random::mix;
 use crate::recorded::line::Outcome;
 use crate::whole::exemption::Exemption;
@@ -58,8 +58,6 @@ pub const TIER: &str = "GLACIER_IR";
 pub const PART_BYTES_MIN: usize = 500;
 /// How long rules and consumers may take at rest, in seconds: longer than any backoff, and than clocks were wrong by.
 const WITHIN_S: u64 = 150;
-/// Of each writer.
-const OPERATIONS_BEFORE_UPGRADE: usize = 15;
 
 /// The workload.
 pub(super) struct Objects {
@@ -72,8 +70,6 @@ pub(super) struct Objects {
 #[derive(Default)]
 struct Done {
     sent: BTreeMap<&'static str, Vec<Sent>>,
-    /// The versions that each bucket had when its feed began.
-    before_feed: BTreeMap<&'static str, Stored>,
     operations: u64,
     rewritten: u64,
 }
@@ -94,31 +90,6 @@ impl Objects {
             sinks,
             done: Mutex::default(),
         }
-    }
-
-    /// Leaves versions in the forms of the cluster's first level, for the later features to meet.
-    async fn write_before_upgrade(&self, run: Run<'_>) -> Result<(), String> {
-        let mut settings = run.settings.before_upgrade();
-        // Neither the buckets' default nor the tier is set up yet.
-        settings.features.remove(&Feature::Encryption);
-        settings.features.remove(&Feature::Tiers);
-        let run = Run {
-            settings: &settings,
-            ..run
-        };
-        let writers = (0..WRITERS).map(|number| async move {
-            let mut writer = Writer::new(run, number);
-            for _ in 0..OPERATIONS_BEFORE_UPGRADE {
-                writer.step().await;
-            }
-        });
-        join_all(writers).await;
-        let buckets = run.model.buckets().iter().map(|it| it.name);
-        for bucket in buckets.filter(|it| self.sinks.contains_key(it)) {
-            let earlier = stored(run, bucket).await?;
-            self.done.lock().before_feed.insert(bucket, earlier);
-        }
-        Ok(())
     }
 
     async fn check_at_rest(&self, run: Run<'_>, report: &mut Report) -> Result<(), String> {
@@ -145,9 +116,8 @@ impl Objects {
         model.report_broken(report);
         for (bucket, sent) in &done.sent {
             if let Some(sink) = self.sinks.get(bucket) {
-                let before = done.before_feed.remove(bucket).unwrap_or_default();
-                let after = stored(run, bucket).await?;
-                check_events(run, sink, sent, [&before, &after], report).await;
+                let stored = stored(run, bucket).await?;
+                check_events(run, sink, sent, &stored, report).await;
             }
         }
         let is_full = |it: &Fault| matches!(it, Fault::FullDisk | Fault::AllDisksFull);
@@ -168,10 +138,6 @@ impl Part for Objects {
         Box::pin(async move {
             for bucket in run.model.buckets() {
                 create(run, *bucket).await?;
-            }
-            if run.settings.created_at.is_some() {
-                Box::pin(self.write_before_upgrade(run)).await?;
-                upgrade::unlock_features(run).await?;
             }
             for bucket in run.model.buckets() {
                 equip(run, bucket.name).await?;
@@ -252,7 +218,7 @@ async fn check_events(
     run: Run<'_>,
     sink: &Sink,
     sent: &[Sent],
-    stored: [&Stored; 2],
+    stored: &Stored,
     report: &mut Report,
 ) {
     let places = run.model.places();

@@ -145,16 +145,6 @@ impl Model {
         versions
     }
 
-    /// The bodies of a key that were uploaded in parts, including those that are gone.
-    #[must_use]
-    pub fn multipart_bodies(&self, bucket: &str, name: &str) -> Vec<Bytes> {
-        let keys = self.keys.lock();
-        let named = keys.iter().filter(|(it, _)| it.0 == bucket && it.1 == name);
-        let entries = named.flat_map(|(_, key)| &key.entries);
-        let in_parts = entries.filter(|it| it.etag.as_ref().is_some_and(|it| it.contains('-')));
-        in_parts.filter_map(|it| Some(it.body.clone()?.0)).collect()
-    }
-
     /// Says that another part has deleted a version.
     pub fn forget(&self, version: &Version) {
         self.change(version, |entry| entry.presence = Presence::Gone);

@@ -13,7 +13,6 @@ use crate::random::{Random, mix};
 use crate::whole::cluster::Cluster;
 use crate::whole::obedient::Obedient;
 use crate::whole::rest::{await_rest, look};
-use crate::whole::upgrade;
 use http::Method;
 use ringfort_admin_api::claim::ClaimKind;
 use ringfort_admin_api::finding::FindingCode;
@@ -22,11 +21,9 @@ use ringfort_admin_api::step::{StepAction, commands_in};
 use ringfort_engine::restore::{CopyKind, DiskCopy, PinChoice, Refusal, Selection};
 use ringfort_extract::report::{Line, Status};
 use ringfort_extract::{CheckOptions, Event};
-use ringfort_ring::level;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
 use tokio::time::sleep;
 
 /// Its objects become due while the backup lies around.
@@ -88,9 +85,8 @@ pub(super) async fn check(
     let backups = back_up(cluster, source, &mut writer, &mut drill.random).await?;
     backups.iter().try_for_each(|it| it.copy_back(cluster))?;
     cluster.set_clocks(cluster.client_clock.error_ms() + MONTH_MS);
-    let has_holds = layout.level >= level::DELETION_HOLD;
     if source == Source::BootedSnapshots {
-        drill.boot_too_early(has_holds).await?;
+        drill.boot_too_early().await?;
     }
 
     let pin = choose_pin(cluster, source)?;
@@ -146,13 +142,6 @@ impl Drill<'_> {
     async fn fill(&mut self) -> Outcome {
         const ENABLED: &str =
             "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
-        let cluster = self.cluster;
-        if cluster
-            .layout()
-            .is_some_and(|it| it.level < level::BACKUP_PINS)
-        {
-            upgrade::raise(cluster, level::BACKUP_PINS, &watch::channel(true).1).await?;
-        }
         for bucket in [EXPIRING, VERSIONED, DOOMED] {
             create_bucket(self.clients, bucket).await?;
         }
@@ -189,7 +178,7 @@ impl Drill<'_> {
     }
 
     /// Lets some or all of the machines run for a while, as virtual machines do that start their services at once.
-    async fn boot_too_early(&mut self, has_holds: bool) -> Outcome {
+    async fn boot_too_early(&mut self) -> Outcome {
         let cluster = self.cluster;
         let permille = self.random.pick(&[500, 1_000, 1_000]);
         for machine in &cluster.machines {
@@ -206,7 +195,7 @@ impl Drill<'_> {
             .client
             .demand(0, Request::new(Method::GET, &path))
             .await;
-        if has_holds && read.is_err_and(|why| why.contains("NoSuchKey")) {
+        if read.is_err_and(|why| why.contains("NoSuchKey")) {
             return Err("a backup that was booted has run its lifecycle rules".into());
         }
         for machine in &cluster.machines {
@@ -243,7 +232,7 @@ impl Drill<'_> {
         restart_gateways(cluster, DAY);
         sleep(Duration::from_secs(1)).await;
 
-        let merge = "ringfort unsafe-recover --restored --raise-level";
+        let merge = "ringfort unsafe-recover --restored";
         insist(async || Ok(Obedient::new(cluster).run(merge).await.map(drop)?)).await?;
         await_service(cluster).await?;
         insist(async || Ok(look(cluster, false).await?)).await

@@ -11,7 +11,6 @@ use ringfort_engine::segment::location::Position;
 use ringfort_ring::code::Code;
 use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_ring::layout::Layout;
-use ringfort_ring::level;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -46,7 +45,7 @@ pub(super) fn strike(
         let layout = selection.pinned_layout().ok_or("a copy has lost its pin")?;
         let (disk, _) = selection.ids();
         cluster.harmed.lock().insert(disk);
-        if layout.level >= level::PIN_COPIES && random.chance(300) {
+        if random.chance(300) {
             let name = random.pick(&["pin", "pin.copy"]);
             platter.flip_bit(name, random.below(100), 0);
             note(format!("{name} in {bay:?}"));

@@ -12,7 +12,7 @@ use super::obedient::Obedient;
 use super::rest::{await_rest, await_scrubbed, look};
 use super::restore::Outcome;
 use super::run::Report;
-use super::{tally, upgrade};
+use super::tally;
 use crate::clients::body;
 use crate::clients::client::{Client, Request, create_bucket, is_unavailable};
 use crate::clients::cluster::Cluster as Clients;
@@ -25,10 +25,8 @@ use ringfort_admin_api::step::{Step, StepAction};
 use ringfort_ring::code::Code;
 use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_ring::layout::Layout;
-use ringfort_ring::level::Level;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tokio::sync::watch;
 use tokio::time::sleep;
 
 const BUCKET: &str = "scattered";
@@ -105,9 +103,6 @@ impl Scatter<'_> {
     /// Brings the cluster to rest, and then changes some keys. One node may be down for that.
     async fn prepare(&mut self, clients: &Clients) -> Outcome {
         let cluster = self.cluster;
-        if cluster.layout().is_some_and(|it| it.level < Level::NEWEST) {
-            upgrade::raise(cluster, Level::NEWEST, &watch::channel(true).1).await?;
-        }
         create_bucket(clients, BUCKET).await?;
         self.change_keys(clients, &[100, 1_500, 9_000]).await?;
         await_rest(cluster, true).await?;

@@ -159,9 +159,7 @@ pub(super) async fn check(run: Run<'_>, admins: &Admins) -> Result<(), String> {
         let mut rewind = insist(async || to_oldest(run, admins, prefix, true).await).await?;
         if rewind.finish(admins, pause).await? {
             rewind.compare().await?;
-        } else if rewind.has_begun
-            && !(run.settings.final_level().0 < 5 && Exemption::SourcePrunedAtOldLevel.excuses())
-        {
+        } else if rewind.has_begun {
             return Err(format!(
                 "the schedule has deleted the source of {:?}",
                 rewind.request

@@ -5,14 +5,12 @@
 //! - `tiering`, `replication`, `pair`, `import`, `takeover`: one [part](super::part) each, with its checks of the data and of the report;
 //! - [`people`]: a company's directory, and the people who sign in with it;
 //! - `commands`: what an operator calls; `contents`: what a bucket really holds; `copy`: what a replica must hold;
-//! - `forgotten`: the copies that a link below level 4 takes for a client's;
 //! - `writer`: the clients of a source; [`volume`]: MinIO's drives.
 
 mod commands;
 mod contents;
 mod copy;
 pub mod denial;
-mod forgotten;
 mod import;
 mod outside;
 mod pair;

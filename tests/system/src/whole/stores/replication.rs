@@ -3,9 +3,8 @@
 //! Left out: failovers, and steady writes at both sites. Those are the subject of `pair`.
 
 use super::commands::{self, Mishap};
-use super::contents::{BucketClient, Contents, Object};
+use super::contents::{BucketClient, Contents};
 use super::copy::{Circumstances, CopyTerms};
-use super::forgotten::{self, PAUSED, has_other_etag};
 use super::outside::{LATE_MAX_MS, Trouble};
 use super::site::Site;
 use super::wire::Wire;
@@ -17,19 +16,15 @@ use crate::whole::fault::Fault;
 use crate::whole::feature::Feature;
 use crate::whole::health::Checker;
 use crate::whole::objects::{BRIEF, MAIN, THINNED};
-use crate::whole::part::{Explained, Part, Run, Step};
+use crate::whole::part::{Part, Run, Step};
 use crate::whole::promise::Promise;
 use crate::whole::run::Report;
-use crate::whole::settings::Settings;
 use ringfort_admin_api::claim::{ClaimKind, ClaimState};
 use ringfort_admin_api::figures::moment;
-use ringfort_admin_api::health::Finding;
 use ringfort_admin_api::replication::{
-    AddReplication, GetLinks, GetRetryQueue, LinkAction, LinkInfo, LinkProblem, ParkedKeyInfo,
-    PostReplicationRule, RetryQueueQuery,
+    AddReplication, GetLinks, LinkAction, LinkInfo, LinkProblem, PostReplicationRule,
 };
 use ringfort_gateway::config::GatewayConfig;
-use ringfort_ring::level::Level;
 use ringfort_wire::environment::WallClock as _;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -115,10 +110,6 @@ impl Replication {
             lost: Cell::default(),
             seed: mix(cluster.world.seed ^ DRAWS ^ 1),
         }
-    }
-
-    fn can_forget_copies(&self, settings: &Settings) -> bool {
-        !self.rule.is_exact && settings.level < Level(4)
     }
 
     fn there(&self, bucket: &str) -> Result<BucketClient, String> {
@@ -209,17 +200,12 @@ impl Replication {
         let by_recovery =
             commands::is_recovered(run.cluster).then_some(Exemption::RecoveryLosesDeletions);
         Circumstances {
-            has_gap: !self.can_insert(run) && (lost.is_replaced || lost.has_lost_key && key == KEY),
+            has_gap: !self.rule.is_exact && (lost.is_replaced || lost.has_lost_key && key == KEY),
             has_late_write: is_late && !self.rule.is_exact,
             silent_removal: expires
                 .then_some(Exemption::ExpiryStaysLocal)
                 .or(by_recovery),
         }
-    }
-
-    /// Whether the link could always put a version below a newer one.
-    fn can_insert(&self, run: Run<'_>) -> bool {
-        self.rule.is_exact && run.settings.level >= Level(4)
     }
 
     async fn check_foreign(&self) -> Result<(), String> {
@@ -253,58 +239,6 @@ impl Replication {
         Ok(())
     }
 
-    /// Deletes the copies of erased versions that the link takes for a client's, because they have other ETags
-    /// (docs/reference/upgrades.md). Returns whether there were any.
-    async fn delete_forgotten(&self, run: Run<'_>, link: &LinkInfo) -> Result<bool, String> {
-        if !self.can_forget_copies(run.settings) {
-            return Ok(false);
-        }
-        let mut paused = failing_keys(run, link).await?;
-        paused.retain(|it| it.error.contains(PAUSED));
-        let differs = (link.evidence.as_ref()).is_some_and(|it| it.faults.different_keys > 0);
-        if paused.is_empty() && !differs {
-            return Ok(false);
-        }
-        let kept = here(run, &link.bucket).contents().await?;
-        let mut there = self.there(&link.bucket)?;
-
-        let mut has_deleted = false;
-        for (key, copies) in there.contents().await? {
-            // A key that has nothing to send is not paused. The link only reports that it differs.
-            let is_shown = copies.last().is_some_and(|it| it.object.is_some());
-            let may_differ = differs && is_shown && kept.contains_key(&key);
-            if !may_differ && paused.iter().all(|it| it.key != key) {
-                continue;
-            }
-            let is_erased = |copy: &Object| {
-                let kept = kept.get(&key).into_iter().flatten();
-                let mut objects = kept.filter_map(|it| it.object.as_ref());
-                !objects.any(|it| it.digest == copy.digest && it.metadata == copy.metadata)
-            };
-            let objects = copies.into_iter().rev();
-            let objects = objects.filter_map(|it| Some((it.id, it.object?)));
-            let erased = Vec::from_iter(objects.take_while(|it| is_erased(&it.1)));
-            let Some((newest, _)) = erased.first() else {
-                continue;
-            };
-
-            let read = there.get(&key, &[("versionId", newest.as_str())]).await?;
-            if has_other_etag(run, (&link.bucket, &key), &read)
-                && Exemption::CopyForgottenAtOldLevel.excuses()
-            {
-                // Deleting the newest would make the next of them current.
-                for (id, copy) in erased {
-                    if copy.has_hold {
-                        there.release_hold(&key, Some(&id)).await?;
-                    }
-                    there.delete_version(&key, &id).await?;
-                }
-                has_deleted = true;
-            }
-        }
-        Ok(has_deleted)
-    }
-
     /// Runs the commands that `doctor` names for a bucket, but each only after a fault that calls for it. Any other problem stays.
     async fn follow_advice(
         &self,
@@ -330,16 +264,12 @@ impl Replication {
                 // This only shortens the link's own backoff.
                 LinkProblem::FailingKeys => {
                     self.release_deleted(run, bucket).await?;
-                    self.delete_forgotten(run, &link).await?;
                     LinkAction::Retry
                 }
                 LinkProblem::Faults if link.is_mending() => continue,
-                LinkProblem::Faults if self.delete_forgotten(run, &link).await? => {
-                    LinkAction::Resync
-                }
                 LinkProblem::Faults if has_lost => {
                     if has_resynced.replace(true)
-                        && !self.can_insert(run)
+                        && !self.rule.is_exact
                         && Exemption::LostHistoryNotRefilled.excuses()
                     {
                         admins.accept_faults(&link).await?;
@@ -382,11 +312,6 @@ impl Replication {
             }
             let compared = self.compare(run, &link.bucket).await;
             report.check(Promise::ReplicaComplete, compared);
-            if run.settings.final_level() < Level(4)
-                && Exemption::CopyUnconfirmedAtOldLevel.excuses()
-            {
-                continue;
-            }
             let subject = subject_of(link);
             let confirmed =
                 checker.await_confirmed(ClaimKind::RemoteCopy, &subject, commands::PATIENCE);
@@ -447,9 +372,7 @@ impl Replication {
             if entries.last().is_none_or(|it| it.id != live) {
                 let is_ahead = run.cluster.has_late_garbage.load(Ordering::Relaxed)
                     && date(&unsent) >= date(&live);
-                let is_old = self.rule.is_exact && run.settings.final_level() < Level(4);
-                let is_excused = is_ahead && Exemption::WriteDatedAhead.excuses()
-                    || is_old && Exemption::LateVersionAtOldLevel.excuses();
+                let is_excused = is_ahead && Exemption::WriteDatedAhead.excuses();
                 return Ok(is_excused
                     .then_some(())
                     .ok_or(format!("{live} is covered: {entries:?}")));
@@ -485,13 +408,6 @@ impl Replication {
 impl Part for Replication {
     fn configure(&self, config: &mut GatewayConfig) {
         config.replication_check_every = CHECK_EVERY;
-    }
-
-    fn explains<'a>(&'a self, run: Run<'a>, finding: &'a Finding) -> Explained<'a> {
-        let can_forget = self.can_forget_copies(run.settings);
-        Box::pin(
-            async move { Ok(can_forget && forgotten::explains(run, &self.site, finding).await?) },
-        )
     }
 
     fn prepare<'a>(&'a self, run: Run<'a>) -> Step<'a> {
@@ -582,20 +498,6 @@ async fn stays_confirmed(cluster: &Cluster, link: &LinkInfo) -> Result<bool, Str
 
 fn draw_loss(random: &mut Random) -> Loss {
     random.pick(&[Loss::Cluster, Loss::Contents, Loss::Key])
-}
-
-pub(super) async fn failing_keys(
-    run: Run<'_>,
-    link: &LinkInfo,
-) -> Result<Vec<ParkedKeyInfo>, String> {
-    let request = || GetRetryQueue {
-        bucket: link.bucket.clone(),
-        query: RetryQueueQuery {
-            target: link.destination(),
-            after: None,
-        },
-    };
-    Ok(Admins::of(run.cluster).insist(request).await?.keys)
 }
 
 pub(super) async fn links(run: Run<'_>) -> Result<Vec<LinkInfo>, String> {

@@ -10,7 +10,7 @@ use crate::whole::cluster::Cluster;
 use crate::whole::exemption::Exemption;
 use crate::whole::fault::Fault;
 use crate::whole::feature::Feature;
-use crate::whole::health::{Checker, SHARED_DAMAGE_LOG, VersionName};
+use crate::whole::health::{Checker, VersionName};
 use crate::whole::objects::{self, TIER};
 use crate::whole::part::{Part, Run, Step};
 use crate::whole::promise::Promise;
@@ -319,21 +319,8 @@ async fn accept_loss(run: Run<'_>) -> Result<(), String> {
     };
     checker.await_damage(&[lost].into(), SHOWS_WITHIN).await?;
     checker.accept_losses().await?;
-    let has_several_logs = run.settings.final_level() < SHARED_DAMAGE_LOG;
-    tokio::select! {
-        biased;
-        confirmed = checker.await_confirmed(ClaimKind::Tier, TIER, SHOWS_WITHIN) => confirmed.map(drop),
-        failed = keep_accepting(run.cluster), if has_several_logs => failed,
-    }
-}
-
-/// Accepts a loss at each gateway that meets it.
-async fn keep_accepting(cluster: &Cluster) -> Result<(), String> {
-    let checker = Checker::new(cluster);
-    loop {
-        checker.accept_losses().await?;
-        sleep(Duration::from_secs(1)).await;
-    }
+    let confirmed = checker.await_confirmed(ClaimKind::Tier, TIER, SHOWS_WITHIN);
+    confirmed.await.map(drop)
 }
 
 pub(super) fn definition() -> PutTier {

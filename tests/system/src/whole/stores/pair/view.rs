@@ -108,8 +108,6 @@ pub(super) struct View {
     answers: BTreeMap<Question, String>,
     /// The ids of each key, oldest first.
     histories: BTreeMap<String, Vec<String>>,
-    /// The objects that have come from another site.
-    pub(super) replicas: BTreeSet<VersionName>,
     pub(super) retentions: BTreeMap<VersionName, Retention>,
 }
 
@@ -231,9 +229,6 @@ impl View {
             for header in object.head.headers.keys().map(http::HeaderName::as_str) {
                 let line = format!("{header}: {}", object.header(header).unwrap_or_default());
                 facts.extend(Aspect::of_header(header).map(|aspect| (aspect, line)));
-            }
-            if object.header("x-amz-replication-status") == Some("REPLICA") {
-                self.replicas.insert(name.clone());
             }
         }
         facts.sort();

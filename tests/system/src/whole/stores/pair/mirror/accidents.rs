@@ -4,7 +4,7 @@ use super::super::Pair;
 use super::super::ends::HOSTS;
 use super::super::view::{Aspect, Question, markers_that_stay};
 use super::identities::{USER_ITEM, user};
-use super::remedies::{BY_LOCK, BY_SNAPSHOT};
+use super::remedies::BY_LOCK;
 use super::{Mirror, whole_site};
 use crate::whole::exemption::Exemption;
 use crate::whole::feature::Feature;
@@ -158,11 +158,9 @@ impl Mirror<'_> {
                 && held_keys.insert(change.key.clone())
                 && !why.contains(BY_LOCK)
             {
-                let cause = (why.contains(BY_SNAPSHOT) && self.run.settings.final_level().0 < 5)
-                    .then_some(Exemption::DiscardHeldAtOldLevel);
                 self.fail(
                     Promise::SwitchWorks,
-                    cause,
+                    None,
                     format!("cannot discard {change:?}"),
                 );
             }

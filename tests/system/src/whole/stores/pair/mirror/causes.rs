@@ -24,12 +24,6 @@ pub(super) struct Causes {
     pub(super) of_this_term: BTreeSet<VersionName>,
     /// What both sites were seen to have since the leader took over. The follower's rules must spare these too.
     pub(super) shared: BTreeSet<VersionName>,
-    /// Whether a rewrite has run at either site.
-    pub(super) was_rewritten: bool,
-    /// Whether the first site is below feature level 5.
-    pub(super) is_at_old_level: bool,
-    /// Whether it is below level 6.
-    pub(super) is_inexact: bool,
     /// While neither site has lifecycle rules: what clients have written since the rules went.
     pub(super) unruled: Option<BTreeSet<VersionName>>,
 }
@@ -105,13 +99,10 @@ impl Causes {
                 let cause = self.explain_absence(name)?;
                 (cause != Exemption::RulesRunApart || self.may_be_due(name, view)).then_some(cause)
             }
-            Aspect::Content => None,
-            Aspect::Tags | Aspect::Hold | Aspect::Retention => self.explain_unsent(question),
-            Aspect::Acl if self.is_at_old_level => {
-                mentions("AllUsers").then_some(Exemption::AclAtOldLevel)
+            Aspect::Content | Aspect::Encryption => None,
+            Aspect::Tags | Aspect::Hold | Aspect::Retention | Aspect::Acl => {
+                self.explain_unsent(question)
             }
-            Aspect::Acl => self.explain_unsent(question),
-            Aspect::Encryption => self.explain_encryption(name, answers, views),
             // An upload's class travels with it, even if its bytes move later.
             Aspect::Place => {
                 let is_cold = answers.iter().all(|it| it.contains(TIER));
@@ -163,15 +154,7 @@ impl Causes {
             }
             cause = match self.explain_absence(&name)? {
                 // A rule for older versions has removed it only if something else lies above it.
-                Exemption::RulesRunApart => cause,
-                Exemption::OlderCopyKept
-                    if self.is_at_old_level
-                        && views[1].has(&name)
-                        && !views[1].replicas.contains(&name) =>
-                {
-                    Some(Exemption::KeptCopyAtOldLevel)
-                }
-                Exemption::OlderCopyKept => cause,
+                Exemption::RulesRunApart | Exemption::OlderCopyKept => cause,
                 other => Some(other),
             };
         }
@@ -202,23 +185,6 @@ impl Causes {
         self.unsent
             .contains(question)
             .then_some(Exemption::UnsentKept)
-    }
-
-    fn explain_encryption(
-        &self,
-        name: &VersionName,
-        answers: &[String; 2],
-        views: [&View; 2],
-    ) -> Option<Exemption> {
-        let [before, after] = answers
-            .each_ref()
-            .map(|it| (!it.is_empty(), it.contains("aws:kms")));
-        let is_replica = views[usize::from(after > before)].replicas.contains(name);
-        let has_cause = self.was_rewritten || (before != after && is_replica);
-        if after > before {
-            return (has_cause && self.is_inexact).then_some(Exemption::EncryptedAtOldLevel);
-        }
-        (has_cause && self.is_at_old_level).then_some(Exemption::RewriteAtOldLevel)
     }
 }
 

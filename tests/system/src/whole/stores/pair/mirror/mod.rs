@@ -88,8 +88,6 @@ impl<'a> Mirror<'a> {
             lacks: BTreeSet::new(),
             causes: Causes {
                 features: run.settings.features.clone(),
-                is_at_old_level: run.settings.final_level().0 < 5,
-                is_inexact: run.settings.final_level() < ringfort_ring::level::EXACT_MIRRORS,
                 ..Causes::default()
             },
             unread: BTreeSet::new(),
@@ -109,7 +107,7 @@ impl<'a> Mirror<'a> {
 
     async fn operate(&mut self) -> Result<(), String> {
         Box::pin(self.begin()).await?;
-        if self.pair.sends_deletions.get() && self.run.settings.final_level().0 >= 5 {
+        if self.pair.sends_deletions.get() {
             Box::pin(self.purge()).await?;
         }
         for _ in 0..self.random.between(1, 2) {
@@ -186,7 +184,6 @@ impl<'a> Mirror<'a> {
             self.causes.kept.extend(there.difference(&here).cloned());
         }
         if self.has(Feature::Rewrites) || self.run.settings.has_rewriters() {
-            self.causes.was_rewritten = true;
             let command = format!("ringfort rewrite encrypt {MAIN} --wait");
             type_in(self.run.cluster, self.leader(), &command).await?;
         }
@@ -282,7 +279,6 @@ impl<'a> Mirror<'a> {
         } else if why.contains(NAMES_KEYS) && why.contains(&format!("{MAIN}: ")) {
             self.check_erased().await?;
         }
-        self.causes.was_rewritten |= why.contains("rewrite encrypt");
         match remedies
             .follow(self.run.cluster, [self.leader(), self.follower()], refusal)
             .await?

@@ -15,8 +15,6 @@ use ringfort_admin_api::replication::{
 use ringfort_admin_api::site::{GetSite, SITE_REMOTE};
 use ringfort_admin_api::snapshot::{DeleteSnapshot, DeleteSnapshotSchedule, GetSnapshots};
 
-/// How a refused deletion names its reason.
-pub(super) const BY_SNAPSHOT: &str = "holds this version";
 pub(super) const BY_LOCK: &str = "protected by object lock";
 
 impl Mirror<'_> {
@@ -116,10 +114,7 @@ impl Mirror<'_> {
     /// Returns whether the key's obstacle is gone.
     async fn mend(&mut self, failing: &ParkedKeyInfo) -> Result<bool, String> {
         let says = |text: &str| failing.error.contains(text);
-        if says(BY_SNAPSHOT) && self.run.settings.final_level().0 < 5 {
-            self.excuse(Exemption::DeletionHeldAtOldLevel, format!("{failing:?}"));
-            drop_snapshots(self.follower()).await?;
-        } else if says(BY_LOCK) && self.has(Feature::Locks) {
+        if says(BY_LOCK) && self.has(Feature::Locks) {
             let Some(cause) = self.explain_lock(&failing.key).await? else {
                 return Ok(false);
             };
@@ -141,7 +136,6 @@ impl Mirror<'_> {
 
     /// Why a lock at the follower may refuse the erasure of one of this key's versions. A hold that the leader has released may not.
     async fn explain_lock(&self, key: &str) -> Result<Option<Exemption>, String> {
-        let began_inexact = self.run.settings.level < ringfort_ring::level::EXACT_MIRRORS;
         let here = names(&self.leader().main().listing().await?);
         let there = names(&self.follower().main().listing().await?);
         for name in there.difference(&here).filter(|it| it.0 == key) {
@@ -159,12 +153,6 @@ impl Mirror<'_> {
                 .contains(&Question::Version(name.clone(), Aspect::Hold))
             {
                 return Ok(Some(Exemption::UnsentKept));
-            }
-            // Only the model's clients can have released a hold before the upgrade.
-            let is_old =
-                self.causes.is_inexact || (began_inexact && !self.writers.contains_key(&name.1));
-            if is_old && copy.header("x-amz-object-lock-legal-hold") == Some("ON") {
-                return Ok(Some(Exemption::LockKeptAtOldLevel));
             }
         }
         Ok(None)
