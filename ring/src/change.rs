@@ -127,14 +127,12 @@ pub const UNCHANGED: &str = "the layout is so already: nothing was changed";
 
 /// The error for a change that this release cannot decode.
 pub const UNSUPPORTED: &str = "this release does not support this change";
-/// The text that Ringfort's first release sends instead of [`UNSUPPORTED`].
-const UNSUPPORTED_FIRST: &str = "this release does not know such a change";
 
 /// Whether the error text `refusal` means that the refusing process does not know this kind of change. A process that runs a
 /// newer release might accept the change.
 #[must_use]
 pub fn is_for_newer_releases(refusal: &str) -> bool {
-    [UNSUPPORTED, UNSUPPORTED_FIRST].contains(&refusal)
+    refusal == UNSUPPORTED
 }
 
 /// A change that can be applied to a layout.
@@ -314,10 +312,7 @@ impl<Inner: Step> Step for Change<Inner> {
                 node_mut(layout, *node)?.standing = *standing;
             }
             Self::DiskOut { disk } => put_out(layout, *disk)?,
-            Self::DiskIn { disk } => {
-                let level = layout.level;
-                readmit::bring_in(disk_mut(layout, *disk)?, level)?;
-            }
+            Self::DiskIn { disk } => readmit::bring_in(disk_mut(layout, *disk)?)?,
             Self::RemoveNode { node } => *layout = assign::remove_node(layout, *node)?,
             Self::RemoveDisk { disk } => *layout = assign::remove_disk(layout, *disk)?,
             Self::SetReplicas(replicas) => set_replicas(layout, *replicas)?,

@@ -293,15 +293,10 @@ fn changes_have_their_bytes() {
 }
 
 #[test]
-fn certificates_are_revoked_from_level_3() {
-    let mut layout = layout();
+fn certificates_are_revoked_by_name_and_by_removal() {
+    let layout = layout();
     let remove = LayoutChange::RemoveNode { node: node(4) };
     let revoke = |number| LayoutChange::Revoke(node(number));
-    layout.level = Level(2);
-    assert!(apply(&layout, &remove).unwrap().revoked.is_empty());
-    assert!(refusal(&layout, &revoke(9)).contains("--level 3"));
-
-    layout.level = Level(3);
     assert!(refusal(&layout, &revoke(1)).contains("--remove"));
     let mut layout = apply(&apply(&layout, &revoke(9)).unwrap(), &remove).unwrap();
     assert_eq!(layout.revoked, [node(4), node(9)].into());
@@ -326,7 +321,6 @@ const BACK: LayoutChange = LayoutChange::DiskIn {
 /// Returns a layout in which disk 10 is out, and disk 40 can take its partitions.
 fn with_a_disk_out() -> Layout {
     let mut layout = layout();
-    layout.level = crate::level::DISK_RETURNS;
     layout.disks[3] = DiskEntry::new(disk(40), 3, 100);
     apply(&layout, &LayoutChange::DiskOut { disk: disk(10) }).unwrap()
 }
@@ -346,8 +340,6 @@ fn a_return_changes_only_standing_and_weight() {
 
     out.disks[0].capacity_bytes = 0;
     assert_eq!(weights(&apply(&out, &BACK).unwrap())[0], (500, 0));
-    out.level = Level(5);
-    assert!(refusal(&out, &BACK).contains("--level 6"));
 }
 
 #[test]

@@ -8,7 +8,6 @@ use crate::assign;
 use crate::code::Code;
 use crate::id::{DiskId, Epoch, PartitionId};
 use crate::layout::{Layout, LayoutError};
-use crate::level;
 use crate::piece::PieceId;
 use crate::placement;
 use crate::pool::{self, ChunkHome, PoolId};
@@ -315,12 +314,8 @@ impl Layout {
 
     /// Checks the invariants of the classes.
     pub(crate) fn check_classes(&self) -> Result<(), LayoutError> {
-        if !self.classes.is_empty()
-            && (self.level < level::STORAGE_CLASSES || self.standard_partitions() == 0)
-        {
-            return Err(
-                "storage classes need feature level 2 and at least one standard partition".into(),
-            );
+        if !self.classes.is_empty() && self.standard_partitions() == 0 {
+            return Err("storage classes need at least one standard partition".into());
         }
         for (at, class) in self.classes.iter().enumerate() {
             class.rule.check()?;
@@ -350,11 +345,6 @@ pub(crate) fn define(
     name: ClassName,
     rule: &ClassRule,
 ) -> Result<(), LayoutError> {
-    level::require(
-        "a storage class",
-        level::STORAGE_CLASSES,
-        Some(layout.level),
-    )?;
     let rule = ClassRule {
         replicas: rule.replicas,
         zones: known_zones(layout, &rule.zones)?,

@@ -5,17 +5,16 @@
 
 use crate::id::Era;
 use crate::layout::{Layout, LayoutError};
-use crate::level;
 use alloc::format;
 
 const HOUR_MS: u64 = 3_600_000;
 
 impl Layout {
-    /// Holds deletions from `now_ms` on, if the feature level allows that.
+    /// Holds deletions from `now_ms` on.
     pub fn hold_deletions(&mut self, now_ms: u64) {
         // Round the time, so that two nodes that plan the same recovery arrive at the same layout.
         let since_ms = now_ms - now_ms % HOUR_MS;
-        self.deletions_held_since_ms = (self.level >= level::DELETION_HOLD).then_some(since_ms);
+        self.deletions_held_since_ms = Some(since_ms);
     }
 
     /// Checks that no restore or recovery has outdated a preview that was made in `era`.

@@ -6,7 +6,7 @@
 use crate::class::StorageClass;
 use crate::id::{BootId, ClusterId, DiskId, Epoch, Era, NodeId, PartitionId};
 use crate::invariant;
-use crate::level::{Level, LevelTooLow};
+use crate::level::Level;
 use crate::pool::{Pool, PoolState};
 use crate::quorum::{QuorumRule, Replica};
 use alloc::borrow::Cow;
@@ -273,12 +273,6 @@ impl From<&'static str> for LayoutError {
     }
 }
 
-impl From<LevelTooLow> for LayoutError {
-    fn from(refusal: LevelTooLow) -> Self {
-        alloc::format!("{refusal}").into()
-    }
-}
-
 impl From<String> for LayoutError {
     fn from(sentence: String) -> Self {
         Self(Cow::Owned(sentence))
@@ -297,7 +291,13 @@ impl Layout {
     /// The most standard partitions that a layout may have.
     pub const MAX_PARTITIONS: usize = 65_536;
 
-    /// Creates an empty layout: version 1 at the first feature level, with the first node as its control set.
+    /// Whether the feature level is below [`Level::OLDEST`]. The store then serves nothing until it has been raised.
+    #[must_use]
+    pub fn needs_raise(&self) -> bool {
+        self.level < Level::OLDEST
+    }
+
+    /// Creates an empty layout: version 1 at [`Level::OLDEST`], with the first node as its control set.
     ///
     /// It fails [`Layout::check`] until the caller has added nodes, disks and rows.
     #[must_use]
@@ -307,7 +307,7 @@ impl Layout {
             era: Era(0),
             version: 1,
             replicas,
-            level: Level::FIRST,
+            level: Level::OLDEST,
             control_epoch: Epoch(1),
             control: alloc::vec![0],
             control_before: Vec::new(),

@@ -7,9 +7,7 @@
 
 use crate::id::DiskId;
 use crate::layout::{DiskEntry, DiskStanding, Layout, LayoutError};
-use crate::level::{self, Level};
 use alloc::format;
-use alloc::string::ToString as _;
 use alloc::vec::Vec;
 
 /// How a refusal begins if the change only has to wait for a disk's check. Never change this text: other releases recognise the
@@ -39,15 +37,13 @@ pub fn returning(before: &Layout, after: &Layout) -> Vec<DiskId> {
 
 /// Puts a disk back into service. It keeps its weight, so that no more partitions move than necessary. If it has no weight, for
 /// example because a replacement has inherited it, the disk's size becomes its weight.
-pub(crate) fn bring_in(disk: &mut DiskEntry, level: Level) -> Result<(), LayoutError> {
+pub(crate) fn bring_in(disk: &mut DiskEntry) -> Result<(), LayoutError> {
     if disk.standing == DiskStanding::In {
         return Ok(());
     }
     if disk.is_given_up() {
         return Err(why_unusable(disk));
     }
-    level::require("bringing a disk back in", level::DISK_RETURNS, Some(level))
-        .map_err(|why| why.to_string())?;
 
     disk.standing = DiskStanding::In;
     if disk.capacity_bytes == 0 {

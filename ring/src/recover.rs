@@ -20,10 +20,11 @@ use crate::assign::desired_rows;
 use crate::control::ControlSets;
 use crate::id::{DiskId, Epoch, Era, NodeId, PartitionId};
 use crate::layout::{DiskStanding, Layout, LayoutError, Member, Members, NodeStanding, Row};
+use crate::level::Level;
 use crate::pool::PoolState;
 use crate::quorum::{Replica, Verdict, majority};
 use crate::restore::merges;
-use crate::{level, salvage};
+use crate::salvage;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::ToString;
@@ -297,6 +298,8 @@ pub fn recover(
     let mut next = layout.clone();
     next.era = era;
     next.version = version;
+    // An older store that has lost its control set has no other way to be raised.
+    next.level = next.level.max(Level::OLDEST);
     next.hold_deletions(loss.declared_ms);
     // Resume balancing. The recovery may leave partitions with too few members. Adding members does not count as a repair, so it
     // would not happen while balancing is paused.
@@ -425,7 +428,7 @@ fn judge(
             false => (Fate::Fragments(old_left.len()), Some(members)),
         };
     }
-    if layout.level >= level::SALVAGE && salvage::is_stranded(layout, loss, partition) {
+    if salvage::is_stranded(layout, loss, partition) {
         let members = salvage::members(layout, loss, partition, version);
         return (Fate::Salvaged, Some(Members::Stable(members)));
     }

@@ -374,8 +374,7 @@ fn only_a_full_later_copy_casts_doubt_and_only_until_a_member_has_merged() {
 }
 
 /// Recovers one partition whose first members on the `damaged` disks have ended their identities. Returns its merging members.
-fn salvaged(mut layout: Layout, damaged: &[u16], mut loss: Loss) -> Vec<(u16, CopyState)> {
-    layout.level = level::SALVAGE;
+fn salvaged(layout: Layout, damaged: &[u16], mut loss: Loss) -> Vec<(u16, CopyState)> {
     let ended = layout.replicas_of(stable(damaged).sets().0).into_iter();
     loss.unwell = ended.map(|it| (PartitionId(0), it)).collect();
     for founder in 0..3 {
@@ -550,13 +549,10 @@ fn each_era_holds_deletions_until_its_own_release() {
     let next_era = |layout: &Layout, era| recover(layout, Era(era), &loss, None).unwrap().layout;
     let release = |layout: &Layout, era| apply(layout, &LayoutChange::ReleaseDeletions(Era(era)));
 
-    // Release 0.5.0 could not read a hold, and a later raise begins none.
-    before.level = crate::level::CLUSTER_RESTORE;
-    let old = next_era(&before, 1);
-    let raised = apply(&old, &LayoutChange::SetLevel(crate::level::DELETION_HOLD)).unwrap();
-    assert_eq!(raised.deletions_held_since_ms, None);
-
-    let held = next_era(&raised, 2);
+    // A recovery raises an older store, so that one gets a hold too.
+    before.level = Level(3);
+    let held = next_era(&before, 2);
+    assert_eq!(held.level, Level::OLDEST);
     assert_eq!(held.deletions_held_since_ms, Some(7_200_000));
     let released = release(&held, 2).unwrap();
     assert_eq!(released.deletions_held_since_ms, None);

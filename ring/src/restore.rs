@@ -3,7 +3,6 @@
 use crate::ballot::Ballot;
 use crate::id::{DiskId, Epoch, Era, NodeId, PartitionId};
 use crate::layout::{Layout, LayoutError, Member, Members};
-use crate::level;
 use crate::quorum::{Replica, majority};
 use crate::recover::{Loss, Recovery, begins_empty, recover};
 use crate::salvage::CopyState;
@@ -52,7 +51,6 @@ pub fn restore(
 ) -> Result<Recovery, LayoutError> {
     let mut recovery = recover(layout, era, loss, control)?;
     let next = &mut recovery.layout;
-    next.level = next.level.max(level::CLUSTER_RESTORE);
     next.disks.iter_mut().for_each(|disk| disk.boot = None);
 
     let is_left = |member: &Member| !loss.takes_disk(layout, member.disk);

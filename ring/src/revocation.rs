@@ -1,9 +1,7 @@
 //! Revoked certificates. The layout lists their ids, so every node learns of them and knows them after a restart. Certificates
 //! never expire, so an id stays listed for good.
 
-use crate::id::NodeId;
 use crate::layout::{Layout, LayoutError};
-use crate::level;
 use alloc::format;
 
 /// The maximum number of revoked ids. They then take up one MiB.
@@ -11,13 +9,6 @@ const REVOKED_MAX: usize = 65_536;
 
 /// Checks the list of revoked ids, as part of [`Layout::check`].
 pub(crate) fn check(layout: &Layout) -> Result<(), LayoutError> {
-    if !layout.revoked.is_empty() {
-        level::require(
-            "revoking a certificate",
-            level::CERTIFICATE_REVOCATION,
-            Some(layout.level),
-        )?;
-    }
     if layout.revoked.len() > REVOKED_MAX {
         return Err(format!("at most {REVOKED_MAX} certificates can be revoked").into());
     }
@@ -28,12 +19,5 @@ pub(crate) fn check(layout: &Layout) -> Result<(), LayoutError> {
             node.name
         )
         .into()),
-    }
-}
-
-/// Revokes the certificate of a node that was removed from the layout, if the feature level allows it.
-pub(crate) fn note_removal(layout: &mut Layout, node: NodeId) {
-    if layout.level >= level::CERTIFICATE_REVOCATION {
-        layout.revoked.insert(node);
     }
 }

@@ -176,7 +176,7 @@ fn checksum_line(content: &[u8]) -> Vec<u8> {
     (0..CHECKSUM_LEN).map(letter).chain(*b"\n").collect()
 }
 
-/// Whether a file has a checksum that does not match. Older releases write none.
+/// Whether a file has a checksum that does not match. Old files have none.
 fn has_wrong_checksum(bytes: &[u8]) -> bool {
     let Some(content_len) = bytes.len().checked_sub(CHECKSUM_LEN + 1) else {
         return false;
@@ -229,7 +229,7 @@ pub struct RootKey {
     pub access_key: String,
     /// Its secret half.
     pub secret_key: String,
-    /// Whether it came from the environment. Older releases neither write nor read this.
+    /// Whether it came from the environment. Old files lack this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_given: bool,
 }
@@ -314,7 +314,7 @@ pub fn draw_key(environment: &Environment) -> RootKey {
     }
 }
 
-/// Whether [`draw_key`] made a key; one from outside is never printed. For a key that an older release stored, only its form tells.
+/// Whether [`draw_key`] made a key; one from outside is never printed. For a key in an old file, only its form tells.
 pub fn is_drawn(key: &RootKey) -> bool {
     let is_of = |text: &str, length, alphabet: &[u8]| {
         text.len() == length && text.bytes().all(|letter| alphabet.contains(&letter))

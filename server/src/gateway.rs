@@ -246,7 +246,7 @@ impl GatewayProcess {
         let connections = Connections::new(&plan.data, layouts, &plan.environment, options)?;
         let coordinator = Coordinator::new(
             Arc::clone(&connections.transport) as Arc<dyn Transport>,
-            layouts.subscribe(),
+            layouts.subscribe_served(),
             process.plan.environment.clone(),
             plan.coordinator.clone(),
         );
@@ -262,6 +262,6 @@ impl GatewayProcess {
         ));
         let token_hash = admin_token::settle(&plan.data, membership.admin_token_hash()?)?;
         let access = admin_token::access(token_hash, Some(&connections.identity));
-        Ok(Parts::new(plan, Arc::new(coordinator), access))
+        Ok(Parts::new(plan, layouts, Arc::new(coordinator), access))
     }
 }

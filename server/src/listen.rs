@@ -13,7 +13,7 @@ use crate::machine::MACHINE;
 use crate::metrics::Metrics;
 use axum::http::{Request, StatusCode, header};
 use axum::response::IntoResponse;
-use axum::routing::get;
+use axum::routing::{any_service, get};
 use axum::{Json, Router};
 use hyper::body::Incoming;
 use hyper::service::{Service as _, service_fn};
@@ -199,6 +199,14 @@ impl AdminListener {
     /// It still does not serve, for this.
     pub(crate) fn waits(&self, reason: &str) {
         drop(self.routes.send_replace(starting(reason)));
+    }
+
+    /// As [`AdminListener::waits`], but `routes` answers the requests of `unsafe-recover`.
+    pub(crate) fn waits_with_recovery(&self, reason: &str, routes: &Router) {
+        let paths = ["/admin/v1/recovery", "/admin/v1/recovery/plan"].into_iter();
+        self.show(paths.fold(starting(reason), |shown, path| {
+            shown.route(path, any_service(routes.clone()))
+        }));
     }
 
     /// Serves these routes from now on.

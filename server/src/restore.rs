@@ -44,8 +44,6 @@ pub struct RestoreRequest {
     /// The disks' folders. If this is empty, the saved settings in `data` name them.
     pub disks: Vec<PathBuf>,
     pub kind: CopyKind,
-    /// Whether the operator agrees to a feature level that older releases cannot run.
-    pub may_raise_level: bool,
     /// The file of a recovery kit.
     pub kit: Option<PathBuf>,
 }
@@ -170,7 +168,6 @@ impl Plan {
         .clone();
         let is_server = restored::is_server(&folders.homes, &node);
         let is_alone = is_server && (layout.nodes.len() == 1 || !folders.demo_disks.is_empty());
-        refusals::check_level(request, layout.level, is_alone)?;
         // The restore rewrites the saved settings, so they must be readable.
         folder::read_json::<NodeArgs>(&remembered_path(&folders.data))?;
         let kit = request.kit.as_deref().map(Kit::read).transpose()?;
@@ -211,7 +208,7 @@ impl Plan {
             is_rebuilt: false,
             is_alone,
             returns_to_ms,
-            warnings: risks(&layout, &marks),
+            warnings: risks(&marks),
             disks: folders.disks.clone(),
         };
         Ok(Self {

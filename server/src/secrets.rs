@@ -82,7 +82,7 @@ pub fn read_secret(path: &Path) -> Result<String, Failure> {
     Ok(read_spellings(path)?.swap_remove(0))
 }
 
-/// The secret in a file and then, if it is in quotes, the spelling with them, which releases up to 0.4.0 used.
+/// The secret in a file and then, if it is in quotes, the spelling with them, which an old store may have taken.
 pub(crate) fn read_spellings(path: &Path) -> Result<Vec<String>, Failure> {
     let line = read_line(path)?;
     let secret = text::unquote(&line).to_owned();

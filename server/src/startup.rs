@@ -8,6 +8,7 @@ mod plan;
 mod process;
 mod processors;
 mod providers;
+mod raise;
 pub(crate) mod setup;
 mod surroundings;
 
@@ -56,6 +57,14 @@ async fn serve<K: ProcessKind>(mut kind: K, mut plan: Plan) -> Result<ExitCode, 
     let Some(mut parts) = kind.assemble(folder, &process, &mut signals).await? else {
         return Ok(interrupted);
     };
+    let admin_routes = process.start_admin_api(&parts);
+    // A recovery must reach the audit log, even before the raise.
+    process.start_audit_log(&parts);
+    tokio::select! {
+        biased;
+        raised = raise::wait(&process, &parts, &admin_routes) => raised?,
+        _ = signals.next() => return Ok(interrupted),
+    }
     if !process.plan.is_one_off {
         process
             .plan
@@ -66,7 +75,6 @@ async fn serve<K: ProcessKind>(mut kind: K, mut plan: Plan) -> Result<ExitCode, 
     copies::mend(&process.plan.data);
     let starts = crashes::Starts::record(lock, &process.plan.data, parts.gateway.coordinator());
     process.start_jobs(&parts);
-    let admin_routes = process.start_admin_api(&parts);
     let prepare = async {
         kind.before_s3(&process, &parts, &admin_routes).await?;
         match &process.plan.setup {

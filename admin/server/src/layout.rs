@@ -13,7 +13,7 @@ use ringfort_admin_api::figures::quoted;
 use ringfort_admin_api::layout::{Changed, GetLayout, LayoutPlan, LayoutState, NODE_BYTES_PER_S};
 use ringfort_coordinator::Coordinator;
 use ringfort_doctor::planner::{after_refusal, leaving};
-use ringfort_ring::change::apply;
+use ringfort_ring::change::{LayoutChange, UNCHANGED, apply, level_of};
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
 use ringfort_ring::level;
@@ -77,7 +77,7 @@ async fn preview(state: AdminState, request: ChangeRequest) -> Result<LayoutPlan
         Layout::clone(&layout)
     } else {
         let change = request.resolve(&layout).map_err(ApiError::invalid)?;
-        apply(&layout, &change).map_err(|why| ApiError::refused(why.to_string()))?
+        next_layout(&layout, &change)?
     };
     let loss = layout_loss::assess(&state, &layout, &next).await?;
     let (statuses, hardware) = tokio::join!(
@@ -123,6 +123,18 @@ async fn preview(state: AdminState, request: ChangeRequest) -> Result<LayoutPlan
     .await
 }
 
+fn next_layout(layout: &Layout, change: &LayoutChange) -> Result<Layout, ApiError> {
+    match apply(layout, change) {
+        Err(why) if why.0 == UNCHANGED && may_change_nothing(change) => Ok(layout.clone()),
+        applied => applied.map_err(|why| ApiError::refused(why.to_string())),
+    }
+}
+
+/// Asking for the present feature level is no mistake, because a start may have raised the store by itself.
+fn may_change_nothing(change: &LayoutChange) -> bool {
+    level_of(change).is_some()
+}
+
 pub(crate) async fn change(
     state: AdminState,
     caller: Caller,
@@ -141,7 +153,7 @@ async fn submit(
     let change = request.resolve(&layout).map_err(ApiError::invalid)?;
     tiers::check_layout_change(&state, &request).await?;
     if request.preview.is_some() {
-        let next = apply(&layout, &change).map_err(|why| ApiError::refused(why.to_string()))?;
+        let next = next_layout(&layout, &change)?;
         if let Some(loss) = layout_loss::assess(&state, &layout, &next).await? {
             let checked = loss.id.check(request.preview.as_deref());
             checked.map_err(|why| ApiError::conflict(PREVIEW_OUTDATED, why))?;
@@ -150,7 +162,11 @@ async fn submit(
     // Leave validation to the deciding node: the layout known here may be slightly stale and lack the previous change.
     let change_layout = state.layout_changer()?;
     let nodes_out = nodes_out(&change);
-    let changed = change_layout(change).await;
+    let may_change_nothing = may_change_nothing(&change);
+    let changed = match change_layout(change).await {
+        Err(why) if why == UNCHANGED && may_change_nothing => Ok(current(&state)?.version),
+        changed => changed,
+    };
     let version = changed.map_err(|why| match is_pending(&why) {
         true => ApiError::conflict(CHECK_PENDING, why),
         false => ApiError::refused(in_names(&layout, why)),

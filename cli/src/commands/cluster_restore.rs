@@ -29,9 +29,9 @@ pub(crate) struct RestoreArgs {
     /// The disks are the originals, a snapshot, or a copy made while the process was stopped
     #[arg(long, conflicts_with = "to_pin")]
     atomic: bool,
-    /// Agree to the feature level that the restore needs: 6 with --auto, otherwise 5 for a lone server
-    #[arg(long)]
-    raise_level: bool,
+    /// Has no effect: a restore always raises a store from below feature level 6
+    #[arg(long = "raise-level")]
+    _raise_level: bool,
     /// A recovery kit from `ringfort kms export --kit`, which replaces the secrets of a lost data folder
     #[arg(long, value_name = "FILE")]
     kit: Option<PathBuf>,
@@ -67,7 +67,6 @@ pub(crate) fn run(args: &RestoreArgs) -> Result<ExitCode, Failure> {
         data,
         disks,
         kind,
-        may_raise_level: args.raise_level,
         kit: args.kit.clone(),
     })?;
     match args.json {

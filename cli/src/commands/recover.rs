@@ -30,7 +30,7 @@ pub(crate) struct RecoverArgs {
     /// Merge the copies that `cluster restore` has prepared. Afterwards, list what was perhaps deleted
     #[arg(long, conflicts_with = "history")]
     restored: bool,
-    /// Let the restore raise the feature level, so that older releases can no longer read the store
+    /// Has no effect: a restore always raises a store from below feature level 6
     #[arg(long, requires = "restored")]
     raise_level: bool,
     /// Make an unconfirmed access key or role usable again, by its name in that list (repeatable)

@@ -38,7 +38,7 @@ pub struct RecoveryRequest {
     /// Whether all disks are copies that `cluster restore` has prepared.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restored: bool,
-    /// Whether the restore may raise the feature level.
+    /// Has no effect: a restore always raises a store from below feature level 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub raise_level: bool,
     /// After a restore: the unconfirmed access keys and roles to make usable again.

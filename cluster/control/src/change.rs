@@ -93,6 +93,12 @@ fn successor(
     obstacles: &Obstacles,
     was_proposed: bool,
 ) -> Result<Option<Layout>, String> {
+    if layout.needs_raise() {
+        return Err(format!(
+            "the store is being raised to feature level {}: upgrade all nodes, and try again",
+            Level::OLDEST
+        ));
+    }
     match apply_around(layout, change, obstacles) {
         Ok(next) => Ok(Some(next)),
         Err(why) if was_proposed && why.0 == UNCHANGED => Ok(None),

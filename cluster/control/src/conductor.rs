@@ -255,7 +255,9 @@ impl Conductor {
         for _ in 0..STEPS_MAX {
             let has_arrived =
                 |layout: &Arc<Layout>| self.arrival.iter().all(|it| it.former(layout).is_none());
-            let Some(layout) = self.layouts.current().filter(has_arrived) else {
+            // Until an older store is raised, its disks are closed. They must not be taken for missing.
+            let layout = self.layouts.current().filter(|it| !it.needs_raise());
+            let Some(layout) = layout.filter(has_arrived) else {
                 return self.view.show(None);
             };
             let (control, _) = layout.control_ids();

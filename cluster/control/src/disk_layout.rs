@@ -6,14 +6,16 @@ use crate::{checksummed, layout_store};
 use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_ring::layout::{Layout, Member};
 use ringfort_ring::restore::PastRow;
-use ringfort_wire::message::{Preparation, RestoreMark};
+use ringfort_wire::message::RestoreMark;
 use std::path::Path;
 
 pub const FOLDER: &str = "member";
 const MARK: &str = "member/restored";
-const FORMAT_VERSION: u8 = 1;
-/// The mark of `--auto`, which is followed by its preparation. An older release refuses it.
-const AUTO_FORMAT_VERSION: u8 = 2;
+/// A mark without its preparation, which is then the manual one.
+const BARE_FORMAT_VERSION: u8 = 1;
+/// A mark that is followed by its preparation. Releases below feature level 6 refuse it. They must, because a marked disk opens
+/// before its store is raised.
+const FORMAT_VERSION: u8 = 2;
 
 /// The layout that a disk last applied. Writes nothing.
 pub fn read(disk: &Path) -> Result<Option<Layout>, FileError> {
@@ -55,8 +57,8 @@ pub fn is_pending(disk: &Path) -> Result<bool, FileError> {
 pub fn read_mark(disk: &Path) -> Result<RestoreMark, FileError> {
     let path = disk.join(MARK);
     let decode = |bytes: &[u8]| match file::unframe(Kind::Restored, bytes)? {
-        (FORMAT_VERSION, body) => postcard::from_bytes(body).map_err(|_| "it is malformed"),
-        (AUTO_FORMAT_VERSION, body) => {
+        (BARE_FORMAT_VERSION, body) => postcard::from_bytes(body).map_err(|_| "it is malformed"),
+        (FORMAT_VERSION, body) => {
             let (mark, preparation) = postcard::from_bytes(body).map_err(|_| "it is malformed")?;
             Ok(RestoreMark {
                 preparation,
@@ -70,14 +72,7 @@ pub fn read_mark(disk: &Path) -> Result<RestoreMark, FileError> {
 }
 
 pub fn write_mark(disk: &Path, mark: &RestoreMark) -> Result<(), FileError> {
-    let (version, body) = match mark.preparation {
-        Preparation::Manual => (FORMAT_VERSION, postcard::to_allocvec(mark)),
-        auto => (AUTO_FORMAT_VERSION, postcard::to_allocvec(&(mark, auto))),
-    };
-    let framed = file::frame(
-        Kind::Restored,
-        version,
-        &body.expect("a mark is plain data"),
-    );
+    let body = postcard::to_allocvec(&(mark, mark.preparation)).expect("a mark is plain data");
+    let framed = file::frame(Kind::Restored, FORMAT_VERSION, &body);
     checksummed::write(&disk.join(MARK), &framed, Secrecy::Plain)
 }

@@ -28,6 +28,8 @@ pub struct LayoutStore {
     path: PathBuf,
     cluster: ClusterId,
     shown: watch::Sender<Option<Arc<Layout>>>,
+    /// As `shown`, but without layouts that need a raise.
+    served: watch::Sender<Option<Arc<Layout>>>,
     /// Held while a newer layout is written, so that two cannot overtake each other.
     writing: Mutex<()>,
     mirror: OnceLock<Mirror>,
@@ -94,10 +96,12 @@ impl LayoutStore {
         if let Some(layout) = &known {
             check(layout, cluster)?;
         }
+        let known = known.map(Arc::new);
         Ok(Self {
             path,
             cluster,
-            shown: watch::Sender::new(known.map(Arc::new)),
+            served: watch::Sender::new(known.clone().filter(|it| !it.needs_raise())),
+            shown: watch::Sender::new(known),
             writing: Mutex::new(()),
             mirror: OnceLock::new(),
             threads: FileThreads::default(),
@@ -140,6 +144,13 @@ impl LayoutStore {
         self.shown.subscribe()
     }
 
+    /// As [`LayoutStore::subscribe`], but shows no layout until an older store has been [raised](crate::raise). Whatever reads or
+    /// writes objects must use this.
+    #[must_use]
+    pub fn subscribe_served(&self) -> watch::Receiver<Option<Arc<Layout>>> {
+        self.served.subscribe()
+    }
+
     /// Adopts a newer layout: durable first, then visible. Returns whether it was new. Blocks on the disk.
     ///
     /// # Errors
@@ -169,7 +180,13 @@ impl LayoutStore {
             Some(mirror) => mirror.write(&layout)?,
             None => checksummed::write(&self.path, &encode(&layout), Secrecy::Plain)?,
         }
-        self.shown.send_replace(Some(Arc::new(layout)));
+        let layout = Arc::new(layout);
+        self.shown.send_replace(Some(Arc::clone(&layout)));
+        if layout.needs_raise() {
+            tracing::warn!(level = %layout.level, "the cluster's feature level is too low for this release: upgrade all of its nodes");
+        } else {
+            self.served.send_replace(Some(layout));
+        }
         Ok(true)
     }
 }
@@ -271,7 +288,11 @@ pub(crate) mod tests {
         let folder = tempfile::tempdir().unwrap();
         let store = open(folder.path());
         let format = || std::fs::read(folder.path().join("layout")).unwrap()[5];
-        store.adopt(layout(7, 1, "a:1")).unwrap();
+        let first = Layout {
+            level: Level::FIRST,
+            ..layout(7, 1, "a:1")
+        };
+        store.adopt(first).unwrap();
         assert_eq!(format(), 3);
         let raised = Layout {
             level: Level::NEWEST,

@@ -26,6 +26,7 @@ pub mod peers;
 mod pin_tests;
 pub mod plane;
 mod push;
+pub mod raise;
 mod readmit;
 pub mod recover;
 pub mod recovery;

@@ -69,7 +69,6 @@ mod tests {
     use ringfort_ring::change::{Change, LayoutChange};
     use ringfort_ring::id::BootId;
     use ringfort_ring::layout::{DiskEntry, DiskStanding};
-    use ringfort_ring::level;
     use ringfort_types::id::Payload;
     use ringfort_wire::error::NodeError;
     use ringfort_wire::message::{Request, Response};
@@ -98,7 +97,6 @@ mod tests {
         const BOOT: BootId = BootId::from_u128(5);
 
         let mut first = layout(1, 3, &[1]);
-        first.level = level::DISK_RETURNS;
         let disks = [20, 30].map(DiskId::from_u128);
         first
             .disks

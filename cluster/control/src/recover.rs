@@ -47,8 +47,6 @@ pub struct RecoveryOptions {
     pub abandons: bool,
     /// Whether all disks are restored copies, which are to be merged.
     pub is_restore: bool,
-    /// Whether a restore may raise the feature level.
-    pub raises_level: bool,
     /// The id of the preview that the operator has confirmed.
     pub preview: Option<String>,
 }

@@ -5,7 +5,6 @@ use crate::file::{self, FileError};
 use crate::{checksummed, horizons};
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::Layout;
-use ringfort_ring::level::{self, Level};
 use ringfort_wire::message::{Preparation, RestoreMark};
 use std::path::Path;
 
@@ -40,26 +39,13 @@ pub(crate) fn is_auto(marks: &[&RestoreMark]) -> bool {
     marks.iter().any(|it| it.preparation != Preparation::Manual)
 }
 
-/// The feature level at which these copies merge. `cluster restore --auto` has asked for consent to its level.
-pub(crate) fn merge_level(layout: &Layout, marks: &[&RestoreMark]) -> Level {
-    layout.level.max(match is_auto(marks) {
-        true => level::AUTO_RESTORE,
-        false => level::CLUSTER_RESTORE,
-    })
-}
-
-/// What a restore risks below feature level 6.
-const OLDER_LEVEL_WARNING: &str = "below feature level 6, nothing holds deletions after a restore: the backup's lifecycle rules \
-    run at once, and may delete what you came for. A key whose newest record is damaged may also roll back. `ringfort cluster \
-    restore --auto --raise-level` prevents both";
-
 /// All warnings of a merge.
 pub fn warnings(layout: &Layout, marks: &[&RestoreMark]) -> Vec<String> {
-    [gaps(layout, marks), risks(layout, marks)].concat()
+    [gaps(layout, marks), risks(marks)].concat()
 }
 
 /// What may go wrong even if no copy is missing.
-pub fn risks(layout: &Layout, marks: &[&RestoreMark]) -> Vec<String> {
+pub fn risks(marks: &[&RestoreMark]) -> Vec<String> {
     let mut warnings = Vec::new();
     if marks
         .iter()
@@ -68,9 +54,6 @@ pub fn risks(layout: &Layout, marks: &[&RestoreMark]) -> Vec<String> {
         let why = "some copies have holes: a key whose newest record is in no other copy may roll back, vanish or return. \
                    Afterwards, check your buckets, access keys and locks";
         warnings.push(why.to_owned());
-    }
-    if merge_level(layout, marks) < level::LOST_ROWS {
-        warnings.push(OLDER_LEVEL_WARNING.to_owned());
     }
     warnings
 }
@@ -114,29 +97,5 @@ pub(crate) mod tests {
             nodes,
         };
         ringfort_ring::assign::first_layout(&topology, 4).unwrap()
-    }
-
-    #[test]
-    fn auto_raises_the_level_and_so_needs_no_warning_about_deletions() {
-        let mut layout = three_nodes();
-        layout.level = level::CLUSTER_RESTORE;
-        let mut mark = RestoreMark::default();
-        assert!(
-            risks(&layout, &[&mark])
-                .concat()
-                .contains("lifecycle rules")
-        );
-        mark.preparation = Preparation::Auto;
-        assert_eq!(merge_level(&layout, &[&mark]), level::AUTO_RESTORE);
-        assert!(risks(&layout, &[&mark]).is_empty());
-    }
-
-    #[test]
-    fn a_merge_that_may_take_older_values_says_so() {
-        let mut layout = Layout::new(ClusterId::from_u128(7), 1);
-        for (reached, warns) in [(level::CLUSTER_RESTORE, true), (level::LOST_ROWS, false)] {
-            layout.level = reached;
-            assert_eq!(warnings(&layout, &[]).concat().contains("roll back"), warns);
-        }
     }
 }

@@ -326,7 +326,6 @@ mod tests {
     #[tokio::test]
     async fn a_revoked_process_gets_only_the_layout() {
         let mut layout = cluster::layout(1, 1, &[1]);
-        layout.level = ringfort_ring::level::CERTIFICATE_REVOCATION;
         layout.revoked.insert(id(9));
         let cluster = Cluster::start(&layout, ControlOptions::default(), |_| Arc::new(Inner));
         let ask = |peer, request| cluster.at(1).service.handle(peer, request, Payload::new());

@@ -201,7 +201,7 @@ mod tests {
             sender: NodeId([1; 16]),
             role: Role::Node,
             lane: Lane::Chunks.number(),
-            extensions: Vec::new(),
+            extensions: Release::own().to_extensions(),
         }
     }
 
@@ -230,7 +230,7 @@ mod tests {
             Accepted {
                 protocol: 1,
                 lane: Lane::Chunks,
-                release: Release::default(),
+                release: Release::own(),
                 is_unencrypted: false,
                 reports_timeouts: false,
             }
@@ -298,22 +298,28 @@ mod tests {
         assert_eq!(code(&no_cluster, None), None);
     }
 
-    /// Its hello has no extensions. If admitted, it would overwrite what it cannot read.
+    /// An old process would overwrite what it cannot read, even if this one has not stored the raise yet.
     #[test]
-    fn the_first_release_is_turned_away_above_level_0() {
-        let own = Hello {
-            extensions: Release::own().to_extensions(),
-            ..hello()
+    fn only_this_release_and_the_previous_one_are_admitted() {
+        let judge = |highest, level| {
+            let release = Release {
+                version: "other".to_owned(),
+                levels: (Level::FIRST, highest),
+            };
+            let hello = Hello {
+                extensions: release.to_extensions(),
+                ..hello()
+            };
+            judge(&hello, Some(&name()), CLUSTER, level).map_err(|why| why.message)
         };
-        for certified in [Some(name()), None] {
-            let judge = |hello: &Hello, level| judge(hello, certified.as_ref(), CLUSTER, level);
-            assert!(judge(&hello(), Level::FIRST).is_ok());
-            let told = judge(&hello(), Level(1)).unwrap_err().message;
-            assert!(told.contains("feature level 1"), "{told}");
-            let accepted = judge(&own, Level::NEWEST).unwrap();
-            assert_eq!(accepted.release, Release::own());
-            assert!(judge(&own, Level(Level::NEWEST.0 + 1)).is_err());
+        for level in [Level::FIRST, Level(5), Level::OLDEST] {
+            let told = judge(Level(5), level).unwrap_err();
+            assert!(told.contains("upgrade the cluster as a whole"), "{told}");
+            assert!(judge(Level::OLDEST, level).is_ok());
         }
+        let told = judge(Level::OLDEST, Level::NEWEST).unwrap_err();
+        assert!(told.contains("the cluster is at feature level 7"), "{told}");
+        assert!(judge(Level::NEWEST, Level::NEWEST).is_ok());
     }
 
     #[test]

@@ -283,7 +283,8 @@ async fn ask_as_stranger(
     let (read, mut write) = tokio::io::split(stream);
     // A stranger gets no heartbeats: the authority may take its time, up to the deadline.
     let mut reader = FrameReader::new(read, deadline);
-    read_welcome(&mut reader).await?;
+    let welcome = read_welcome(&mut reader).await?;
+    Release::of(&welcome.extensions)?.admit("the node", era.level())?;
     let request = Request::Join(request);
     let label = Label {
         frame_type: FrameType::Request,

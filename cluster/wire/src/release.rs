@@ -40,6 +40,9 @@ impl fmt::Display for Release {
 
 impl Release {
     /// This process's release.
+    ///
+    /// It names every level whose stores it can open, not only those at which it serves. A process of the previous release that has
+    /// no layout yet assumes level 0, and would otherwise refuse this one.
     #[must_use]
     pub fn own() -> Self {
         Self {
@@ -84,15 +87,23 @@ impl Release {
     /// Checks that a process may take part in a cluster at this level. `who` names it in the error message.
     ///
     /// # Errors
-    /// If it does not support that level.
+    /// If it does not support that level, or [`Level::OLDEST`].
     pub fn admit(&self, who: &str, level: Level) -> Result<(), NodeError> {
-        if self.can_do(level) {
+        let why = if self.levels.1 < Level::OLDEST {
+            format!(
+                "{who} is {self}, which cannot run beside release {}: upgrade it. Below feature level {}, stop all nodes and \
+                 gateways, and upgrade the cluster as a whole",
+                env!("CARGO_PKG_VERSION"),
+                Level::OLDEST
+            )
+        } else if self.can_do(level.max(Level::OLDEST)) {
             return Ok(());
-        }
-        let why = format!(
-            "the cluster is at feature level {level}, but {who} is {self}: replace it with a release that supports level \
-             {level}"
-        );
+        } else {
+            format!(
+                "the cluster is at feature level {level}, but {who} is {self}: replace it with a release that supports level \
+                 {level}"
+            )
+        };
         Err(NodeError::new(NodeErrorCode::UnknownRequest, why))
     }
 }
@@ -139,19 +150,29 @@ pub fn obstacles(
     nodes.chain(gateways).collect()
 }
 
+/// The release of a node that has answered, and does not support `level`.
+#[must_use]
+pub fn older_release(level: Level, reply: &Result<ReleasesReply, CallError>) -> Option<Release> {
+    match reply {
+        Ok(reply) => (!reply.own.can_do(level)).then(|| reply.own.clone()),
+        Err(CallError::Refused(why)) if why.code == NodeErrorCode::UnknownRequest => {
+            Some(Release::default())
+        }
+        Err(_) => None,
+    }
+}
+
 fn obstacle_of_node(
     level: Level,
     node: &NodeEntry,
     reply: Option<&Result<ReleasesReply, CallError>>,
 ) -> Option<String> {
     let name = &node.name;
-    let older = |release: &Release| format!("{name} is {release}: start a newer release there");
+    if let Some(release) = reply.and_then(|it| older_release(level, it)) {
+        return Some(format!("{name} is {release}: start a newer release there"));
+    }
     match reply {
-        Some(Ok(reply)) if reply.own.can_do(level) => None,
-        Some(Ok(reply)) => Some(older(&reply.own)),
-        Some(Err(CallError::Refused(why))) if why.code == NodeErrorCode::UnknownRequest => {
-            Some(older(&Release::default()))
-        }
+        Some(Ok(_)) => None,
         // It holds nothing that counts; if it comes back with an old release, it is refused.
         _ if node.standing == NodeStanding::Out => None,
         _ => Some(format!(

@@ -43,7 +43,7 @@ pub fn remove_node(layout: &Layout, node: NodeId) -> Result<Layout, LayoutError>
     }
 
     let mut next = without(layout, |at| at == index, is_of_node);
-    crate::revocation::note_removal(&mut next, node);
+    next.revoked.insert(node);
     Ok(next)
 }
 

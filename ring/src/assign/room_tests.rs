@@ -186,7 +186,7 @@ fn an_estimate_puts_the_bytes_of_a_coded_store_into_its_pool() {
     assert_eq!([0, 40].map(|it| space.bytes_of(PartitionId(it))), [0, 500]);
 }
 
-/// Below feature level 4, nodes do not report the sizes of partitions, so these are estimated. On nearly full disks, the small
+/// If nodes do not report the sizes of partitions, these are estimated. On nearly full disks, the small
 /// metadata partitions must be repaired even though the large erasure-coded ones would not fit.
 #[test]
 fn the_rows_of_a_full_coded_store_heal_without_exact_sizes() {

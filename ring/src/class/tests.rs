@@ -7,7 +7,6 @@ use crate::change::{Change, Drained, LayoutChange, UNCHANGED, apply};
 use crate::control::check_successor;
 use crate::id::{ClusterId, DiskId, Era, NodeId};
 use crate::layout::NodeStanding;
-use crate::level::Level;
 use crate::plan::{preview, standing};
 use crate::recover::{Fate, Loss, recover};
 use crate::topology::{DiskSpec, NodeSpec, Topology};
@@ -130,10 +129,6 @@ fn what_leaves_a_class_without_disks_is_refused() {
         let refusal = apply(&layout, &change).unwrap_err().to_string();
         assert!(refusal.contains(why), "{change:?}: {refusal}");
     }
-    let mut old = self::layout();
-    old.level = Level(1);
-    let refusal = apply(&old, &set(REDUCED, Some(1), &[])).unwrap_err();
-    assert!(refusal.0.contains("--level 2"));
 }
 
 #[test]

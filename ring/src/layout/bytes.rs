@@ -1,7 +1,7 @@
 //! The encoding of a layout. The fields are written in order, in postcard's format, with these exceptions:
 //!
 //! - The number of replicas and the feature level share one byte.
-//! - Storage classes are written only if the feature level supports them.
+//! - Storage classes are written from feature level 2 on.
 //! - Pools are written only if there are any. The list of revoked ids is written only if it is not empty, or pools follow it.
 //! - The time of a deletion hold is written only during the hold. It comes last, after all three lists, even if they are empty.
 //!
@@ -10,13 +10,15 @@
 
 use super::{DiskEntry, Layout, NodeEntry, Row};
 use crate::id::{ClusterId, Epoch, Era};
-use crate::level::{self, Level};
+use crate::level::Level;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::fmt;
 use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+/// The lowest feature level whose layouts always have a list of storage classes.
+const CLASSES_FROM: Level = Level(2);
 /// The bit position of the feature level, in the byte that it shares with the number of replicas.
 const LEVEL_SHIFT: u32 = 3;
 const REPLICAS_MASK: u8 = (1 << LEVEL_SHIFT) - 1;
@@ -106,7 +108,7 @@ impl Serialize for Layout {
             (fields, &self.classes, &self.revoked, &self.pools).serialize(serializer)
         } else if has_revoked {
             (fields, &self.classes, &self.revoked).serialize(serializer)
-        } else if self.level >= level::STORAGE_CLASSES {
+        } else if self.level >= CLASSES_FROM {
             (fields, &self.classes).serialize(serializer)
         } else {
             fields.serialize(serializer)
@@ -134,7 +136,7 @@ impl<'de> Visitor<'de> for LayoutVisitor {
         let has_hold = fields.flags & HAS_HOLD != 0;
 
         let mut layout = Layout::from(fields);
-        if has_revoked || has_pools || has_hold || layout.level >= level::STORAGE_CLASSES {
+        if has_revoked || has_pools || has_hold || layout.level >= CLASSES_FROM {
             layout.classes = parts.next_element()?.ok_or_else(|| missing(1))?;
         }
         if has_revoked || has_pools || has_hold {

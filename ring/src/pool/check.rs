@@ -3,7 +3,6 @@
 use super::{Pool, PoolState};
 use crate::id::DiskId;
 use crate::layout::{Layout, LayoutError, Member, Row};
-use crate::level;
 use crate::piece::POOLS_MAX;
 use alloc::format;
 use alloc::vec::Vec;
@@ -16,8 +15,8 @@ use alloc::vec::Vec;
 /// - No move changes a disk's position within a partition.
 pub(crate) fn check(layout: &Layout) -> Result<(), LayoutError> {
     let mut end = layout.standard_partitions();
-    if !layout.pools.is_empty() && (layout.level < level::ERASURE_CODES || end == 0) {
-        return Err("pools need feature level 3 and at least one standard partition".into());
+    if !layout.pools.is_empty() && end == 0 {
+        return Err("pools need at least one standard partition".into());
     }
 
     let mut classes = layout.class_starts().peekable();

@@ -6,7 +6,6 @@ use crate::class::{self, ClassName};
 use crate::code::Code;
 use crate::id::Epoch;
 use crate::layout::{Layout, LayoutError};
-use crate::level;
 use crate::piece::POOLS_MAX;
 use alloc::format;
 use alloc::string::String;
@@ -60,7 +59,6 @@ pub(crate) fn set_code(
         return Err("zones apply only together with a code".into());
     };
 
-    level::require("an erasure code", level::ERASURE_CODES, Some(layout.level))?;
     let zones = class::known_zones(layout, zones)?;
     let is_same =
         |pool: &Pool| (pool.class, pool.code, pool.state) == (class, code, PoolState::Retired);

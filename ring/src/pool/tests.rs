@@ -9,7 +9,6 @@ use crate::class::ClassRule;
 use crate::control::check_successor;
 use crate::id::{ClusterId, DiskId, Era, NodeId};
 use crate::layout::{DiskEntry, Members, NodeEntry, NodeStanding};
-use crate::level::Level;
 use crate::recover::{Fate, Loss, recover};
 use crate::topology::{DiskSpec, NodeSpec, Topology};
 use alloc::string::ToString;
@@ -253,14 +252,6 @@ fn an_impossible_code_is_refused_with_those_that_fit() {
         (cluster(&[1; 12], 3, 3), "8+3", "the loss of 1 zone,"),
         (cluster(&[1; 5], 1, 5), "4+1", "the loss of 2 disks,"),
         (cluster(&[3], 1, 1), "2+1", "--replicas 3 or 5"),
-        (
-            Layout {
-                level: Level(2),
-                ..cluster(&[3], 1, 3)
-            },
-            "2+1",
-            "--level 3",
-        ),
     ] {
         assert_refused(&layout, &set(code), words);
     }

@@ -3,8 +3,7 @@
 use super::{Deciders, Fate, Loss, Recovery, recover, suggest_control};
 use crate::id::{DiskId, Era, NodeId, PartitionId};
 use crate::layout::{Layout, LayoutError};
-use crate::level;
-use crate::salvage::{needs_restore, stranded};
+use crate::salvage::stranded;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -49,13 +48,6 @@ pub fn check_has_work(layout: &Layout, loss: &Loss, fates: &[Fate]) -> Result<()
         return Ok(());
     }
     let stranded = stranded(layout, loss);
-    if needs_restore(layout, &stranded) {
-        return Err(format!(
-            "below feature level {}, this command cannot merge damaged disks: stop every server or node, run `ringfort cluster \
-             restore` with the --data of each, and do what it prints",
-            level::SALVAGE
-        ));
-    }
     // A storage class with one replica is left behind by disks that the cluster has replaced or refilled by itself.
     let mut fates = (0..).zip(fates);
     let mends_class =

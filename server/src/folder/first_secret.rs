@@ -14,7 +14,6 @@ use ringfort_catalog::{AccessKey, Catalog, KeyTerms, OfferedSecret};
 use ringfort_control::file::{self, Secrecy};
 use ringfort_gateway::Gateway;
 use ringfort_jobs::report::{self, STALE_SECRET_JOB};
-use ringfort_ring::level;
 use ringfort_wire::blocking::{spawn_blocking, wait_in_place};
 use ringfort_wire::link::Pulse;
 use ringfort_wire::task::boxed;
@@ -180,12 +179,7 @@ impl FirstSecret {
                 return false;
             }
         };
-        let must_stay = catalog.level() < Some(level::INDEPENDENT_ROOT_KEY_FILE)
-            && self
-                .given
-                .as_ref()
-                .is_some_and(|it| it.secret_key == kept.secret_key);
-        if key.secret != kept.secret_key && !must_stay {
+        if key.secret != kept.secret_key {
             let (folder, old, new) = (
                 self.folder.clone(),
                 kept.secret_key.clone(),

@@ -188,7 +188,6 @@ fn resolve(recoverer: &Recoverer, wanted: &RecoveryRequest) -> Result<RecoveryOp
         control,
         abandons: wanted.abandon,
         is_restore: wanted.restored,
-        raises_level: wanted.raise_level,
         preview: wanted.preview.clone(),
     })
 }

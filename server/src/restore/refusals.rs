@@ -7,33 +7,8 @@ use ringfort_admin_api::figures::{moment, quoted};
 use ringfort_admin_api::step::{Step, StepAction};
 use ringfort_engine::restore::{CopyKind, PinChoice, Refusal};
 use ringfort_ring::id::DiskId;
-use ringfort_ring::level::{self, Level};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-
-/// Refuses to raise the feature level without consent.
-pub(super) fn check_level(
-    request: &RestoreRequest,
-    found: Level,
-    is_alone: bool,
-) -> Result<(), Failure> {
-    let needed = match request.kind {
-        CopyKind::Auto(_) => level::AUTO_RESTORE,
-        _ if is_alone => level::CLUSTER_RESTORE,
-        _ if request.may_raise_level => {
-            return Err(Failure::usage(
-                "without --auto, --raise-level is for a lone server: for a cluster, give it to `ringfort unsafe-recover --restored`",
-            ));
-        }
-        _ => found,
-    };
-    if found < needed && !request.may_raise_level {
-        return Err(Failure::usage(format!(
-            "a restore raises this store from feature level {found} to {needed}, which older releases cannot run: add --raise-level"
-        )));
-    }
-    Ok(())
-}
 
 /// Refuses `--auto` without a disk, unless the operator has named the folders. The disk may just not be mounted, and a service that
 /// starts after the restore would erase the other disks' pins.
@@ -166,9 +141,6 @@ fn command(request: &RestoreRequest, flags: &str) -> String {
             .map(|it| format!(" --disk {}", word(it))),
     );
     command.extend(request.kit.iter().map(|it| format!(" --kit {}", word(it))));
-    if request.may_raise_level && matches!(request.kind, CopyKind::Auto(_)) {
-        command.push_str(" --raise-level");
-    }
     command
 }
 
@@ -190,7 +162,6 @@ mod tests {
                 data: PathBuf::from("/data"),
                 disks: expected[..named].to_vec(),
                 kind,
-                may_raise_level: false,
                 kit: None,
             };
             assert_eq!(

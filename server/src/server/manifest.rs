@@ -46,7 +46,7 @@ pub(super) struct ServerManifest {
     /// Whether it was created with `MINIO_IDENTITY_*`, in a release that uses those variables.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) has_minio_identity: bool,
-    /// When its first start was, in milliseconds since 1970. Older releases neither write nor read this.
+    /// When its first start was, in milliseconds since 1970. Old files lack this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) created_ms: Option<u64>,
 }

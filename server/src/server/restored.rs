@@ -72,7 +72,7 @@ fn is_pending(disks: &[PathBuf]) -> bool {
     probe::each(disks, |it| disk_layout::is_pending(it).unwrap_or(false)).contains(&Some(true))
 }
 
-/// Does what `unsafe-recover --restored` does for a cluster. `cluster restore` has asked for consent to the level.
+/// Does what `unsafe-recover --restored` does for a cluster.
 pub(super) async fn finish(recover: Arc<dyn Recover>, disks: Vec<PathBuf>) {
     let mut told = String::new();
     loop {
@@ -83,7 +83,6 @@ pub(super) async fn finish(recover: Arc<dyn Recover>, disks: Vec<PathBuf>) {
         }
         let request = RecoveryRequest {
             restored: true,
-            raise_level: true,
             ..RecoveryRequest::default()
         };
         let Err(why) = recover.carry_out(request).await else {

@@ -67,7 +67,8 @@ pub(crate) async fn start(
     let assembly = Assembly::new(&open, options).map_err(Failure::start)?;
     let identity = network.as_ref().map(|it| &it.connections.identity);
     let access = admin_token::access(admin_token_hash, identity);
-    let mut parts = Parts::new(plan, Arc::clone(assembly.coordinator()), access);
+    let mut parts = Parts::new(plan, layouts, Arc::clone(assembly.coordinator()), access);
+    parts.raise_obstacle = assembly.raise_obstacle().clone();
     let catalog = parts.gateway.catalog().clone();
 
     spawn_boxed(raise_after_restores(catalog.clone(), Arc::clone(layouts)));

@@ -10,6 +10,7 @@ use crate::metrics::{self, Metrics};
 use axum::{Extension, Router};
 use metrics_exporter_prometheus::PrometheusHandle;
 use ringfort_admin_server::{AdminAccess, HealthSampler, JoinTokens, Recover};
+use ringfort_control::layout_store::LayoutStore;
 use ringfort_coordinator::Coordinator;
 use ringfort_gateway::Gateway;
 use ringfort_jobs::JobRunner;
@@ -45,6 +46,9 @@ pub(crate) struct Parts {
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) ready: ReadinessCheck,
     access: AdminAccess,
+    pub(super) layouts: Arc<LayoutStore>,
+    /// What keeps this process's nodes from raising an older store.
+    pub(super) raise_obstacle: watch::Sender<String>,
     pub(crate) nodes: Vec<Arc<Node>>,
     pub(crate) join_tokens: Option<JoinTokens>,
     pub(crate) recovery: Option<Arc<dyn Recover>>,
@@ -55,12 +59,19 @@ pub(crate) struct Parts {
 
 impl Parts {
     /// A gateway without storage nodes.
-    pub(crate) fn new(plan: &Plan, coordinator: Arc<Coordinator>, access: AdminAccess) -> Self {
+    pub(crate) fn new(
+        plan: &Plan,
+        layouts: &Arc<LayoutStore>,
+        coordinator: Arc<Coordinator>,
+        access: AdminAccess,
+    ) -> Self {
         let gateway = Gateway::new(coordinator, plan.gateway.clone());
         Self {
             ready: gateway_ready(&gateway),
             gateway,
             access,
+            layouts: Arc::clone(layouts),
+            raise_obstacle: watch::Sender::default(),
             nodes: Vec::new(),
             join_tokens: None,
             recovery: None,
@@ -115,7 +126,6 @@ impl Process {
 
     /// Starts the gateway's background jobs. A process without S3 only records damage and keeps its Vault token alive.
     pub(super) fn start_jobs(&self, parts: &Parts) {
-        self.start_audit_log(parts);
         match self.plan.s3_listen {
             Some(_) => parts.gateway.start_background(&self.stops),
             None => parts.gateway.start_common_jobs(false, &self.stops),

@@ -1,4 +1,4 @@
-//! The file `holes` lists the holes for which the disk has already ended its identities. Disks keep it from feature level 6.
+//! The file `holes` lists the holes for which the disk has already ended its identities.
 //!
 //! ```text
 //! holes := "RFHOLES1", (segment 8, from 8, to 8) for each hole, crc32c 4

@@ -1,5 +1,5 @@
 //! The inventory is a small file that lists the segments that a disk needs, and identifies the disk's index. It provides this
-//! information even if the index is lost. Disks have an inventory from feature level 5.
+//! information even if the index is lost. A disk has an inventory once its index is upgraded.
 //!
 //! ```text
 //! inventory := "RFINVEN1", oldest stamp 24, run 16, moved 1, count 4, segment 8 each, crc32c 4 ‖ zeros to a whole page

@@ -19,7 +19,6 @@ use crate::store::Store;
 use crate::types::EngineError;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::layout::{DiskStanding, Layout};
-use ringfort_ring::level;
 use ringfort_types::extensions::encode;
 use ringfort_wire::locks::{Mutex, MutexGuard};
 use ringfort_wire::message::{PinState, PinStatus};
@@ -75,13 +74,7 @@ impl PinFile {
         let crc = crc32c::crc32c(&body).to_le_bytes();
         let bytes = [MAGIC, &crc, &body].concat();
         // The copy changes first, so that it never holds a pin that has ended.
-        let may_copy = self
-            .layout
-            .as_ref()
-            .is_some_and(|it| it.level >= level::PIN_COPIES);
-        if may_copy || disk.list()?.iter().any(|it| it == COPY_NAME) {
-            replace_file(disk, COPY_NAME, &bytes)?;
-        }
+        replace_file(disk, COPY_NAME, &bytes)?;
         replace_file(disk, PIN_NAME, &bytes)
     }
 

@@ -483,7 +483,7 @@ impl DiskCopy {
             return Ok(());
         };
 
-        // Any other restore may be repeated by release 0.5.0, which ignores that file. So it gives up a pin that it has to repair.
+        // Any other restore keeps no such file, so a repeat could not tell what was lost. It gives up a pin that it has to repair.
         let gaps = self.gaps.iter().map(|it| it.0);
         let mut mended = gaps.chain(self.open_ends.iter().map(|it| it.0));
         if preparation == Preparation::Manual && mended.any(|it| pin.segments.contains(&it)) {

@@ -162,7 +162,7 @@ pub struct Store {
     pub(crate) is_spare: AtomicBool,
     pub synced: Mutex<Position>,
     pub anchor: Mutex<Anchor>,
-    /// The disk's record of which segments it needs and which index it trusts. Is `None` below feature level 5. Lock it before
+    /// The disk's record of which segments it needs and which index it trusts. Is `None` until the index is upgraded. Lock it before
     /// `state`.
     pub(crate) inventory: Mutex<Option<Inventory>>,
     /// A cache that lets usage counting skip long runs of deleted versions. Only the writer uses it.

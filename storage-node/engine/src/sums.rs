@@ -3,7 +3,7 @@
 //!
 //! The totals are updated together with the index, and each checkpoint stores them.
 //!
-//! A checkpoint written by an older release has no totals. The disk then *recounts*: it scans its index in small steps. During a
+//! An old checkpoint may have no totals. The disk then *recounts*: it scans its index in small steps. During a
 //! recount, a write updates the totals only if the scan has already passed the written key. Otherwise the scan counts the write
 //! when it gets there.
 

@@ -134,7 +134,7 @@ pub fn reopen(engine: Engine, disk: &SimulatedDisk) -> Engine {
     Engine::open(Arc::new(disk.clone()), options).unwrap().0
 }
 
-/// Writes a checkpoint without usage totals, as release 0.4.0 does. The engine must be dropped afterwards.
+/// Writes a checkpoint without usage totals. The engine must be dropped afterwards.
 pub fn checkpoint_without_sums(engine: &Engine) {
     let mut frozen = engine.inner.checkpointer.freeze(false);
     let mut batch = frozen.take_batch(true);

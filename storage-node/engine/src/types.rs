@@ -9,7 +9,6 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, Generation, PartitionId};
 use ringfort_ring::layout::Layout;
-use ringfort_ring::level::Level;
 use ringfort_types::id::{BucketId, ChunkId, RowKey};
 pub use ringfort_types::manifest::ChunkOwner;
 use ringfort_wire::file_range::FileRange;
@@ -69,7 +68,7 @@ pub enum Mutation {
         data: Bytes,
     },
     /// A chunk that shares the bytes of another chunk, and stays readable if that one is deleted. A link counts against free
-    /// space like a whole chunk. Releases below feature level 4 cannot read links.
+    /// space like a whole chunk.
     Link {
         /// The new chunk.
         id: ChunkId,
@@ -222,8 +221,6 @@ pub struct KnownLayout {
     pub version: u64,
     /// The number of partitions.
     pub partitions: u32,
-    /// The cluster's feature level.
-    pub level: Level,
 }
 
 impl From<&Layout> for KnownLayout {
@@ -231,7 +228,6 @@ impl From<&Layout> for KnownLayout {
         Self {
             version: layout.version,
             partitions: layout.partition_count(),
-            level: layout.level,
         }
     }
 }

@@ -18,6 +18,7 @@ use ringfort_control::horizons::Horizons;
 use ringfort_control::keyring::{Keyring, shares_device};
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_control::plane::{ControlOptions, ControlPlane, Introduce};
+use ringfort_control::raise::raise_old_store;
 use ringfort_control::recover::Recoverer;
 use ringfort_control::recovery::RecoveryStore;
 use ringfort_control::service::{ControlDoor, ControlService};
@@ -184,6 +185,7 @@ pub struct Assembly {
     plane: ControlPlane,
     horizons: Arc<Horizons>,
     coordinator: Arc<Coordinator>,
+    raise_obstacle: watch::Sender<String>,
 }
 
 /// A started node, with its request handler and background jobs. The node is ready to serve once the caller runs `jobs`.
@@ -230,7 +232,7 @@ impl Assembly {
         );
         let coordinator = Arc::new(Coordinator::new(
             Arc::clone(&transport),
-            options.layouts.subscribe(),
+            options.layouts.subscribe_served(),
             options.environment.clone(),
             options.coordinator.clone(),
         ));
@@ -242,6 +244,7 @@ impl Assembly {
             plane,
             horizons,
             coordinator,
+            raise_obstacle: watch::Sender::default(),
         })
     }
 
@@ -250,6 +253,12 @@ impl Assembly {
     #[must_use]
     pub fn coordinator(&self) -> &Arc<Coordinator> {
         &self.coordinator
+    }
+
+    /// Says what keeps an older store from being raised to this release's lowest feature level. Empty if nothing is known to.
+    #[must_use]
+    pub fn raise_obstacle(&self) -> &watch::Sender<String> {
+        &self.raise_obstacle
     }
 
     /// Returns the service behind `unsafe-recover`, with which an operator revives a cluster that has lost a majority.
@@ -380,7 +389,14 @@ impl Assembly {
     #[must_use]
     pub fn jobs(self, stops: &watch::Receiver<bool>) -> Vec<BoxFuture<()>> {
         let runner = self.coordinator.jobs().clone();
+        let layouts = Arc::clone(&self.options.layouts);
         let mut jobs = vec![
+            raise_old_store(
+                self.plane.clone(),
+                layouts,
+                self.raise_obstacle,
+                stops.clone(),
+            ),
             supervised(&runner, "publish-layout", stops, move |stops| {
                 self.plane.clone().run(stops)
             }),

@@ -67,8 +67,7 @@ pub(crate) async fn claim_disk(
                 return std::future::pending().await;
             }
             Ok((_, ClaimAnswer::Unknown)) => {
-                // Ask the next node, because this one may run an older release. Older releases do not let a reinstalled node take
-                // over the disks of the node that it replaces.
+                // Ask the next node, because this one does not know the disk.
                 turn = turn.wrapping_add(1);
                 tokio::time::sleep(PAUSE).await;
             }

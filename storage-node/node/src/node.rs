@@ -156,6 +156,7 @@ impl Node {
     /// that is not in `config.awaited`.
     ///
     /// A node that is already in the layout does not wait long for a slow disk. That disk starts serving when it is open.
+    /// The disks of an older store open later, once it has been raised: see [`Node::await_deferred_disks`].
     ///
     /// # Errors
     /// If no disk can be opened, or one belongs to another cluster. One bad disk among good ones is reported by
@@ -216,6 +217,14 @@ impl Node {
                 started: Instant::now(),
             }),
         }))
+    }
+
+    /// Waits for the disks that [`Node::open`] has left closed until the store is raised, but not long for a slow one.
+    ///
+    /// # Errors
+    /// As [`Node::open`].
+    pub async fn await_deferred_disks(&self) -> Result<(), NodeStartError> {
+        self.inner.disks.await_deferred().await
     }
 
     /// Returns the id of each open disk, and the size of its file system in bytes. The size serves as the disk's weight in the
@@ -419,6 +428,14 @@ impl Node {
 
     pub(crate) fn disks_open(&self) -> Vec<&DiskReplica> {
         self.inner.disks.iter().collect()
+    }
+
+    /// Returns the disks that were found, but stay closed until the store is raised.
+    pub(crate) fn disks_deferred(&self) -> impl Iterator<Item = DiskId> {
+        let slots = self.inner.disks.slots().iter();
+        slots
+            .filter(|it| it.is_deferred())
+            .filter_map(Slot::opening)
     }
 
     /// Returns the disks that are still being opened, except for those that hang.

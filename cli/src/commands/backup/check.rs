@@ -105,7 +105,6 @@ fn check_node(
         data: copy.data.clone(),
         disks: copy.disks.clone(),
         kind: CopyKind::Auto(choice),
-        may_raise_level: true,
         kit: args.kit.clone(),
     };
     let source = |folder: &Path| found.disks.iter().find(|it| Path::new(&it.name) == folder);

@@ -4,7 +4,6 @@ use super::ASK_WITHIN;
 use super::reports::Reports;
 use ringfort_ring::id::{DiskId, Epoch, PartitionId};
 use ringfort_ring::layout::Layout;
-use ringfort_ring::level;
 use ringfort_ring::pool::{Pool, PoolId, PoolState};
 use ringfort_ring::quorum::Replica;
 use ringfort_types::id::Payload;
@@ -128,13 +127,11 @@ async fn ask(
                 )
                 .await;
                 // A pinned disk keeps the chunks that it has deleted, and a restore needs their pool.
-                if layout.level >= level::BACKUP_PINS {
-                    let (show, lane) = (PinRequest::Show, Lane::Metadata);
-                    let pins = call(transport, node, lane, show, Payload::new(), ASK_WITHIN).await;
-                    let (_, pin) = pins.ok()?.0.disks.into_iter().find(|it| it.0 == *disk)?;
-                    if pin.ok()?.is_some_and(|it| it.state == PinState::Held) {
-                        return Some(Vec::from_iter(batch.iter().map(|it| (*it, false))));
-                    }
+                let (show, lane) = (PinRequest::Show, Lane::Metadata);
+                let pins = call(transport, node, lane, show, Payload::new(), ASK_WITHIN).await;
+                let (_, pin) = pins.ok()?.0.disks.into_iter().find(|it| it.0 == *disk)?;
+                if pin.ok()?.is_some_and(|it| it.state == PinState::Held) {
+                    return Some(Vec::from_iter(batch.iter().map(|it| (*it, false))));
                 }
                 let answers = batch.iter().zip(reply.ok()?.0.digests);
                 let answers =

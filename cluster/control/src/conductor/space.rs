@@ -5,7 +5,6 @@ use super::ASK_WITHIN;
 use super::reports::Reports;
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::Layout;
-use ringfort_ring::level;
 use ringfort_ring::space::{DiskReport, Space};
 use ringfort_types::id::Payload;
 use ringfort_wire::message::{
@@ -56,16 +55,10 @@ async fn ask_node(
     node: NodeId,
     transport: &dyn Transport,
 ) -> Option<Vec<(DiskId, DiskReport)>> {
-    let sizes = async {
-        if layout.level < level::PARTITION_SIZES {
-            return None;
-        }
-        ask(transport, node, PartitionSizesRequest {}).await
-    };
     let (status, health, sizes) = tokio::join!(
         ask(transport, node, NodeStatusRequest {}),
         ask(transport, node, NodeHealthRequest {}),
-        sizes
+        ask(transport, node, PartitionSizesRequest {})
     );
     Some(disk_reports(layout, &status?, &health?, sizes.as_ref()))
 }

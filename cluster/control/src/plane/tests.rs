@@ -391,3 +391,50 @@ async fn the_feature_level_rises_only_where_every_process_can_do_it() {
     let layout = cluster.plane(3).read().await.unwrap();
     assert_eq!(layout.level, Level::NEWEST);
 }
+
+/// Starts three nodes whose layout is at level 3.
+fn old_cluster() -> (Cluster, Layout) {
+    let old = Layout {
+        level: Level(3),
+        ..layout(1, 3, &[1, 2, 3])
+    };
+    let hasty = ControlOptions {
+        deadline: Duration::from_millis(300),
+        ..patient()
+    };
+    (Cluster::start(&old, hasty, |_| Arc::new(Nothing)), old)
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_store_is_raised_by_a_majority_unless_an_old_node_answers() {
+    let (cluster, old) = old_cluster();
+    let served = cluster.at(1).layouts.subscribe_served();
+    let raise = || crate::raise::try_to_raise(cluster.plane(1), &old);
+
+    cluster.transport.insert(id(3), Arc::new(Nothing));
+    let told = raise().await.unwrap_err();
+    assert!(
+        told.contains("n3 is an older release") && told.contains("as a whole"),
+        "{told}"
+    );
+    cluster.silence(&[2, 3]);
+    let told = raise().await.unwrap_err();
+    assert!(told.contains("unsafe-recover"), "{told}");
+    assert_eq!(*served.borrow(), None);
+
+    cluster.wake(2);
+    for _ in 0..2 {
+        raise().await.unwrap();
+        let raised = served.borrow().clone().unwrap();
+        assert_eq!((raised.level, raised.version), (Level::OLDEST, 2));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_layout_takes_no_change_from_an_operator() {
+    let (cluster, _) = old_cluster();
+    let change = postcard::to_allocvec(&LayoutChange::Pause).unwrap();
+    let changed = apply_changes(cluster.plane(1).clone(), Arc::default())(change.into()).await;
+    assert!(changed.unwrap_err().to_string().contains("being raised"));
+    assert_eq!(cluster.version(1), 1);
+}

@@ -5,10 +5,9 @@ use futures_util::future::join_all;
 use ringfort_ring::id::{DiskId, NodeId, PartitionId};
 use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_ring::recover::Loss;
-use ringfort_wire::error::{CallError, NodeErrorCode};
 use ringfort_wire::message::{DiskFault, ListProcessesRequest, SurveyCopyReply, SurveyCopyRequest};
-use ringfort_wire::message::{Preparation, RestoreMark, SurveyPreparationRequest};
-use std::collections::BTreeMap;
+use ringfort_wire::message::{RestoreMark, SurveyPreparationRequest};
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) type Copies = BTreeMap<DiskId, SurveyCopyReply>;
 
@@ -50,39 +49,40 @@ impl Recoverer {
             }
             let mut whole = whole?;
             if whole.mark.is_pending {
-                whole.mark.preparation = self.preparation(node.id, disk).await?;
+                whole.mark.preparation = self
+                    .ask(node.id, SurveyPreparationRequest { disk })
+                    .await
+                    .ok()?;
             }
             Some((disk, whole))
         });
         let answers = join_all(Vec::from_iter(asked)).await;
         answers.into_iter().flatten().collect()
     }
-
-    /// How a disk was prepared, or `None` if it does not answer. A release that does not know the question has no `--auto`.
-    async fn preparation(&self, node: NodeId, disk: DiskId) -> Option<Preparation> {
-        match self.ask(node, SurveyPreparationRequest { disk }).await {
-            Err(CallError::Refused(it)) if it.code == NodeErrorCode::UnknownRequest => {
-                Some(Preparation::Manual)
-            }
-            answer => answer.ok(),
-        }
-    }
 }
 
 /// What keeps the disks from being merged.
-pub(super) fn unready(base: &Layout, loss: &Loss, copies: &Copies) -> Vec<String> {
+pub(super) fn unready(
+    base: &Layout,
+    loss: &Loss,
+    copies: &Copies,
+    working: &BTreeSet<DiskId>,
+) -> Vec<String> {
     let obstacles = base.disks.iter().filter_map(|disk| {
         let (id, node) = (disk.id, base.node_of(disk.id)?.id);
         let name = name(base, node);
+        let unprepared = || {
+            format!("disk {id} is not prepared: stop {name}, run `ringfort cluster restore --auto` there, and start it again")
+        };
         match copies.get(&id) {
             _ if loss.takes_node(node) => None,
             _ if copies.values().any(|it| it.mark.revoked.contains(&node)) => Some(format!(
                 "one of the copies has revoked {name}: stop it, and give it up"
             )),
             _ if disk.standing == DiskStanding::Out || loss.disks.contains(&id) => None,
-            Some(copy) => (!copy.mark.is_pending).then(|| {
-                format!("disk {id} is not prepared: stop {name}, run `ringfort cluster restore --auto` there, and start it again")
-            }),
+            Some(copy) => (!copy.mark.is_pending).then(unprepared),
+            // Before an older store is raised, only prepared disks open.
+            None if base.needs_raise() && working.contains(&id) => Some(unprepared()),
             None => Some(format!(
                 "disk {id} of {name} is not open: wait while its index is rebuilt, or give it up if it is lost. If the copy is \
                  from before {name} was reinstalled, empty its --data folder but for the disks, copy `layout`, `authority.*` and \

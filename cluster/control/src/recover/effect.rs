@@ -24,7 +24,9 @@ impl Recoverer {
         let asked = Vec::from_iter(nodes.iter().map(|it| self.ask(*it, NodeHealthRequest {})));
         let replies = join_all(asked).await.into_iter().flatten();
         let with_room = replies.flat_map(|it| it.disks).filter(|it| !it.is_full);
-        let with_room = BTreeSet::from_iter(with_room.map(|it| it.disk));
+        let mut with_room = BTreeSet::from_iter(with_room.map(|it| it.disk));
+        // The disks of an older store are still closed, and must not be reported as full.
+        with_room.extend(working.iter().filter(|_| forecast.base.needs_raise()));
 
         let unwell = &forecast.loss.unwell;
         let count = |layout: &Layout, serving: &BTreeSet<DiskId>| {

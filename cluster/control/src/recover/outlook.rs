@@ -1,14 +1,12 @@
 //! Asks the remaining nodes what a recovery would do and what stands in its way.
 
-use super::copies::{pending_marks, unready};
+use super::copies::unready;
 use super::{Recoverer, RecoveryForecast, RecoveryOptions, is_done, left_of};
 use crate::recovery::AcceptedRecovery;
-use crate::restored::{is_auto, merge_level};
 use ringfort_ring::consent::Availability;
 use ringfort_ring::control::place;
 use ringfort_ring::id::{DiskId, Era, NodeId};
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
-use ringfort_ring::level;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::recover::{
     Deciders, Loss, check_has_work, disk_obstacles, node_obstacles, recover, suggest_control,
@@ -42,7 +40,7 @@ impl Recoverer {
         let (mut loss, confirmed) = self.assess_loss(&survey, wanted).await;
         loss.declared_ms = self.environment.now_ms();
         let stranded = stranded(&base, &loss);
-        let merges = wanted.is_restore || (base.level >= level::SALVAGE && !stranded.is_empty());
+        let merges = wanted.is_restore || !stranded.is_empty();
         let left = left_of(&base, wanted);
         let mut silent = left.clone();
         silent.retain(|node| !survey.contains_key(node));
@@ -66,15 +64,8 @@ impl Recoverer {
             .extend(copies.iter().map(|(disk, it)| (*disk, it.joined.clone())));
         let has_lost_control = !is_by_control && standings.values().any(|it| it.is_lost);
         if wanted.is_restore && !is_by_control {
-            obstacles.extend(unready(&base, &loss, &copies));
+            obstacles.extend(unready(&base, &loss, &copies, &working));
             obstacles.extend(super::pins::mismatch(&base, &copies));
-            let needed = level::CLUSTER_RESTORE;
-            if base.level < needed && !wanted.raises_level && !is_auto(&pending_marks(&copies)) {
-                obstacles.push(format!(
-                    "a restore needs feature level {needed}, which older releases cannot read: agree with `ringfort \
-                     unsafe-recover --restored --raise-level`"
-                ));
-            }
         } else if has_lost_control && self.is_any_marked(&left).await {
             obstacles.push("some disks are restored copies: add --restored".to_owned());
         }
@@ -101,10 +92,6 @@ impl Recoverer {
         let compute = if wanted.is_restore { restore } else { recover };
         let mut recovery =
             compute(&base, era, &loss, control.as_deref()).map_err(|why| why.to_string())?;
-        if wanted.is_restore {
-            recovery.layout.level = merge_level(&base, &pending_marks(&copies));
-            recovery.layout.hold_deletions(loss.declared_ms);
-        }
         let revoked = copies.values().flat_map(|it| &it.mark.revoked);
         (recovery.layout.revoked).extend(revoked.filter(|it| base.node(**it).is_none()));
         if is_by_control && wanted.is_restore {

@@ -4,8 +4,7 @@
 use super::copies::{Copies, pending_marks};
 use crate::restored::{is_auto, short_partitions};
 use ringfort_ring::layout::{DiskStanding, Layout};
-use ringfort_ring::level;
-use ringfort_wire::message::{Preparation, RestoreMark};
+use ringfort_wire::message::RestoreMark;
 use std::collections::BTreeSet;
 
 /// Why these copies must not be merged with each other.
@@ -25,7 +24,7 @@ pub(super) fn mismatch(base: &Layout, copies: &Copies) -> Option<String> {
     if !is_auto(&pending_marks(copies)) {
         return None;
     }
-    mixed_pins(base, &marks).or_else(|| lacking_consent(base, &marks))
+    mixed_pins(base, &marks)
 }
 
 fn mixed_pins(base: &Layout, marks: &[(&str, &RestoreMark)]) -> Option<String> {
@@ -58,27 +57,13 @@ fn mixed_pins(base: &Layout, marks: &[(&str, &RestoreMark)]) -> Option<String> {
     ))
 }
 
-/// A node that was prepared without `--auto` may run a release that cannot follow to its level.
-fn lacking_consent(base: &Layout, marks: &[(&str, &RestoreMark)]) -> Option<String> {
-    let (node, _) = marks
-        .iter()
-        .find(|(_, mark)| mark.preparation == Preparation::Manual)?;
-    (base.level < level::AUTO_RESTORE).then(|| {
-        format!(
-            "other nodes were prepared for feature level {}: stop {node}, run `ringfort cluster restore --auto --raise-level` \
-             there, and start it again",
-            level::AUTO_RESTORE
-        )
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::disk_layout;
     use crate::restored::tests::three_nodes;
     use Preparation::{Auto, Manual};
-    use ringfort_wire::message::SurveyCopyReply;
+    use ringfort_wire::message::{Preparation, SurveyCopyReply};
 
     /// Stores a mark for each disk, reads it back, and returns the merge's obstacle.
     fn obstacle(base: &Layout, pins: [Option<u64>; 3], preparations: [Preparation; 3]) -> String {
@@ -103,8 +88,7 @@ mod tests {
 
     #[test]
     fn mixed_pins_are_refused_and_only_a_spare_node_is_given_up() {
-        let mut base = three_nodes();
-        base.level = level::AUTO_RESTORE;
+        let base = three_nodes();
         let one_odd = [Some(1), None, Some(1)];
         assert_eq!(obstacle(&base, one_odd, [Manual; 3]), "");
         assert_eq!(obstacle(&base, [None; 3], [Auto; 3]), "");
@@ -118,8 +102,5 @@ mod tests {
             all_odd.contains("--pin none") && !all_odd.contains("--give-up"),
             "{all_odd}"
         );
-
-        base.level = level::CLUSTER_RESTORE;
-        assert!(obstacle(&base, [Some(1); 3], [Auto, Manual, Auto]).contains("stop n2"));
     }
 }

@@ -232,8 +232,10 @@ impl Connection {
         done: impl FnOnce(Result<Answer, CallError>) + Send + 'static,
     ) -> Option<u64> {
         let shared = self.shared();
-        // A node that cannot read the current stored formats counts as absent.
-        if let Err(why) = shared.release.admit("the node", shared.era.level()) {
+        // A node that cannot read the current stored formats counts as absent. It may only be asked for its release.
+        if let Err(why) = shared.release.admit("the node", shared.era.level())
+            && !matches!(request, Request::Releases(_))
+        {
             done(Err(broken(&why.message)));
             return None;
         }

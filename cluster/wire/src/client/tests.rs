@@ -369,6 +369,16 @@ async fn a_stopping_server_finishes_what_is_under_way_and_takes_no_more() {
     assert!(outcome.is_err(), "{outcome:?}");
 }
 
+/// The extensions with which the previous release greets.
+fn previous_release() -> Vec<(u16, Vec<u8>)> {
+    use ringfort_ring::level::Level;
+    let release = crate::release::Release {
+        version: "0.6.0".to_owned(),
+        levels: (Level::FIRST, Level::OLDEST),
+    };
+    release.to_extensions()
+}
+
 fn hello_of(cluster: Option<ClusterId>) -> Hello {
     Hello {
         protocol_min: PROTOCOLS.0,
@@ -377,7 +387,7 @@ fn hello_of(cluster: Option<ClusterId>) -> Hello {
         sender: GATEWAY,
         role: Role::Gateway,
         lane: Lane::Metadata.number(),
-        extensions: Vec::new(),
+        extensions: previous_release(),
     }
 }
 
@@ -456,7 +466,7 @@ async fn over_memory_in(era: Arc<CurrentEra>) -> (Connection, tokio::io::DuplexS
         protocol: 1,
         cluster: CLUSTER,
         node: A,
-        extensions: Vec::new(),
+        extensions: previous_release(),
     };
     let label = Label::plain(FrameType::Welcome, Era(1));
     let frame = Frame::new(label, &message::encode(&welcome), Payload::new()).unwrap();

@@ -1,4 +1,4 @@
-//! The *aligned* format of the index file, used from feature level 5 on.
+//! The *aligned* format of the index file.
 //!
 //! The older format stores a checksum after each 4 KiB block, so its blocks straddle the kernel's 4 KiB pages. Writing a block
 //! then changes parts of two pages, and the kernel must read both first. This format stores the checksums separately. Each block

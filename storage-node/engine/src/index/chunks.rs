@@ -27,7 +27,7 @@ pub struct ChunkEntry {
     /// The chunk's digest and owner. They are also in the chunk's log record, but garbage collection needs them even if that
     /// record is damaged.
     ///
-    /// This is `None` in entries that Ringfort's first release wrote.
+    /// This is `None` in entries of the oldest form.
     pub described: Option<([u8; 32], ChunkOwner)>,
 }
 
@@ -56,7 +56,7 @@ impl ChunkEntry {
 
     /// Builds an ordinary `Entry::Chunk` for this chunk, even if the chunk is now a link to another chunk's bytes.
     ///
-    /// Returns `None` if the index does not have the chunk's digest and owner. Ringfort's first release did not store them there.
+    /// Returns `None` if the index does not have the chunk's digest and owner. Entries of the oldest form lack them.
     pub(crate) fn to_whole(&self, id: ChunkId) -> Option<Entry> {
         let (digest, owner) = self.described.clone()?;
         Some(Entry::Chunk {

@@ -52,7 +52,7 @@ pub struct CheckpointFacts {
     pub counts: TableCounts,
     /// Whether this checkpoint was written in the middle of a rebuild of the index.
     pub(crate) is_rebuilding: bool,
-    /// Identifies this checkpoint. Releases up to 0.4.0 do not know this field, so the stamp of their checkpoints reads as zero.
+    /// Identifies this checkpoint. A checkpoint that was stored without this field reads as zero.
     pub(crate) stamp: Stamp,
 }
 

@@ -79,7 +79,7 @@ impl Engine {
         Ok(Inventory::read(disk)?.is_some_and(|it| it.is_index_moved) && !has_index(disk)?)
     }
 
-    /// Upgrades the disk to the formats of feature level 5. Does nothing if the disk is already upgraded, or lacks the space.
+    /// Upgrades the disk to the aligned index format, and gives it an inventory. Does nothing if the disk is already upgraded, or lacks the space.
     ///
     /// The upgrade writes the inventory file, which lists the disk's segments, and converts the index to aligned blocks. If
     /// [`EngineOptions::index_folder`] is set, the index also moves to that folder.

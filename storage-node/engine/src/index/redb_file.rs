@@ -6,7 +6,7 @@
 //! crc32c over: number of the block 8 ‖ its bytes.  A block of zeros throughout was never written.
 //! ```
 //!
-//! From feature level 5, the same blocks are stored [aligned](super::aligned).
+//! Once the index is upgraded, the same blocks are stored [aligned](super::aligned).
 //!
 //! The block checksums are needed because redb does not verify the pages that it reads. A flipped bit in a branch page could make
 //! a row seem absent, and the row's own checksum would never be checked.

@@ -21,7 +21,6 @@ use crate::segment::record_format::{FactKey, number};
 use crate::store::Store;
 use crate::types::{CorruptContent, EngineError};
 use ringfort_ring::id::PartitionId;
-use ringfort_ring::level;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
@@ -135,7 +134,7 @@ impl Recovery {
     /// Also lists the missing segments that are no holes. If one returns when the index is lost, the rebuild must not trust it.
     pub(super) fn list_holes(&self, healed: &[CorruptLocation]) -> Result<(), EngineError> {
         let has_news = self.gives_up_all || !self.missing.is_empty();
-        if !has_news || self.store.options.layout.level < level::HOLE_LISTS {
+        if !has_news {
             return Ok(());
         }
         let mut holes = self.listed_holes.clone();

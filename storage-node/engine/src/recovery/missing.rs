@@ -13,7 +13,6 @@ use crate::scrub::live_records;
 use crate::segment::record_format::Entry;
 use crate::segment::scan::ScanItem;
 use crate::types::EngineError;
-use ringfort_ring::level;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Recovery {
@@ -32,9 +31,9 @@ impl Recovery {
             missing.extend(inventory.iter().flat_map(|it| it.missing(&there)));
         }
 
-        // Without a list of holes, the disk would take a file that returns for garbage. So wait for the operator.
+        // Without a layout, the disk cannot tell which identities the segment may have held. So wait for the operator.
         let witnessed = &self.old_index.missing;
-        if self.store.options.layout.level < level::HOLE_LISTS
+        if self.store.options.layout.version == 0
             && let Some(segment) = missing.iter().find(|it| !witnessed.contains(it))
         {
             let what = "a segment is missing, and no index can tell what it held";

@@ -181,7 +181,7 @@ fn is_held(pin: &PinFile) -> bool {
     matches!(pin.status.state, PinState::Held | PinState::Restored)
 }
 
-/// Whether the pin has ended by itself, and still lists its segments. Release 0.5.0 empties the list.
+/// Whether the pin has ended by itself, and still lists its segments. An old pin that has ended may have an empty list.
 fn has_lapsed(pin: &PinFile) -> bool {
     matches!(pin.status.state, PinState::Expired | PinState::Broken) && !pin.segments.is_empty()
 }

@@ -9,7 +9,6 @@ use ringfort_engine::salvage::LogReader;
 use ringfort_engine::testing::miscounted_segments;
 use ringfort_engine::{Engine, EngineOptions, KnownLayout, Mutation};
 use ringfort_ring::id::{Epoch, PartitionId};
-use ringfort_ring::level::Level;
 
 pub(crate) const PARTITIONS: u32 = 12;
 const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
@@ -19,7 +18,6 @@ pub(crate) fn in_layout(version: u64) -> EngineOptions {
     let layout = KnownLayout {
         version,
         partitions: PARTITIONS,
-        level: Level::NEWEST,
     };
     EngineOptions {
         layout,
@@ -96,21 +94,6 @@ fn a_hole_ends_every_identity_once_and_costs_no_other_record() {
     put_index(&disk, None);
     let (engine, _) = open(&disk, in_layout(8));
     assert!(absent(&engine).is_empty() && have_ended(&engine, 8));
-}
-
-#[test]
-fn below_level_6_a_checkpoint_passes_the_hole_and_no_list_is_written() {
-    let disk = filled(false);
-    flip(&disk, &header_of(&disk, "c"));
-    join(&open(&disk, options()).0, 2);
-    let (engine, report) = open(&disk, options());
-    assert!(!have_ended(&engine, 2));
-    // Only the new identities lie above the checkpoint.
-    assert!(
-        report.records_replayed <= u64::from(PARTITIONS),
-        "{report:?}"
-    );
-    assert_eq!(disk.bytes("holes"), None);
 }
 
 #[test]
@@ -329,17 +312,9 @@ fn a_listed_hole_does_not_excuse_a_missing_removal() {
 
 #[test]
 fn a_rebuild_does_not_trust_the_rows_of_a_returned_segment() {
-    // Below level 6, no list of holes remembers the segment. Only the index does.
-    for (has_checkpoint, level) in [
-        (true, Level::NEWEST),
-        (false, Level::NEWEST),
-        (true, Level(5)),
-    ] {
-        let options = || {
-            let mut options = in_layout(1);
-            options.layout.level = level;
-            options
-        };
+    // An old disk has no list of holes that remembers the segment. Only its index does.
+    for (has_checkpoint, has_list) in [(true, true), (false, true), (true, false)] {
+        let options = || in_layout(1);
         let (disk, _) = with_removal();
         let (name, _) = header_of(&disk, "a");
         disk.rename(&name, "aside").unwrap();
@@ -350,6 +325,16 @@ fn a_rebuild_does_not_trust_the_rows_of_a_returned_segment() {
         engine.quiet();
         drop(engine);
         disk.rename("aside", &name).unwrap();
+        if !has_list {
+            for list in disk
+                .list()
+                .unwrap()
+                .iter()
+                .filter(|it| it.starts_with("holes"))
+            {
+                disk.remove(list).unwrap();
+            }
+        }
 
         for _ in 0..2 {
             let (engine, report) = Engine::rebuild_index(shared(&disk), options()).unwrap();

@@ -376,7 +376,7 @@ fn the_chunks_of_a_missing_segment_are_in_no_sum() {
 }
 
 #[test]
-fn below_level_6_a_disk_waits_for_its_newest_segment() {
+fn without_a_layout_a_disk_waits_for_its_newest_segment() {
     let disk = written();
     let name = segments(&disk).pop().unwrap();
     disk.remove(&name).unwrap();

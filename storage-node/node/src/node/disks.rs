@@ -3,6 +3,9 @@
 //! Opening may take hours if an index is rebuilt, or forever if a disk hangs. So a node normally starts without its slow disks. A
 //! new node does wait, because it must tell the cluster which disks it has.
 //!
+//! A disk of an older store stays closed until the store has been [raised](ringfort_control::raise), because opening it may write
+//! formats that the old release misreads. A restored disk opens at once: the restore needs it, and raises the store.
+//!
 //! With the engine option `is_driven_by_caller`, the disks are opened one at a time, on the caller's thread.
 
 use super::{NodeConfig, NodeStartError, OpenDisk};
@@ -17,12 +20,14 @@ use ringfort_engine::disk::watchdog::{DiskCondition, IoKind, Watchdog};
 use ringfort_engine::{Engine, EngineError, RecoveryReport};
 use ringfort_ring::id::{BootId, DiskId};
 use ringfort_ring::layout::Layout;
+use ringfort_ring::level::Level;
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::{DiskFault, DiskPlace};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -41,6 +46,8 @@ pub(super) struct Slot {
     /// The disk's id. If the folder already held a disk, the id is known before opening finishes.
     id: OnceLock<DiskId>,
     is_restored: OnceLock<bool>,
+    /// Whether an attempt has left the disk closed until the store is raised.
+    was_deferred: AtomicBool,
     disk: OnceLock<DiskReplica>,
     /// The machine and the devices that the last attempt found. A failed attempt may have seen a bare mount point.
     hardware: Mutex<Option<(String, Vec<String>)>>,
@@ -80,6 +87,11 @@ impl Slot {
         self.failure().is_some() || self.disk().is_some()
     }
 
+    /// Whether the disk was left closed until the store is raised, and has neither opened nor failed since.
+    pub(super) fn is_deferred(&self) -> bool {
+        self.was_deferred.load(Ordering::Acquire) && !self.is_settled()
+    }
+
     /// Returns the disk's id if the first attempt to open it is still running and does not hang.
     pub(super) fn opening(&self) -> Option<DiskId> {
         let is_busy = !self.is_settled() && self.watchdog.condition() == DiskCondition::Responsive;
@@ -112,6 +124,10 @@ impl Slot {
         };
         let why = match hang.or_else(|| self.failure().map(|it| it.to_string())) {
             Some(why) => format!("cannot open {folder}: {why}"),
+            None if self.is_deferred() => format!(
+                "{folder} opens once the store has feature level {}",
+                Level::OLDEST
+            ),
             None => format!(
                 "{folder} is still being opened: its index is being rebuilt, or the disk hangs; the node's log says which"
             ),
@@ -154,6 +170,7 @@ impl Disks {
             folder: folder.clone(),
             id: OnceLock::new(),
             is_restored: OnceLock::new(),
+            was_deferred: AtomicBool::new(false),
             disk: OnceLock::new(),
             hardware: Mutex::default(),
             failure: Mutex::default(),
@@ -215,7 +232,11 @@ impl Disks {
             }
         }
 
-        for slot in self.slots.iter().filter(|slot| !slot.is_settled()) {
+        for slot in self
+            .slots
+            .iter()
+            .filter(|it| !it.is_settled() && !it.is_deferred())
+        {
             let folder = slot.folder.display();
             tracing::warn!(%folder, "a disk is slow to open; serving without it until it is ready");
         }
@@ -232,14 +253,26 @@ impl Disks {
         self.settle(slot, opened);
     }
 
-    /// Tries a folder again until its disk is open, or turns out to be corrupt.
+    /// Opens a deferred folder once the store is raised. Tries a folder again until its disk is open, or turns out to be corrupt.
     pub(super) async fn reopen(self: &Arc<Self>, at: usize) {
         let slot = &self.slots[at];
         let mut pause = RETRY_MIN;
         if self.opener.config.engine.is_driven_by_caller {
             return;
         }
-        self.until(|| slot.is_settled()).await;
+        self.until(|| slot.is_settled() || slot.is_deferred()).await;
+        if slot.is_deferred() {
+            let mut layouts = self.opener.layouts.clone();
+            let is_raised = layouts
+                .wait_for(|it| !needs_raise(it.as_deref()))
+                .await
+                .is_ok();
+            let disks = Arc::clone(self);
+            if !is_raised || spawn_blocking(move || disks.try_open(at)).await.is_err() {
+                // The process is ending.
+                return;
+            }
+        }
         while let Some(failure) = slot.failure() {
             if let NodeStartError::Disk {
                 error: EngineError::Corrupt { .. },
@@ -260,9 +293,10 @@ impl Disks {
         }
     }
 
-    fn settle(&self, slot: &Slot, outcome: Result<DiskReplica, NodeStartError>) {
+    fn settle(&self, slot: &Slot, outcome: Result<Option<DiskReplica>, NodeStartError>) {
         match outcome {
-            Ok(disk) => {
+            Ok(None) => slot.was_deferred.store(true, Ordering::Release),
+            Ok(Some(disk)) => {
                 tracing::info!(disk = %disk.id(), folder = %slot.folder.display(), "opened a disk");
                 // `set` fails only if the value is already set. That is harmless here, because a disk is opened successfully only
                 // once.
@@ -342,10 +376,33 @@ impl Disks {
         }
     }
 
+    /// If any disk was deferred, waits as [`Disks::open`] does for a member of the layout, and fails as it does.
+    pub(super) async fn await_deferred(&self) -> Result<(), NodeStartError> {
+        if !self
+            .slots
+            .iter()
+            .any(|it| it.was_deferred.load(Ordering::Acquire))
+        {
+            return Ok(());
+        }
+        let patience = self.opener.config.engine.awaited_for;
+        if tokio::time::timeout(patience, self.when_settled())
+            .await
+            .is_err()
+        {
+            tracing::warn!("a disk is slow to open; serving without it until it is ready");
+        }
+        self.check_may_start()
+    }
+
     /// Resolves once every folder has been opened or has failed to open.
     pub(super) async fn when_settled(&self) {
         self.until(|| self.slots.iter().all(Slot::is_settled)).await;
     }
+}
+
+fn needs_raise(layout: Option<&Layout>) -> bool {
+    layout.is_some_and(Layout::needs_raise)
 }
 
 fn in_folder(folder: &Path, why: impl std::fmt::Display) -> NodeStartError {
@@ -443,7 +500,8 @@ impl Opener {
         file::write_durably(&note, own, Secrecy::Plain).map_err(|error| error.to_string())
     }
 
-    fn open(&self, slot: &Slot) -> Result<DiskReplica, NodeStartError> {
+    /// Returns `None` if the disk must stay closed until the store is raised. Nothing is written to it then.
+    fn open(&self, slot: &Slot) -> Result<Option<DiskReplica>, NodeStartError> {
         let folder = &slot.folder;
         let config = &self.config;
         let name = folder.display().to_string();
@@ -481,14 +539,25 @@ impl Opener {
         let layout = applied.or_else(|| self.layouts.borrow().clone());
         options.layout = layout.as_deref().map(Into::into).unwrap_or_default();
 
-        let (engine, report) = if Engine::exists(disk.as_ref()).map_err(fail)? {
-            if let Some((id, cluster)) = Engine::ids_of(disk.as_ref()).map_err(fail)? {
-                // An earlier attempt may have set these values already.
-                let _ = slot.id.set(id);
-                let _ = slot.is_restored.set(is_pending(folder).unwrap_or(false));
-                if cluster != config.cluster {
-                    return Err(other_cluster(cluster));
-                }
+        let exists = Engine::exists(disk.as_ref()).map_err(fail)?;
+        let ids = match exists {
+            true => Engine::ids_of(disk.as_ref()).map_err(fail)?,
+            false => None,
+        };
+        if let Some((id, cluster)) = ids {
+            // An earlier attempt may have set these values already.
+            let _ = slot.id.set(id);
+            let _ = slot.is_restored.set(is_pending(folder).unwrap_or(false));
+            if cluster != config.cluster {
+                return Err(other_cluster(cluster));
+            }
+        }
+        if needs_raise(self.layouts.borrow().as_deref()) && slot.is_restored.get() != Some(&true) {
+            return Ok(None);
+        }
+
+        let (engine, report) = if exists {
+            if let Some((id, _)) = ids {
                 let is_moved = Engine::is_index_moved(disk.as_ref()).map_err(fail)?;
                 options.index_folder = self.index_folder(slot, id, is_moved)?;
             }
@@ -519,6 +588,6 @@ impl Opener {
         )
         .map_err(fail)?;
         (self.on_open)(&disk);
-        Ok(disk)
+        Ok(Some(disk))
     }
 }

@@ -159,7 +159,7 @@ impl Node {
             ordered: &self.inner.scrub_ordered,
             turn: scrub_turn,
         };
-        let upkeep = || keep_index(disk, self.inner.layout.clone(), has_index_dir);
+        let upkeep = || keep_index(disk, has_index_dir);
 
         tokio::join!(
             jobs.supervise("claim-disk", || async {

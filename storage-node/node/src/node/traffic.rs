@@ -6,7 +6,6 @@
 use super::Node;
 use futures_util::future::{FutureExt as _, select_ok};
 use ringfort_jobs::Clients;
-use ringfort_ring::level;
 use ringfort_types::id::Payload;
 use ringfort_wire::message::{ReadTrafficRequest, TrafficHistory};
 use ringfort_wire::transport::{Lane, Transport, call};
@@ -32,7 +31,7 @@ impl Node {
         let layout = self.layout()?;
         let (mut nodes, _) = layout.control_ids();
         nodes.retain(|node| *node != self.id());
-        if nodes.is_empty() || layout.level < level::TRAFFIC_REPORTS {
+        if nodes.is_empty() {
             return None;
         }
         let mut calls = Vec::new();

@@ -22,10 +22,8 @@ use ringfort_ring::merkle::Leaves;
 use ringfort_ring::quorum::Replica;
 use ringfort_types::id::Payload;
 use ringfort_wire::environment::Environment;
-use ringfort_wire::error::{CallError, NodeErrorCode};
-use ringfort_wire::message::{
-    Call, ChangeCountsReply, ChangeCountsRequest, DigestsRequest, LeafSet, PartitionDigest,
-};
+use ringfort_wire::error::CallError;
+use ringfort_wire::message::{Call, ChangeCountsRequest, DigestsRequest, LeafSet, PartitionDigest};
 use ringfort_wire::transport::{Lane, Transport, call};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -283,11 +281,6 @@ impl Sweeper {
         let request = ChangeCountsRequest { disk: neighbour };
         let theirs = match self.ask(node, request).await {
             Ok(counts) => counts,
-            // The other node runs an older release, which cannot say which partitions have changed. Empty counts make the sweep
-            // compare them all.
-            Err(CallError::Refused(why)) if why.code == NodeErrorCode::UnknownRequest => {
-                ChangeCountsReply::default()
-            }
             Err(error) => {
                 tracing::debug!(%error, %neighbour, "cannot compare with a neighbour; the next sweep tries again");
                 report.failed += 1;

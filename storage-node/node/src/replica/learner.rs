@@ -18,7 +18,6 @@ use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, Era, Generation, PartitionId};
 use ringfort_ring::invariant;
 use ringfort_ring::layout::{DiskStanding, Layout, Member, Members as RowMembers};
-use ringfort_ring::level::{DELETION_HOLD, LOST_ROWS, Level};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::recover::is_recovered;
 use ringfort_ring::restore::ANY_EPOCH;
@@ -144,12 +143,9 @@ impl DiskReplica {
     }
 
     /// Returns the requested rows with their inline bodies. Stops early if the reply is full or the time slice is over.
-    ///
-    /// `reached` is the cluster's feature level. Below level 6, the caller may take a damaged row for a whole one, so it gets none.
     pub(crate) async fn fetch_rows(
         &self,
         request: FetchRowsRequest,
-        reached: Level,
     ) -> Result<(FetchRowsReply, Payload), NodeError> {
         if request.rows.len() > FetchRowsRequest::MAX {
             return Err(NodeError::new(
@@ -196,11 +192,7 @@ impl DiskReplica {
             let body = match engine.body(&row).await {
                 Ok(body) if !is_lost(&row.state) => body,
                 // A merge compares all copies of a row, and needs even a damaged one to hide older values.
-                Ok(_) | Err(EngineError::Corrupt { .. })
-                    if *epoch == ANY_EPOCH && reached >= LOST_ROWS =>
-                {
-                    Payload::new()
-                }
+                Ok(_) | Err(EngineError::Corrupt { .. }) if *epoch == ANY_EPOCH => Payload::new(),
                 // Any other error may pass. A merge must wait, because it reads each copy only once.
                 Err(error @ EngineError::Io { .. }) if *epoch == ANY_EPOCH => {
                     return Err(node_error(error));
@@ -518,9 +510,7 @@ impl DiskReplica {
             if row.is_joint() || row.wanted().iter().any(is_own) {
                 continue;
             }
-            let can_hand_over =
-                || layout.level >= DELETION_HOLD && layout.code_of(partition).is_some();
-            if is_recovered(layout.era, row) && !can_hand_over() {
+            if is_recovered(layout.era, row) && layout.code_of(partition).is_none() {
                 continue;
             }
             let held = self.inner.engine.digest(partition);

@@ -1,6 +1,6 @@
 //! Handles the requests that store, read and delete chunks.
 
-use super::{Answer, forms};
+use super::Answer;
 use crate::node::Node;
 use ringfort_engine::CachePolicy;
 use ringfort_ring::piece::{Piece, PieceId};
@@ -9,7 +9,7 @@ use ringfort_types::id::Payload;
 use ringfort_wire::error::NodeError;
 use ringfort_wire::message::{
     DeleteChunksReply, DeleteChunksRequest, FetchChunkRequest, FetchSealedChunkRequest,
-    LinkChunkReply, LinkChunkRequest, LinkObstacle, Response, StoreChunkReply, StoreChunkRequest,
+    LinkChunkReply, LinkChunkRequest, Response, StoreChunkReply, StoreChunkRequest,
     VerifyChunkReply, VerifyChunkRequest,
 };
 use ringfort_wire::transport::Peer;
@@ -56,9 +56,6 @@ pub(super) async fn link_chunk(
     node: &Node,
     request: LinkChunkRequest,
 ) -> Result<LinkChunkReply, NodeError> {
-    if !forms::admits_links(node.layout().as_deref()) {
-        return Ok(LinkChunkReply::Declined(LinkObstacle::Level));
-    }
     node.disk(request.to.disk)?.link_chunk(request).await
 }
 

@@ -2,7 +2,7 @@
 //! formats all of them can read.
 
 use ringfort_ring::layout::Layout;
-use ringfort_ring::level::{self, Level};
+use ringfort_ring::level::Level;
 use ringfort_types::form::level_of;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 
@@ -21,12 +21,6 @@ pub(super) fn admit(layout: Option<&Layout>, state: &[u8]) -> Result<(), NodeErr
     }
 }
 
-/// Whether the cluster's feature level allows links, which are chunks that share another chunk's bytes. Earlier releases cannot
-/// open a disk that contains a link.
-pub(super) fn admits_links(layout: Option<&Layout>) -> bool {
-    layout.is_some_and(|layout| layout.level >= level::CHUNK_LINKS)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -36,26 +30,16 @@ mod tests {
     use ringfort_types::manifest::KeyState;
 
     #[test]
-    fn links_wait_for_their_feature_level() {
-        let mut layout = layout(DiskId::from_u128(1));
-        for (level, is_admitted) in [(3, false), (4, true)] {
-            layout.level = Level(level);
-            assert_eq!(admits_links(Some(&layout)), is_admitted);
-        }
-        assert!(!admits_links(None));
-    }
-
-    #[test]
     fn a_form_waits_for_its_feature_level() {
         let later = KeyState {
-            extensions: vec![(ExtensionTag::new(Level(1), 7).tag(), vec![1])].into(),
+            extensions: vec![(ExtensionTag::new(Level::NEWEST, 7).tag(), vec![1])].into(),
             ..KeyState::default()
         };
         let mut layout = layout(DiskId::from_u128(1));
         assert_eq!(admit(Some(&layout), &KeyState::default().encode()), Ok(()));
         let told = admit(Some(&layout), &later.encode()).map_err(|why| why.code);
         assert_eq!(told, Err(NodeErrorCode::Unavailable));
-        layout.level = Level(1);
+        layout.level = Level::NEWEST;
         assert_eq!(admit(Some(&layout), &later.encode()), Ok(()));
     }
 }

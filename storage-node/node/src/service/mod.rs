@@ -364,7 +364,11 @@ fn usable_disks(node: &Node) -> SurveyRecoveryReply {
         node: node.id(),
         layout: None,
         taken: None,
-        serving: usable.map(|disk| disk.id()).collect(),
+        // A recovery would give up a disk that is out and does not serve, so one that only waits for the raise must count.
+        serving: usable
+            .map(|disk| disk.id())
+            .chain(node.disks_deferred())
+            .collect(),
     }
 }
 

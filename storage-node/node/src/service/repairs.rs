@@ -4,7 +4,6 @@ use super::Answer;
 use crate::node::Node;
 use crate::replica::DiskReplica;
 use ringfort_ring::id::DiskId;
-use ringfort_ring::level::Level;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     DigestsReply, DigestsRequest, FetchRowsRequest, LeafSet, NoteChunksReply, NoteChunksRequest,
@@ -56,8 +55,7 @@ pub(super) fn sync_facts(
 
 pub(super) async fn fetch_rows(node: &Node, request: FetchRowsRequest) -> Answer {
     let disk = disk_named(node, request.rows.first().map(|(to, ..)| to.disk))?;
-    let reached = node.layout().map_or(Level::FIRST, |it| it.level);
-    let (reply, bodies) = disk.fetch_rows(request, reached).await?;
+    let (reply, bodies) = disk.fetch_rows(request).await?;
     Ok((Response::FetchRows(reply), bodies))
 }
 

@@ -100,7 +100,7 @@ impl GatewayMachine {
         options.zone.clone_from(&self.zone);
         let coordinator = Arc::new(Coordinator::new(
             line as Arc<dyn Transport>,
-            layouts.subscribe(),
+            layouts.subscribe_served(),
             environment,
             options,
         ));

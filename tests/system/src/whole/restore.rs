@@ -145,12 +145,11 @@ async fn copy_files(from: &SimulatedDisk) -> Outcome<SimulatedDisk> {
     Ok(to)
 }
 
-/// `unsafe-recover --restored --raise-level`.
+/// `unsafe-recover --restored`.
 #[must_use]
 pub fn options() -> RecoveryOptions {
     RecoveryOptions {
         is_restore: true,
-        raises_level: true,
         ..RecoveryOptions::default()
     }
 }

@@ -14,7 +14,6 @@ use ringfort_engine::disk::Disk as _;
 use ringfort_engine::{Engine, Mutation};
 use ringfort_ring::change::LayoutChange;
 use ringfort_ring::id::DiskId;
-use ringfort_ring::level::Level;
 use ringfort_ring::piece::{Piece, PieceId};
 use ringfort_storage_node::node::Node;
 use ringfort_tests::clients::body;
@@ -451,10 +450,9 @@ impl Store {
 
 #[test]
 fn a_rebuild_gets_past_a_disk_that_is_full_or_fills_up() {
-    for (code, level, fills_later) in [(None, 3, false), (Some("2+1"), 4, true)] {
+    for (code, fills_later) in [(None, false), (Some("2+1"), true)] {
         let settings = Settings {
             nodes: 5,
-            level: Level(level),
             code: code.map(|code| code.parse().unwrap()),
             reserve_bytes: RESERVE_BYTES,
             ..Settings::calm()

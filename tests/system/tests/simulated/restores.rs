@@ -18,7 +18,6 @@ use ringfort_engine::{Engine, Mutation};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::change::LayoutChange;
 use ringfort_ring::id::{Generation, NodeId, PartitionId};
-use ringfort_ring::level::Level;
 use ringfort_ring::piece::{Piece, PieceId, chunk_of};
 use ringfort_tests::clients::copier::Copier;
 use ringfort_tests::clients::inventory::{Bodies, Inventory};
@@ -511,8 +510,8 @@ fn members_take_the_highest_limits_and_revocations_in_an_era_of_their_own() {
 }
 
 #[test]
-fn a_restore_needs_every_disk_and_consent() {
-    on_cluster_with(6, Settings::calm_at(4), async |cluster| {
+fn a_restore_needs_every_disk() {
+    on_cluster(6, async |cluster| {
         let refusal = async |wanted, words: &str| {
             let why = recover(&cluster, wanted).await.unwrap_err();
             assert!(why.contains(words), "{why}");
@@ -529,21 +528,10 @@ fn a_restore_needs_every_disk_and_consent() {
         refusal(options(), "does not answer").await;
         let nodes = BTreeSet::from([cluster.machines[2].lock().id]);
         let wanted = RecoveryOptions { nodes, ..options() };
-        refusal(
-            RecoveryOptions {
-                raises_level: false,
-                ..wanted.clone()
-            },
-            "--raise-level",
-        )
-        .await;
         recover(&cluster, wanted.clone()).await.unwrap();
         let first = cluster.layout().unwrap();
         recover(&cluster, wanted).await.unwrap();
-        assert_eq!(
-            (cluster.layout().unwrap().era, first.level),
-            (first.era, Level(5))
-        );
+        assert_eq!(cluster.layout().unwrap().era, first.era);
         await_service(&cluster).await.unwrap();
         assert_eq!(served(&cluster).await, before);
     });

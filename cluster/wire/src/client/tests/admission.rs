@@ -115,7 +115,7 @@ async fn asking_at_an_address_needs_no_handshake_if_a_connection_is_open() {
     assert_eq!(connections.load(Ordering::Relaxed), 2);
 }
 
-/// The first release says nothing of levels in its hello and its welcome, and may be connected when the level rises: then it
+/// The previous release may be connected when the level rises: then it
 /// could write over what it cannot read, or be counted on for what it does not keep.
 #[tokio::test]
 async fn whoever_cannot_do_the_feature_level_is_turned_away_connected_or_not() {
@@ -129,23 +129,23 @@ async fn whoever_cannot_do_the_feature_level_is_turned_away_connected_or_not() {
     assert_eq!(connected.ask(ping()).await, Ok(FrameType::Response));
     let own = transport(&authority, &served);
     send(&own, ping(), Payload::new()).await.unwrap();
-    served.era.raise_level(Level(1));
+    served.era.raise_level(Level::NEWEST);
     let told = [
         connected.ask(ping()).await,
         converse(&served, tls, &hello, ping()).await,
     ];
     for told in told {
         let told = told.unwrap_err().to_string();
-        assert!(told.contains("the cluster is at feature level 1"), "{told}");
+        assert!(told.contains("the cluster is at feature level 7"), "{told}");
     }
     send(&own, ping(), Payload::new()).await.unwrap();
     // And the other way round.
     let era = Arc::new(CurrentEra::default());
     let (to_old_node, _theirs) = over_memory_in(Arc::clone(&era)).await;
-    era.raise_level(Level(1));
+    era.raise_level(Level::NEWEST);
     let outcome = to_old_node.call(ping(), Payload::new(), Instant::now() + LONG);
     let told = outcome.await.unwrap_err().to_string();
-    assert!(told.contains("an older release"), "{told}");
+    assert!(told.contains("release 0.6.0"), "{told}");
 }
 
 #[tokio::test]

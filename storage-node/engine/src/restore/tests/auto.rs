@@ -1,7 +1,6 @@
 //! Tests `cluster restore --auto`, and pins that outlast a boot, their expiry and damage.
 
 use super::*;
-use ringfort_ring::level;
 
 const AUTO: CopyKind = CopyKind::Auto(PinChoice::Held);
 const TO_THE_PIN: CopyKind = CopyKind::Auto(PinChoice::At(0));
@@ -102,27 +101,19 @@ fn the_loss_of_all_later_segments_is_not_filled_by_the_restore() {
 }
 
 #[test]
-fn a_pin_has_a_second_copy_from_level_6() {
-    for reached in [level::BACKUP_PINS, level::PIN_COPIES] {
-        let disk = SimulatedDisk::new(1);
-        let engine = testing::create(&disk);
-        write_rows(&engine, 0..ROWS);
-        let mut layout = layout();
-        layout.level = reached;
-        now(engine.pin(1, UNTIL_MS, Some(layout)));
-        churn(&engine, 2);
-        assert!(disk.flip_bit("pin", 14, 0));
-        if reached < level::PIN_COPIES {
-            assert!(matches!(select(&disk, AUTO), Err(Refusal::DamagedPin)));
-            continue;
-        }
-        let engine = reboot(&disk, engine);
-        assert_eq!(first_values_after(&disk, AUTO), ROWS);
+fn a_pin_has_a_second_copy() {
+    let disk = SimulatedDisk::new(1);
+    let engine = testing::create(&disk);
+    write_rows(&engine, 0..ROWS);
+    now(engine.pin(1, UNTIL_MS, Some(layout())));
+    churn(&engine, 2);
+    assert!(disk.flip_bit("pin", 14, 0));
+    let engine = reboot(&disk, engine);
+    assert_eq!(first_values_after(&disk, AUTO), ROWS);
 
-        now(engine.unpin(2));
-        assert!(disk.flip_bit("pin", 14, 0));
-        assert_eq!(first_values_after(&disk, AUTO), ROWS / 4);
-    }
+    now(engine.unpin(2));
+    assert!(disk.flip_bit("pin", 14, 0));
+    assert_eq!(first_values_after(&disk, AUTO), ROWS / 4);
 }
 
 #[test]

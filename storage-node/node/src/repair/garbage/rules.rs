@@ -140,7 +140,7 @@ pub(crate) fn is_spared(owned: &Owned, chunk: ChunkId) -> bool {
 /// Objects refer to whole chunks. So if `stored` looks like the id of an erasure-coded fragment, the id of its whole chunk is
 /// returned.
 ///
-/// `stored` itself is always returned too. Earlier releases gave whole chunks random ids, and such an id may look like a
+/// `stored` itself is always returned too. Old whole chunks have random ids, and such an id may look like a
 /// fragment's by chance.
 fn ids_in_manifests(stored: ChunkId) -> [ChunkId; 2] {
     [stored, ChunkId(chunk_of(stored.0))]

@@ -14,7 +14,6 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::control::place;
 use ringfort_ring::id::{DiskId, Generation, PartitionId, Shard};
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeStanding};
-use ringfort_ring::level;
 use ringfort_ring::merkle::Leaves;
 use ringfort_ring::piece::{Piece, PieceId};
 use ringfort_ring::placement::partition_of_shard;
@@ -167,9 +166,6 @@ impl Merge<'_> {
 
     /// Whether `cluster restore --auto` found that the disk's copy has lost records that nothing names.
     async fn has_holes(&self, disk: DiskId) -> MergeResult<bool> {
-        if self.layout.level < level::AUTO_RESTORE {
-            return Ok(false);
-        }
         let (preparation, _) = self.ask(disk, SurveyPreparationRequest { disk }).await?;
         Ok(preparation == Preparation::AutoWithHoles)
     }

@@ -6,7 +6,6 @@ use super::{Joiner, LISTING_COST_BYTES, PIECE};
 use futures_util::future::{BoxFuture, join_all};
 use ringfort_jobs::RateLimiter;
 use ringfort_ring::id::DiskId;
-use ringfort_ring::level;
 use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::LocateRequest;
 use tokio::sync::Semaphore;
@@ -74,11 +73,10 @@ impl Joiner {
         holder: Holder,
     ) -> Vec<u64> {
         let Holder { disk, node } = holder;
-        let level = self.layouts.borrow().as_ref().map(|layout| layout.level);
         let mut positions = Vec::new();
         loop {
             let records = window.names(holder, positions.len(), usize::from(PIECE));
-            if records.is_empty() || level < Some(level::RECORD_LOCATIONS) {
+            if records.is_empty() {
                 return positions;
             }
             if !positions.is_empty() {

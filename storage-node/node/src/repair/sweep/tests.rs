@@ -30,7 +30,6 @@ pub(super) fn members(disks: &[u16], joined: u64) -> Vec<Member> {
 #[derive(Clone)]
 enum Fault {
     Down,
-    OldRelease,
     Restarted,
     DigestsLost,
     NotVoting,
@@ -69,9 +68,6 @@ impl Transport for Link {
                 (Response::ScanRows(_) | Response::ScanChunks(_), _)
                 | (Response::Digests(_), Some(Fault::DigestsLost))
                 | (_, Some(Fault::Down)) => return Err(CallError::TimedOut),
-                (Response::ChangeCounts(_), Some(Fault::OldRelease)) => {
-                    return Err(NodeError::new(NodeErrorCode::UnknownRequest, "").into());
-                }
                 (Response::ChangeCounts(it), Some(Fault::Restarted)) => it.boot = BootId::default(),
                 (Response::Digests(it), Some(Fault::NotVoting)) => it.digests[0] = None,
                 (Response::Digests(_), Some(Fault::LateWrite(disk))) => {
@@ -221,8 +217,7 @@ async fn what_could_not_be_compared_stays_due() {
 #[tokio::test(flavor = "multi_thread")]
 async fn everything_is_due_when_counts_cannot_be_trusted() {
     let mut rig = Rig::new().await;
-    let (restarted, old) = (Some(Fault::Restarted), Some(Fault::OldRelease));
-    for fault in [None, restarted, old.clone(), old, None] {
+    for fault in [None, Some(Fault::Restarted), None] {
         assert_eq!(rig.sweep(fault).await, (ALL, 0));
         assert_eq!(rig.last.failed, 0);
     }

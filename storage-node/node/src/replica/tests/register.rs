@@ -1,7 +1,6 @@
 //! Tests how a replica handles Paxos Prepare and Accept requests and reads, including after a crash.
 
 use super::*;
-use ringfort_ring::level::{CLUSTER_RESTORE, LOST_ROWS};
 use ringfort_ring::restore::ANY_EPOCH;
 
 #[tokio::test]
@@ -336,7 +335,7 @@ async fn a_row_with_a_rotten_body_is_answered_without_it() {
 }
 
 #[tokio::test]
-async fn a_merge_gets_a_lost_row_only_from_its_feature_level() {
+async fn a_merge_gets_a_lost_row() {
     let rig = Rig::new().await;
     let lost = Mutation::Row {
         partition: PARTITION,
@@ -351,12 +350,10 @@ async fn a_merge_gets_a_lost_row_only_from_its_feature_level() {
         joined: ANY_EPOCH,
         ..rig.to()
     };
-    for level in [CLUSTER_RESTORE, LOST_ROWS] {
-        let rows = vec![(to, PARTITION, ANY_EPOCH, row("k"))];
-        let fetched = rig.replica.fetch_rows(FetchRowsRequest { rows }, level);
-        let (reply, _) = fetched.await.unwrap();
-        assert_eq!(reply.rows[0].is_some(), level == LOST_ROWS);
-    }
+    let rows = vec![(to, PARTITION, ANY_EPOCH, row("k"))];
+    let fetched = rig.replica.fetch_rows(FetchRowsRequest { rows });
+    let (reply, _) = fetched.await.unwrap();
+    assert!(reply.rows[0].is_some());
 }
 
 #[tokio::test]

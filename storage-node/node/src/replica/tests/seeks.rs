@@ -3,7 +3,6 @@
 use super::*;
 use ringfort_engine::Mutation;
 use ringfort_engine::testing::{chunk, write};
-use ringfort_ring::level::LOST_ROWS;
 use std::time::Duration;
 
 /// The time of one seek on a disk with a long queue.
@@ -99,11 +98,7 @@ fn every_other_row(rig: &Rig) -> FetchRowsRequest {
 #[tokio::test(start_paused = true)]
 async fn slow_lookups_end_a_fetch_early() {
     let rig = cold(0).await;
-    let (reply, took) = timed(
-        &rig,
-        rig.replica.fetch_rows(every_other_row(&rig), LOST_ROWS),
-    )
-    .await;
+    let (reply, took) = timed(&rig, rig.replica.fetch_rows(every_other_row(&rig))).await;
     assert!(
         took < IN_TIME && reply.unwrap().0.rows[0].is_some(),
         "{took:?}"
@@ -117,14 +112,7 @@ async fn slow_lookups_end_a_fetch_early() {
 async fn nearby_bodies_cost_one_seek() {
     let rig = cold(8 << 20).await;
     // Fetch the rows once to load the index into the cache, so that the timed fetch reads only the bodies from disk.
-    rig.replica
-        .fetch_rows(every_other_row(&rig), LOST_ROWS)
-        .await
-        .unwrap();
-    let (reply, took) = timed(
-        &rig,
-        rig.replica.fetch_rows(every_other_row(&rig), LOST_ROWS),
-    )
-    .await;
+    rig.replica.fetch_rows(every_other_row(&rig)).await.unwrap();
+    let (reply, took) = timed(&rig, rig.replica.fetch_rows(every_other_row(&rig))).await;
     assert_eq!((reply.unwrap().1.len(), took), (300_000, SEEK));
 }

@@ -7,7 +7,6 @@ use super::{Health, Unserved};
 use crate::clients::body;
 use crate::clients::client::{Client, Request, create_bucket};
 use crate::random::{Random, mix};
-use crate::whole::exemption::Exemption;
 use crate::whole::fault::Fault;
 use crate::whole::objects::equip;
 use crate::whole::part::Run;

@@ -142,6 +142,7 @@ impl Drill<'_> {
     async fn fill(&mut self) -> Outcome {
         const ENABLED: &str =
             "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+        let cluster = self.cluster;
         for bucket in [EXPIRING, VERSIONED, DOOMED] {
             create_bucket(self.clients, bucket).await?;
         }

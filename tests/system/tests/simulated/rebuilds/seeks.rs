@@ -4,9 +4,8 @@ use super::*;
 
 #[test]
 fn a_rebuild_ends_and_clients_are_served_however_slowly_disks_seek() {
-    for (code, level) in [(None, 4), (None, 5), (Some("2+1"), 5)] {
+    for code in [None, Some("2+1")] {
         let settings = Settings {
-            level: Level(level),
             code: code.map(|code| code.parse().unwrap()),
             has_tiny_segments: true,
             ..Settings::calm()

@@ -221,18 +221,3 @@ fn a_salvage_reads_no_unconfirmed_disk() {
         assert!(!ringfort_ring::restore::merges(joined));
     });
 }
-
-#[test]
-fn below_its_level_the_command_is_a_cluster_restore() {
-    on_cluster_with(5, Settings::calm_at(5), async |cluster| {
-        fill(&cluster).await;
-        let before = served(&cluster).await;
-        damage(&cluster, &[0, 1]).await;
-        let command = printed_command(&cluster).await.unwrap();
-        assert_eq!(command, "ringfort cluster restore");
-        let refused = recover(&cluster, RecoveryOptions::default()).await;
-        assert!(refused.unwrap_err().contains(&command));
-        restore_from(&cluster, &snapshots(&cluster, 0..3)).await;
-        assert_eq!(served(&cluster).await, before);
-    });
-}

@@ -133,7 +133,7 @@ impl Merge<'_> {
     }
 
     /// Fetches the newest readable value of a row from the disks that list the row. Returns `None` if no value is readable, or if
-    /// this disk already has that value. From feature level 6, a value that is damaged on all disks is returned as it is, so that
+    /// this disk already has that value. A value that is damaged on all disks is returned as it is, so that
     /// no older one takes its place.
     ///
     /// `is_doubted` means that the row may have been deleted. A doubted row is fetched even if this disk already has it, because

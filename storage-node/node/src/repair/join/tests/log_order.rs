@@ -2,7 +2,6 @@
 
 use super::*;
 use futures_util::future::join_all;
-use ringfort_ring::level::Level;
 use ringfort_types::id::ChunkId;
 use ringfort_wire::message::{FetchRowsReply, FetchedRow, Request, Response};
 use ringfort_wire::transport::BoxFuture;
@@ -73,9 +72,8 @@ impl Cluster {
         names.iter().map(|name| row(name)).collect()
     }
 
-    async fn move_at(&self, level: u8) -> Arc<Layout> {
-        let mut layout = self.layout(2, joint());
-        Arc::make_mut(&mut layout).level = Level(level);
+    async fn begin_move(&self) -> Arc<Layout> {
+        let layout = self.layout(2, joint());
         self.take_in_all(&layout).await;
         layout
     }
@@ -108,7 +106,7 @@ async fn all_holders_deliver_whole_stretches_of_their_logs() {
     let log = cluster.scatter(ROWS).await;
     let (joiner, requests) = cluster.scripted(|_, _| None);
     joiner
-        .join(cluster.disk(3), &*cluster.move_at(5).await)
+        .join(cluster.disk(3), &*cluster.begin_move().await)
         .await;
     assert_eq!(joiner.totals.lock().rows, ROWS as u64);
     let fetched = fetched_rows(&requests, &log);
@@ -128,16 +126,15 @@ async fn all_holders_deliver_whole_stretches_of_their_logs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn older_holders_are_not_asked_for_positions_and_a_full_window_is_copied_at_once() {
+async fn a_full_window_is_copied_at_once() {
     let cluster = Cluster::new().await;
     cluster.scatter(3 * ROWS).await;
     let (joiner, requests) = cluster.scripted(|_, _| None);
     joiner
-        .join(cluster.disk(3), &*cluster.move_at(4).await)
+        .join(cluster.disk(3), &*cluster.begin_move().await)
         .await;
     assert_eq!(joiner.totals.lock().rows, 3 * ROWS as u64);
     let names: Vec<_> = requests.lock().iter().map(|(_, it)| it.name()).collect();
-    assert!(!names.contains(&"Locate"));
     let first_fetch = names.iter().position(|it| *it == "FetchRows");
     assert!(first_fetch < names.iter().rposition(|it| *it == "ScanRows"));
 }
@@ -166,7 +163,7 @@ async fn a_row_that_changed_after_it_was_judged_comes_from_another_holder_or_is_
             (request.name() == "FetchRows" && has_changed).then(|| answer(Ok(reply)))
         });
         joiner
-            .join(cluster.disk(3), &*cluster.move_at(5).await)
+            .join(cluster.disk(3), &*cluster.begin_move().await)
             .await;
         let totals = *joiner.totals.lock();
         assert_eq!((totals.rows, totals.settled), expected);
@@ -179,7 +176,7 @@ async fn a_row_that_changed_after_it_was_judged_comes_from_another_holder_or_is_
 async fn a_scan_resumes_after_an_error_and_counts_as_progress() {
     let cluster = Cluster::new().await;
     cluster.scatter(ROWS).await;
-    let layout = cluster.move_at(4).await;
+    let layout = cluster.begin_move().await;
     cluster.transport.remove(node_id(2));
     let has_failed = AtomicBool::new(false);
     let (joiner, _) = cluster.scripted(move |_, request| {
@@ -196,7 +193,7 @@ async fn a_scan_resumes_after_an_error_and_counts_as_progress() {
 async fn passes_that_keep_failing_are_no_progress() {
     let cluster = Cluster::new().await;
     cluster.scatter(ROWS).await;
-    let layout = cluster.move_at(4).await;
+    let layout = cluster.begin_move().await;
     let (joiner, _) = cluster.scripted(|_, request| {
         (request.name() == "ScanChunks").then(|| answer(Err(CallError::TimedOut)))
     });
@@ -217,7 +214,7 @@ async fn passes_that_keep_failing_are_no_progress() {
 async fn a_chunk_that_its_holder_lists_and_never_delivers_holds_the_move_up() {
     let cluster = Cluster::new().await;
     store_on_the_first(&cluster).await;
-    let layout = cluster.move_at(5).await;
+    let layout = cluster.begin_move().await;
     let (joiner, _) = cluster.scripted(|_, request| {
         (request.name() == "FetchChunk").then(|| answer(Err(CallError::TimedOut)))
     });
@@ -239,7 +236,7 @@ async fn chunks_come_in_the_order_of_the_log() {
     }
     let (joiner, requests) = cluster.scripted(|_, _| None);
     joiner
-        .join(cluster.disk(3), &*cluster.move_at(5).await)
+        .join(cluster.disk(3), &*cluster.begin_move().await)
         .await;
     assert_follows(&fetched_chunks(&requests, 0), &log);
 }
@@ -286,7 +283,7 @@ async fn one_pass_covers_all_moving_partitions() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pass_that_rebalances_ends_when_a_rebuild_waits() {
     let cluster = Cluster::new().await;
-    let layout = cluster.move_at(5).await;
+    let layout = cluster.begin_move().await;
     let mut degraded = Layout::clone(&layout);
     degraded.version = 3;
     degraded.nodes[2].standing = NodeStanding::Out;

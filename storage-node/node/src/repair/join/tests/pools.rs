@@ -164,10 +164,6 @@ async fn a_recovery_strands_no_piece_on_a_former_member() {
         let layout = Arc::new(layout);
         cluster.take_in_all(&layout).await;
 
-        let mut without_holds = (*layout).clone();
-        without_holds.level = Level(5);
-        assert_eq!(cluster.disk(3).left_behind(&without_holds), []);
-
         let joiner = cluster.joiner();
         let mut leaver = Leaver::new(Duration::ZERO);
         let left = leaver.leave(cluster.disk(3), &layout, &joiner);

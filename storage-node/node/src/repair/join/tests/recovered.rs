@@ -406,7 +406,6 @@ async fn damage_two_disks(cluster: &Cluster) -> Layout {
         assert!(!damaged.is_serving());
     }
     let mut base = Layout::clone(cluster.layouts.borrow().as_ref().unwrap());
-    base.level = ringfort_ring::level::SALVAGE;
     recover(&base, Era(1), &loss, None).unwrap().layout
 }
 

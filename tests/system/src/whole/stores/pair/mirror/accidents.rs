@@ -6,7 +6,6 @@ use super::super::view::{Aspect, Question, markers_that_stay};
 use super::identities::{USER_ITEM, user};
 use super::remedies::BY_LOCK;
 use super::{Mirror, whole_site};
-use crate::whole::exemption::Exemption;
 use crate::whole::feature::Feature;
 use crate::whole::objects::MAIN;
 use crate::whole::promise::Promise;
