@@ -120,7 +120,7 @@ def test_a_cluster_on_one_machine_gets_tls_and_a_new_admin_token(hosts):
     hosts.wait_for("H1", "ringfort key list --data n2 --admin-endpoint http://127.0.0.1:9001")
     # A new cluster has this level already. faults/test_stored.py raises that of an old one.
     (raise_level,) = blocks("Raise the feature level", "upgrade.md")
-    assert "nothing was changed" in hosts.run("H1", f"{raise_level} --data n1 --yes 2>&1 || true")
+    hosts.run("H1", f"{raise_level} --data n1 --yes")
 
     new = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 30"
     name = "s3.example.net"

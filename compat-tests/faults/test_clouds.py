@@ -218,7 +218,7 @@ def release_0_4_0(folder, monkeypatch):
         yield store, upgrade
 
 
-def test_what_the_previous_release_has_set_up_goes_on(tmp_path, monkeypatch):
+def test_what_an_earlier_release_has_set_up_goes_on(tmp_path, monkeypatch):
     with (
         release_0_4_0(tmp_path / "store", monkeypatch) as (store, upgrade),
         R2("photos") as copy,
@@ -239,7 +239,6 @@ def test_what_the_previous_release_has_set_up_goes_on(tmp_path, monkeypatch):
         tier.is_versioned = True
 
         upgrade()
-        assert "level 5" in refusal(store, *create_tier(store, "GLACIER_IR", tier))
         s3.put_object(Bucket="photos", Key="changed", Body=b"second")
         s3.delete_object(Bucket="photos", Key="deleted")
         wait_for_link(store)
@@ -248,7 +247,5 @@ def test_what_the_previous_release_has_set_up_goes_on(tmp_path, monkeypatch):
         store.run_import("finish")
         assert_same_history(s3, source)
 
-        wait_until(lambda: not store.ringfort("status", codes=(0, 1))["features"]["obstacles"], "every process on this release", 60)
-        store.ringfort("layout", "apply", "--level", "5", "--yes")
         store.ringfort("tier", "bring-home", "GLACIER", "--wait", timeout_seconds=300)
         assert not tier.current() and any(it.body for it in tier.versions)

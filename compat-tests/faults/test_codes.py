@@ -207,9 +207,8 @@ def test_a_cluster_of_an_earlier_release_grows_and_converts_under_load(cluster):
     for process in cluster.processes:
         assert process.terminate() == 0
         process.restart_argv[0] = current
-        cluster.restart(process)
-        wait_until(cluster.is_whole, f"the upgrade of {process.name}", 60)
-    wait_until(lambda: not cluster.status()["features"]["obstacles"], "every process on this release", 60)
+    cluster.ensure_all_running()
+    wait_until(cluster.is_whole, "every disk after the upgrade", 60)
     before, stopped = objects.overhead(cluster.status()), threading.Event()
     with ThreadPoolExecutor() as pool:
         requests = pool.submit(objects.work_until, stopped)
@@ -238,7 +237,7 @@ def grow_and_convert(cluster):
         return len(status["nodes"]) == len(cluster.nodes) and not status["features"]["obstacles"]
 
     wait_until(all_answer, "the feature levels of the new nodes", 60)
-    apply(cluster, "--level", "3", "--class", "STANDARD:code=4+2", *(f"--use={name}" for name in names))
+    apply(cluster, "--class", "STANDARD:code=4+2", *(f"--use={name}" for name in names))
 
     def left():
         return sum(group["versions"] for group in cluster.admin("rewrite", "relocate", "--preview")["groups"])

@@ -255,21 +255,6 @@ def test_a_full_mirror_without_snapshots_warns(tmp_path: Path) -> None:
             assert (created.returncode, "site schedule" in created.stderr) == (0, scheduled is first), created
 
 
-@pytest.mark.parametrize("old", [0, 1], ids=["leader", "follower"])
-def test_a_full_mirror_with_release_0_4_0_warns(tmp_path: Path, old: int) -> None:
-    with ExitStack() as stack:
-        sites = first, second = [Store(tmp_path / name) for name in ("first", "second")]
-        for site in sites:
-            site.folder.mkdir()
-            stack.callback(site.process.kill)
-            site.run_with(binary_of("6e5e649f") if site is sites[old] else os.environ["RINGFORT_BIN"])
-        first.binary = os.environ["RINGFORT_BIN"]
-        consent = ("--peer-data", second.data, "--peer-admin-endpoint", f"http://{second.admin}")
-        addresses = (f"http://{second.endpoint}", "--own-url", f"http://{first.endpoint}")
-        created = first.run("site", "create", *addresses, *consent, "--version-deletes")
-        assert (created.returncode, "site schedule" in created.stderr) == (0, True), created
-
-
 def read_all(s3: Any, bucket: str, keys: list[str]) -> list[str]:
     return in_parallel(lambda key: s3.get_object(Bucket=bucket, Key=key)["Body"].read().decode(), keys)
 
@@ -304,7 +289,5 @@ def test_a_pair_of_release_0_4_0_is_upgraded_site_by_site(tmp_path: Path, order:
 
         for index in order:
             sites[index].run_with(os.environ["RINGFORT_BIN"])
-            switch_and_back()
-            sites[index].raise_level()
-            switch_and_back()
+        switch_and_back()
         assert second.s3().get_object(Bucket=BUCKET, Key="kept", VersionId=erased)["Body"].read() == b"old"

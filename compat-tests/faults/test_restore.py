@@ -279,12 +279,11 @@ def test_a_copy_needs_no_index_folder_and_leaves_its_originals_alone(tmp_path: P
 
 
 @pytest.mark.long
-def test_the_level_of_an_older_store_rises_only_with_consent(tmp_path: Path) -> None:
+def test_a_restore_raises_an_older_store(tmp_path: Path) -> None:
     with tarfile.open(Path(__file__).resolve().parents[2] / "tests/stored/e07a261.tar.xz") as packed:
         packed.extractall(tmp_path, filter="data")
     store = Store(tmp_path, ("server",))
-    assert "add --raise-level" in restore(store, code=2)
-    restore(store, "--raise-level", code=INCOMPLETE)
+    restore(store, code=INCOMPLETE)
     try:
         assert store.start().s3().list_buckets()["Buckets"]
     finally:

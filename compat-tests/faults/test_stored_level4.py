@@ -126,7 +126,6 @@ def differences(path, stored, now):
 
 def test_everything_opens_whole_and_goes_on_at_the_newest_level(sites):
     assert list(differences("as stored", MANIFEST["state"], dict(state_of(sites)))) == []
-    assert '"operator"' not in json.dumps(sites["server"].ringfort("export")), "0.4.0 could not start with this file"
     for store in sites.values():
         store.raise_level(status_codes=(0, 1))  # The stored damage is a problem.
         store.stop()

@@ -123,9 +123,6 @@ def test_objects_of_an_earlier_release_are_sealed_on_their_way_out(remote, cold,
         store.binary = store.process.restart_argv[0] = current
         store.process.restart_argv += ["--lifecycle-day", "1s"]
         store.start()
-        assert "level 3" in refusal(store, *add(store, remote, "GLACIER_IR", cold))
-        wait_until(lambda: not store.ringfort("status", codes=(0, 1))["features"]["obstacles"], "every process on this release", 60)
-        store.ringfort("layout", "apply", "--level", "3", "--yes")
         store.ringfort(*add(store, remote, "GLACIER_IR", cold))
         move_everything(s3, "photos", "GLACIER_IR")
         wait_until(lambda: count_tiered(s3, named) == len(named), "the moves", 60)

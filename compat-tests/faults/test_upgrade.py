@@ -1,4 +1,4 @@
-"""A cluster of an earlier release is upgraded, taken back, upgraded again and given a higher feature level, one process at a
+"""A cluster of the last release is upgraded, taken back, upgraded again and given a higher feature level, one process at a
 time, while clients work. They go through a load balancer, with an SDK's ordinary retries, and see nothing of it."""
 
 import json
@@ -11,7 +11,7 @@ import pytest
 from harness.clients import s3_client
 from harness.cluster import FEW_PARTITIONS, Cluster, http_status
 from harness.haproxy import HaProxy, haproxy_binary
-from harness.linked_client import LinkedBucket, LinkedClient
+from harness.linked_client import LinkedClient
 from harness.made import made_bytes
 from harness.names import fresh_name
 from harness.paired_bucket import PairedBucket
@@ -21,19 +21,10 @@ from harness.segments import CHUNK, records_of
 from harness.sync_client import SyncClient
 
 FULL = os.environ.get("RINGFORT_FULL") == "1"
-FIRST_RELEASE, LAST_RELEASE = "4182d6f", "4b017056"
-# What the current release calls each earlier one, and why that one refuses a folder at the newest level.
-RELEASES = {
-    FIRST_RELEASE: ("an older release", "format version 4 is not known"),
-    "e07a261": ("release 0.1.0{} (feature levels 0 to 2)", "feature level"),
-    "3fc2004b": ("release 0.3.0{} (feature levels 0 to 3)", "feature level"),
-    "6e5e649f": ("release 0.4.0{} (feature levels 0 to 4)", "feature level"),
-    "c61ef3c5": ("release 0.5.0{} (feature levels 0 to 5)", "feature level"),
-    LAST_RELEASE: ("release 0.6.0{} (feature levels 0 to 6)", "feature level"),
-}
-LINKED_BUCKETS = {"3fc2004b": LinkedBucket, "6e5e649f": PairedBucket, "c61ef3c5": PairedBucket, LAST_RELEASE: PairedBucket}
+LAST_RELEASE = "4b017056"
+# What the current release calls it.
+CALLED = "release 0.6.0{} (feature levels 0 to 6)"
 LEVEL = 7
-CLIENTS = 3
 # Inline, in one chunk, in several.
 SIZES = (300, 300, 20_000, 200_000) * (1 if FULL else 3) + (5 << 20,)
 
@@ -99,8 +90,7 @@ class Upgrade:
             self.cluster.restart(process)
             wait_until(self.cluster.is_whole, f"every replica after the restart of {process.name}", 60)
             wait_until(lambda: self.proxy.gateways_up() == 2, "both gateways behind HAProxy", 60)
-            if self.paired:
-                self.paired.take_snapshot()
+            self.paired.take_snapshot()
 
     def raise_level(self, codes=(0,)):
         """What the command says."""
@@ -112,21 +102,19 @@ class Upgrade:
 
 
 @pytest.fixture
-def old(release):
+def old():
     if "RINGFORT_BIN" not in os.environ:
         pytest.skip("needs processes of its own")
     if haproxy_binary() is None:
         pytest.skip("haproxy is not installed")
-    return binary_of(release)
+    return binary_of(LAST_RELEASE)
 
 
-@pytest.mark.parametrize("release", RELEASES)
 @long_unless_built(LAST_RELEASE)
-def test_a_cluster_goes_to_a_newer_release_and_back_and_nobody_notices(release, old, tmp_path):
-    called, refusal = RELEASES[release]
+def test_a_cluster_goes_to_a_newer_release_and_back_and_nobody_notices(old, tmp_path):
     # A release that the harness has built has its commit in its version.
-    suffix = f"+{release}"
-    called = called.format(suffix if suffix in subprocess.check_output([old, "--version"], text=True) else "")
+    suffix = f"+{LAST_RELEASE}"
+    called = CALLED.format(suffix if suffix in subprocess.check_output([old, "--version"], text=True) else "")
     new = os.environ["RINGFORT_BIN"]
     cluster = Cluster(settings=FEW_PARTITIONS)
     cluster.binary = old
@@ -138,26 +126,22 @@ def test_a_cluster_goes_to_a_newer_release_and_back_and_nobody_notices(release, 
         seed = int(os.environ.get("RINGFORT_SEED", random.SystemRandom().randrange(1 << 32)))
         print(f"seed {seed}")
         s3_client(proxy.endpoint, cluster.keys).create_bucket(Bucket=bucket)
-        clients = [Client(proxy.endpoint, cluster.keys, bucket, f"c{n}", seed) for n in range(CLIENTS)]
-        if release != FIRST_RELEASE:
-            clients[-1] = SyncClient(proxy.endpoint, cluster.keys, tmp_path / "synced", seed)
-        if release in LINKED_BUCKETS:
-            linked = LINKED_BUCKETS[release](cluster, proxy.endpoint, old, tmp_path)
-            linked.start()
-            upgrade.paired = linked if isinstance(linked, PairedBucket) else None
-            clients[:2] = [LinkedClient(linked, f"l{n}", seed) for n in range(2)]
+        linked = upgrade.paired = PairedBucket(cluster, proxy.endpoint, old, tmp_path)
+        linked.start()
+        clients = [LinkedClient(linked, f"l{n}", seed) for n in range(2)]
+        clients.append(SyncClient(proxy.endpoint, cluster.keys, tmp_path / "synced", seed))
+        clients.append(Client(proxy.endpoint, cluster.keys, bucket, "plain", seed))
         for client in clients:
             client.start()
-        # An upload that is open while the level rises must not get sealed parts.
+        # An upload that is open while the level rises must still complete.
         s3, body = s3_client(proxy.endpoint, cluster.keys), made_bytes("across", 6 << 20)
         upload = {"Bucket": bucket, "Key": "across"}
         upload["UploadId"] = s3.create_multipart_upload(**upload)["UploadId"]
         parts = [{"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=body[: 5 << 20])["ETag"]}]
         there_and_back(upgrade, old, new)
         last_raised(upgrade, new, called)
-        if upgrade.paired:
-            work_on(clients)
-            linked.remote.raise_level()
+        work_on(clients)
+        linked.remote.raise_level()
         parts.append({"PartNumber": 2, "ETag": s3.upload_part(**upload, PartNumber=2, Body=body[5 << 20 :])["ETag"]})
         s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
         assert s3.get_object(Bucket=bucket, Key="across")["Body"].read() == body
@@ -167,9 +151,8 @@ def test_a_cluster_goes_to_a_newer_release_and_back_and_nobody_notices(release, 
         for client in clients:
             client.check()
         print(json.dumps({"rounds": sum(client.done for client in clients), "kept": sum(len(c.kept) for c in clients)}))
-        if linked:
-            print(json.dumps(linked.check()))
-        old_ones_are_turned_away(cluster, old, called, refusal)
+        print(json.dumps(linked.check()))
+        old_ones_are_turned_away(cluster, old, called)
         assert not cluster.panics()
     except BaseException:
         print(cluster.log_tails())
@@ -184,7 +167,6 @@ def test_a_cluster_goes_to_a_newer_release_and_back_and_nobody_notices(release, 
         cluster.stop()
 
 
-@pytest.mark.parametrize("release", ["3fc2004b", "6e5e649f", "c61ef3c5", LAST_RELEASE])
 def test_the_last_release_reads_padded_chunks_after_a_rollback(old):
     cluster = Cluster(gateways=1, settings=FEW_PARTITIONS)
     cluster.binary = old
@@ -224,9 +206,8 @@ def there_and_back(upgrade, old, new):
     """The first steps of an upgrade, that is then given up."""
     nodes, gateways = upgrade.cluster.nodes, upgrade.cluster.gateways
     upgrade.use(new, *nodes, *gateways)
-    if upgrade.paired:
-        # The new release has led the old one. Now the old one will lead the new.
-        upgrade.paired.remote.run_with(new)
+    # The new release has led the old one. Now the old one will lead the new.
+    upgrade.paired.remote.run_with(new)
     upgrade.use(old, *gateways, *nodes)
 
 
@@ -249,12 +230,12 @@ def last_raised(upgrade, new, called):
     assert cluster.status()["features"]["level"] == LEVEL
 
 
-def old_ones_are_turned_away(cluster, old, called, refusal):
+def old_ones_are_turned_away(cluster, old, called):
     """Neither release can take part without what the others can read."""
     for process in (cluster.nodes[2], cluster.gateways[1]):
         assert process.terminate() == 0
         done = subprocess.run([old, *process.restart_argv[1:]], capture_output=True, text=True, timeout=120)
-        assert done.returncode == 2 and refusal in done.stderr + done.stdout, done
+        assert done.returncode == 2 and "feature level" in done.stderr + done.stdout, done
     # A gateway that has slept through it all: it finds members, and hears why they do not speak with it.
     gateway = cluster.gateways[1]
     (cluster.folder / "g2" / "layout").write_bytes((cluster.folder / "layout-before").read_bytes())

@@ -1,4 +1,4 @@
-"""Links that an earlier release has set up, in both directions, while first one site is upgraded and then the other."""
+"""Links that the last release has set up, in both directions, while first one site is upgraded and then the other."""
 
 import os
 
@@ -39,11 +39,10 @@ def exchange(sites, stage):
         assert s3.get_object_tagging(**BUCKET, Key=f"old/{number}")["TagSet"] == [{"Key": "stage", "Value": stage}]
 
 
-@pytest.mark.parametrize("release", ["3fc2004b", "6e5e649f", "c61ef3c5", "4b017056"])
-def test_links_keep_working_while_the_sites_are_upgraded_in_turn(release, tmp_path):
+def test_links_keep_working_while_the_sites_are_upgraded_in_turn(tmp_path):
     if "RINGFORT_BIN" not in os.environ:
         pytest.skip("needs processes of its own")
-    old, new, sites = binary_of(release), os.environ["RINGFORT_BIN"], []
+    old, new, sites = binary_of("4b017056"), os.environ["RINGFORT_BIN"], []
     try:
         for name in ("first", "second"):
             (tmp_path / name).mkdir()

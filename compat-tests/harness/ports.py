@@ -14,7 +14,9 @@ STORED_REMOTE_PORT, STORED_WEBHOOK_PORT = 19142, 19144
 STORED_SITE_PORTS = {"other": 19152, "server": 19150}
 STORED_LEVEL5_PORTS = {"main": 19160, "other": 19162}
 STORED_LEVEL6_PORTS = {"moved": 19170, "other": 19172, "directory": 19179}
+STORED_CLUSTER_PORTS = {"n1": 19181, "n2": 19182, "n3": 19183, "other": 19184}
 _given = {STORED_REMOTE_PORT, STORED_WEBHOOK_PORT, *STORED_SITE_PORTS.values(), *STORED_LEVEL5_PORTS.values(), *STORED_LEVEL6_PORTS.values()}
+_given |= set(STORED_CLUSTER_PORTS.values())
 # Processes of tests that run side by side draw from ports of their own.
 WORKERS_MAX = 8
 WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]) % WORKERS_MAX
