@@ -146,7 +146,8 @@ pub fn token(
     file: Option<&Path>,
     is_member: bool,
 ) -> Result<Option<JoinToken>, Failure> {
-    let text = text.filter(|text| !unquote(text).is_empty() || (file.is_none() && !is_member));
+    let text = text.map(unquote);
+    let text = text.filter(|text| !text.is_empty() || (file.is_none() && !is_member));
     let text = match (text, file) {
         (Some(_), Some(_)) => {
             return Err(Failure::usage(
@@ -160,13 +161,12 @@ pub fn token(
         },
         (None, None) => return Ok(None),
     };
-    let text = unquote(&text);
     if text.is_empty() {
         return Err(Failure::usage(
             "--join (RINGFORT_JOIN) is empty: give the token, or leave it out",
         ));
     }
-    JoinToken::parse(text).map(Some).map_err(Failure::usage)
+    JoinToken::parse(&text).map(Some).map_err(Failure::usage)
 }
 
 /// What lets a node or gateway into a cluster: its folder's membership, or a join token.

@@ -61,9 +61,9 @@ pub fn variable(lookup: Lookup<'_>, name: &str) -> Result<Option<String>, Failur
         }
         (Some(value), None) => value,
         (None, Some(path)) => {
-            let path = paths::one(&path, &mut Vec::new());
+            let path = paths::one(&path);
             let path = path.map_err(|why| Failure::usage(format!("{from_file}: {why}")))?;
-            return read_secret(Path::new(&path)).map(Some);
+            return read_secret(Path::new(path)).map(Some);
         }
         (None, None) => return Ok(None),
     };
@@ -80,6 +80,11 @@ pub fn variable(lookup: Lookup<'_>, name: &str) -> Result<Option<String>, Failur
 /// A secret from a file, whether a flag or a variable names it. Quotes around it are dropped.
 pub fn read_secret(path: &Path) -> Result<String, Failure> {
     Ok(read_spellings(path)?.swap_remove(0))
+}
+
+/// As [`read_secret`], but without warnings: for a file that is read for each use.
+pub(crate) fn read_secret_quietly(path: &Path) -> Result<String, Failure> {
+    Ok(text::unquote(&read_line(path)?).to_owned())
 }
 
 /// The secret in a file and then, if it is in quotes, the spelling with them, which an old store may have taken.

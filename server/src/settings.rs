@@ -52,24 +52,18 @@ pub(crate) fn read_file<T: Serialize + DeserializeOwned>(path: &Path) -> Result<
     let refusal = |why| Failure::usage(format!("{}: {why}", path.display()));
     let written: T = parse(&text::read("settings", path)?).map_err(refusal)?;
     let mut values = serde_json::to_value(written).map_err(Failure::failed)?;
-    let mut warnings = Vec::new();
     for (key, value) in values.as_object_mut().into_iter().flatten() {
-        clean(key, value, &mut warnings).map_err(|why| refusal(format!("{key}: {why}")))?;
-    }
-    for warning in warnings {
-        tracing::warn!("{warning}");
+        clean(key, value).map_err(|why| refusal(format!("{key}: {why}")))?;
     }
     serde_json::from_value(values).map_err(Failure::failed)
 }
 
 /// Drops the stray characters that templates put between the quotes.
-fn clean(key: &str, value: &mut Value, warnings: &mut Vec<String>) -> Result<(), String> {
+fn clean(key: &str, value: &mut Value) -> Result<(), String> {
     match value {
-        Value::Array(items) => items
-            .iter_mut()
-            .try_for_each(|item| clean(key, item, warnings))?,
+        Value::Array(items) => items.iter_mut().try_for_each(|item| clean(key, item))?,
         Value::String(path) if PATH_KEYS.contains(&key) => {
-            *path = paths::one(path, warnings)?;
+            *path = paths::one(path)?.to_owned();
             // A member does not read its join token.
             if path.is_empty() && key != "join-file" {
                 return Err("the path is empty: give one, or leave out the key".to_owned());
@@ -506,7 +500,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let read = |text: &str| {
             let path = folder.path().join("node.toml");
-            let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            let marked = format!("\u{feff}{text}");
+            let wide: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
             write_durably(&path, &wide, Secrecy::Plain).unwrap();
             read_file::<crate::node::NodeArgs>(&path)
         };

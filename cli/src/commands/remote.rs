@@ -51,6 +51,7 @@ pub(crate) struct NameArgs {
 #[derive(Args)]
 pub(super) struct StoreArgs {
     /// Its S3 endpoint as the gateways reach it, such as https://s3.example:9000
+    #[arg(value_parser = text::parse_unquoted)]
     url: String,
     /// Its access key
     #[arg(long, env = "RINGFORT_REMOTE_ACCESS_KEY")]
@@ -150,7 +151,7 @@ impl StoreArgs {
         let ca_file = self.remote_ca_file.as_deref();
         let ca_pem = ca_file.map(|path| text::read("certificate", path));
         Ok(RemoteDefinition {
-            endpoint: text::unquote(&self.url).to_owned(),
+            endpoint: self.url.clone(),
             region: self.remote_region.clone(),
             access_key: self.remote_access_key.clone(),
             secret_key,

@@ -95,9 +95,10 @@ pub(crate) enum Existing {
 #[derive(Args)]
 pub(crate) struct AddArgs {
     /// The other site's S3 endpoint as this site's gateways reach it, such as https://s3.second.example:9000
+    #[arg(value_parser = text::parse_unquoted)]
     url: String,
     /// This site's S3 endpoint as the other's gateways reach it, for the way back
-    #[arg(long)]
+    #[arg(long, value_parser = text::parse_unquoted)]
     own_url: String,
     /// The other site's admin API, to consent there in the same step
     #[arg(long)]
@@ -216,8 +217,8 @@ async fn add(args: &AddArgs) -> Result<ExitCode, Failure> {
     let client = args.admin.client()?;
     let ca_file = args.peer_ca_file.as_deref();
     let options = SiteOptions {
-        peer_url: text::unquote(&args.url).to_owned(),
-        own_url: text::unquote(&args.own_url).to_owned(),
+        peer_url: args.url.clone(),
+        own_url: args.own_url.clone(),
         ca_pem: ca_file
             .map(|path| text::read("certificate", path))
             .transpose()?,

@@ -65,6 +65,7 @@ pub(crate) struct AddArgs {
     name: String,
     /// Its address as the gateways reach it. The scheme is http, https, kafka, kafka+tls, nats, nats+tls, amqp or amqps
     /// [default: RINGFORT_TARGET_URL]
+    #[arg(value_parser = text::parse_unquoted)]
     url: Option<String>,
     /// Kafka's topic
     #[arg(long)]
@@ -199,7 +200,7 @@ async fn skip(name: String, id: String, admin: &AdminArgs) -> Result<(), Failure
 impl AddArgs {
     fn definition(&self) -> Result<TargetDefinition, Failure> {
         let url = match &self.url {
-            Some(url) => text::unquote(url).to_owned(),
+            Some(url) => url.clone(),
             None => secret(None, "RINGFORT_TARGET_URL")?.ok_or_else(|| {
                 Failure::usage("give the target's URL after its name, or in RINGFORT_TARGET_URL")
             })?,

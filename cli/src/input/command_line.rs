@@ -198,9 +198,9 @@ fn clean(arg: &Arg, written: &OsStr, warnings: &mut Vec<String>) -> Result<OsStr
         arg.get_value_delimiter().is_some(),
     );
     let value = if is_path && is_list {
-        paths::list(text, warnings)?
+        paths::list(text)?
     } else if is_path {
-        paths::one(text, warnings)?
+        paths::one(text)?.to_owned()
     } else if is_list {
         items(unwrap_list(text)).collect::<Vec<_>>().join(",")
     } else if kind == TypeId::of::<bool>() {

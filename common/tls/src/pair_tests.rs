@@ -204,6 +204,29 @@ fn a_chain_is_served_whole_or_refused() {
 }
 
 #[test]
+fn no_certificate_is_lost_to_a_wrong_encoding() {
+    let made = self_signed(&["a.test".to_owned()], NOW_S).unwrap();
+    let utf16 = |text: &str, unit: fn(u16) -> [u8; 2]| -> Vec<u8> {
+        text.encode_utf16().flat_map(unit).collect()
+    };
+    let marked = utf16(&format!("\u{feff}{}", made.certificate), u16::to_le_bytes);
+    let unmarked = utf16(&made.authority, u16::to_le_bytes);
+    let appended = [made.certificate.as_bytes(), &unmarked].concat();
+    for chain in [
+        [&marked, made.authority.as_bytes()].concat(),
+        [marked, utf16(&made.authority, u16::to_be_bytes)].concat(),
+        appended.clone(),
+        unmarked,
+    ] {
+        assert_eq!(crate::pem::certificates(&chain), Err(Unfit::Encoding));
+    }
+    assert!(crate::Trust::system_and(Some(&appended)).is_ok());
+
+    let latin_1 = [b"subject=Zo\xeb\n", made.certificate.as_bytes()].concat();
+    assert_eq!(crate::pem::certificates(&latin_1).unwrap().len(), 1);
+}
+
+#[test]
 fn only_an_authority_may_have_version_1() {
     let version_1 = |certificate: &str| {
         let sequence = |content: &[u8]| {

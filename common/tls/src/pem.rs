@@ -42,6 +42,9 @@ pub enum Unfit {
          -inform der -in FILE` (a key) or `openssl pkcs12 -nodes -in FILE` (.pfx, .p12)"
     )]
     Binary,
+    /// UTF-16 without a byte order mark, or parts in different encodings.
+    #[error("is neither UTF-8 nor UTF-16 with a byte order mark throughout: save it as UTF-8")]
+    Encoding,
     /// Certificates in a section that this command converts.
     #[error("contains certificates in another format: convert them with `{0} -in FILE`")]
     OtherFormat(&'static str),
@@ -52,7 +55,7 @@ pub enum Unfit {
 
 /// The certificates in it, in their order.
 pub(crate) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Unfit> {
-    let sections = sections(&text(pem))?;
+    let sections = sections(&text(pem)?)?;
     if sections.contains("BEGIN PKCS7") {
         return Err(Unfit::OtherFormat("openssl pkcs7 -print_certs"));
     }
@@ -73,7 +76,7 @@ pub(crate) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, U
 pub(crate) fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, Unfit> {
     // Both ways to encrypt one: a section of its own, and a header inside the section.
     const ENCRYPTED: [&str; 2] = ["BEGIN ENCRYPTED PRIVATE KEY", "Proc-Type: 4,ENCRYPTED"];
-    let text = text(pem);
+    let text = text(pem)?;
     match PrivateKeyDer::from_pem_slice(sections(&text)?.as_bytes()) {
         Ok(key) => Ok(key),
         Err(_) if ENCRYPTED.into_iter().any(|mark| text.contains(mark)) => Err(Unfit::Encrypted),
@@ -83,16 +86,27 @@ pub(crate) fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, Unfit> {
     }
 }
 
-/// The lines that are not comments. PEM is ASCII, so dropping all other bytes and NULs removes byte order marks and decodes UTF-16,
-/// even in a file that was concatenated from several encodings. Secret stores may write line breaks as `\n`.
-fn text(pem: &[u8]) -> String {
-    let ascii = pem.iter().filter(|byte| matches!(byte, 1..0x80));
-    let ascii: String = ascii.copied().map(char::from).collect();
+/// The lines that are not comments. Secret stores may write line breaks as `\n`.
+fn text(pem: &[u8]) -> Result<String, Unfit> {
+    // What the dashes of a boundary become in the wrong encoding. Without this check, that section would be skipped.
+    const MISREAD: [char; 3] = ['\0', '\u{2d00}', '\u{2d2d}'];
+    let (text, ..) = encoding_rs::UTF_8.decode(pem);
+    let text = text.trim_end_matches('\0');
+    if text.contains(MISREAD) {
+        return Err(if is_der(pem) {
+            Unfit::Binary
+        } else {
+            Unfit::Encoding
+        });
+    }
+
+    // PEM is ASCII. Other characters come from pasting, from names in comments, or from the marks of concatenated files.
+    let ascii: String = text.chars().filter(char::is_ascii).collect();
     let ascii = ascii.replace("\\n", "\n").replace("\\r", "\n");
     let lines = ascii
         .split(['\n', '\r'])
         .filter(|line| !line.trim_start().starts_with('#'));
-    lines.collect::<Vec<_>>().join("\n")
+    Ok(lines.collect::<Vec<_>>().join("\n"))
 }
 
 /// The sections alone, with each boundary on a line of its own.

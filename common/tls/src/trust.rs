@@ -43,7 +43,9 @@ impl Trust {
     pub fn system_and(pem: Option<&[u8]>) -> Result<Self, Unfit> {
         let mut trusted = rustls_native_certs::load_native_certs().certs;
         if let Some(pem) = pem {
-            trusted.extend(pem::certificates(pem)?);
+            // The stored definition of a remote or a target can hold UTF-16 that was appended to UTF-8.
+            let pem: Vec<u8> = pem.iter().copied().filter(|byte| *byte != 0).collect();
+            trusted.extend(pem::certificates(&pem)?);
         }
         Self::of(trusted, false)
     }

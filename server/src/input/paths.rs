@@ -1,52 +1,70 @@
-//! Paths without stray characters. A misread data folder means a new, empty store, so a path that is in use as written always
-//! wins, and a new one that looks like a mistake is refused. A plain path is never looked up: its mount may hang.
+//! Paths as people write them. A misread data folder means a new, empty store, so a doubtful path is refused.
+//!
+//! A path loses only the white space around it, such as the line end of an env file. The disk never decides which path is meant.
+//! A plain path is never looked up: its mount may hang.
 
-use super::text::{has_stray_quote, items, unquote, unwrap_list};
+use super::text::{has_stray_quote, trim, unquote, unwrap_list};
 use ringfort_control::file;
 use std::path::Path;
 
-/// The path that is meant.
-pub fn one(written: &str, warnings: &mut Vec<String>) -> Result<String, String> {
-    let meant = unquote(written);
-    if wins(written, meant, warnings) {
-        return Ok(written.to_owned());
+/// One path, which may be empty.
+pub fn one(written: &str) -> Result<&str, String> {
+    let path = clean(written)?;
+    if path != written {
+        check_unused(written)?;
     }
-    check(meant).map(str::to_owned)
+    Ok(path)
 }
 
-/// The paths that are meant, separated by commas.
-pub fn list(written: &str, warnings: &mut Vec<String>) -> Result<String, String> {
-    let inside = unwrap_list(written);
-    // One folder can have a comma in its name.
-    if wins(written, inside, warnings) {
-        return Ok(written.to_owned());
-    }
-    let is_plain = |item: &str| !item.is_empty() && unquote(item) == item;
-    if !inside.split(',').all(is_plain) && is_in_use(inside) {
-        return Ok(inside.to_owned());
-    }
-    let mut paths = Vec::new();
-    for (written, item) in written.split(',').zip(inside.split(',')) {
-        if wins(written, unquote(item), warnings) {
-            paths.push(written);
-            continue;
-        }
-        for path in items(item) {
-            paths.push(check(path)?);
-        }
-    }
-    Ok(paths.join(","))
-}
-
-fn wins(written: &str, meant: &str, warnings: &mut Vec<String>) -> bool {
-    let wins = written != meant && is_in_use(written);
-    if wins {
-        warnings.push(format!(
-            "using {written:?} with its stray characters, because that path holds data. To use {meant:?}, stop the process and \
-             move the data there"
+/// The paths between commas or line breaks, separated by commas.
+pub fn list(written: &str) -> Result<String, String> {
+    let trimmed = trim(written);
+    if unwrap_list(trimmed) != unquote(trimmed) {
+        return Err(format!(
+            "{trimmed} is in brackets: remove them, and separate the paths with commas"
         ));
     }
-    wins
+    check_unquoted(trimmed)?;
+
+    let paths = written.split([',', '\n']).map(clean);
+    let mut paths = paths.collect::<Result<Vec<_>, _>>()?;
+    paths.retain(|path| !path.is_empty());
+    let joined = paths.join(",");
+
+    // The whole text counts too, because one folder can have a comma in its name.
+    for spelling in written.split(',').chain([trimmed, written]) {
+        if spelling != joined && !paths.contains(&spelling) {
+            check_unused(spelling)?;
+        }
+    }
+    Ok(joined)
+}
+
+fn clean(written: &str) -> Result<&str, String> {
+    check_unquoted(written)?;
+    check(unquote(written))
+}
+
+/// Quotes around nothing are the usual way to leave a variable empty.
+fn check_unquoted(written: &str) -> Result<(), String> {
+    let path = trim(written);
+    let inside = unquote(written);
+    if inside == path || inside.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "{path} is in quotes: remove them. If they are part of its name on disk, rename it too"
+    ))
+}
+
+/// Data under the spelling with stray characters would be left behind.
+fn check_unused(written: &str) -> Result<(), String> {
+    if written.is_empty() || !is_in_use(written) {
+        return Ok(());
+    }
+    Err(format!(
+        "{written:?} holds data, but its name has stray characters: rename it, and give the new name"
+    ))
 }
 
 /// Whether the path holds data.
@@ -86,22 +104,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_that_holds_data_wins_with_a_warning() {
+    fn stray_characters_are_dropped_unless_that_would_leave_data_behind() {
         let parent = tempfile::tempdir().unwrap();
         let at = |text: &str| text.replace('@', parent.path().to_str().unwrap());
         for folder in ["@/a/disk1", "@/a\r/disk1", "@/b /lock", "@/c, d/disk1"] {
             file::create_folder(Path::new(&at(folder))).unwrap();
         }
-        for (written, meant, warned) in [
-            ("@/a\r", "@/a\r", 1),
-            ("@/a ", "@/a", 0),
-            ("@/b ,@/a\r", "@/b,@/a\r", 1),
-            ("@/c, d", "@/c, d", 0),
-        ] {
-            let mut warnings = Vec::new();
-            assert_eq!(list(&at(written), &mut warnings), Ok(at(meant)));
-            assert_eq!(warnings.len(), warned, "{written:?}");
+
+        assert_eq!(one(&at("@/a\r\n")), Ok(at("@/a").as_str()));
+        assert_eq!(list(&at("@/b , @/a\n")), Ok(at("@/b,@/a")));
+
+        assert!(one(&at("@/a\r")).unwrap_err().contains("holds data"));
+        for written in ["@/a\r", "@/b,@/a\r", "@/a\r,@/b", "@/c, d", "@/c, d\r"] {
+            let refusal = list(&at(written)).unwrap_err();
+            assert!(refusal.contains("holds data"), "{written:?}: {refusal}");
         }
-        assert_eq!(one(&at("@/a\r"), &mut Vec::new()), Ok(at("@/a\r")));
+    }
+
+    #[test]
+    fn a_path_in_quotes_or_brackets_is_refused() {
+        for written in ["\"/a\"", "'/a'\r", "“/a”"] {
+            assert!(one(written).unwrap_err().contains("in quotes"), "{written}");
+        }
+        for (written, cause) in [
+            ("\"/a\"", "in quotes"),
+            ("\"a,b\"", "in quotes"),
+            ("a,'b'", "in quotes"),
+            ("[a,b]", "in brackets"),
+            ("[\"a\", \"b\"]", "in brackets"),
+        ] {
+            assert!(list(written).unwrap_err().contains(cause), "{written}");
+        }
+        assert_eq!(one("\"\"\r"), Ok(""));
     }
 }

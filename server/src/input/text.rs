@@ -2,6 +2,7 @@
 
 use crate::failure::Failure;
 use ringfort_control::file;
+use std::convert::Infallible;
 use std::path::Path;
 
 const QUOTES: [(char, char); 4] = [('"', '"'), ('\'', '\''), ('“', '”'), ('‘', '’')];
@@ -9,7 +10,7 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 /// Windows' `copy` appends Ctrl-Z.
 const END_OF_FILE: char = '\u{1a}';
 
-/// Reads a file in UTF-8 or UTF-16, with any line ends. `kind` names it in errors: "settings", "secret".
+/// Reads a file in UTF-8, or in UTF-16 with a byte order mark, with any line ends. `kind` names it in errors: "settings", "secret".
 pub fn read(kind: &str, path: &Path) -> Result<String, Failure> {
     let refusal = |why: &str| Failure::usage(format!("the {kind} file {} {why}", path.display()));
     let bytes = file::read(path).map_err(Failure::start)?;
@@ -17,28 +18,18 @@ pub fn read(kind: &str, path: &Path) -> Result<String, Failure> {
 }
 
 fn decode(bytes: &[u8]) -> Result<String, String> {
-    // Without a mark, the first character tells: in these files it is ASCII.
-    let text = match bytes {
-        [0xff, 0xfe, ..] | [_, 0, ..] => utf16(bytes, u16::from_le_bytes)?,
-        [0xfe, 0xff, ..] | [0, _, ..] => utf16(bytes, u16::from_be_bytes)?,
-        _ => String::from_utf8(bytes.to_vec()).map_err(|error| {
-            let valid = &bytes[..error.utf8_error().valid_up_to()];
-            let line = valid.split(|byte| *byte == b'\n').count();
-            format!("is not UTF-8 (line {line}): save it as UTF-8")
-        })?,
-    };
-    let text = text
-        .trim_start_matches(BYTE_ORDER_MARK)
-        .trim_end_matches([END_OF_FILE, '\0']);
-    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
-}
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    let text = text.trim_end_matches([END_OF_FILE, '\0']);
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
-    match String::from_utf16(&units) {
-        Ok(text) if rest.is_empty() && !text.contains('\0') => Ok(text),
-        _ => Err("is not UTF-8 or UTF-16: save it as UTF-8".to_owned()),
+    // UTF-16 without a mark can be valid UTF-8. Its NULs give it away.
+    let is_wrong = |c| c == '\0' || (is_malformed && c == char::REPLACEMENT_CHARACTER);
+    match text.lines().position(|line| line.contains(is_wrong)) {
+        None => Ok(text),
+        Some(index) => Err(format!(
+            "is neither UTF-8 nor UTF-16 with a byte order mark (line {}): save it as UTF-8",
+            index + 1
+        )),
     }
 }
 
@@ -85,7 +76,7 @@ fn is_blank(c: char) -> bool {
         || matches!(c, BYTE_ORDER_MARK | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}')
 }
 
-/// Also without a pair of quotes around all of it.
+/// Also without a pair of quotes around all of it. Call it once, where a value enters: a second call drops quotes that belong to it.
 pub fn unquote(text: &str) -> &str {
     let text = trim(text);
     let inside = QUOTES.into_iter().find_map(|(open, close)| {
@@ -93,6 +84,11 @@ pub fn unquote(text: &str) -> &str {
         (!inside.contains(close)).then_some(inside)
     });
     inside.map_or(text, trim)
+}
+
+/// Clap's parser for an argument that loses its quotes, although it is no setting with a variable.
+pub fn parse_unquoted(text: &str) -> Result<String, Infallible> {
+    Ok(unquote(text).to_owned())
 }
 
 /// The warning for a value that seems to end in a comment. Docker, systemd and MinIO pass that on from an env file.
@@ -142,25 +138,41 @@ pub fn boolean(text: &str) -> &str {
 mod tests {
     use super::*;
 
+    fn utf16(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        text.encode_utf16().flat_map(unit).collect()
+    }
+
     #[test]
     fn every_encoding_and_line_end_gives_the_same_text() {
-        let plain = "a = 'Zoë 🪣'\nb = 2\n";
-        for mark in ["", "\u{feff}"] {
-            for line_end in ["\n", "\r\n", "\r"] {
-                let saved = format!("{mark}{}", plain.replace('\n', line_end));
-                let little: Vec<u8> = saved.encode_utf16().flat_map(u16::to_le_bytes).collect();
-                let big = saved.encode_utf16().flat_map(u16::to_be_bytes).collect();
-                for bytes in [little, big, saved.into_bytes()] {
-                    assert_eq!(decode(&bytes).unwrap(), plain);
-                }
+        let plain = "a = 'Zoë 🪣 \u{fffd}'\nb = 2\n";
+        for line_end in ["\n", "\r\n", "\r"] {
+            let saved = plain.replace('\n', line_end);
+            let marked = format!("\u{feff}{saved}");
+            for bytes in [
+                utf16(&marked, u16::to_le_bytes),
+                utf16(&marked, u16::to_be_bytes),
+                marked.into_bytes(),
+                saved.into_bytes(),
+            ] {
+                assert_eq!(decode(&bytes).unwrap(), plain);
             }
         }
-        assert!(decode(b"a\nZo\xeb\n").unwrap_err().contains("line 2"));
-        assert!(
-            decode(b"\xff\xfe\0\0a\0\0\0")
-                .unwrap_err()
-                .contains("save it as UTF-8")
-        );
+    }
+
+    #[test]
+    fn no_encoding_is_guessed() {
+        for (bytes, line) in [
+            (utf16("secret", u16::to_le_bytes), 1),
+            (utf16("secret", u16::to_be_bytes), 1),
+            (b"Latin-1\nZo\xeb\n".to_vec(), 2),
+            (b"appended\r\na\0b\0".to_vec(), 2),
+            (b"\xff\xfea\0b".to_vec(), 1),
+            (b"\xff\xfe\0\0a\0\0\0".to_vec(), 1),
+        ] {
+            let refusal = decode(&bytes).unwrap_err();
+            let advice = format!("(line {line}): save it as UTF-8");
+            assert!(refusal.ends_with(&advice), "{bytes:?}: {refusal}");
+        }
     }
 
     #[test]

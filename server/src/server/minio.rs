@@ -33,10 +33,10 @@ pub(crate) struct MinioArgs {
     #[arg(value_name = "FOLDER")]
     folders: Vec<String>,
     /// MinIO's flag for --listen
-    #[arg(long)]
+    #[arg(long, value_parser = text::parse_unquoted)]
     address: Option<String>,
     /// MinIO's flag for --admin-listen
-    #[arg(long)]
+    #[arg(long, value_parser = text::parse_unquoted)]
     console_address: Option<String>,
     /// MinIO's flag for a folder with public.crt and private.key [default: ~/.minio/certs]
     #[arg(long, short = 'S')]
@@ -147,7 +147,7 @@ impl MinioArgs {
         variables: &mut MinioVariables,
     ) -> Result<[bool; 2], Failure> {
         let (mut is_s3_hostless, mut is_admin_hostless) = (args.listen.is_none(), false);
-        let lacks_host = |written: &str| text::unquote(written).starts_with(':');
+        let lacks_host = |written: &str| written.starts_with(':');
         for (written, flag, variable, own, is_hostless) in [
             (
                 self.address,
@@ -267,7 +267,6 @@ fn set_s3(args: &mut ServerArgs, variables: &mut MinioVariables) -> Result<(), F
 
 /// MinIO also listens on host names.
 fn address(origin: &str, written: &str) -> Result<SocketAddr, Failure> {
-    let written = text::unquote(written);
     listen_at(written).or_else(|why| {
         let resolved = written
             .to_socket_addrs()
@@ -283,7 +282,7 @@ fn data_folder(written: &str, is_deliberate: bool) -> Result<PathBuf, Failure> {
             "{written}: a server takes only its own folders. Start one with --node-listen, and join the other machines with `ringfort node`"
         )));
     }
-    let path = PathBuf::from(paths::one(written, &mut Vec::new()).map_err(Failure::usage)?);
+    let path = PathBuf::from(paths::one(written).map_err(Failure::usage)?);
     if path.as_os_str().is_empty() {
         return Err(Failure::usage("the name of a data folder is empty"));
     }

@@ -85,11 +85,9 @@ fn reread(
     }))
 }
 
-/// As [`secrets::read_secret`], but for each use. That function's warnings would come every time.
+/// A secret's file that is read for each use.
 pub(super) fn secret_file(flag: &str, path: &Path) -> Result<SecretText, Failure> {
-    reread(flag, path, |path| {
-        Ok(text::unquote(&secrets::read_line(path)?).to_owned())
-    })
+    reread(flag, path, secrets::read_secret_quietly)
 }
 
 /// Trusts the authorities in a PEM file.

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 #[derive(Args)]
 pub(crate) struct SourceArgs {
     /// The source's S3 endpoint as the gateways reach it, such as http://minio:9000
+    #[arg(value_parser = text::parse_unquoted)]
     url: String,
     /// A key that may read everything there. With MinIO's root key, identities and quotas come along
     #[arg(long, env = "RINGFORT_SOURCE_ACCESS_KEY")]
@@ -66,7 +67,7 @@ impl SourceArgs {
                 .ok_or_else(|| Failure::usage("give the source's secret key: --source-secret-key-file, or RINGFORT_SOURCE_SECRET_KEY"))?,
         };
         Ok(StartImport {
-            source: text::unquote(&self.url).to_owned(),
+            source: self.url.clone(),
             region: self.source_region.clone(),
             access_key: self.source_access_key.clone(),
             secret_key,
