@@ -141,12 +141,6 @@ class Ringfort(Server):
             self.cluster.stop()
 
 
-class Unencrypted(Ringfort):
-    """Ringfort with --unencrypted-chunks."""
-
-    settings = {"RINGFORT_UNENCRYPTED_CHUNKS": "true"}
-
-
 class Encrypted(Ringfort):
     """Ringfort with SSE-S3 for every object."""
 

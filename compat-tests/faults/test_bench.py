@@ -31,7 +31,7 @@ def test_every_kind_of_request_succeeds_with_a_node_down():
 
 
 def test_a_terminated_run_leaves_nothing_behind(tmp_path):
-    argv = command("--unencrypted", BINARY, "--case", "head", "--seconds", "60")
+    argv = command("--sse", BINARY, "--case", "head", "--seconds", "60")
     env = {**os.environ, "TMPDIR": str(tmp_path)}
     with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True, env=env) as run:
         assert any(line.startswith("| Case") for line in run.stdout)

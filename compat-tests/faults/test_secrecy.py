@@ -133,7 +133,7 @@ def test_doctor_names_the_secret_files_until_they_are_gone(tmp_path):
 
 def test_the_same_search_finds_them_in_an_earlier_release(monkeypatch):
     monkeypatch.setenv("RINGFORT_BIN", binary_of("e07a261"))
-    on_disks, in_traffic = search({}, [{}], {})
+    # With this variable, that release sends chunks without TLS.
+    on_disks, in_traffic = search({"RINGFORT_UNENCRYPTED_CHUNKS": "true"}, [{}], {})
     assert on_disks == {"inline", "chunked", "part", "small part", "first key", "second key", "user's key", "admin token"}
-    # The second gateway has --unencrypted-chunks.
     assert "chunked" in in_traffic

@@ -151,9 +151,6 @@ class Cluster:
             "RINGFORT_WEBSITE_LISTEN": website_listen,
             "RINGFORT_WEBSITE_DOMAIN": WEBSITE_DOMAIN,
         }
-        # With two gateways, every suite uses both kinds of connections for chunks.
-        if g > 1:
-            self.gateways[-1].env["RINGFORT_UNENCRYPTED_CHUNKS"] = "true"
 
         for node in self.nodes:
             node.start()

@@ -18,7 +18,6 @@ use ringfort_control::follow::follow_layout_job;
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_coordinator::Coordinator;
 use ringfort_ring::id::{ClusterId, NodeId};
-use ringfort_wire::client::ClientOptions;
 use ringfort_wire::join::Applicant;
 use ringfort_wire::message::Role;
 use ringfort_wire::task::{boxed, spawn_boxed};
@@ -54,11 +53,6 @@ with_gateway_settings! { with_nothing_else! {
         /// The data folder; it contains the certificate and the layout
         #[arg(long, env = "RINGFORT_DATA")]
         data: Option<PathBuf>,
-        /// Exchange chunks with nodes without TLS; only for private networks, and no longer needed from feature level 3
-        #[arg(long, env = "RINGFORT_UNENCRYPTED_CHUNKS")]
-        #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-        #[serde(skip_serializing_if = "Option::is_none")]
-        unencrypted_chunks: Option<bool>,
         /// The gateway's name [default: gateway- and 8 digits of its id]
         #[arg(long, env = "RINGFORT_NAME")]
         name: Option<String>,
@@ -232,16 +226,7 @@ impl GatewayProcess {
         membership: &Membership,
         layouts: &Arc<LayoutStore>,
     ) -> Result<Parts, Failure> {
-        let options = ClientOptions {
-            has_unencrypted_chunks: self.args.unencrypted_chunks.unwrap_or(false),
-            ..MACHINE.client()
-        };
-        if options.has_unencrypted_chunks {
-            tracing::warn!(
-                "--unencrypted-chunks is no longer needed from feature level 3, where chunks are encrypted only once: remove it. \
-                 With it, older objects cross the network in the clear, and requests for chunks can be forged"
-            );
-        }
+        let options = MACHINE.client();
         let plan = &process.plan;
         let connections = Connections::new(&plan.data, layouts, &plan.environment, options)?;
         let coordinator = Coordinator::new(

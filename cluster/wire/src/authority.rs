@@ -172,7 +172,6 @@ impl Authority {
     /// ```text
     /// end, minutes since 1970, u32 BE | drawn 8 | keyed hash of both 4
     /// ```
-    /// Earlier releases treat the whole half as random, so for them the token never expires.
     pub fn write_end(&self, half: &mut [u8; TOKEN_HALF], end_ms: u64) {
         let minutes = u32::try_from(end_ms / MINUTE_MS).unwrap_or(u32::MAX);
         half[..END_BYTES].copy_from_slice(&minutes.to_be_bytes());

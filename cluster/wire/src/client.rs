@@ -55,8 +55,6 @@ pub struct ClientOptions {
     pub chunks: PoolOptions,
     /// The connections and calls for repair.
     pub repair: PoolOptions,
-    /// Whether connections for chunks leave TLS once both ends have proved who they are.
-    pub has_unencrypted_chunks: bool,
 }
 
 /// How large a pool is.
@@ -81,7 +79,6 @@ impl Default for ClientOptions {
             metadata: pool(2, 256),
             chunks: pool(2, 32),
             repair: pool(1, 16),
-            has_unencrypted_chunks: false,
         }
     }
 }
@@ -271,7 +268,6 @@ impl TcpTransport {
             accept_max: self.options.connect_max * 2,
             options: ConnectionOptions {
                 lane,
-                is_unencrypted: lane == Lane::Chunks && self.options.has_unencrypted_chunks,
                 in_flight_max: self.options.pool(lane).in_flight_max.max(1),
                 liveness: self.options.liveness,
                 era: Arc::clone(&self.era),

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! Numbers are little-endian. *Header crc* is the CRC-32C of the 36 bytes before it; *data crc* that of the body and the payload
-//! together, or of the body alone ([`PayloadChecksums`]). Both are in the header, so a payload can be sent without a copy or a
+//! together, or of the body alone if the payload is a sealed or long chunk. Both are in the header, so a payload can be sent without a copy or a
 //! trailer. A length is trusted only after the header's checksum and the limits ([`body_max`], [`PAYLOAD_MAX_BYTES`]) were checked.
 //!
 //! What a body means is left to `message/` and `hello.rs`.
@@ -47,16 +47,7 @@ pub const LAYOUT_BODY_MAX_BYTES: u32 = 16 * 1024 * 1024;
 /// The longest payload.
 pub const PAYLOAD_MAX_BYTES: u32 = 8 * 1024 * 1024;
 
-/// Which payloads have a checksum, on top of what TLS does for all bytes in transit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PayloadChecksums {
-    /// All. The first release requires this.
-    All,
-    /// All but chunks longer than [`SUMMED_MAX_BYTES`], which have digests of their own.
-    Short,
-}
-
-/// The longest payload that always has a checksum.
+/// The longest chunk that has a checksum in its frame. Longer ones rely on TLS and on digests of their own.
 pub const SUMMED_MAX_BYTES: usize = 128 * 1024;
 
 /// The longest body of a message kind.
@@ -215,36 +206,17 @@ impl Label {
 }
 
 impl Frame {
-    /// Builds a frame that any release can read.
+    /// Builds a frame.
     ///
     /// # Errors
     /// `BodyTooLong` or `PayloadTooLong`.
     pub fn new(label: Label, body: &[u8], payload: Bytes) -> Result<Self, FrameError> {
-        Self::summed(label, body, payload, PayloadChecksums::All)
-    }
-
-    /// Builds a frame with the checksums that the other end expects.
-    ///
-    /// # Errors
-    /// As [`Self::new`].
-    pub fn summed(
-        label: Label,
-        body: &[u8],
-        payload: Bytes,
-        sums: PayloadChecksums,
-    ) -> Result<Self, FrameError> {
-        Self::build(label, body, payload, None, sums)
+        Self::build(label, body, payload, None)
     }
 
     /// Builds a frame whose sealed payload is in a file. Only a connection with a bypass can send it.
     pub(crate) fn of_file(label: Label, body: &[u8], file: FileRange) -> Result<Self, FrameError> {
-        Self::build(
-            label,
-            body,
-            Bytes::new(),
-            Some(Box::new(file)),
-            PayloadChecksums::Short,
-        )
+        Self::build(label, body, Bytes::new(), Some(Box::new(file)))
     }
 
     /// The bytes that it takes on a connection.
@@ -261,7 +233,6 @@ impl Frame {
         body: &[u8],
         payload: Bytes,
         file: Option<Box<FileRange>>,
-        sums: PayloadChecksums,
     ) -> Result<Self, FrameError> {
         let payload_len = file.as_ref().map_or(payload.len(), |file| file.remaining());
         let body_len =
@@ -279,7 +250,7 @@ impl Frame {
         head.extend_from_slice(&label.era.0.to_le_bytes());
         head.extend_from_slice(&body_len.to_le_bytes());
         head.extend_from_slice(&payload_len.to_le_bytes());
-        head.extend_from_slice(&data_crc(label.kind, body, &payload, sums).to_le_bytes());
+        head.extend_from_slice(&data_crc(label.kind, body, &payload).to_le_bytes());
         let header_crc = crc32c::crc32c(&head);
         head.extend_from_slice(&header_crc.to_le_bytes());
         head.extend_from_slice(body);
@@ -344,13 +315,8 @@ impl Header {
     ///
     /// # Errors
     /// `DataChecksum`.
-    pub fn check(
-        &self,
-        body: &[u8],
-        payload: &[u8],
-        sums: PayloadChecksums,
-    ) -> Result<(), FrameError> {
-        if data_crc(self.kind, body, payload, sums) == self.data_crc {
+    pub fn check(&self, body: &[u8], payload: &[u8]) -> Result<(), FrameError> {
+        if data_crc(self.kind, body, payload) == self.data_crc {
             Ok(())
         } else {
             Err(FrameError::DataChecksum)
@@ -362,7 +328,7 @@ impl Header {
 pub(crate) const OF_REGISTERS: [u16; 4] = [1, 2, 3, 63];
 
 /// The kinds whose payload is a chunk, or a part of one: StoreChunk and FetchChunk, and their sealed forms.
-pub(crate) const OF_CHUNKS: [u16; 4] = [10, 11, 14, 15];
+const OF_CHUNKS: [u16; 4] = [10, 11, 14, 15];
 
 const OF_SEALED_CHUNKS: [u16; 2] = [14, 15];
 
@@ -374,16 +340,13 @@ fn carries_ciphertext(frame_type: FrameType, kind: u16) -> bool {
     )
 }
 
-fn data_crc(kind: u16, body: &[u8], payload: &[u8], sums: PayloadChecksums) -> u32 {
+fn data_crc(kind: u16, body: &[u8], payload: &[u8]) -> u32 {
     let of_body = crc::append(0, body);
     // Damage to a sealed payload should reach the check of its MAC or tags, not end the connection.
     if OF_SEALED_CHUNKS.contains(&kind) {
         return of_body;
     }
-    if sums == PayloadChecksums::Short
-        && OF_CHUNKS.contains(&kind)
-        && payload.len() > SUMMED_MAX_BYTES
-    {
+    if OF_CHUNKS.contains(&kind) && payload.len() > SUMMED_MAX_BYTES {
         return of_body;
     }
     crc::append(of_body, payload)

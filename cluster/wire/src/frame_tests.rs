@@ -33,42 +33,26 @@ fn the_bytes_of_a_frame_stay_what_they_were_in_the_first_release() {
 }
 
 #[test]
-fn only_long_chunks_go_without_a_checksum_and_only_where_both_ends_know() {
-    let damaged_of = |kind: u16, len: usize, of_sender, of_receiver| {
+fn only_long_chunks_go_without_a_checksum() {
+    let damaged = |kind: u16, len: usize| {
         let label = Label { kind, ..label() };
-        let frame = Frame::summed(label, b"body", vec![7; len].into(), of_sender).unwrap();
+        let frame = Frame::new(label, b"body", vec![7; len].into()).unwrap();
         let header = Header::decode(&header_of(&frame)).unwrap();
-        let check = |payload: &[u8]| header.check(b"body", payload, of_receiver).is_ok();
+        let check = |payload: &[u8]| header.check(b"body", payload).is_ok();
         let mut payload = vec![7; len];
         let was_whole = check(&payload);
         payload[len / 2] = 8;
         (
             was_whole,
             check(&payload),
-            header.check(b"bodY", &[7], of_receiver).is_ok(),
+            header.check(b"bodY", &[7]).is_ok(),
         )
     };
-    let damaged = |len, of_sender, of_receiver| damaged_of(10, len, of_sender, of_receiver);
     let (short, long) = (SUMMED_MAX_BYTES, SUMMED_MAX_BYTES + 1);
-    assert_eq!(
-        damaged(short, PayloadChecksums::Short, PayloadChecksums::Short),
-        (true, false, false)
-    );
-    assert_eq!(
-        damaged(long, PayloadChecksums::All, PayloadChecksums::All),
-        (true, false, false)
-    );
-    assert_eq!(
-        damaged(long, PayloadChecksums::Short, PayloadChecksums::Short),
-        (true, true, false)
-    );
-    assert_eq!(
-        damaged(long, PayloadChecksums::Short, PayloadChecksums::All),
-        (false, false, false)
-    );
+    assert_eq!(damaged(10, short), (true, false, false));
+    assert_eq!(damaged(10, long), (true, true, false));
     // Rows that repair fetches come with many small bodies.
-    let of_rows = damaged_of(35, long, PayloadChecksums::Short, PayloadChecksums::Short);
-    assert_eq!(of_rows, (true, false, false));
+    assert_eq!(damaged(35, long), (true, false, false));
 }
 
 #[test]
@@ -148,7 +132,7 @@ proptest! {
         prop_assert_eq!(header.body_len as usize, body.len());
         prop_assert_eq!(header.payload_len as usize, payload.len());
         prop_assert_eq!(&frame.head[HEADER_BYTES..], &body[..]);
-        prop_assert_eq!(header.check(&body, &payload, PayloadChecksums::All), Ok(()));
+        prop_assert_eq!(header.check(&body, &payload), Ok(()));
     }
 
     #[test]
@@ -158,7 +142,7 @@ proptest! {
         bytes[bit / 8] ^= 1 << (bit % 8);
         let noticed = match Header::decode(bytes[..HEADER_BYTES].try_into().unwrap()) {
             Err(_) => true,
-            Ok(header) => header.check(&bytes[HEADER_BYTES..HEADER_BYTES + 5], &bytes[HEADER_BYTES + 5..], PayloadChecksums::Short).is_err(),
+            Ok(header) => header.check(&bytes[HEADER_BYTES..HEADER_BYTES + 5], &bytes[HEADER_BYTES + 5..]).is_err(),
         };
         prop_assert!(noticed);
     }

@@ -2,9 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 use crate::authority::{Authority, request_key_digest};
-use crate::frame::{
-    Frame, FrameType, HEADER_BYTES, Header, Label, PAYLOAD_MAX_BYTES, PayloadChecksums, body_max,
-};
+use crate::frame::{Frame, FrameType, HEADER_BYTES, Header, Label, PAYLOAD_MAX_BYTES, body_max};
 use crate::glance::object_summary;
 use crate::hello::{Hello, Welcome, judge};
 use crate::identity::{Name, NodeKey};
@@ -40,7 +38,7 @@ fn fuzz_frames() {
         assert!(
             header.body_len <= body_max(header.kind) && header.payload_len <= PAYLOAD_MAX_BYTES
         );
-        header.check(body, &[], PayloadChecksums::All).map_err(Some)
+        header.check(body, &[]).map_err(Some)
     });
 }
 

@@ -309,10 +309,7 @@ mod tests {
                     };
                     let bytes = state.encode();
                     let level = level_of(&bytes).unwrap();
-                    assert_eq!(
-                        level == ringfort_ring::level::SEALED_BODIES,
-                        body.key().is_some()
-                    );
+                    assert_eq!(level.0 == 3, body.key().is_some());
                     let whole = state.head.as_deref().map(ObjectSummary::from);
                     assert_eq!(object_summary(&bytes).unwrap(), whole);
                     // The shortest head here has more bytes.

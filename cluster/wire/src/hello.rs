@@ -16,10 +16,10 @@ use std::sync::atomic::{AtomicU8, AtomicU32, Ordering};
 /// The protocols that this release speaks, oldest and newest. Any two releases that run together share at least one.
 pub const PROTOCOLS: (u16, u16) = (1, 1);
 
-/// The extension with which a hello asks to leave TLS after the greeting, and with which a welcome agrees.
-pub(crate) const UNENCRYPTED: (u16, Vec<u8>) = (2, Vec::new());
-
 /// The extension with which a hello asks the node to report requests that time out, and with which a welcome agrees.
+/// Every connection reports them, but 0.6.0 does so only if it sees this extension.
+///
+/// Tag 2 is reserved. With it, 0.6.0 asks to leave TLS, and stays inside TLS unless the welcome repeats it.
 pub(crate) const REPORTS_TIMEOUTS: (u16, Vec<u8>) = (3, Vec::new());
 
 /// The first frame of a connection.
@@ -37,7 +37,7 @@ pub struct Hello {
     pub role: Role,
     /// The lane of the connection's requests: [`Lane::number`].
     pub lane: u8,
-    /// Fields that came after the first release: [`Release::to_extensions`].
+    /// Optional fields, such as [`Release::to_extensions`].
     pub extensions: Vec<(u16, Vec<u8>)>,
 }
 
@@ -50,7 +50,7 @@ pub struct Welcome {
     pub cluster: ClusterId,
     /// Who answers.
     pub node: NodeId,
-    /// Fields that came after the first release: [`Release::to_extensions`].
+    /// Optional fields, such as [`Release::to_extensions`].
     pub extensions: Vec<(u16, Vec<u8>)>,
 }
 
@@ -66,10 +66,6 @@ pub struct Accepted {
     pub lane: Lane,
     /// The sender's release.
     pub release: Release,
-    /// Whether the connection leaves TLS after the greeting. Only a member's connection for chunks can.
-    pub is_unencrypted: bool,
-    /// Whether the node sends a Cancel for each request that times out.
-    pub reports_timeouts: bool,
 }
 
 /// Checks a hello against the sender's certificate (`None` for a stranger) and the cluster's feature level.
@@ -125,10 +121,6 @@ pub fn judge(
         protocol,
         lane,
         release,
-        is_unencrypted: certified.is_some()
-            && lane == Lane::Chunks
-            && hello.extensions.contains(&UNENCRYPTED),
-        reports_timeouts: hello.extensions.contains(&REPORTS_TIMEOUTS),
     })
 }
 
@@ -231,8 +223,6 @@ mod tests {
                 protocol: 1,
                 lane: Lane::Chunks,
                 release: Release::own(),
-                is_unencrypted: false,
-                reports_timeouts: false,
             }
         );
         let too_new = Hello {

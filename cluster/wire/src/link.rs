@@ -13,7 +13,7 @@ pub(crate) use progress::Progress;
 use crate::buffers::{AlignedBuffer, Buffer, IN_PLACE_BYTES_MIN};
 use crate::environment::{OsClock, WallClock as _};
 use crate::file_range::FileRange;
-use crate::frame::{Frame, FrameError, FrameType, HEADER_BYTES, Header, Label, PayloadChecksums};
+use crate::frame::{Frame, FrameError, FrameType, HEADER_BYTES, Header, Label};
 use crate::hello::CurrentEra;
 use crate::socket::{BYPASS_MARKER, Bypass};
 use bytes::{Buf, Bytes, BytesMut};
@@ -97,7 +97,6 @@ pub(crate) struct FrameReader<R> {
     /// Where sealed payloads arrive, if not on `stream`.
     bypass: Option<Box<dyn Bypass>>,
     silence_max: Duration,
-    sums: PayloadChecksums,
     progress: Arc<Progress>,
 }
 
@@ -107,7 +106,6 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             stream: BufReader::with_capacity(READ_BUFFER_BYTES, stream),
             bypass: None,
             silence_max,
-            sums: PayloadChecksums::All,
             progress: Arc::default(),
         }
     }
@@ -118,7 +116,6 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             stream: BufReader::with_capacity(1, stream),
             bypass: None,
             silence_max,
-            sums: PayloadChecksums::All,
             progress: Arc::default(),
         }
     }
@@ -126,11 +123,6 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// What this reader learns about the connection's progress.
     pub(crate) fn progress(&self) -> Arc<Progress> {
         Arc::clone(&self.progress)
-    }
-
-    /// From now on the other end sends these checksums.
-    pub(crate) fn expect(&mut self, sums: PayloadChecksums) {
-        self.sums = sums;
     }
 
     /// From now on sealed payloads arrive on `bypass`, if there is one.
@@ -190,7 +182,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             }
             _ => read_exactly(&mut self.stream, payload, silence_max, progress).await?,
         }
-        Ok(header.check(body, payload, self.sums)?)
+        Ok(header.check(body, payload)?)
     }
 }
 

@@ -4,11 +4,10 @@
 //! announces nothing, and supports only level 0.
 
 use crate::error::{CallError, NodeError, NodeErrorCode};
-use crate::frame::PayloadChecksums;
 use crate::message::{ReleasesReply, Role};
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::{Layout, NodeEntry, NodeStanding};
-use ringfort_ring::level::{self, Level};
+use ringfort_ring::level::Level;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -72,16 +71,6 @@ impl Release {
     #[must_use]
     pub fn can_do(&self, level: Level) -> bool {
         (self.levels.0..=self.levels.1).contains(&level)
-    }
-
-    /// Which checksums the frames to and from that release carry: all releases that support level 1 omit the same ones. Without
-    /// TLS none is omitted, because nothing else would protect a partial chunk.
-    pub(crate) fn sums(&self, is_unencrypted: bool) -> PayloadChecksums {
-        if self.can_do(level::SHORT_FRAME_CHECKSUMS) && !is_unencrypted {
-            PayloadChecksums::Short
-        } else {
-            PayloadChecksums::All
-        }
     }
 
     /// Checks that a process may take part in a cluster at this level. `who` names it in the error message.

@@ -1,7 +1,7 @@
 //! Writes and recognises the sentences in [`ScrubPass::trouble`](crate::message::ScrubPass::trouble).
 //!
 //! Only that text tells a scrub that failed from one that left damage, and says whether another scrub can help. Disks store the text,
-//! and nodes of earlier releases send it, so the phrases that are recognised here must not change.
+//! so the phrases that are recognised here must not change.
 
 use std::fmt::Display;
 

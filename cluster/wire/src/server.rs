@@ -16,7 +16,7 @@ pub use limits::{LaneLimits, ServerOptions};
 use crate::error::{NodeError, NodeErrorCode};
 use crate::foreign::ForeignCalls;
 use crate::frame::{BODY_MAX_BYTES, Frame, FrameError, FrameType, Header, Label};
-use crate::hello::{self, Accepted, CurrentEra, Hello, REPORTS_TIMEOUTS, UNENCRYPTED, Welcome};
+use crate::hello::{self, Accepted, CurrentEra, Hello, REPORTS_TIMEOUTS, Welcome};
 use crate::identity::{Identity, Name};
 use crate::link::{FrameReader, LinkError, write_one};
 use crate::message;
@@ -222,15 +222,9 @@ async fn greet(socket: TcpStream, shared: &Shared) -> Result<GreetedConnection, 
         }
     };
     welcome(&mut stream, &accepted, shared).await?;
-    if accepted.is_unencrypted {
-        stream.leave_tls();
-        // Wait for the caller to send first. Until then it may still read incoming bytes as TLS.
-        stream.readable().await?;
-    }
     let (bypass_in, bypass) = (stream.bypass(), stream.bypass());
     let (read, write) = tokio::io::split::<Stream>(Box::new(stream));
     let mut reader = FrameReader::new(read, liveness.silence_max);
-    reader.expect(accepted.release.sums(accepted.is_unencrypted));
     reader.set_bypass(bypass_in);
     let caller = match certified {
         Some(name) => {
@@ -263,12 +257,7 @@ async fn welcome(
         node: shared.name.id,
         extensions: Release::own().to_extensions(),
     };
-    welcome
-        .extensions
-        .extend(accepted.is_unencrypted.then_some(UNENCRYPTED));
-    welcome
-        .extensions
-        .extend(accepted.reports_timeouts.then_some(REPORTS_TIMEOUTS));
+    welcome.extensions.push(REPORTS_TIMEOUTS);
     let label = Label::plain(FrameType::Welcome, shared.era.get());
     let frame = Frame::new(label, &message::encode(&welcome), Bytes::new())?;
     write_one(stream, frame, shared.options.liveness.stall_max).await

@@ -12,16 +12,13 @@ pub(crate) trait Duplex: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + Sync> Duplex for S {}
 
-/// A connection after its greeting, encrypted or not.
+/// A connection after its greeting.
 pub(crate) type Stream = Box<dyn Duplex>;
 
 /// A connection that can carry bytes without its encryption.
 pub(crate) trait Encrypted: Duplex + Sized + 'static {
-    /// A handle on the socket below TLS. `None` once the connection has left TLS.
+    /// A handle on the socket below TLS. `None` if the stream has no such layer.
     fn bypass(&self) -> Option<Box<dyn Bypass>>;
-
-    /// Continues without TLS for good. Drops whatever TLS has read ahead, so the other end has to be silent.
-    fn leave_tls(&mut self);
 }
 
 /// The socket below TLS, for payloads that are sealed already. Nothing that is read from it is authenticated.
@@ -44,6 +41,4 @@ impl Encrypted for tokio::io::DuplexStream {
     fn bypass(&self) -> Option<Box<dyn Bypass>> {
         None
     }
-
-    fn leave_tls(&mut self) {}
 }

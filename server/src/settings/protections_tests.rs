@@ -47,7 +47,7 @@ const SETTINGS: &[(Kept, &str, &str)] = &[
         "nodes and gateways keep them in settings.json; a server takes its documented address, and checks every request alike"),
     (No, "s3-listen website-listen website-domain", "less is served"),
     (No, "allow-any-region allow-reserved-bucket-names", "they decide which names are accepted, and give nobody a right"),
-    (No, "allow-sse-c-over-http default-object-ownership ldap-tls unencrypted-chunks", "the default is the strictest value"),
+    (No, "allow-sse-c-over-http default-object-ownership ldap-tls", "the default is the strictest value"),
     (No, "trusted-proxy", "a forwarded client's address is then unknown: no Allow on it applies, and every Deny does"),
     (No, "setup setup-key-file bucket", "what they have made stays, and a start brings no revoked secret back"),
     (No, "kms-key-file vault-address vault-token-file vault-mount vault-namespace vault-ca-file",

@@ -4,7 +4,7 @@
 //! as are still free: slow disks must leave room for the others. A call that ends before it is sent leaves nothing
 //! behind, so a node that reads nothing cannot fill the caller's memory.
 //!
-//! If the node reports timeouts, a call's deadline is an idle timeout: it is postponed while the connection moves data.
+//! The node reports timeouts, so a call's deadline is an idle timeout: it is postponed while the connection moves data.
 
 use crate::transport::TRANSFER_MAX;
 use ringfort_ring::id::DiskId;
@@ -31,8 +31,7 @@ pub(super) struct Calls<M, W> {
     deadlines: BTreeSet<(Instant, u64)>,
     /// Calls that the node still works on, although nobody waits for them.
     cancelled: Vec<u64>,
-    node_reports_timeouts: bool,
-    /// When the node last reported one.
+    /// When the node last reported a timeout.
     timed_out_at: Option<Instant>,
     /// When a call was last answered after more than [`CONGESTED_AFTER`].
     answered_late_at: Option<Instant>,
@@ -70,7 +69,7 @@ pub(super) enum Next<M> {
 }
 
 impl<M, W> Calls<M, W> {
-    pub(super) fn new(in_flight_max: usize, node_reports_timeouts: bool) -> Self {
+    pub(super) fn new(in_flight_max: usize) -> Self {
         Self {
             in_flight_max,
             in_flight: 0,
@@ -79,7 +78,6 @@ impl<M, W> Calls<M, W> {
             open: BTreeMap::new(),
             deadlines: BTreeSet::new(),
             cancelled: Vec::new(),
-            node_reports_timeouts,
             timed_out_at: None,
             answered_late_at: None,
         }
@@ -103,7 +101,7 @@ impl<M, W> Calls<M, W> {
             });
         }
         self.queues[queue].unsent.push_back(self.last_id);
-        let may_wait = self.node_reports_timeouts && self.open.len() < BACKLOG_MAX;
+        let may_wait = self.open.len() < BACKLOG_MAX;
         let call = Call {
             queue,
             deadline,
@@ -228,10 +226,7 @@ impl<M, W> Calls<M, W> {
 
     /// Ends all calls, because the connection has ended.
     pub(super) fn drain(&mut self) -> Vec<W> {
-        let all = std::mem::replace(
-            self,
-            Self::new(self.in_flight_max, self.node_reports_timeouts),
-        );
+        let all = std::mem::replace(self, Self::new(self.in_flight_max));
         all.open.into_values().map(|call| call.waiter).collect()
     }
 
@@ -255,7 +250,7 @@ mod tests {
 
     /// Calls 1 to 4, of which two may be in flight. Later calls have earlier deadlines.
     fn four(now: Instant) -> Calls<u64, u64> {
-        let mut calls = Calls::new(2, true);
+        let mut calls = Calls::new(2);
         for n in 1..=4 {
             assert_eq!(
                 calls.add(None, n, now + Duration::from_secs(10 - n), n, now),
@@ -340,21 +335,19 @@ mod tests {
     }
 
     #[test]
-    fn deadlines_are_fixed_for_older_nodes_and_beyond_the_backlog() {
+    fn deadlines_are_fixed_beyond_the_backlog() {
         let now = Instant::now();
         let deadline = now + Duration::from_secs(5);
-        for (reports_timeouts, expired) in [(true, 3), (false, BACKLOG_MAX + 3)] {
-            let mut calls = Calls::new(2, reports_timeouts);
-            for _ in 0..BACKLOG_MAX + 3 {
-                calls.add(None, (), deadline, (), now);
-            }
-            assert_eq!(calls.expire(Some(deadline), deadline).len(), expired);
+        let mut calls = Calls::new(2);
+        for _ in 0..BACKLOG_MAX + 3 {
+            calls.add(None, (), deadline, (), now);
         }
+        assert_eq!(calls.expire(Some(deadline), deadline).len(), 3);
     }
 
     #[test]
     fn slow_disks_leave_room_for_the_others_and_for_the_node() {
-        let (mut calls, now) = (Calls::new(8, true), Instant::now());
+        let (mut calls, now) = (Calls::new(8), Instant::now());
         let disks = [[Some(1); 10], [Some(2); 10]].concat();
         for (n, disk) in (1..).zip(disks.into_iter().chain([Some(3), Some(3), None])) {
             calls.add(disk.map(DiskId::from_u128), n, now, n, now);

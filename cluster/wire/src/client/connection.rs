@@ -5,8 +5,8 @@
 
 use super::calls::{Calls, Next};
 use crate::error::{CallError, NodeError, NodeErrorCode};
-use crate::frame::{Frame, FrameError, FrameType, Header, Label, PayloadChecksums};
-use crate::hello::{CurrentEra, Hello, PROTOCOLS, REPORTS_TIMEOUTS, UNENCRYPTED, Welcome};
+use crate::frame::{Frame, FrameError, FrameType, Header, Label};
+use crate::hello::{CurrentEra, Hello, PROTOCOLS, REPORTS_TIMEOUTS, Welcome};
 use crate::identity::Name;
 use crate::link::{
     FrameReader, LinkError, Liveness, Outbox, Outgoing, Progress, write_frames, write_one,
@@ -30,8 +30,6 @@ use tokio::time::{Instant, timeout, timeout_at};
 #[derive(Clone)]
 pub(crate) struct ConnectionOptions {
     pub(crate) lane: Lane,
-    /// Whether to ask the node to leave TLS after the greeting.
-    pub(crate) is_unencrypted: bool,
     pub(crate) in_flight_max: usize,
     pub(crate) liveness: Liveness,
     pub(crate) era: Arc<CurrentEra>,
@@ -54,7 +52,6 @@ struct Shared {
     era: Arc<CurrentEra>,
     /// The node's release.
     release: Release,
-    sums: PayloadChecksums,
     traffic: metrics::Traffic,
     progress: Arc<Progress>,
     state: Mutex<State>,
@@ -126,9 +123,6 @@ impl Connection {
             lane: options.lane.number(),
             extensions: Release::own().to_extensions(),
         };
-        hello
-            .extensions
-            .extend(options.is_unencrypted.then_some(UNENCRYPTED));
         hello.extensions.push(REPORTS_TIMEOUTS);
         say_hello(&mut stream, &hello, &options.era, liveness.stall_max).await?;
         let mut greeting = FrameReader::unbuffered(&mut stream, liveness.silence_max);
@@ -138,28 +132,18 @@ impl Connection {
             return Err(broken("the node's welcome does not match its certificate"));
         }
         let release = Release::of(&welcome.extensions)?;
-        let is_unencrypted = options.is_unencrypted && welcome.extensions.contains(&UNENCRYPTED);
-        if is_unencrypted {
-            stream.leave_tls();
-        }
         let (bypass_in, bypass_out) = (stream.bypass(), stream.bypass());
         let (read, write) = tokio::io::split(stream);
         let mut reader = FrameReader::new(read, liveness.silence_max);
-        let sums = release.sums(is_unencrypted);
-        reader.expect(sums);
         reader.set_bypass(bypass_in);
         let shared = Arc::new(Shared {
             lane: options.lane,
             era: options.era,
             release,
-            sums,
             traffic: metrics::Traffic::of(options.lane),
             progress: reader.progress(),
             state: Mutex::new(State {
-                calls: Calls::new(
-                    options.in_flight_max,
-                    welcome.extensions.contains(&REPORTS_TIMEOUTS),
-                ),
+                calls: Calls::new(options.in_flight_max),
                 checks_at: None,
                 is_abandoned: false,
                 ended: None,
@@ -348,7 +332,7 @@ impl Shared {
             deadline_ms: u32::try_from(limit.as_millis()).unwrap_or(u32::MAX).max(1),
             era,
         };
-        Frame::summed(label, &request.body, request.payload, self.sums)
+        Frame::new(label, &request.body, request.payload)
             .inspect(|frame| self.traffic.sent(frame.wire_len()))
             .map_err(|error| self.finish(id, |_| Err(too_long(error))))
             .ok()

@@ -4,7 +4,7 @@
 mod admission;
 mod heartbeats;
 mod slow_links;
-mod unencrypted;
+mod wiretap;
 
 use super::*;
 use crate::authority::Authority;
@@ -474,7 +474,6 @@ async fn over_memory_in(era: Arc<CurrentEra>) -> (Connection, tokio::io::DuplexS
         .await
         .unwrap();
     let options = ConnectionOptions {
-        is_unencrypted: false,
         lane: Lane::Metadata,
         in_flight_max: 8,
         liveness: Liveness::default(),

@@ -19,7 +19,7 @@ pub enum PinRequest {
     Release,
     /// Compact disks with little room for a moment. One that has more to do reports an error.
     MakeRoom,
-    /// Report only the pins that disks have started with, and that no operator has ended. Requires feature level 6.
+    /// Report only the pins that disks have started with, and that no operator has ended.
     ShowBooted,
 }
 

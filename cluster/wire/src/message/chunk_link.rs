@@ -46,7 +46,7 @@ pub enum LinkObstacle {
     Damaged,
     /// Compaction is moving the source. That ends soon.
     Compacting,
-    /// The node does not know yet that the cluster has reached [`ringfort_ring::level::CHUNK_LINKS`].
+    /// The node has no layout yet. Only 0.6.0 answers so.
     Level,
 }
 

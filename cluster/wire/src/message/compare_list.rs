@@ -7,7 +7,7 @@ use ringfort_ring::register::acceptor::Refusal;
 use ringfort_types::id::ObjectKey;
 use serde::{Deserialize, Serialize};
 
-/// Check whether this replica would have listed the same rows. Requires feature level 1.
+/// Check whether this replica would have listed the same rows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompareListRequest {
     /// The original list request, with the shards to compare. Its limit on entries is ignored.

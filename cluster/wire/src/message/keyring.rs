@@ -1,4 +1,4 @@
-//! Messages about the built-in encryption keys, which every node keeps. They require feature level 3.
+//! Messages about the built-in encryption keys, which every node keeps.
 
 use serde::{Deserialize, Serialize};
 

@@ -24,10 +24,10 @@ pub struct ShardClaim {
 }
 
 /// A flag in [`ListRequest::examine_limit`]: a listing of uploads may omit the rows that [mention
-/// none](crate::glance::mentions_uploads). Nodes that do not know it take it for a high limit, apply their own, and send every row.
+/// none](crate::glance::mentions_uploads).
 pub const SPARSE_LISTING: u32 = 1 << 31;
 /// A flag in [`ListRequest::examine_limit`]: end the page after [`BRIEF_DEAD_ROWS`] consecutive dead rows, even if they belong to
-/// shards that were not requested. Requires feature level 6.
+/// shards that were not requested.
 pub const BRIEF_LISTING: u32 = 1 << 30;
 /// The number of consecutive dead rows that ends a [brief](BRIEF_LISTING) page.
 pub const BRIEF_DEAD_ROWS: usize = 256;
@@ -78,7 +78,7 @@ pub enum ListWhat {
     Objects,
     /// Rows with an open upload.
     Uploads,
-    /// Rows with a version, including the rows of older versions. Requires feature level 1.
+    /// Rows with a version, including the rows of older versions.
     Versions,
 }
 

@@ -231,21 +231,21 @@ requests! {
     12 DeleteChunks(DeleteChunksRequest) -> DeleteChunksReply;
     /// Note chunks that may have been missed.
     13 NoteChunks(NoteChunksRequest) -> NoteChunksReply;
-    /// Store a sealed chunk. Its payload bypasses TLS. Requires feature level 3, as do the next two.
+    /// Store a sealed chunk. Its payload bypasses TLS.
     14 StoreSealedChunk(StoreSealedChunkRequest) -> StoreChunkReply;
     /// Fetch a range of a sealed chunk. The answer's payload is unverified, and bypasses TLS.
     15 FetchSealedChunk(FetchSealedChunkRequest) -> FetchSealedChunkReply;
     /// Check a copy of a chunk, and replace it if it is damaged.
     16 VerifyChunk(VerifyChunkRequest) -> VerifyChunkReply;
-    /// List the fragments and whole copies of a chunk. Requires feature level 3.
+    /// List the fragments and whole copies of a chunk.
     17 FindPieces(FindPiecesRequest) -> FindPiecesReply;
-    /// Store a chunk as a link to an equal one. Requires feature level 4.
+    /// Store a chunk as a link to an equal one.
     140 LinkChunk(LinkChunkRequest) -> LinkChunkReply;
-    /// How large are the partitions on a node's disks? Requires feature level 4.
+    /// How large are the partitions on a node's disks?
     18 PartitionSizes(PartitionSizesRequest) -> PartitionSizesReply;
-    /// What has a node left to repair? Requires feature level 4.
+    /// What has a node left to repair?
     19 Backlog(BacklogRequest) -> BacklogReply;
-    /// Take, show or end the pins of a node's disks. Requires feature level 5.
+    /// Take, show or end the pins of a node's disks.
     42 Pin(PinRequest) -> PinReply;
     /// The digests of what replicas hold.
     30 Digests(DigestsRequest) -> DigestsReply;
@@ -259,13 +259,13 @@ requests! {
     35 FetchRows(FetchRowsRequest) -> FetchRowsReply;
     /// What a new member must adopt.
     36 SyncFacts(SyncFactsRequest) -> SyncFactsReply;
-    /// Where in a disk's log are these records? Requires feature level 5.
+    /// Where in a disk's log are these records?
     37 Locate(LocateRequest) -> LocateReply;
     /// Start a scrub, which reads back everything on a node's disks.
     40 StartScrub(StartScrubRequest) -> StartScrubReply;
     /// The progress and findings of a scrub.
     41 ScrubStatus(ScrubStatusRequest) -> ScrubStatusReply;
-    /// May this disk come back in? Requires feature level 6.
+    /// May this disk come back in?
     43 CheckDisk(CheckDiskRequest) -> CheckDiskReply;
     /// Which tombstones does a replica hold?
     45 SurveyTombstones(SurveyTombstonesRequest) -> SurveyTombstonesReply;
@@ -293,13 +293,13 @@ requests! {
     56 NoteRecovery(NoteRecoveryRequest) -> NoteRecoveryReply;
     /// What a restored disk held.
     160 SurveyCopy(SurveyCopyRequest) -> SurveyCopyReply;
-    /// How a restored disk was prepared. A release without feature level 6 refuses this as unknown.
+    /// How a restored disk was prepared.
     161 SurveyPreparation(SurveyPreparationRequest) -> Preparation;
     /// Hand over the certificate authority.
     57 FetchAuthority(FetchAuthorityRequest) -> FetchAuthorityReply;
-    /// Hand over the built-in encryption keys. Requires feature level 3.
+    /// Hand over the built-in encryption keys.
     90 FetchKeys(FetchKeysRequest) -> FetchKeysReply;
-    /// Add built-in encryption keys. Requires feature level 3.
+    /// Add built-in encryption keys.
     91 StoreKeys(StoreKeysRequest) -> StoreKeysReply;
     /// A node's state in the control register.
     58 ControlStanding(ControlStandingRequest) -> ControlStandingReply;
@@ -307,13 +307,13 @@ requests! {
     59 Usage(UsageRequest) -> UsageReply;
     /// The releases of a node and of its callers.
     60 Releases(ReleasesRequest) -> ReleasesReply;
-    /// Compare a listing with the rows held here. Requires feature level 1.
+    /// Compare a listing with the rows held here.
     61 CompareList(CompareListRequest) -> CompareListReply;
     /// How often a disk's partitions have changed.
     62 ChangeCounts(ChangeCountsRequest) -> ChangeCountsReply;
     /// A round has ended without an Accept.
     63 Withdraw(WithdrawRequest) -> WithdrawReply;
-    /// Omit these rows from later listings. Requires feature level 6.
+    /// Omit these rows from later listings.
     64 NoteDeadRows(NoteDeadRowsRequest) -> NoteDeadRowsReply;
     /// The background jobs that a node knows of.
     70 ListJobs(ListJobsRequest) -> ListJobsReply;
@@ -323,21 +323,21 @@ requests! {
     72 ListProcesses(ListProcessesRequest) -> ListProcessesReply;
     /// Remember a gateway's background jobs and its health.
     73 ReportProcess(ReportProcessRequest) -> ReportJobsReply;
-    /// The machine and the devices of a node's disks. Releases up to 0.6.0 refuse this as unknown.
+    /// The machine and the devices of a node's disks. Release 0.6.0 refuses this as unknown.
     74 ListHardware(ListHardwareRequest) -> ListHardwareReply;
-    /// Add a gateway's recent traffic to the node's history. Requires feature level 3.
+    /// Add a gateway's recent traffic to the node's history.
     120 ReportTraffic(ReportTrafficRequest) -> ReportTrafficReply;
-    /// That history. Requires feature level 3.
+    /// That history.
     121 ReadTraffic(ReadTrafficRequest) -> TrafficHistory;
-    /// Take traced requests, and say what readers are watching. Requires feature level 5, as does the next.
+    /// Take traced requests, and say what readers are watching.
     170 ReportTrace(ReportTraceRequest) -> Vec<TraceQuery>;
     /// Read traced requests.
     171 ReadTrace(TraceQuery) -> TracePage;
-    /// Is there work in any change feed? Requires feature level 3, as does the next.
+    /// Is there work in any change feed?
     130 SurveyFeeds(SurveyFeedsRequest) -> SurveyFeedsReply;
     /// List the keys of a bucket that have unpublished events.
     131 ListOutboxes(ListOutboxesRequest) -> ListOutboxesReply;
-    /// Keep the chunks of bodies that are being downloaded. Requires feature level 4, as does the next.
+    /// Keep the chunks of bodies that are being downloaded.
     150 HoldBodies(HoldBodiesRequest) -> HoldBodiesReply;
     /// Which of these bodies are being downloaded?
     151 HeldBodies(HeldBodiesRequest) -> HeldBodiesReply;

@@ -70,8 +70,7 @@ pub struct ProcessReport {
     pub latencies: Vec<super::DiskLatency>,
 }
 
-/// A kind of latency that belongs to no disk. It marks a process that waits for the CPU. Older releases skip it, because it counts
-/// no calls.
+/// A kind of latency that belongs to no disk. It marks a process that waits for the CPU, and counts no calls.
 const CPU_WAIT: &str = "cpu_wait";
 
 impl ProcessReport {

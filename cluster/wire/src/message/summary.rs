@@ -1,8 +1,7 @@
 //! What a listing says of an object or an open upload, and how that is encoded.
 //!
-//! The first release sends both without a storage class, each with one `Option`: whether there is an object, and whether an
-//! upload has a checksum. Values with a storage class use additional discriminants of that `Option`. No process receives one that
-//! it cannot read, because nothing has a storage class until every process supports that ([`ringfort_types::form::ExtensionTag::STORAGE_CLASS`]).
+//! Without a storage class, each has one `Option`: whether there is an object, and whether an upload has a checksum. Values with a
+//! storage class use additional discriminants of that `Option`.
 
 use ringfort_types::id::UploadId;
 use ringfort_types::labels;
@@ -230,7 +229,7 @@ mod tests {
         }
     }
 
-    /// The first release reads these: entries without a storage class must keep their encoding.
+    /// Entries without a storage class must keep their encoding.
     #[test]
     fn without_a_storage_class_the_bytes_are_those_of_the_first_release() {
         let ballot = [0; 17];

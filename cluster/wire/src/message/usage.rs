@@ -7,8 +7,7 @@ use serde::{Deserialize, Serialize};
 /// How much do these buckets hold?
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsageRequest {
-    /// The buckets. An empty list asks for those that the disk has not seen raised since the last recovery. Releases up to 0.5.0
-    /// then answer with nothing.
+    /// The buckets. An empty list asks for those that the disk has not seen raised since the last recovery.
     pub buckets: Vec<BucketId>,
 }
 

@@ -1,8 +1,7 @@
 //! What a listing says of a key's versions.
 //!
 //! It is encoded as plain [`Versions`], unless it has overrides, an original id or a stamp. Those use further discriminants of the
-//! first field's `Option`. No process receives one that it cannot read, because they need feature level 3, stamps level 4, and
-//! hidden versions level 5.
+//! first field's `Option`.
 
 use super::summary::{self, ObjectSummary};
 use ringfort_ring::ballot::Ballot;

@@ -22,7 +22,6 @@ pub(crate) async fn serve(stream: Stream, node: Identity, peer: Name, service: A
     let hello = read_hello(&mut reader).await.unwrap().unwrap();
     let accepted = hello::judge(&hello, Some(&peer), peer.cluster, shared.era.level()).unwrap();
     welcome(&mut write, &accepted, &shared).await.unwrap();
-    reader.expect(accepted.release.sums(false));
     // The caller sees how the connection ends.
     let _ = member::serve(&shared, peer, accepted, reader, write, None).await;
 }

@@ -4,7 +4,7 @@ use super::limits::{RequestPermit, acquire, semaphore};
 use super::serial_executor::SerialExecutor;
 use super::{Shared, Stream, error_frame, expect, finish, stopped, unavailable};
 use crate::error::{NodeError, NodeErrorCode};
-use crate::frame::{Frame, FrameType, Header, Label, OF_CHUNKS, OF_REGISTERS};
+use crate::frame::{Frame, FrameType, Header, Label, OF_REGISTERS};
 use crate::hello::Accepted;
 use crate::identity::Name;
 use crate::link::{FrameReader, LinkError, Outgoing, write_frames};
@@ -42,9 +42,7 @@ struct Connection {
     name: Name,
     lane: Lane,
     release: Release,
-    is_unencrypted: bool,
     has_bypass: bool,
-    reports_timeouts: bool,
     traffic: metrics::Traffic,
     permits: Arc<Semaphore>,
     queue: Queue,
@@ -86,13 +84,7 @@ pub(super) async fn serve(
     mut write: WriteHalf<Stream>,
     bypass: Option<Box<dyn Bypass>>,
 ) -> Result<(), LinkError> {
-    let Accepted {
-        lane,
-        release,
-        is_unencrypted,
-        reports_timeouts,
-        ..
-    } = accepted;
+    let Accepted { lane, release, .. } = accepted;
     let on_connection_max = shared.options.lane(lane).on_connection_max;
     let (queue, queued) = mpsc::channel(on_connection_max + 1);
     let connection = Arc::new(Connection {
@@ -100,8 +92,6 @@ pub(super) async fn serve(
         name,
         lane,
         release,
-        is_unencrypted,
-        reports_timeouts,
         has_bypass: bypass.is_some(),
         traffic: metrics::Traffic::of(lane),
         permits: semaphore(on_connection_max),
@@ -169,7 +159,7 @@ impl Connection {
         for id in overdue {
             // If the queue is full, the next check tries again.
             let send = |frame| self.queue.try_send(Outgoing { frame, hold: None }).is_ok();
-            if self.timeout_frame(id).is_none_or(send)
+            if send(self.timeout_frame(id))
                 && let Some((task, _)) = under_way.remove(&id)
             {
                 task.abort();
@@ -177,11 +167,10 @@ impl Connection {
         }
     }
 
-    /// `None` if the caller keeps the time itself.
-    fn timeout_frame(&self, id: u64) -> Option<Frame> {
+    /// Tells the caller that its request has timed out.
+    fn timeout_frame(&self, id: u64) -> Frame {
         let cancel = Label::plain(FrameType::Cancel, self.shared.era.get());
-        self.reports_timeouts
-            .then(|| Frame::bare(Label { id, ..cancel }))
+        Frame::bare(Label { id, ..cancel })
     }
 
     /// Starts a task that answers the request.
@@ -211,16 +200,14 @@ impl Connection {
             let frame = match admitted.and_then(|()| connection.begin(header.kind, &body, payload))
             {
                 Ok(begun) => connection.run(label, deadline, begun).await,
-                Err(error) => Some(error_frame(label, &error)),
+                Err(error) => error_frame(label, &error),
             };
             if let Some((task, _)) = connection.under_way.lock().remove(&header.id) {
                 task.detach();
             }
-            if let Some(frame) = frame {
-                let hold = Some(permit);
-                // If the queue is gone, so is the peer.
-                let _ = connection.queue.send(Outgoing { frame, hold }).await;
-            }
+            let hold = Some(permit);
+            // If the queue is gone, so is the peer.
+            let _ = connection.queue.send(Outgoing { frame, hold }).await;
         };
         let task = match OF_REGISTERS.contains(&header.kind) {
             true => Task::Serial(self.executor.spawn(answer)),
@@ -248,13 +235,8 @@ impl Connection {
         Ok((name, handled))
     }
 
-    /// The answer's frame, or `None` if the deadline passed and nobody is waiting for it.
-    async fn run(
-        &self,
-        label: Label,
-        deadline: Instant,
-        (name, handled): StartedRequest,
-    ) -> Option<Frame> {
+    /// The answer's frame, or a Cancel if the deadline has passed.
+    async fn run(&self, label: Label, deadline: Instant, (name, handled): StartedRequest) -> Frame {
         let shared = &self.shared;
         let asked = (label.kind, name);
         let started = Instant::now();
@@ -264,25 +246,22 @@ impl Connection {
             Err(_) => (self.timeout_frame(label.id), "expired"),
             Ok(Err(_)) => {
                 let error = unavailable("the service failed; the outcome is unknown");
-                (Some(error_frame(label, &error)), "panicked")
+                (error_frame(label, &error), "panicked")
             }
-            Ok(Ok(Err(error))) => (Some(error_frame(label, &error)), "refused"),
-            Ok(Ok(Ok((response, payload)))) => {
-                (Some(self.response(label, &response, payload)), "ok")
-            }
+            Ok(Ok(Err(error))) => (error_frame(label, &error), "refused"),
+            Ok(Ok(Ok((response, payload)))) => (self.response(label, &response, payload), "ok"),
         };
         shared.served.note(asked, self.lane, took, outcome);
         frame
     }
 
     fn response(&self, label: Label, response: &Response, payload: Payload) -> Frame {
-        let sums = self.release.sums(self.is_unencrypted);
         let frame = if let Response::FetchSealedChunk(reply) = response
             && let Some(file) = &reply.file
         {
             Frame::of_file(label, &response.encode(), file.clone())
         } else {
-            Frame::summed(label, &response.encode(), payload, sums)
+            Frame::new(label, &response.encode(), payload)
         };
         match frame {
             Ok(frame) => {
@@ -297,10 +276,6 @@ impl Connection {
     }
 
     fn judge(&self, header: &Header) -> Result<(), NodeError> {
-        if self.is_unencrypted && !OF_CHUNKS.contains(&header.kind) {
-            let what = "an unencrypted connection can only store and fetch chunks";
-            return Err(NodeError::new(NodeErrorCode::Unauthorised, what));
-        }
         if self.is_draining.load(Ordering::Acquire) {
             return Err(unavailable("the node is stopping"));
         }

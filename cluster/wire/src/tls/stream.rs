@@ -92,27 +92,7 @@ impl<S: Duplex> TlsStream<S> {
 
 impl Encrypted for TlsStream {
     fn bypass(&self) -> Option<Box<dyn Bypass>> {
-        if self.is_bypass {
-            return None;
-        }
         Some(Box::new(self.below_tls()))
-    }
-
-    fn leave_tls(&mut self) {
-        self.is_bypass = true;
-    }
-}
-
-impl TlsStream {
-    /// Waits until the peer has sent something after its last TLS record.
-    pub(crate) async fn readable(&self) -> io::Result<()> {
-        std::future::poll_fn(|cx| {
-            let mut session = self.session.lock();
-            Pin::new(&mut session.get_mut().0.socket)
-                .poll_fill_buf(cx)
-                .map_ok(|_| ())
-        })
-        .await
     }
 }
 

@@ -41,7 +41,6 @@ async fn over_slow_link() -> Connection {
         Echo::shared(),
     ));
     let options = ConnectionOptions {
-        is_unencrypted: false,
         lane: Lane::Metadata,
         in_flight_max: IN_FLIGHT_MAX,
         liveness: Liveness::default(),
