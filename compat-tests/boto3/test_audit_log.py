@@ -267,6 +267,6 @@ def test_lines_name_what_a_request_touched(server, client):
 
 def test_backups_and_wrong_admin_tokens_have_lines(server):
     assert http_status(f"{server.admin_endpoint}/admin/v1/keys", READY_SECONDS) == 401
-    server.run("backup", "metadata", "--unsealed", "--output", str(server.folder / "backup"))
+    server.run("backup", "create", "--unsealed", "--output", str(server.folder / "backup"))
     owed = {("127.0.0.1", "/admin/v1/keys", 401), ("127.0.0.1", "/admin/v1/backup/registers", 200)}
     wait_until(lambda: owed <= {(it["client"], it["path"], it["status"]) for it in server.lines("admin")}, "both lines", READY_SECONDS)

@@ -19,17 +19,8 @@ def set_rules(client, bucket, rules):
 @pytest.fixture
 def shared(s3, bucket):
     s3.put_object(Bucket=bucket, Key="k", Body=b"x")
-    if error_of_or_none(set_rules, s3, bucket, RULES) == (501, "NotImplemented"):
-        pytest.skip("the cluster's feature level is 0")
+    set_rules(s3, bucket, RULES)
     return bucket
-
-
-def error_of_or_none(call, *args):
-    try:
-        call(*args)
-    except Exception as error:
-        answer = getattr(error, "response", None)
-        return answer and (answer["ResponseMetadata"]["HTTPStatusCode"], answer["Error"]["Code"])
 
 
 def preflight(cluster, bucket, origin=PAGE, method="PUT", headers="content-type,x-amz-acl", gateway=0):

@@ -29,9 +29,7 @@ def test_fields_ask_for_what_headers_do(s3, bucket, post):
     tags = "<Tagging><TagSet><Tag><Key>a</Key><Value>b c</Value></Tag></TagSet></Tagging>"
     asked = {"x-amz-meta-name": "${filename}", "tagging": tags, "x-amz-storage-class": "GLACIER", "acl": "private"}
     conditions = [["starts-with", f"${name}", ""] for name in asked]
-    status, body, _ = post(conditions, **asked)
-    if (status, body) == (501, "NotImplemented"):
-        pytest.skip("the cluster's feature level is 0")
+    status, _, _ = post(conditions, **asked)
     assert status == 204
     there = s3.head_object(Bucket=bucket, Key="k")
     assert (there["Metadata"], there["StorageClass"]) == ({"name": "photo.png"}, "GLACIER")

@@ -3,7 +3,6 @@
 import re
 from datetime import datetime, timedelta, timezone
 
-import pytest
 from harness.clients import error_of
 
 
@@ -15,14 +14,6 @@ def set_rules(s3, bucket, *rules, **more):
     return s3.put_bucket_lifecycle_configuration(Bucket=bucket, LifecycleConfiguration={"Rules": list(rules)}, **more)
 
 
-@pytest.fixture
-def feature_level(s3, bucket):
-    """Clusters that an old release has made may not have rules yet."""
-    if error_of_or_none(lambda: set_rules(s3, bucket, rule())) == (501, "NotImplemented"):
-        pytest.skip("the cluster's feature level is 0")
-    s3.delete_bucket_lifecycle(Bucket=bucket)
-
-
 def error_of_or_none(call):
     try:
         call()
@@ -31,7 +22,7 @@ def error_of_or_none(call):
         return answer and (answer["ResponseMetadata"]["HTTPStatusCode"], answer["Error"]["Code"])
 
 
-def test_rules_are_read_as_they_were_set(s3, bucket, feature_level):
+def test_rules_are_read_as_they_were_set(s3, bucket):
     rules = [
         rule(ID="a", Filter={"And": {"Prefix": "x/", "Tags": [{"Key": "k", "Value": "v"}], "ObjectSizeGreaterThan": 5}}),
         rule(ID="b", Filter={"Prefix": "y/"}, Status="Disabled", NoncurrentVersionExpiration={"NoncurrentDays": 3}),
@@ -46,7 +37,7 @@ def test_rules_are_read_as_they_were_set(s3, bucket, feature_level):
     assert error_of(s3.get_bucket_lifecycle_configuration, Bucket=bucket) == (404, "NoSuchLifecycleConfiguration")
 
 
-def test_what_cannot_be_a_rule_changes_nothing(s3, bucket, feature_level):
+def test_what_cannot_be_a_rule_changes_nothing(s3, bucket):
     set_rules(s3, bucket, rule())
     for odd, owed in [
         (rule(ID="i" * 256), (400, "InvalidArgument")),
@@ -59,7 +50,7 @@ def test_what_cannot_be_a_rule_changes_nothing(s3, bucket, feature_level):
     assert s3.get_bucket_lifecycle_configuration(Bucket=bucket)["Rules"] == [rule()]
 
 
-def test_an_answer_says_when_the_object_expires(s3, bucket, feature_level):
+def test_an_answer_says_when_the_object_expires(s3, bucket):
     set_rules(s3, bucket, rule(ID="soon", Filter={"Prefix": "soon/"}))
     began = datetime.now(timezone.utc)
     answers = [

@@ -74,7 +74,7 @@ def test_a_backup_shows_what_there_is_and_brings_buckets_and_keys_back(two_clust
     path = old.folder / "backup"
     refused = command(old, "create", "--output", path, "--admin-endpoint", f"http://{old.node_admin[0]}", "--admin-token", old.admin_token)
     assert refused.returncode == 2 and "--key-file" in refused.stderr and not path.exists()
-    written = old.admin("backup", "metadata", "--unsealed", "--output", path)
+    written = old.admin("backup", "create", "--unsealed", "--output", path)
     assert path.stat().st_mode & 0o777 == 0o600
     assert written["objects"] == len(objects) and written["object_bytes"] == sum(map(len, objects.values())), written
     assert (written["buckets"], written["access_keys"], written["cluster_id"]) == (2, 3, old.cluster_id), written

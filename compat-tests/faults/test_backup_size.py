@@ -31,7 +31,7 @@ def test_a_large_backup_is_saved_and_restored_in_batches(tmp_path, request):
     with ThreadPoolExecutor(8) as pool:
         list(pool.map(add, range(POLICIES)))
     backup = tmp_path / "backup"
-    old.ringfort("backup", "metadata", "--unsealed", "--output", backup)
+    old.ringfort("backup", "create", "--unsealed", "--output", backup)
     assert 2 * backup.stat().st_size > 64 << 20, "in hexadecimal, it would fit into one request"
     assert new.ringfort("backup", "restore", backup, "--buckets-and-keys")["problems"] == []
     restored = new.ringfort("policy", "list")

@@ -160,7 +160,7 @@ def test_two_sites_switch_and_lose_only_what_they_report(tmp_path, set_up):
         wait_until(lambda: all((it["unsent"] or {}).get("is_complete") for it in roles(first).values()), "the count", 60, 0.5)
         assert error_of(writers.clients[0].put_object, Bucket="photos", Key="late", Body=b"") == REFUSED
         assert "replication-unsent" in [it["code"] for it in first.ringfort("doctor", codes=(1,))["findings"]]
-        assert "unsent" in second.run("replication", "failback", "--all").stderr
+        assert "unsent" in second.run("replication", "failover", "--all").stderr
         for bucket, decision in zip(BUCKETS, ("--keep", "--discard"), strict=True):
             folder = tmp_path / bucket
             assert "outdated" in first.run("replication", "unsent", bucket, "--discard", "--preview", "0-0").stderr

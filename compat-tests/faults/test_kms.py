@@ -144,7 +144,7 @@ def test_a_forced_rotation_reopens_a_store_whose_master_key_is_lost(make_store, 
     read(s3, ("plain",))
     assert [it["key"] for it in store.ringfort("verify", "--objects", "--quick", codes=(1,))["unreadable"]] == ["kms", "s3"]
     assert s3.list_objects_v2(Bucket="sealed", MaxKeys=1)["NextContinuationToken"]
-    store.ringfort("backup", "metadata", "--unsealed", "--output", store.folder / "backup")
+    store.ringfort("backup", "create", "--unsealed", "--output", store.folder / "backup")
 
 
 def test_keys_survive_the_first_disk_and_a_sealed_backup_restores_elsewhere(make_store, tmp_path):
@@ -153,7 +153,7 @@ def test_keys_survive_the_first_disk_and_a_sealed_backup_restores_elsewhere(make
     store.ringfort("kms", "create", "app")
     fill(s3)
     key_file.write_text(os.urandom(32).hex())
-    store.ringfort("backup", "metadata", "--output", backup, "--key-file", key_file)
+    store.ringfort("backup", "create", "--output", backup, "--key-file", key_file)
     assert keys.secret_key.encode() not in backup.read_bytes()
     store.process.kill()
     shutil.rmtree(store.data)

@@ -205,7 +205,7 @@ def lose_everything(cluster):
     s3.create_bucket(Bucket="a-bucket")
     s3.put_object(Bucket="a-bucket", Key="k", Body=b"lost")
     backup = cluster.folder / "backup"
-    cluster.admin("backup", "metadata", "--unsealed", "--output", backup)
+    cluster.admin("backup", "create", "--unsealed", "--output", backup)
     old = [d["id"] for n in cluster.admin("layout", "show")["nodes"] for d in n["disks"]]
     for node in cluster.nodes:
         node.kill()

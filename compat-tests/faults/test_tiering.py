@@ -247,7 +247,7 @@ def test_a_backup_brings_back_tiered_objects(store, remote, cold, tmp_path, then
     store.ringfort("tier", "sweep", "GLACIER", "--wait")
     expected, listed, bodies = [describe(s3, **it) for it in named], histories(s3, "locked"), remote_keys(there, cold) - {gone}
     store.ringfort("kms", "export", "--output", exported)
-    assert store.ringfort("backup", "metadata", "--unsealed", "--output", backup)["tiered_objects"] == 8
+    assert store.ringfort("backup", "create", "--unsealed", "--output", backup)["tiered_objects"] == 8
     store.process.kill()
     there.delete_object(Bucket=cold, Key=gone)
 
@@ -297,7 +297,7 @@ def test_a_trial_restore_leaves_out_remotes_and_fails_for_a_missing_body(store, 
     (gone,) = remote_keys(there, cold)
     s3.put_object(Bucket="photos", Key="kept", Body=body(1), StorageClass="GLACIER")
     store.ringfort("tier", "sweep", "GLACIER", "--wait")
-    store.ringfort("backup", "metadata", "--unsealed", "--output", backup)
+    store.ringfort("backup", "create", "--unsealed", "--output", backup)
     there.delete_object(Bucket=cold, Key=gone)
     with running_target(tmp_path / "trial", more=FAST) as trial:
         assert "photos/gone" in refusal(trial, "backup", "restore", backup, "--buckets-and-keys", "--tiered-objects", "--trial", codes=(1,))

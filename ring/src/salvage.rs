@@ -7,7 +7,6 @@
 use crate::ballot::Ballot;
 use crate::id::{DiskId, Epoch, PartitionId};
 use crate::layout::{Layout, Member, Row};
-use crate::level;
 use crate::quorum::Replica;
 use crate::recover::{Loss, begins_empty};
 use crate::restore::PartitionCopy;
@@ -39,15 +38,6 @@ impl CopyState {
 pub fn stranded(layout: &Layout, loss: &Loss) -> Vec<PartitionId> {
     let all = (0..layout.partition_count()).map(PartitionId);
     all.filter(|it| is_stranded(layout, loss, *it)).collect()
-}
-
-/// Whether only a cluster restore can merge these stranded partitions, because they hold keys and the feature level is too low.
-#[must_use]
-pub fn needs_restore(layout: &Layout, stranded: &[PartitionId]) -> bool {
-    layout.level < level::SALVAGE
-        && stranded
-            .iter()
-            .any(|it| it.0 < layout.standard_partitions())
 }
 
 pub(crate) fn is_stranded(layout: &Layout, loss: &Loss, partition: PartitionId) -> bool {

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What a release offers to programs: commands, flags, variables, exit codes, metrics, routes and JSON fields. None of it may go.
+"""What a release offers to programs: commands, flags, variables, exit codes, metrics, routes and JSON fields. Only REMOVED may go.
 
     surface.py write RINGFORT FILE   write down what this binary offers
     surface.py check RINGFORT FILE   a line for all that FILE has and this binary lacks; exit 1 if there is any
@@ -43,6 +43,14 @@ ENDS = (
     "node --data /nowhere/at/all", "unsafe-recover {at}", "completions bash", "config check server",
     "config check server --listen nonsense", "role show nobody {at}", "user delete nobody {at}",
 )  # fmt: skip
+# What the changelog lists with its upgrade step.
+REMOVED = {
+    "flag gateway --unencrypted-chunks",
+    "flag config check gateway --unencrypted-chunks",
+    "variable gateway RINGFORT_UNENCRYPTED_CHUNKS",
+    "variable config check gateway RINGFORT_UNENCRYPTED_CHUNKS",
+    "json status.damage.is_durable",
+}
 # A process that has just started measures itself step by step. This ends what hangs and judges no speed.
 SETTLED_WITHIN_SECONDS = 120
 # Other tests may fill the same file system meanwhile.
@@ -194,7 +202,7 @@ def main(mode, binary, path):
         print(f"{len(seen)} entries")
         return 0
     with open(path) as file:
-        wanted = set(file.read().splitlines())
+        wanted = set(file.read().splitlines()) - REMOVED
     gone = sorted(wanted - surface(binary, wanted))
     print(*gone[:30], sep="\n")
     print(f"{len(gone)} of {len(wanted)} entries of {os.path.basename(path)} are gone")

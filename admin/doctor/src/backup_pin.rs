@@ -55,7 +55,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         findings.push(if status.at_ms > pin.until_ms {
             let what = format!("The backup's pin is overdue since {until}. It no longer expires, because a node has started with it.");
             problem(FindingCode::BackupPinOverdue, "backup", what, steps)
-                .risking("Pinned disks free no space, and no new backup can begin. From feature level 6, no job deletes anything.")
+                .risking("Pinned disks free no space, and no new backup can begin. No job deletes anything.")
         } else {
             let what = format!("The disks are pinned for a backup, and free no space until {until}.");
             note(FindingCode::BackupPinned, "backup", what, steps)

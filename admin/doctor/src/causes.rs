@@ -5,7 +5,6 @@
 
 use ringfort_admin_api::finding::{CauseRule, FindingCode, OUTAGES};
 use ringfort_admin_api::health::{Cause, Finding};
-use ringfort_wire::cause::FailureCause;
 
 /// Gives each consequence its root cause, and puts it behind that. `findings` come worst first, and a cause takes the place of
 /// its worst consequence.
@@ -60,12 +59,6 @@ fn direct_cause(findings: &[Finding], at: usize) -> Option<usize> {
             CauseRule::Any(codes) => one_of(codes, ""),
             CauseRule::SameSubject(codes) => one_of(codes, &finding.about),
             CauseRule::Outage => OUTAGES.iter().find_map(|codes| one_of(codes, "")),
-            // A finding of release 0.3.0 names no claim and no cause, but quotes its error.
-            CauseRule::Failure if finding.claim.is_none() => named_by(
-                &finding
-                    .clone()
-                    .failing_with(FailureCause::of(&finding.what)),
-            ),
             CauseRule::Named(_) | CauseRule::Failure | CauseRule::Feature => None,
         })
     })
@@ -74,6 +67,7 @@ fn direct_cause(findings: &[Finding], at: usize) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ringfort_wire::cause::FailureCause;
 
     fn of(code: &str, about: &str) -> Finding {
         Finding {
@@ -133,10 +127,7 @@ mod tests {
 
     #[test]
     fn damage_and_the_faults_of_other_stores_are_never_consequences() {
-        let failing = |what: &str| Finding {
-            what: what.to_owned(),
-            ..of("tier-failing", "")
-        };
+        let failing = |why: &str| of("tier-failing", "").failing_with(FailureCause::of(why));
         check(
             &[
                 of("partitions-without-quorum", ""),

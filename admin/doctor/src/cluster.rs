@@ -91,7 +91,7 @@ fn stranded(status: &ClusterStatus) -> Option<Finding> {
         let is_unheard = !node.is_reachable || (!disk.is_absent && disk.writes_closed.is_none());
         is_missing && (is_unheard || disk.fault == Some(DiskFault::Opening))
     });
-    // Below feature level 4, the planner does not learn which replicas are damaged.
+    // The planner does not learn which replicas are damaged if their nodes report no backlog.
     let steps = match stranded.missing.is_empty() && !needs_operator(status) {
         true => stranded.finding.steps.clone(),
         false => planned(status),

@@ -10,7 +10,6 @@ use ringfort_admin_api::figures::{moment, span};
 use ringfort_admin_api::finding::FindingCode;
 use ringfort_admin_api::health::Finding;
 use ringfort_admin_api::message::ClusterStatus;
-use ringfort_admin_api::step::{Step, StepAction};
 
 /// How long a suspicion may wait for its check before it is worth a note, and before it is a problem.
 const SUSPICION_NOTE_MS: u64 = 60_000;
@@ -123,18 +122,6 @@ fn doubt(status: &ClusterStatus, damage: &DamageState) -> Option<(String, Option
     if let Some(group) = groups.find(|it| it.cause == DamageCause::Suspected) {
         return Some(suspicion(status, group, is_whole));
     }
-    if !damage.is_durable {
-        let what = "Below feature level 4, no schedule verifies the objects, and only the process that meets damage remembers it, until it restarts.";
-        let remedy = [
-            Step::new(
-                StepAction::Change,
-                "Once all processes are upgraded, run `ringfort layout apply --level 4`.",
-            ),
-            inspect("Until then, run `ringfort verify --objects`.").fallback(),
-        ];
-        let finding = note(FindingCode::DamageUnchecked, "", what.to_owned(), remedy);
-        return Some((what.to_owned(), Some(finding)));
-    }
     verification(status, damage, is_whole)
 }
 
@@ -238,7 +225,7 @@ fn names(group: &DamageGroup) -> String {
 mod tests {
     use super::*;
     use ringfort_admin_api::claim::ClaimState::{self, Broken, Confirmed, Unknown};
-    use ringfort_admin_api::damage::{DamagedVersion, METADATA, VerificationState};
+    use ringfort_admin_api::damage::{DamagedVersion, VerificationState};
     use ringfort_admin_api::message::NodeState;
 
     const DAY_MS: u64 = 86_400_000;
@@ -252,7 +239,6 @@ mod tests {
                 ..NodeState::default()
             }],
             damage: Some(DamageState {
-                is_durable: true,
                 verification: VerificationState {
                     period_ms: 7 * DAY_MS,
                     confirmed_ms: Some(10 * DAY_MS),
@@ -287,23 +273,6 @@ mod tests {
         check(&status, Unknown, &["verification-overdue"]);
         status.partitions.whole = 3;
         check(&status, Unknown, &[]);
-    }
-
-    #[test]
-    fn lost_metadata_needs_no_higher_level_without_versioning() {
-        let group = DamageGroup {
-            cause: DamageCause::BodyLost,
-            subject: METADATA.to_owned(),
-            ..DamageGroup::default()
-        };
-        let mut status = on_day(12, 9);
-        for (level, advice) in [
-            (5, "deleting the objects is enough"),
-            (6, "ends this problem"),
-        ] {
-            status.features.level = level;
-            assert!(loss(&status, &group).remedy.contains(advice));
-        }
     }
 
     #[test]

@@ -99,12 +99,7 @@ impl MoveGoal<'_> {
     }
 
     fn gives_up(&self, node: &NodeState) -> bool {
-        let is_named = |change: &WantedChange| matches!(change, WantedChange::Out { what } if *what == node.name || *what == node.id);
-        match self.nodes_out {
-            // A server of 0.3.0 does not list them.
-            [] => self.changes.iter().any(is_named),
-            ids => ids.contains(&node.id),
-        }
+        self.nodes_out.contains(&node.id)
     }
 
     fn outdated(&self, plan: &LayoutPlan, status: &ClusterStatus) -> Option<MoveVerdict> {
@@ -292,7 +287,7 @@ fn returning_node(status: &ClusterStatus) -> Option<&NodeState> {
     Some(node)
 }
 
-/// The plan, without its last full stop. Older releases send none.
+/// The plan, without its last full stop.
 fn advice(status: &ClusterStatus) -> String {
     match needs_operator(status) {
         true => in_words(&status.steps).trim_end_matches('.').to_owned(),

@@ -1,7 +1,7 @@
 //! Findings about people from a directory or an OpenID Connect provider. They warn before keys pause.
 
 use super::{note, problem};
-use crate::advice::{change, inspect, manual};
+use crate::advice::{inspect, manual};
 use ringfort_admin_api::claim::{Claim, ClaimKind};
 use ringfort_admin_api::figures::{moment, quoted, span};
 use ringfort_admin_api::finding::FindingCode;
@@ -44,11 +44,6 @@ pub(super) fn claims(status: &ClusterStatus) -> Vec<Claim> {
 
 fn unusable(evidence: &PeopleEvidence) -> Option<Finding> {
     let code = FindingCode::ProviderUnusable;
-    if evidence.lacks_level {
-        let what = "Nobody can sign in through the provider, because the feature level is below 6.";
-        let raise = "Upgrade every process, and run `ringfort layout apply --level 6`.";
-        return Some(problem(code, "", what.to_owned(), change(raise)));
-    }
     let issuer = evidence.unreachable_issuer.as_ref()?;
     let what = format!("This process cannot use the OpenID Connect provider {issuer}.");
     let remedy = "Check that the provider runs, and that this process reaches it and trusts its certificate. The log of this process has the error.";

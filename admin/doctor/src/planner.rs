@@ -50,11 +50,7 @@ pub fn plan(status: &ClusterStatus) -> Vec<Step> {
     if trial.has_control() {
         steps.extend(attempts::wait_for_disks(status));
         // The check of a disk can take hours, so in an outage the attempts come first.
-        if !attempts.is_empty()
-            && trial.is_available()
-            && trial.may_return_disks()
-            && trial.return_disks()
-        {
+        if !attempts.is_empty() && trial.is_available() && trial.return_disks() {
             steps.append(&mut trial.steps);
             steps.push(look_again());
             attempts[0].is_fallback = true;

@@ -127,8 +127,7 @@ fn owed_chunks(node: &NodeState, disk: &DiskState) -> Option<Finding> {
         ),
         None => (
             disk.missing_chunks,
-            "Nothing, if the number falls. Below feature level 4 it is unknown whether it does: if not, run `ringfort verify \
-             --objects`.",
+            "Nothing, if the number falls. If it does not, run `ringfort verify --objects`.",
         ),
     };
     let what = format!("{name} lacks {count} chunks and is fetching them.");

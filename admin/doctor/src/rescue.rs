@@ -2,11 +2,10 @@
 
 use crate::advice::{accept, inspect, manual, planned, reconnect, restart, run};
 use crate::planner::{still_planning, warn_of_outages};
-use ringfort_admin_api::damage::{CATALOG, DamageCause, DamageGroup, METADATA};
+use ringfort_admin_api::damage::{CATALOG, DamageCause, DamageGroup};
 use ringfort_admin_api::figures::quoted;
 use ringfort_admin_api::message::ClusterStatus;
 use ringfort_admin_api::step::{Step, StepAction};
-use ringfort_ring::level::LOST_ROWS;
 use ringfort_wire::message::DiskFault;
 
 pub(crate) const EXTRACT: &str = "Stop every node, and run `ringfort extract --versions --disk FOLDER --to EMPTY_FOLDER` with a --disk for every \
@@ -31,7 +30,7 @@ pub(super) fn steps(status: &ClusterStatus, group: &DamageGroup) -> Vec<Step> {
     } else {
         steps.extend([replace, check]);
     }
-    steps.extend(give_up(status, group));
+    steps.extend(give_up(group));
     steps
 }
 
@@ -105,20 +104,14 @@ fn is_given_up(status: &ClusterStatus, id: &str) -> bool {
     disks.any(|disk| disk.is_given_up() && disk.id.to_string() == id)
 }
 
-fn give_up(status: &ClusterStatus, group: &DamageGroup) -> Vec<Step> {
+fn give_up(group: &DamageGroup) -> Vec<Step> {
     let command = format!("`ringfort damage accept {}`", selection(group));
     let effect = match group.subject.as_str() {
         CATALOG => "deletes that record",
         _ => "deletes nothing",
     };
     let accept = accept(format!("{command} ends this problem and {effect}."));
-    if group.subject != METADATA || status.features.level >= LOST_ROWS.0 {
-        return vec![accept.only_if("they are lost for good")];
-    }
-    let raise = format!(
-        "Without versioning, overwriting or deleting the objects is enough. Only for a bucket with versioning, run `ringfort layout apply --level {LOST_ROWS}`, which rules out a rollback."
-    );
-    vec![Step::new(StepAction::Change, raise).fallback(), accept]
+    vec![accept.only_if("they are lost for good")]
 }
 
 fn selection(group: &DamageGroup) -> String {

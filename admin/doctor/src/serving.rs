@@ -76,7 +76,7 @@ pub(super) fn claims(status: &ClusterStatus) -> Vec<Claim> {
     let failing = ports(status).find(|(_, s3)| !s3.has_passed);
     let why = match (unreported(status), failing, ports(status).count()) {
         (Some(name), ..) => {
-            format!("{name} has sent no report: it has just started, or runs an older release.")
+            format!("{name} has sent no report: it has just started.")
         }
         (_, Some((name, _)), _) => format!("{name} has not passed its last probe."),
         (.., 0) => "No process has reported that it serves S3.".to_owned(),

@@ -8,7 +8,7 @@ use ringfort_ring::id::DiskId;
 use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::recover::Loss;
-use ringfort_ring::salvage::{needs_restore, stranded};
+use ringfort_ring::salvage::stranded;
 use ringfort_wire::message::SyncStatusReply;
 use std::collections::BTreeSet;
 
@@ -53,7 +53,7 @@ pub fn find(layout: &Layout, reports: &[SyncStatusReply]) -> Option<Stranded> {
         names(layout, &damaged)
     );
     // This step applies only if no member is missing. Otherwise the report shows the plan instead.
-    let remedy = crate::planner::salvage(layout, needs_restore(layout, &partitions), "");
+    let remedy = crate::planner::salvage(layout, "");
     let finding = problem(FindingCode::PartitionsWithoutQuorum, "", what, remedy)
         .risking("Requests for the keys of these partitions get 503, or a closed connection.");
     Some(Stranded {

@@ -713,12 +713,6 @@ fn the_feature_level_is_told_with_the_command_or_with_who_is_in_the_way() {
     };
     let possible = features(0, &[]).sentence();
     assert!(possible.contains("`ringfort layout apply --level 1`"));
-    let older = FeatureState {
-        newest: 3,
-        ..features(2, &[])
-    }
-    .sentence();
-    assert!(older.contains("older versions atomic") && !older.contains("Level 2"));
     let waiting = features(0, &["n2 is an older release"]).sentence();
     assert!(waiting.contains("n2 is an older release") && !waiting.contains("apply"));
     assert_eq!(

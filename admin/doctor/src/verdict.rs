@@ -10,8 +10,7 @@ use std::time::Duration;
 /// The pause between two checks, to rule out brief problems: a missed answer, a layout on its way.
 pub const SECOND_LOOK: Duration = Duration::from_secs(3);
 
-/// Completes a report from its findings and claims. Afterwards it has a problem exactly if a claim needs action, unless it came
-/// from a release without claims.
+/// Completes a report from its findings and claims. Afterwards it has a problem exactly if a claim needs action.
 #[must_use]
 pub fn conclude(mut report: Diagnosis) -> Diagnosis {
     break_claims(&report.findings, &mut report.claims);

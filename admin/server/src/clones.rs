@@ -9,7 +9,6 @@ use ringfort_admin_api::clone::{
 };
 use ringfort_admin_api::rights::Right;
 use ringfort_catalog::{CatalogError, CloneEnd, CloneRecord, Sharing};
-use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::ObjectKey;
 
 pub(crate) async fn list(
@@ -41,7 +40,6 @@ pub(crate) async fn start(
     // Whoever manages an account can give themselves a key that reads its buckets, so the copy opens nothing new to them.
     caller.require_for(Right::ManageAccounts, &source.owner)?;
     let catalog = &state.catalog;
-    catalog.require(ExtensionTag::BUCKET_SNAPSHOTS, "a clone")?;
     let name = parse_name(&request.bucket)?;
     if request.prefix.len() > ObjectKey::MAX_BYTES || request.prefix.contains('\0') {
         return Err(ApiError::invalid("no key can begin with that prefix"));

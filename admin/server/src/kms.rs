@@ -139,7 +139,6 @@ pub(crate) async fn evidence(
     };
     match checked {
         Ok(Ok(status)) => add_status(&mut evidence, status),
-        Ok(Err(KmsError::LevelTooLow(_))) if !kms.is_external() => {}
         Ok(Err(error)) => evidence.error = Some(error.to_string()),
         Err(_) => evidence.error = Some("it took too long".to_owned()),
     }
@@ -230,7 +229,6 @@ fn from_source(source: Source) -> KmsSource {
 impl From<KmsError> for ApiError {
     fn from(error: KmsError) -> Self {
         let (status, code) = match error {
-            KmsError::LevelTooLow(_) => (StatusCode::CONFLICT, "FeatureLevel"),
             KmsError::NoSuchKey(_) => (StatusCode::NOT_FOUND, "NoSuchKmsKey"),
             KmsError::KeyExists(_) => (StatusCode::CONFLICT, "KmsKeyExists"),
             KmsError::KeyMissing(_) => (StatusCode::CONFLICT, "KmsKeyMissing"),

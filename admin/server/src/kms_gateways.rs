@@ -10,7 +10,7 @@ use ringfort_kms::{CHECK_KEYS_JOB, KeyName, RENEW_TOKEN_JOB, Source, WATCH_KEYS_
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Every process that serves S3 has this job, also in older releases.
+/// Every process that serves S3 has this job.
 const GATEWAY_JOB: &str = "seal-credentials";
 /// A gateway needs this long at most to notice a new line, and to report it.
 const REPORTED_WITHIN: Duration = JOB_REPORT_EVERY.saturating_mul(2);
@@ -84,7 +84,7 @@ fn shortfall(list: &JobList, need: &Need) -> Shortfall {
         let lack = match need {
             Need::Line(mark) => match job(process, WATCH_KEYS_JOB).map(|it| &it.subject) {
                 None => {
-                    unchecked("it runs an older release");
+                    unchecked("it has just started");
                     None
                 }
                 Some(None) => Some("no --kms-key-file"),
@@ -149,7 +149,7 @@ mod tests {
             up("same", json!([serves, watches(Some("master new"), None), renews(None)])),
             up("behind", json!([serves, watches(Some("master old"), None), renews(Some("it ends"))])),
             up("bare", json!([serves, watches(None, Some("no key"))])),
-            up("older", json!([serves, renews(None)])),
+            up("starting", json!([serves, renews(None)])),
             up("storage", json!([])),
             { "name": "down", "role": "node", "state": "unreachable", "detail": "it is silent", "jobs": [] },
         ]);
@@ -169,7 +169,7 @@ mod tests {
         assert_eq!(
             found.unchecked,
             [
-                "older was not checked, because it runs an older release",
+                "starting was not checked, because it has just started",
                 "down was not checked, because it is silent"
             ]
         );

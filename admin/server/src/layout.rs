@@ -16,7 +16,6 @@ use ringfort_doctor::planner::{after_refusal, leaving};
 use ringfort_ring::change::{LayoutChange, UNCHANGED, apply, level_of};
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
-use ringfort_ring::level;
 use ringfort_ring::plan::preview_in;
 use ringfort_ring::readmit::{is_pending, returning};
 use ringfort_ring::space::{DiskReport, Space};
@@ -261,13 +260,10 @@ async fn survey_disks(
     let asked = answered.map(|status| async move {
         let node = status.node;
         let health = coordinator.ask_node(node, NodeHealthRequest {}).await;
-        let sizes = match layout.level >= level::PARTITION_SIZES {
-            true => coordinator
-                .ask_node(node, PartitionSizesRequest {})
-                .await
-                .ok(),
-            false => None,
-        };
+        let sizes = coordinator
+            .ask_node(node, PartitionSizesRequest {})
+            .await
+            .ok();
         Some(disk_reports(layout, status, &health.ok()?, sizes.as_ref()))
     });
     let answers = futures_util::future::join_all(asked).await;

@@ -78,12 +78,6 @@ pub(crate) fn has_provider(state: &AdminState) -> bool {
 
 #[boxed]
 pub(crate) async fn evidence(state: &AdminState) -> Result<PeopleEvidence, String> {
-    if state.catalog.require_people().is_err() {
-        return Ok(PeopleEvidence {
-            lacks_level: has_provider(state),
-            ..PeopleEvidence::default()
-        });
-    }
     let stored = tokio::time::timeout(EVIDENCE_TIMEOUT, stored_evidence(state));
     let (stored, unreachable_issuer) = tokio::join!(stored, unreachable_issuer(state));
     Ok(PeopleEvidence {

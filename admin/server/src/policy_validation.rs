@@ -103,20 +103,11 @@ pub(crate) async fn validate(
         dead_denial = policy.new_dead_denial(stored.map(|it| &it.rules)).cloned();
     }
     let diagnostics = policy.diagnostics;
-    let too_new = diagnostics.extended_syntax.and_then(|syntax| {
-        let message = state
-            .catalog
-            .require_extended_policies(&syntax.message)
-            .err()?
-            .to_string();
-        Some(PolicyError { message, ..syntax })
-    });
     Ok(PolicyValidation {
         errors: diagnostics
             .unsafe_statement
             .into_iter()
             .chain(dead_denial)
-            .chain(too_new)
             .map(Into::into)
             .collect(),
         warnings: diagnostics.warnings.into_iter().map(Into::into).collect(),

@@ -9,10 +9,8 @@ use ringfort_admin_api::quota::{
     AccountInfo, AccountList, GetAccounts, PutAccountQuota, PutBucketQuota, QuotaInfo, UsageInfo,
 };
 use ringfort_admin_api::rate_limit::RateLimitInfo;
-use ringfort_catalog::{Catalog, Quota};
+use ringfort_catalog::Quota;
 use ringfort_coordinator::{BucketRef, Coordinator};
-use ringfort_ring::level::LevelTooLow;
-use ringfort_types::form::ExtensionTag;
 use ringfort_wire::message::Usage;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,7 +25,6 @@ pub(crate) async fn set_of_bucket(
     caller: Caller,
     PutBucketQuota { name, body }: PutBucketQuota,
 ) -> Result<QuotaInfo, ApiError> {
-    check_level(&state.catalog)?;
     let bucket = state.catalog.require_bucket(&name).await?;
     let quota = of_info(body);
     state.catalog.set_bucket_quota(&bucket, quota).await?;
@@ -41,7 +38,6 @@ pub(crate) async fn set_of_account(
     caller: Caller,
     PutAccountQuota { name, body }: PutAccountQuota,
 ) -> Result<QuotaInfo, ApiError> {
-    check_level(&state.catalog)?;
     let quota = of_info(body);
     // A removal creates nothing. It may end the account, and must be safe to repeat.
     if quota != Quota::default() {
@@ -113,11 +109,6 @@ pub(crate) async fn usage_of(
         }
         sleep(RETRY_INTERVAL).await;
     }
-}
-
-/// Refuses quotas until the cluster can store them.
-pub(crate) fn check_level(catalog: &Catalog) -> Result<(), LevelTooLow> {
-    catalog.require(ExtensionTag::QUOTA, "a quota")
 }
 
 pub(crate) fn to_info(quota: Quota) -> QuotaInfo {

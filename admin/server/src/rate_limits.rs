@@ -7,9 +7,7 @@ use crate::error::ApiError;
 use ringfort_admin_api::rate_limit::{
     PutAccountRateLimit, PutBucketRateLimit, PutKeyRateLimit, RateLimitInfo,
 };
-use ringfort_catalog::{Catalog, RateLimit};
-use ringfort_ring::level::LevelTooLow;
-use ringfort_types::form::ExtensionTag;
+use ringfort_catalog::RateLimit;
 
 pub(crate) async fn set_of_account(
     state: AdminState,
@@ -33,7 +31,6 @@ pub(crate) async fn set_of_bucket(
     PutBucketRateLimit { name, body }: PutBucketRateLimit,
 ) -> Result<RateLimitInfo, ApiError> {
     let catalog = &state.catalog;
-    check_level(catalog)?;
     let bucket = catalog.require_bucket(&name).await?;
     let limit = of_info(body);
     catalog.set_bucket_rate_limit(&bucket, limit).await?;
@@ -47,17 +44,11 @@ pub(crate) async fn set_of_key(
     caller: Caller,
     PutKeyRateLimit { id, body: request }: PutKeyRateLimit,
 ) -> Result<RateLimitInfo, ApiError> {
-    check_level(&state.catalog)?;
     let limit = of_info(request);
     let account = state.catalog.set_key_rate_limit(&id, limit).await?;
     let value = in_words(limit.requests, "requests", limit.bytes);
     caller.changed(&account, "SetAccessKeyLimit", &id, &value);
     Ok(request)
-}
-
-/// Refuses rate limits until the cluster can store them.
-pub(crate) fn check_level(catalog: &Catalog) -> Result<(), LevelTooLow> {
-    catalog.require(ExtensionTag::RATE_LIMIT, "a rate limit")
 }
 
 /// A quota or a rate limit, formatted for the audit log.

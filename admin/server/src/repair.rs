@@ -40,7 +40,7 @@ pub(crate) async fn show_repair(
     let layout = coordinator.layout().ok_or_else(ApiError::not_formed)?;
     let (replies, backlogs) = tokio::join!(
         coordinator.ask_all_nodes(&RepairStatusRequest {}),
-        Backlogs::gather(coordinator, &layout)
+        Backlogs::gather(coordinator)
     );
     let nodes = replies.into_iter().map(|(id, reply)| {
         let name = name_of(&layout, id);

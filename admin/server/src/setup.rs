@@ -6,7 +6,6 @@ use crate::error::ApiError;
 use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
 use ringfort_admin_api::setup::{ExportedSetup, GetSetup, PostSetup, SetupReport};
 use ringfort_admin_api::site::SiteRole;
-use ringfort_ring::level;
 use ringfort_setup::{Author, PlanOptions, Setup, SetupError, Store};
 use serde_json::Value;
 
@@ -27,7 +26,7 @@ pub(crate) async fn export(
             snapshot.namesakes.join("; ")
         )));
     }
-    if query.operator != Some(true) || state.catalog.level() < Some(level::EXPORTED_OPERATORS) {
+    if query.operator != Some(true) {
         let accounts = snapshot.setup.accounts.values_mut();
         accounts
             .flat_map(|it| it.keys.values_mut())

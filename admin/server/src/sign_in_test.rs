@@ -21,13 +21,6 @@ pub(crate) async fn run(
         account: people::account(&state).await?,
         ..SignInTest::default()
     };
-    test.problems.extend(
-        state
-            .catalog
-            .require_people()
-            .err()
-            .map(|it| it.to_string()),
-    );
     if let Some(found) = find(&state, &name, &mut test).await? {
         describe(&state, &found, &mut test).await?;
         judge(&state, &found, &mut test).await?;

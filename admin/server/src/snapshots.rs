@@ -11,7 +11,6 @@ use ringfort_admin_api::snapshot::{
     SnapshotList, SnapshotSchedule,
 };
 use ringfort_catalog::{Bucket, Catalog, Snapshot, SnapshotError};
-use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -155,9 +154,6 @@ pub(crate) async fn release_hold(
 #[boxed]
 pub(crate) async fn evidence(state: &AdminState) -> SnapshotEvidence {
     let catalog = &state.catalog;
-    if !catalog.supports(ExtensionTag::BUCKET_SNAPSHOTS) {
-        return Ok(Vec::new());
-    }
     let buckets = timeout(EVIDENCE_TIMEOUT, catalog.buckets_with_snapshots()).await;
     let buckets = buckets.map_err(|_| "reading the buckets took too long".to_owned())?;
     let buckets = buckets.map_err(|error| error.to_string())?;
@@ -211,7 +207,7 @@ fn to_info(bucket: &Bucket, snapshot: &Snapshot) -> SnapshotInfo {
     let noted = bucket.snapshots.notes.of_copy.get(&snapshot.generation);
     let since_ms = bucket.role.as_ref().map_or(0, |it| it.since_ms);
     SnapshotInfo {
-        // Below feature level 5, nothing is noted.
+        // An old snapshot may have no note.
         is_of_copy: noted.is_some() || (bucket.is_copy() && since_ms <= snapshot.created_ms),
         complete_before_ms: noted.copied().flatten(),
         name: snapshot.name.clone(),

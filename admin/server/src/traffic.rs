@@ -8,7 +8,6 @@ use ringfort_admin_api::endpoints;
 use ringfort_coordinator::{Coordinator, metrics};
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::Layout;
-use ringfort_ring::level;
 use ringfort_wire::message::{
     Call, ReadTrafficRequest, ReportTrafficRequest, TRAFFIC_INTERVAL_MS, TRAFFIC_INTERVALS,
     TrafficCounts, TrafficHistory,
@@ -27,7 +26,7 @@ const CALL_TIMEOUT_MS: u64 = 1_000;
 pub(crate) struct Traffic {
     /// The length of a sample.
     interval_s: u64,
-    /// False if the samples cover only this process: below feature level 3, or if no control node answers.
+    /// False if the samples cover only this process, because no control node answers.
     is_cluster_wide: bool,
     /// Oldest first, without gaps.
     samples: Vec<TrafficSample>,
@@ -119,9 +118,7 @@ async fn ask<C: Call + Clone>(
     nodes: fn(&Layout) -> Vec<NodeId>,
     request: C,
 ) -> Vec<C::Reply> {
-    let layout = coordinator
-        .layout()
-        .filter(|layout| layout.level >= level::TRAFFIC_REPORTS);
+    let layout = coordinator.layout();
     let mut calls = Vec::new();
     for node in layout.as_deref().map(nodes).unwrap_or_default() {
         calls.push(timeout(

@@ -36,7 +36,6 @@ use std::process::ExitCode;
 pub(crate) enum BackupCommand {
     /// Write the layout, buckets, access keys and the index of all objects to a file, without the objects' data. It
     /// needs --key-file or --unsealed
-    #[command(alias = "metadata")]
     Create(MetadataArgs),
     /// Verify a backup and show its contents
     Show(ShowArgs),

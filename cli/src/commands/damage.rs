@@ -85,11 +85,6 @@ pub(crate) async fn run(command: DamageCommand) -> Result<ExitCode, Failure> {
         }
     };
     selection.admin.print(&all.page, |_| outln!("{summary}"))?;
-    if !all.page.is_durable {
-        errln!(
-            "below feature level 4, each process has its own damage log, and forgets it when it restarts"
-        );
-    }
     Ok(success_if(!is_open || all.count == 0))
 }
 

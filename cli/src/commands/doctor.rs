@@ -6,11 +6,10 @@ use crate::commands::output::{print_table, printable, span};
 use crate::failure::{FAILED, Failure};
 use clap::Args;
 use ringfort_admin_api::claim::{Claim, ClaimState};
-use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_admin_api::health::{Diagnosis, Finding, GetDiagnosis};
 use ringfort_admin_api::step::{Step, in_words};
 use ringfort_doctor::advice::manual;
-use ringfort_doctor::{SECOND_LOOK, conclude, confirmed, with_own_clock};
+use ringfort_doctor::{SECOND_LOOK, confirmed, with_own_clock};
 use ringfort_wire::environment::Environment;
 use std::process::ExitCode;
 
@@ -31,10 +30,10 @@ pub(crate) struct DoctorArgs {
 pub(crate) async fn run(args: DoctorArgs) -> Result<ExitCode, Failure> {
     let client = args.admin.client()?;
     let began = tokio::time::Instant::now();
-    let mut report = look(&client).await?;
+    let mut report = client.call(GetDiagnosis {}).await?;
     if report.findings.iter().any(|finding| finding.may_pass) {
         tokio::time::sleep_until(began + SECOND_LOOK).await;
-        report = confirmed(&report, look(&client).await?);
+        report = confirmed(&report, client.call(GetDiagnosis {}).await?);
     }
     let now_ms =
         crate::embedded::host().map_or_else(|| Environment::os().now_ms(), |it| it.now_ms());
@@ -46,16 +45,6 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<ExitCode, Failure> {
     Ok(match report.has_problems() {
         false => ExitCode::SUCCESS,
         true => ExitCode::from(FAILED),
-    })
-}
-
-/// Gets the report.
-pub(crate) async fn look(client: &AdminClient) -> Result<Diagnosis, AdminError> {
-    let report = client.call(GetDiagnosis {}).await?;
-    // Release 0.3.0 sends findings alone.
-    Ok(match report.headline.is_empty() {
-        true => conclude(report),
-        false => report,
     })
 }
 
@@ -191,10 +180,6 @@ fn paragraph(report: &Diagnosis, cause: &Finding, is_verbose: bool) -> Vec<Strin
 
 /// The steps of a finding, with a reference in the place of a plan that an earlier problem shows.
 fn unprinted_steps(report: &Diagnosis, cause: &Finding) -> Vec<Step> {
-    // Releases before 0.6.0 send no steps.
-    if cause.steps.is_empty() {
-        return vec![manual(&cause.remedy)];
-    }
     let mut steps = cause.steps.clone();
     let earlier = report.causes().take_while(|it| *it != cause);
     let mut problems = earlier.filter(|it| it.is_problem);
@@ -268,13 +253,14 @@ fn claim_row(claim: &Claim, now_ms: u64) -> Vec<String> {
 mod tests {
     use super::*;
     use ringfort_admin_api::claim::ClaimKind;
+    use ringfort_doctor::conclude;
 
     fn finding(code: &str, is_problem: bool, what: &str) -> Finding {
         Finding {
             code: code.to_owned(),
             is_problem,
             what: what.to_owned(),
-            remedy: "Act.".to_owned(),
+            steps: vec![manual("Act.")],
             ..Finding::default()
         }
     }

@@ -3,10 +3,9 @@
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{missing, moment, print_record, print_table, printable};
 use crate::commands::sign_in_test::{self, TestArgs};
-use crate::failure::{Failure, OLDER_RELEASE};
+use crate::failure::Failure;
 use crate::input::text;
 use clap::{Args, Subcommand};
-use ringfort_admin_api::client::AdminError;
 use ringfort_admin_api::identity::{
     GetIdentities, IdentityChange, IdentityInfo, IdentityList, PostIdentityChange,
 };
@@ -293,20 +292,7 @@ pub(crate) async fn change(account: &AccountArgs, change: &IdentityChange) -> Re
             body,
         })
         .await;
-    // Some older releases cannot read these changes.
-    let is_new = matches!(
-        change,
-        IdentityChange::DisableUser { .. }
-            | IdentityChange::EnableUser { .. }
-            | IdentityChange::LinkGroup { .. }
-            | IdentityChange::UnlinkGroup { .. }
-    );
-    let changed = changed.map_err(|error| match error {
-        AdminError::Refused { problem, .. } if is_new && problem.code == "Malformed" => {
-            Failure::failed(OLDER_RELEASE)
-        }
-        error => Failure::failed(error),
-    })?;
+    let changed = changed.map_err(Failure::failed)?;
     account.admin.print(&changed, |changed| {
         outln!("{}", printable(&changed.done));
     })

@@ -1,9 +1,7 @@
 //! `ringfort remote`: the other S3 stores to which buckets can be replicated.
 
-use crate::commands::admin_args::{AdminArgs, strict};
-use crate::commands::definition::{
-    AccountArgs, account_list, kept_accounts, needs_accounts, print_removed, print_unreadable,
-};
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::definition::{AccountArgs, account_list, print_removed, print_unreadable};
 use crate::commands::output::{bytes, missing, print_record, print_table, printable};
 use crate::commands::quota::{self, Limit};
 use crate::failure::Failure;
@@ -90,22 +88,10 @@ pub(crate) struct AddArgs {
 pub(crate) async fn run(command: RemoteCommand) -> Result<(), Failure> {
     match command {
         RemoteCommand::Create(args) => {
-            let (NameArgs { name, admin }, mut request) = (&args.remote, args.request()?);
-            let client = admin.client()?;
-            let put = |body| {
-                client.call(PutRemote {
-                    name: name.clone(),
-                    body,
-                })
-            };
-            let mut added = put(request.clone()).await;
-            if needs_accounts(&added) {
-                let all = client.call(GetRemotes {}).await.map_err(strict)?.remotes;
-                let listed = all.into_iter().find(|it| it.name == *name);
-                request.accounts = kept_accounts(listed.map(|it| it.accounts));
-                added = put(request).await;
-            }
-            show(admin, &added.map_err(strict)?, "was tested and defined")?;
+            let (NameArgs { name, admin }, body) = (&args.remote, args.request()?);
+            let name = name.clone();
+            let added = admin.call_strict(PutRemote { name, body }).await?;
+            show(admin, &added, "was tested and defined")?;
         }
         RemoteCommand::Test(NameArgs { name, admin }) => {
             let tested = admin.call_strict(PostRemoteTest { name }).await?;
@@ -169,7 +155,7 @@ impl AddArgs {
                 allows_version_deletes: self.allow_version_deletes,
                 ..self.store.definition()?
             },
-            accounts: self.store.accounts.for_request(self.replace),
+            accounts: self.store.accounts.for_request(),
             replace: self.replace,
         })
     }

@@ -54,14 +54,8 @@ pub(crate) enum ReplicationCommand {
         #[arg(long)]
         accept: bool,
     },
-    /// Try the keys that keep failing now
-    #[command(hide = true)]
-    Retry(LinkArgs),
     /// Go on after `unsafe-recover`, which pauses replication
     Resume(LinkArgs),
-    /// Look at every key again, and send what the destination lacks
-    #[command(hide = true)]
-    Resync(LinkArgs),
     /// Send what the destination lacks, and retry failing keys. A lost destination is set up again
     Repair(LinkArgs),
     /// Stop replicating a bucket. The copy stays
@@ -69,7 +63,6 @@ pub(crate) enum ReplicationCommand {
     /// At the second site: make a copy read-only, name the way back, and let the leader hand over to it
     Standby(failover::StandbyArgs),
     /// At the leader: hand over to the other site without losing a write. The same command there switches back
-    #[command(alias = "failback")]
     Failover(failover::FailoverArgs),
     /// At the second site: take over from a leader that is lost, and show up to when the copy is complete
     Promote(failover::SwitchArgs),
@@ -143,9 +136,7 @@ pub(crate) async fn run(command: ReplicationCommand) -> Result<ExitCode, Failure
         ReplicationCommand::Promote(args) => return failover::promote(args).await,
         ReplicationCommand::Role(args) => return failover::role(args).await,
         ReplicationCommand::Unsent(args) => return unsent::run(args).await,
-        ReplicationCommand::Retry(args) => (args, LinkAction::Retry),
         ReplicationCommand::Resume(args) => (args, LinkAction::Resume),
-        ReplicationCommand::Resync(args) => (args, LinkAction::Resync),
         ReplicationCommand::Repair(args) => (args, LinkAction::Repair),
         ReplicationCommand::Delete(args) => (args, LinkAction::Remove),
     };

@@ -144,11 +144,6 @@ fn print_plan(plan: &SetupReport, file: &LoadedSetup, prunes: bool) {
             "note: to end what stays, give a field an empty value or a key `active: false`, or use --prune"
         );
     }
-    if plan.risks.is_none() {
-        outln!(
-            "note: the server runs an older release, which marks no risks and lists nothing as undeclared"
-        );
-    }
     for note in file.explain(&plan.notes).lines() {
         outln!("note: {}", printable(note));
     }

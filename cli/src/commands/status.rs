@@ -35,7 +35,7 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
     let (status, report) = match args.admin.json {
         true => (client.call(GetStatus {}).await?, None),
         false => {
-            let (status, report) = overview(|deadline| look(&client, deadline)).await?;
+            let (status, report) = overview(|| look(&client)).await?;
             (status, Some(report))
         }
     };
@@ -75,38 +75,25 @@ fn still_to_move(left: &LayoutPlan) -> Option<String> {
 /// The status, and the report that `doctor` prints or why there is none.
 type Look = (ClusterStatus, Result<Diagnosis, String>);
 
-async fn look(client: &AdminClient, deadline: Instant) -> Result<Look, AdminError> {
-    match client.call(GetOverview {}).await {
-        Ok(both) => Ok((both.status, both.report.ok_or_else(|| TOO_SLOW.to_owned()))),
-        // Releases before 0.5.0 serve them only separately.
-        Err(AdminError::Refused { status: 404, .. }) => {
-            let report = async {
-                let report = timeout_at(deadline, doctor::look(client)).await;
-                report
-                    .map_err(|_| TOO_SLOW.to_owned())?
-                    .map_err(|error| error.to_string())
-            };
-            let (status, report) = tokio::join!(client.call(GetStatus {}), report);
-            Ok((status?, report))
-        }
-        Err(error) => Err(error),
-    }
+async fn look(client: &AdminClient) -> Result<Look, AdminError> {
+    let both = client.call(GetOverview {}).await?;
+    Ok((both.status, both.report.ok_or_else(|| TOO_SLOW.to_owned())))
 }
 
 /// Looks twice if a problem may pass. The status and the report always come from the same look.
 async fn overview<F: Future<Output = Result<Look, AdminError>>>(
-    mut look: impl FnMut(Instant) -> F,
+    mut look: impl FnMut() -> F,
 ) -> Result<Look, AdminError> {
     let began = Instant::now();
     let deadline = began + REPORT_TIMEOUT;
-    let (status, report) = look(deadline).await?;
+    let (status, report) = look().await?;
     if let Ok(first) = &report
         && first.needs_second_look()
         && began.elapsed() * 2 + SECOND_LOOK <= REPORT_TIMEOUT
     {
         tokio::time::sleep(SECOND_LOOK).await;
         // Without a second look, the first one stands.
-        if let Ok(Ok((status, Ok(second)))) = timeout_at(deadline, look(deadline)).await {
+        if let Ok(Ok((status, Ok(second)))) = timeout_at(deadline, look()).await {
             return Ok((status, Ok(confirmed(first, second))));
         }
     }
@@ -478,7 +465,7 @@ mod tests {
         let unfinished = (seen(3).0, Err(TOO_SLOW.to_owned()));
         for (second, is_back) in [(seen(3), true), (unfinished, false)] {
             let mut looks = vec![second, seen(2)];
-            let next = |_| std::future::ready(Ok(looks.pop().unwrap()));
+            let next = || std::future::ready(Ok(looks.pop().unwrap()));
             let (status, report) = overview(next).await.unwrap();
             let text = summary(&status, report.as_ref()).join("\n");
             assert_eq!(text.contains("replicated  YES"), is_back, "{text}");

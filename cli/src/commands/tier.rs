@@ -1,9 +1,7 @@
 //! `ringfort tier`: storage classes that live in another S3 store. With `--wait`, exit code 1 if anything is left undone.
 
-use crate::commands::admin_args::{AdminArgs, strict};
-use crate::commands::definition::{
-    account_list, kept_accounts, needs_accounts, print_removed, print_unreadable,
-};
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::definition::{account_list, print_removed, print_unreadable};
 use crate::commands::output::{Column, bytes, moment, print_columns, print_warnings, printable};
 use crate::commands::remote::StoreArgs;
 use crate::commands::wait::{self, Progress, Verdict};
@@ -83,22 +81,9 @@ pub(crate) struct AddArgs {
 pub(crate) async fn run(command: TierCommand) -> Result<(), Failure> {
     match command {
         TierCommand::Create(args) => {
-            let (ClassArgs { class, admin }, mut request) = (&args.tier, args.request()?);
-            let client = admin.client()?;
-            let put = |body| {
-                client.call(PutTier {
-                    name: class.clone(),
-                    body,
-                })
-            };
-            let mut added = put(request.clone()).await;
-            if needs_accounts(&added) {
-                let all = client.call(GetTiers {}).await.map_err(strict)?.tiers;
-                let listed = all.into_iter().find(|it| it.name == *class);
-                request.accounts = kept_accounts(listed.map(|it| it.accounts));
-                added = put(request).await;
-            }
-            let added = added.map_err(strict)?;
+            let (ClassArgs { class, admin }, body) = (&args.tier, args.request()?);
+            let name = class.clone();
+            let added = admin.call_strict(PutTier { name, body }).await?;
             let outcome = if added.warnings.is_empty() {
                 "was tested and defined"
             } else {
@@ -159,7 +144,7 @@ impl AddArgs {
             },
             secret_key: store.secret_key,
             ca_pem: store.ca_pem,
-            accounts: self.store.accounts.for_request(self.replace),
+            accounts: self.store.accounts.for_request(),
             replace: self.replace,
         })
     }
@@ -207,8 +192,6 @@ fn conclude(tier: &mut TierInfo, action: TierAction) -> Option<String> {
     }
     let why = tier.sweep_failure();
     match tier.verdict() {
-        // Scripts must keep working against a release whose scans compare nothing.
-        ScanVerdict::Unchecked if !tier.compares_bodies => tier.warnings.extend(why),
         ScanVerdict::Intact(check) if tier.warnings.is_empty() => {
             let refusal = check.hidden_rules.clone();
             let warning = |it| format!("the store's lifecycle rules were not checked ({it})");

@@ -59,7 +59,7 @@ const GROUPS: &[Group] = &[
     },
 ];
 
-/// Each verb with its synonyms. Scripts for older releases rely on the first ones.
+/// Each verb with its synonyms.
 const SYNONYMS: [(&str, &[&str]); 6] = [
     ("create", &["add"]),
     ("list", &["ls"]),

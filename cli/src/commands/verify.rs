@@ -84,13 +84,6 @@ pub(crate) async fn run(args: VerifyArgs) -> Result<ExitCode, Failure> {
     match ended {
         Ok(()) if is_json => {}
         Ok(()) => outln!("{}", summary(&report)),
-        Err(StopReason::Admin(AdminError::Refused { problem, .. }))
-            if problem.code == "NoSuchRoute" && !args.objects =>
-        {
-            errln!(
-                "only the disks were checked: upgrade the process at the admin endpoint to check objects"
-            );
-        }
         Err(why) => return Err(Failure::failed(format!("cannot check all objects: {why}"))),
     }
     Ok(if report.is_clean() {

@@ -59,7 +59,7 @@ pub struct DamagePage {
     pub versions: Vec<DamagedVersion>,
     /// How many records a check has ended.
     pub ended: u64,
-    /// Whether the log survives restarts and is the same in all processes. That needs feature level 4.
+    /// Always true. The command line of 0.6.0 cannot read a page without it.
     pub is_durable: bool,
     /// Where to continue; `None` after the last page.
     pub next: Option<String>,
@@ -119,8 +119,6 @@ pub struct DamagedVersion {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct DamageState {
-    /// Whether the log survives restarts and is the same in all processes. That needs feature level 4.
-    pub is_durable: bool,
     /// Why the log could not be read.
     pub error: Option<String>,
     /// The open records, by cause and subject. Accepted losses are left out.

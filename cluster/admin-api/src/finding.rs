@@ -137,8 +137,8 @@ findings! {
     CopyNotRestored = "copy-not-restored", Readable, [], "Stop every node, and run `ringfort cluster restore --auto` on each.";
     /// Some versions may be damaged, and their check has not finished.
     DamageSuspected = "damage-suspected", Readable, [Named(&[TierFailing])], "Bring back what the check waits for, and run `ringfort damage check`.";
-    /// The damage log cannot be read, or the feature level is below 4.
-    DamageUnchecked = "damage-unchecked", Readable, [Any(QUORUM)], "Run `ringfort damage list`, or raise the level.";
+    /// The damage log cannot be read.
+    DamageUnchecked = "damage-unchecked", Readable, [Any(QUORUM)], "Run `ringfort damage list`.";
     /// The verification of all versions has stood still for an hour, or takes longer than its period.
     VerificationOverdue = "verification-overdue", Readable, [Named(&[JobStalled]), Any(QUORUM)],
         "Check that a gateway runs, and read `ringfort jobs --errors`. If it is slow, use `--index-dir` or raise `--verify-interval`.";
@@ -421,8 +421,8 @@ findings! {
     SecretOnDisk = "secret-on-disk", Cluster, [], "Save it elsewhere, and remove it with `shred -u`.";
     /// A Vault token is about to expire, or cannot be renewed.
     VaultToken = "vault-token", Cluster, [Named(&[VaultToken])], "Put a periodic token into `--vault-token-file`.";
-    /// Nobody can sign in through a provider: the feature level is below 6, or the OpenID Connect provider does not answer.
-    ProviderUnusable = "provider-unusable", Cluster, [], "Raise the level, or check the provider and the network.";
+    /// Nobody can sign in through the OpenID Connect provider, because it does not answer.
+    ProviderUnusable = "provider-unusable", Cluster, [], "Check the provider and the network.";
     /// The check of the directory fails, leaves somebody out, or is late. People's keys will pause, or have paused.
     DirectoryUnchecked = "directory-unchecked", Cluster, [Any(QUORUM), Named(&[SiteFailing])],
         "Remove the cause that it quotes, or start a gateway with `--ldap-url`. Keys resume after the next check.";

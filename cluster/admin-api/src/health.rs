@@ -46,45 +46,22 @@ pub struct FeatureState {
     pub obstacles: Vec<String>,
 }
 
-/// What each feature level gives a store.
-const LEVEL_BENEFITS: [(u8, &str); 4] = [
-    (
-        1,
-        "adds versions, locks, lifecycle rules, policies and users",
-    ),
-    (2, "adds storage classes with their own replicas"),
-    (
-        3,
-        "makes changes to the tags, holds and retention of older versions atomic, and adds `s3:TlsVersion` to policies",
-    ),
-    (
-        6,
-        "lets moves and compaction continue past an object that no disk can read",
-    ),
-];
-
 impl FeatureState {
-    /// The level, whether it can be raised, and why to raise it.
+    /// The level, and whether it can be raised.
     #[must_use]
     pub fn sentence(&self) -> String {
         let Self { level, newest, .. } = self;
         if newest <= level {
             return format!("{level}, the highest of this release");
         }
-        let missing = LEVEL_BENEFITS
-            .iter()
-            .filter(|(from, _)| level < from && from <= newest);
-        let benefits: String = missing
-            .map(|(from, benefit)| format!(". Level {from} {benefit}"))
-            .collect();
         if self.obstacles.is_empty() {
             format!(
                 "{level}. All processes support {newest}: `ringfort layout apply --level {newest}` raises it, which cannot \
-                 be undone{benefits}"
+                 be undone"
             )
         } else {
             format!(
-                "{level}. It cannot be raised to {newest} yet: {}{benefits}",
+                "{level}. It cannot be raised to {newest} yet: {}",
                 self.obstacles.join("; ")
             )
         }

@@ -24,7 +24,7 @@ pub struct ProcessJobs {
     pub name: String,
     /// `node` or `gateway`.
     pub role: String,
-    /// `up`, `unreachable`, or `unsupported` for an older release. Only a process that is up lists its jobs.
+    /// `up`, `unreachable`, or `unsupported` for a gateway that has not reported yet. Only a process that is up lists its jobs.
     pub state: String,
     /// Why its jobs are unknown.
     pub detail: Option<String>,

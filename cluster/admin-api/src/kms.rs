@@ -123,7 +123,7 @@ pub struct KmsKeyStatus {
 pub struct KmsKeyList {
     /// Their generations, by name and oldest first.
     pub keys: Vec<KmsKeyStatus>,
-    /// Credentials from before feature level 3 that no gateway has sealed yet.
+    /// Credentials that no gateway has sealed yet.
     pub unsealed_credentials: u64,
     /// Where the settings of the answering process would put the master key.
     pub preferred_source: KmsSource,

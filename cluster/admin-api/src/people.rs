@@ -60,8 +60,6 @@ pub struct SignInTest {
 /// What the health report needs to know about people.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeopleEvidence {
-    /// Whether this process has a provider, but the feature level cannot store people.
-    pub lacks_level: bool,
     /// The URL of the OpenID Connect provider, if this process cannot use it.
     pub unreachable_issuer: Option<String>,
     /// Whether this site follows another, which then makes the checks.

@@ -123,7 +123,7 @@ pub struct RecoveryPlan {
     /// The numbers of the partitions that may lose acknowledged writes. A restore can roll back all others too.
     #[serde(default)]
     pub at_risk: Vec<u32>,
-    /// What can be read and written, before and after. Older releases do not say.
+    /// What can be read and written, before and after.
     #[serde(default)]
     pub effect: Option<PartitionEffect>,
 }

@@ -25,7 +25,7 @@ endpoints! {
 pub struct ExportQuery {
     /// Includes the secrets, in the clear.
     pub secrets: Option<bool>,
-    /// Includes the field `operator` of keys, which clients before 0.5.0 cannot read.
+    /// Includes the field `operator` of keys.
     pub operator: Option<bool>,
 }
 

@@ -53,8 +53,8 @@ pub struct TargetDefinition {
     pub signing_secret: Option<String>,
     /// Further certificate authorities to trust, in PEM.
     pub ca_pem: Option<String>,
-    /// The dialect of its rules and messages. In a request, absent keeps a target's format, and gives a new one `auto` if the feature
-    /// level allows it. In a stored definition, absent means `aws`.
+    /// The dialect of its rules and messages. In a request, absent keeps a target's format, and gives a new one `auto`.
+    /// In a stored definition, absent means `aws`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub format: Option<MessageFormat>,
     /// Never sends it a test event, and stores it without trying to reach it.

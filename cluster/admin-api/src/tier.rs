@@ -138,10 +138,10 @@ pub struct TierInfo {
     /// In the answer to a test or a definition: the checks that could not run.
     #[serde(default)]
     pub warnings: Vec<String>,
-    /// What the last scan has found out about the bodies; `None` if no scan has compared them, as in older releases.
+    /// What the last scan has found out about the bodies; `None` if no scan has compared them.
     #[serde(default)]
     pub check: Option<TierCheck>,
-    /// Whether the answering release compares the bodies at all.
+    /// Always true. Without it, the command line of 0.6.0 would take a scan that compared nothing for a success.
     #[serde(default)]
     pub compares_bodies: bool,
 }

@@ -10,7 +10,6 @@ use bytes::{Bytes, BytesMut};
 use ringfort_md5::Md5;
 use ringfort_ring::class::ClassName;
 use ringfort_ring::code::Code;
-use ringfort_ring::level;
 use ringfort_ring::pool::ChunkHome;
 use ringfort_types::data_key::{BodyKey, DataKey};
 use ringfort_types::id::ChunkId;
@@ -75,28 +74,12 @@ struct Transfer {
 type TransferResult = Result<(), (Transfer, WriteError)>;
 
 impl Coordinator {
-    /// Whether new bodies may be sealed (encrypted). That requires every process of the cluster to be able to read such bodies.
-    #[must_use]
-    pub fn may_seal(&self) -> bool {
-        self.layout()
-            .is_some_and(|layout| layout.level >= level::SEALED_BODIES)
-    }
-
     /// A random key for one write or upload.
     #[must_use]
     pub fn new_data_key(&self) -> DataKey {
         let mut bytes = [0; 32];
         self.environment().fill(&mut bytes);
         DataKey::new(bytes)
-    }
-
-    /// Returns a new data key for a body whose client has asked for no server-side encryption. The body's chunks are encrypted
-    /// anyway, but this key is stored unencrypted. An inline body stays plaintext.
-    ///
-    /// Returns `None` if the cluster [does not encrypt bodies yet](Self::may_seal).
-    #[must_use]
-    pub fn new_bare_key(&self) -> Option<BodyKey> {
-        self.may_seal().then(|| BodyKey::bare(self.new_data_key()))
     }
 
     /// Creates a writer for a body of `owner`, which is sealed (encrypted) under `key`. A body of up to `inline_max` bytes stays

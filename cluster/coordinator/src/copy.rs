@@ -6,7 +6,6 @@
 use super::{Body, Coordinator, ReadError, StoredBody, WriteError, metrics};
 use futures_util::stream::{FuturesOrdered, StreamExt as _};
 use ringfort_ring::class::ClassName;
-use ringfort_ring::level;
 use ringfort_ring::piece::{Piece, PieceId};
 use ringfort_ring::pool::ChunkHome;
 use ringfort_types::data_key::BodyKey;
@@ -23,8 +22,6 @@ const CHUNKS_AT_ONCE: usize = 64;
 /// bytes on disk a second chunk id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MoveReason {
-    /// The cluster's feature level is too low. Chunks can share their bytes only from level 4 on.
-    Level,
     /// The body or the chunk is below the minimum size for sharing bytes with its copy.
     Small,
     /// The copied range covers only part of the chunk.
@@ -33,7 +30,7 @@ pub enum MoveReason {
     Class,
     /// The source's body is in a tier, that is, in another store.
     Tier,
-    /// The source is not sealed (encrypted), because it was written below feature level 3.
+    /// The source is not sealed (encrypted).
     Unsealed,
     /// The copy uses a different kind of encryption or a different key than the source. This also covers a copy into a multipart
     /// upload that uses SSE-KMS or SSE-C.
@@ -51,7 +48,6 @@ impl MoveReason {
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Level => "level",
             Self::Small => "small",
             Self::Cut => "cut",
             Self::Class => "class",
@@ -87,21 +83,13 @@ pub struct CopyDestination {
 }
 
 impl Coordinator {
-    /// Whether every node of the cluster can link chunks, that is, copy a chunk by giving its stored bytes a second id.
-    #[must_use]
-    pub fn may_link(&self) -> bool {
-        self.layout()
-            .is_some_and(|layout| layout.level >= level::CHUNK_LINKS)
-    }
-
     /// Checks whether an encrypted chunk can be copied into the storage class `class` as a link: a second id for the same stored
     /// bytes.
     ///
     /// # Errors
     /// The reason why the bytes must be read and stored again instead.
     pub fn check_link(&self, source: &ChunkRef, class: Option<&str>) -> Result<(), MoveReason> {
-        let layout = self.layout().filter(|_| self.may_link());
-        let layout = layout.ok_or(MoveReason::Level)?;
+        let layout = self.layout().ok_or(MoveReason::Unavailable)?;
         if ChunkHome::of_chunk(source.id.0) != layout.home_for(class.and_then(ClassName::parse)) {
             return Err(MoveReason::Class);
         }

@@ -2,7 +2,6 @@
 
 use crate::Coordinator;
 use futures_util::future::join_all;
-use ringfort_ring::level;
 use ringfort_wire::message::PinRequest;
 use ringfort_wire::task::boxed;
 
@@ -31,9 +30,6 @@ impl Coordinator {
         let Some(layout) = self.layout() else {
             return Some(DeletionHold::Unknown);
         };
-        if layout.level < level::DELETION_HOLD {
-            return None;
-        }
         if self.awaits_release() {
             return Some(DeletionHold::Unreleased);
         }

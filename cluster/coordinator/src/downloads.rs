@@ -8,7 +8,6 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use ringfort_ring::level;
 use ringfort_types::manifest::BodyOwner;
 use ringfort_wire::message::{HeldBodiesRequest, HoldBodiesRequest};
 use ringfort_wire::task::{boxed, spawn_boxed};
@@ -92,9 +91,8 @@ impl Coordinator {
     /// them, to be safe.
     #[boxed]
     pub async fn held_bodies(&self, bodies: Vec<BodyOwner>) -> Vec<BodyOwner> {
-        let layout = self.layout();
-        let Some(layout) = layout.filter(|it| it.level >= level::DOWNLOAD_HOLDS) else {
-            return Vec::new();
+        let Some(layout) = self.layout() else {
+            return bodies;
         };
         let request = HeldBodiesRequest { bodies };
         let nodes = layout.nodes.iter().map(|node| node.id);
@@ -112,8 +110,7 @@ impl Coordinator {
     /// Asks every node to postpone deleting `bodies`. Does not wait for answers, so that a silent node cannot delay the next
     /// renewal.
     fn send_holds(&self, bodies: &[BodyOwner]) {
-        let layout = self.layout();
-        let Some(layout) = layout.filter(|it| it.level >= level::DOWNLOAD_HOLDS) else {
+        let Some(layout) = self.layout() else {
             return;
         };
         let hold_ms = u32::try_from(self.delete_grace().as_millis()).unwrap_or(u32::MAX);

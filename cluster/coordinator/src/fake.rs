@@ -8,6 +8,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{ClusterId, DiskId, Epoch, Generation, NodeId, Shard};
 use ringfort_ring::layout::{DiskEntry, Layout, Member, Members, NodeEntry, Row};
+use ringfort_ring::level::Level;
 use ringfort_ring::register::acceptor::{self, Accepting, Guard, Slot};
 use ringfort_types::id::{ChunkId, Payload, RowKey};
 use ringfort_types::manifest::KeyState;
@@ -125,6 +126,7 @@ pub(super) fn layout() -> Layout {
         joined: Epoch(1),
     };
     Layout {
+        level: Level::NEWEST,
         nodes: (0..3)
             .map(|index| {
                 NodeEntry::new(node_id(index), String::new(), String::new(), String::new())

@@ -405,9 +405,6 @@ impl Coordinator {
     /// Tells a replica to check its stored chunk `id` for damage. If the request gets lost, the next read or scrub finds the
     /// damage again.
     fn request_verification(&self, to: Replica, node: NodeId, id: ChunkId) {
-        if !self.may_seal() {
-            return;
-        }
         let request = VerifyChunkRequest { to, id };
         self.start_call(
             node,

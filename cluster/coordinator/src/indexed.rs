@@ -6,7 +6,6 @@ use crate::coded::read::piece_id;
 use crate::destination::code_of;
 use futures_util::future::join_all;
 use ringfort_ring::id::{DiskId, NodeId};
-use ringfort_ring::level;
 use ringfort_ring::slots::Held;
 use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::ChunkRef;
@@ -57,8 +56,7 @@ impl Coordinator {
         holders.retain(|(to, _)| self.inner.health.is_serving(&view, *to));
         // Skip a partition that is moving to other disks. An old and a new disk may hold the same fragment, which would then
         // count twice.
-        let can_ask = view.layout.level >= level::RECORD_LOCATIONS && !place.rule.is_joint();
-        let holders = holders.get(..needed).filter(|_| can_ask)?;
+        let holders = holders.get(..needed).filter(|_| !place.rule.is_joint())?;
         let pieces = holders.iter().map(|(to, node)| {
             let piece = match code {
                 Some(_) => piece_id(id, Held::Fragment(slots.as_ref()?.index_of(to.disk)?)),

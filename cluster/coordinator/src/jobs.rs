@@ -102,15 +102,8 @@ impl Coordinator {
         };
         let jobs = own.report;
         let report = self.process_report();
-        let both = &ReportProcessRequest { jobs, report };
-        let send = |node| async move {
-            // A node that runs older software may refuse the combined report of jobs and health. Then send only the jobs,
-            // although the node may refuse those too.
-            match self.ask_node(node, both.clone()).await {
-                Err(CallError::Refused(_)) => self.ask_node(node, both.jobs.clone()).await,
-                reply => reply,
-            }
-        };
+        let both = ReportProcessRequest { jobs, report };
+        let send = |node| self.ask_node(node, both.clone());
         let control = layout.control_ids().0.into_iter();
         let replies = join_all(control.map(|node| timeout(JOB_REPORT_EVERY / 2, send(node)))).await;
         replies

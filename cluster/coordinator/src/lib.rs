@@ -490,7 +490,7 @@ impl Coordinator {
         ))
     }
 
-    /// Asks every node for the status of its garbage collection. Leaves out nodes that do not answer or run an older release.
+    /// Asks every node for the status of its garbage collection. Leaves out nodes that do not answer.
     pub async fn garbage_statuses(&self) -> Vec<(NodeId, GarbageStatusReply)> {
         let replies = self.ask_all_nodes(&GarbageStatusRequest {}).await;
         replies

@@ -10,7 +10,6 @@ use crate::{
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
-use ringfort_ring::level;
 use ringfort_ring::restore::ANY_EPOCH;
 use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::lost::is_lost;
@@ -178,12 +177,6 @@ impl Coordinator {
             row.key = key.row_of(id);
         }
         Ok(row)
-    }
-
-    /// Whether the cluster's feature level allows writing a row without its state or body.
-    #[must_use]
-    pub fn may_record_losses(&self) -> bool {
-        self.layout().is_some_and(|it| it.level >= level::LOST_ROWS)
     }
 
     /// Starts an operation that may overwrite a lost row.

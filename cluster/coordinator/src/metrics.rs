@@ -66,7 +66,7 @@ pub fn describe() {
     describe_counter!(
         COPY_MOVED_BYTES,
         "Bytes that copies, restores and clones have read and stored again, because they could not link them. Labels: `reason` \
-         (`level`, `small`, `cut`, `class`, `tier`, `unsealed`, `encryption`, `upload_key`, `unavailable`, `missing`, `different`, \
+         (`small`, `cut`, `class`, `tier`, `unsealed`, `encryption`, `upload_key`, `unavailable`, `missing`, `different`, \
          `damaged`, `compacting`)."
     );
     describe_counter!(

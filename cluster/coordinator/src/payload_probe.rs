@@ -1,6 +1,6 @@
 //! Finds a network that carries small messages but loses large ones, such as a switch port with the wrong MTU.
 //!
-//! The probe is a ping with a payload. Nodes of every release discard that payload, so no disk takes part, and slow or full
+//! The probe is a ping with a payload. Nodes discard that payload, so no disk takes part, and slow or full
 //! disks cannot fail the probe.
 
 use crate::Coordinator;

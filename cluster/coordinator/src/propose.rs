@@ -194,12 +194,10 @@ fn move_refusal<S, R>(change: Change<S, R>, refusal: &mut Option<R>) -> Change<S
         },
         Change::WriteBehind {
             rows,
-            is_in_place,
             needs_room,
             then,
         } => Change::WriteBehind {
             rows,
-            is_in_place,
             needs_room,
             then: Box::new(move_refusal(*then, refusal)),
         },

@@ -319,16 +319,13 @@ impl Coordinator {
         Ok(loss)
     }
 
-    /// Writes a row again without what no replica can read, so that compaction can free its damaged records. Does nothing below
-    /// feature level 6.
+    /// Writes a row again without what no replica can read, so that compaction can free its damaged records.
     ///
     /// # Errors
     /// As [`Coordinator::rewrite_row`].
     #[boxed]
     pub async fn record_loss(&self, bucket: BucketRef, row: &RowKey) -> Result<(), ReadError> {
-        if self.may_record_losses() {
-            self.rewrite(bucket, row, true).await?;
-        }
+        self.rewrite(bucket, row, true).await?;
         Ok(())
     }
 

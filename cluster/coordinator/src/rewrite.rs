@@ -223,7 +223,6 @@ impl Coordinator {
             state.set_rewrites(&rewrites);
             Change::WriteBehind {
                 rows: Vec::new(),
-                is_in_place: false,
                 needs_room,
                 then: Box::new(Change::Write {
                     state,

@@ -28,6 +28,7 @@ use futures_util::StreamExt as _;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{DiskId, Generation};
 use ringfort_ring::layout::Layout as RingLayout;
+use ringfort_types::data_key::BodyKey;
 use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey, UploadId};
 use ringfort_types::manifest::{
     BodyList, BodyOwner, BodyPlace, ChunkOwner, ChunkRef, KeyState, ObjectHead,
@@ -55,6 +56,10 @@ struct Rig {
 }
 
 impl Rig {
+    fn bare_key(&self) -> BodyKey {
+        BodyKey::bare(self.coordinator.new_data_key())
+    }
+
     fn new() -> Self {
         Self::with(CoordinatorOptions::default())
     }
@@ -242,8 +247,9 @@ async fn a_listing_that_meets_only_deleted_keys_in_its_time_goes_on_behind_them(
     });
     let accepted = rig.coordinator.environment().ballot_past(Ballot::ZERO);
     rig.cluster.script(move |_, request| {
+        // A failed comparison makes the listing ask every replica for its rows.
         let Request::List(request) = request else {
-            return None;
+            return matches!(request, Request::CompareList(_)).then(gone);
         };
         let n = match &request.after {
             After::Key(key) => key.trim_start_matches('k').parse::<u32>().unwrap() + 1,

@@ -6,7 +6,6 @@ use crate::Coordinator;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use ringfort_ring::id::NodeId;
-use ringfort_ring::level;
 use ringfort_wire::link::Pulse;
 use ringfort_wire::message::{
     Call, ReportTraceRequest, Severity, TracePage, TraceQuery, TraceTotals, TracedRequest,
@@ -152,7 +151,7 @@ impl Coordinator {
         let warning = match replies.iter().any(|it| it.1.is_none()) {
             true => Some("a control node does not answer: requests may be missing"),
             false if replies.is_empty() => {
-                Some("below feature level 5, only this process is traced")
+                Some("the cluster has not formed yet, so only this process is traced")
             }
             false => None,
         };
@@ -174,9 +173,7 @@ impl Coordinator {
         &self,
         mut request: impl FnMut(NodeId) -> C,
     ) -> Vec<(NodeId, Option<C::Reply>)> {
-        let layout = self
-            .layout()
-            .filter(|layout| layout.level >= level::CLUSTER_TRACES);
+        let layout = self.layout();
         let mut calls = Vec::new();
         for node in layout.map(|it| it.control_ids().0).unwrap_or_default() {
             let call = timeout(Duration::from_secs(2), self.ask_node(node, request(node)));

@@ -66,7 +66,6 @@ pub fn behind_rows<R>(
         true => write,
         false => Change::WriteBehind {
             rows,
-            is_in_place: false,
             needs_room: false,
             then: Box::new(write),
         },

@@ -60,12 +60,9 @@ impl JobHealth {
 
     /// Why there is no progress.
     pub(crate) fn cause(&self) -> String {
-        self.last_error.clone().unwrap_or_else(|| {
-            format!(
-                "it has lost its lease {} times. Before 0.4.0, a gateway with a wrong clock takes leases from the others",
-                self.lost_leases
-            )
-        })
+        self.last_error
+            .clone()
+            .unwrap_or_else(|| format!("it has lost its lease {} times", self.lost_leases))
     }
 }
 

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 pub struct Lease {
     /// Who took it last.
     pub holder: [u8; 16],
-    /// When it expires by its holder's clock, in milliseconds since 1970; 0 once it is released. Releases before 0.4.0 go by this date.
+    /// When it expires by its holder's clock, in milliseconds since 1970; 0 once it is released.
     pub until_ms: u64,
 }
 

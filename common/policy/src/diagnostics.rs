@@ -35,8 +35,6 @@ pub struct Diagnostics {
     pub unsafe_statement: Option<PolicyError>,
     /// The denials that can never match, each with the reason: see [`Policy::new_dead_denial`].
     pub(crate) dead_denials: Vec<(Statement, PolicyError)>,
-    /// The first thing that releases before feature level 3 cannot read. They would fail every request that needs the policy.
-    pub extended_syntax: Option<PolicyError>,
     /// The first few things that are accepted, but are probably mistakes.
     pub warnings: Vec<PolicyError>,
 }

@@ -1,8 +1,6 @@
 //! What policies can name: S3's permissions, and condition keys
 //! (<https://docs.aws.amazon.com/service-authorization/latest/reference/list_amazons3.html>). An unknown name would make a rule
 //! without effect.
-//!
-//! [`ACTIONS`] and [`KEYS`] are what every release reads, and must not grow: add names to the extended lists.
 
 use crate::pattern::{Part, matches};
 
@@ -214,7 +212,7 @@ const KEYS: [&str; 86] = [
     "s3:x-amz-grant-full-control",
 ];
 
-/// Permissions of the [extended syntax](crate::Diagnostics::extended_syntax).
+/// More permissions, in the form of [`ACTIONS`]. The diagnostics do not know which resources they apply to.
 const EXTENDED_ACTIONS: &[&str] = &[
     "allowvendedlogdeliveryforresource",
     "associateaccessgrantsidentitycenter",
@@ -233,7 +231,7 @@ const EXTENDED_ACTIONS: &[&str] = &[
     "updatebucketmetadataannotationtableconfiguration",
 ];
 
-/// Condition keys of the extended syntax, in the form of [`KEYS`].
+/// More condition keys, in the form of [`KEYS`].
 const EXTENDED_KEYS: &[&str] = &[
     "aws:calledviaawsmcp",
     "aws:chatbotsourcearn",
@@ -275,8 +273,7 @@ const EXTENDED_KEYS: &[&str] = &[
     "ssm:sourceinstancearn",
 ];
 
-/// MinIO's action for deleting a bucket with its contents. It is in no list, because releases up to 0.5.0 could not read a
-/// bucket policy that names it. They accept any action in the policy of an identity.
+/// MinIO's action for deleting a bucket with its contents. It is in no list, so only the policy of an identity can name it.
 pub const FORCE_DELETE_BUCKET: &str = "s3:ForceDeleteBucket";
 
 /// The claims of an identity provider's token that a session keeps. Policies name them `PROVIDER:CLAIM`.
@@ -335,13 +332,13 @@ pub(crate) fn permission_for(operation: &str) -> Option<&'static str> {
     })
 }
 
-/// Whether a lower-case pattern matches a permission of the extended syntax.
+/// Whether a lower-case pattern matches one of [`EXTENDED_ACTIONS`].
 pub(crate) fn names_an_extended_action(pattern: &[Part]) -> bool {
     let mut actions = EXTENDED_ACTIONS.iter();
     actions.any(|action| matches(pattern, &format!("s3:{action}")))
 }
 
-/// Whether the extended syntax has this condition key, in lower case.
+/// Whether a lower-case condition key is one of [`EXTENDED_KEYS`], or a session's claim.
 pub(crate) fn is_extended_key(key: &str) -> bool {
     let with_tag = key.find('/').map(|slash| &key[..=slash]);
     let is_claim = key

@@ -184,11 +184,6 @@ impl Reader<'_> {
         }
     }
 
-    fn note_extended(&self, at: usize, what: String) {
-        let first = &mut self.diagnostics.borrow_mut().extended_syntax;
-        first.get_or_insert_with(|| Wrong::new(at, what).in_text(self.text));
-    }
-
     fn warn(&self, at: usize, message: String) {
         let warnings = &mut self.diagnostics.borrow_mut().warnings;
         if warnings.len() < WARNINGS_MAX {
@@ -238,7 +233,6 @@ impl Reader<'_> {
             .iter()
             .any(|member| member.name.ends_with("Resource"));
         if !has_resource && self.is_of_identity() && are_of_other_services(actions) {
-            self.note_extended(members.at, "a statement without Resource".to_owned());
             return Ok(Patterns {
                 any_of: Vec::new(),
                 is_negated: false,
@@ -291,7 +285,6 @@ impl Reader<'_> {
         if is_elsewhere && self.is_of_identity() || names_an_action(pattern.parts()) {
             return Ok(pattern);
         }
-        self.note_extended(at, format!("the action {text:?}"));
         if is_elsewhere && lower.starts_with("s3:") || names_an_extended_action(pattern.parts()) {
             return Ok(pattern);
         }
@@ -356,12 +349,9 @@ impl Reader<'_> {
                 // A trust policy tests the claims of identity providers: `idp.example.com/path:sub`.
                 let may_be_elsewhere = !matches!(self.holder, Holder::Bucket(_));
                 let is_elsewhere = may_be_elsewhere && is_key_elsewhere(&name);
-                if !is_elsewhere && !is_key(&name) {
-                    if !is_extended_key(&name) {
-                        let message = format!("S3 has no condition key {:?}", key.name);
-                        return Err(Wrong::new(key.at, message));
-                    }
-                    self.note_extended(key.at, format!("the condition key {:?}", key.name));
+                if !is_elsewhere && !is_key(&name) && !is_extended_key(&name) {
+                    let message = format!("S3 has no condition key {:?}", key.name);
+                    return Err(Wrong::new(key.at, message));
                 }
                 conditions.push(Condition {
                     operator: found,

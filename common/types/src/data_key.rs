@@ -117,7 +117,7 @@ pub enum KeyOrigin {
 }
 
 impl OpenUpload {
-    /// The key of all its parts. `None` if it was opened below feature level 3: then no part is sealed, however late it comes.
+    /// The key of all its parts. `None` if it was opened without one: then no part is sealed, however late it comes.
     #[must_use]
     pub fn key(&self) -> Option<StoredKey> {
         // Decoding the state has checked it.
@@ -135,7 +135,7 @@ impl OpenUpload {
         self.extensions.get(KEY_ORIGIN) == Ok(Some(KeyOrigin::Undecided))
     }
 
-    /// `None` keeps the key that it was opened with. Anything else needs feature level 4.
+    /// `None` keeps the key that it was opened with.
     pub fn set_key_origin(&mut self, origin: Option<KeyOrigin>) {
         self.extensions.set(KEY_ORIGIN, origin.as_ref());
     }

@@ -10,7 +10,7 @@ use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::register::versions::Version;
 use serde::{Deserialize, Serialize};
 
-/// Older releases preserve it. It keeps no tombstone from being collected.
+/// It keeps no tombstone from being collected.
 pub(crate) const HISTORY_GAPS_TAG: ExtensionTag = ExtensionTag::optional(120);
 const HISTORY_GAPS: Extension<HistoryGaps> = Extension::new(HISTORY_GAPS_TAG);
 
@@ -55,7 +55,7 @@ impl Gap {
 /// The gaps in one key's history. They may cover more than was lost.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct HistoryGaps {
-    /// A version with an earlier date may have lost its predecessor unnoticed: under an older release, or in another store.
+    /// A version with an earlier date may have lost its predecessor unnoticed: before removals were recorded, or in another store.
     recorded_from_ms: u64,
     /// Ordered by `newest`.
     gaps: Vec<Gap>,

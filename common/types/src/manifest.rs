@@ -16,7 +16,6 @@ use crate::sealed::sealed_len;
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
-use ringfort_ring::level;
 use ringfort_ring::register::operations::RecentOperations;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -125,7 +124,7 @@ pub enum ChecksumKind {
     Sha1 = 3,
     /// SHA-256.
     Sha256 = 4,
-    /// SHA-512. This and those below need feature level 1.
+    /// SHA-512.
     Sha512 = 5,
     /// MD5.
     Md5 = 6,
@@ -278,7 +277,7 @@ pub struct ChunkOwner {
 trait HasExtensions {
     /// All extensions in it.
     fn extensions(&self) -> impl Iterator<Item = &Extensions>;
-    /// Whether it holds a sealed body, which needs a feature level as a form does.
+    /// Whether it holds a sealed body, which raises the version byte as a form does.
     fn is_sealed(&self) -> bool {
         false
     }
@@ -339,14 +338,13 @@ impl HasExtensions for BodyList {
     }
 }
 
+/// The lowest version byte of a state that holds a sealed body.
+const SEALED_VERSION: u8 = 4;
+
 fn encode<T: Serialize + HasExtensions>(value: &T) -> Bytes {
     // Room for most values, so that the vector does not grow byte by byte.
     let mut bytes = Vec::with_capacity(384);
-    let least = if value.is_sealed() {
-        level::SEALED_BODIES.0 + 1
-    } else {
-        1
-    };
+    let least = if value.is_sealed() { SEALED_VERSION } else { 1 };
     bytes.push(version_of(value.extensions()).max(least));
     let bytes = postcard::to_extend(value, bytes)
         .expect("serialising plain data to a vector does not fail");

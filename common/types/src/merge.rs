@@ -92,7 +92,7 @@ pub fn id_between(below: Option<Ballot>, above: Ballot, random: u64) -> Option<B
 }
 
 impl KeyState {
-    /// Where this state's version comes from. `None` if it was written here, imported, or received from an earlier release.
+    /// Where this state's version comes from. `None` if it was written here, imported, or received without an origin.
     #[must_use]
     pub fn origin(&self) -> Option<Origin> {
         self.extensions.get(ORIGIN).ok().flatten()

@@ -27,7 +27,7 @@ pub struct PartDigests {
 }
 
 impl PartHead {
-    /// `None` below feature level 4, and if the part's encryption hides its digests.
+    /// `None` if the part was stored without them, and if the part's encryption hides its digests.
     #[must_use]
     pub fn digests(&self) -> Option<PartDigests> {
         let crc64 = self.extensions.get(OF_PART).ok()??;

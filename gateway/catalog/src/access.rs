@@ -50,7 +50,7 @@ impl Catalog {
     /// Creates a bucket together with its policy. An existing bucket keeps its own.
     ///
     /// # Errors
-    /// As [`Catalog::create_bucket`]; `Invalid` if the cluster's feature level is too low.
+    /// As [`Catalog::create_bucket`].
     #[boxed]
     pub async fn create_bucket_with_policy(
         &self,
@@ -59,9 +59,6 @@ impl Catalog {
         sharing: &Sharing,
         policy: Option<&BucketPolicy>,
     ) -> Result<CreateOutcome, CatalogError> {
-        if policy.is_some() {
-            self.require(ExtensionTag::BUCKET_POLICY, "a bucket policy")?;
-        }
         self.insert_bucket(name, owner, |record| {
             record.with_sharing(sharing).with_policy(policy)
         })
@@ -79,9 +76,6 @@ impl Catalog {
         bucket: &Bucket,
         policy: Option<&BucketPolicy>,
     ) -> Result<(), CatalogError> {
-        if let Some(policy) = policy {
-            self.check_policy_level(&policy.rules)?;
-        }
         self.change_rules(bucket, &|record| {
             let is_same = record
                 .policy()

@@ -8,7 +8,6 @@ use super::model::limits::{RateLimit, SharedLimit};
 use super::record::KeyRecord;
 use super::registers::{ATTEMPTS_MAX, Register, Update};
 use ringfort_kms::KmsError;
-use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
 
 pub(super) const PREFIX: &str = ringfort_types::catalog::KEY_PREFIX;
@@ -76,13 +75,7 @@ impl Catalog {
         mut terms: KeyTerms,
         limit: RateLimit,
     ) -> Result<AccessKey, CatalogError> {
-        if !terms.are_plain() {
-            self.require(
-                ExtensionTag::KEY_TERMS,
-                "a key that belongs to a user, expires or has a policy",
-            )?;
-        }
-        self.check_document_levels(terms.policy.as_deref())?;
+        crate::identity_rules::check_syntax(terms.policy.as_deref())?;
         // A key from a backup brings its own record of the owners.
         if let (Some(names), None) = (&spec.buckets, &terms.bucket_owners) {
             terms.bucket_owners = Some(self.bucket_owners(names, u64::MAX).await?);
@@ -151,7 +144,6 @@ impl Catalog {
     /// `NoSuchKey`; or if registers could not be changed, in which case the call should be repeated.
     #[boxed]
     pub async fn set_key_active(&self, id: &str, is_active: bool) -> Result<(), CatalogError> {
-        self.require(ExtensionTag::KEY_TERMS, "switching a key off")?;
         self.change_key(id, |_, terms| terms.is_inactive = !is_active)
             .await?;
         self.settle_keys().await
@@ -172,7 +164,6 @@ impl Catalog {
         shared: Option<SharedLimit>,
         edit: &(dyn Fn(&mut KeyTerms) + Send + Sync),
     ) -> Result<(), CatalogError> {
-        self.require(ExtensionTag::KEY_TERMS, "changing a key")?;
         secret.map(check_secret).transpose()?;
         let register = register_name(&key.id)?;
         for _ in 0..ATTEMPTS_MAX {
@@ -190,7 +181,7 @@ impl Catalog {
             // Whoever may choose a secret must not become an operator by that. An operator's `edit` sets the mark again.
             terms.is_operator &= record.secret == old.secret;
             edit(&mut terms);
-            self.check_document_levels(terms.policy.as_deref())?;
+            crate::identity_rules::check_syntax(terms.policy.as_deref())?;
             if let Some(shared) = &shared
                 && old.rate_limit.is_none()
                 && (secret.is_some() || old.terms.is_inactive && !terms.is_inactive)

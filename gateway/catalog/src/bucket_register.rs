@@ -12,7 +12,6 @@ use ringfort_coordinator::{BucketRef, ReadError, WriteError};
 use ringfort_ring::id::{Era, Generation};
 use ringfort_s3::names::BucketName;
 use ringfort_types::catalog::{GENERATIONS_OF_AN_ERA, first_generation};
-use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
 
 /// The result of trying to advance a register by one step.
@@ -78,7 +77,7 @@ fn next(generation: Generation) -> Generation {
 /// The record with a generation of this era, higher than any that a node may hold for the bucket.
 ///
 /// A repeated raise must stay within the era. If it reached a later one, and that era's recovery lost the record, garbage collection
-/// would take the bucket for removed. But earlier releases did raise records that far, so a record of this era still gets a step.
+/// would take the bucket for removed. But a stored record may be that high already, so one of this era still gets a step.
 fn overtaking(record: &BucketRecord, era: Era) -> BucketRecord {
     let step = match record.generation.0.checked_sub(first_generation(era).0) {
         None => GENERATIONS_OF_AN_ERA,
@@ -179,10 +178,7 @@ impl Catalog {
             if is_restore && record.generation >= first_generation(self.era()) {
                 return Ok(false);
             }
-            let mut next = overtaking(record, self.era());
-            if self.supports(ExtensionTag::BUCKET_SNAPSHOTS) {
-                next = next.with_recovery_hold(record.generation);
-            }
+            let next = overtaking(record, self.era()).with_recovery_hold(record.generation);
             if next.had_feed() {
                 // The recovery may have lost that register.
                 self.register_feed(&next).await?;

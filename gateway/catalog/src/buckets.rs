@@ -12,7 +12,6 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, Stream, StreamExt as _, TryStreamExt as _};
 use ringfort_coordinator::BucketRef;
 use ringfort_ring::ballot::Ballot;
-use ringfort_ring::level::{self, LevelTooLow};
 use ringfort_s3::names::BucketName;
 use ringfort_s3::settings::BucketSettings;
 use ringfort_types::catalog::first_generation;
@@ -74,8 +73,7 @@ impl Catalog {
     /// Creates a bucket with this many shards, or the usual number.
     ///
     /// # Errors
-    /// `Invalid` if the number is out of range, or the cluster cannot store the sharing yet; or if the register could not be read or
-    /// changed.
+    /// `Invalid` if the number is out of range; or if the register could not be read or changed.
     #[boxed]
     pub async fn create_sharded_bucket(
         &self,
@@ -84,29 +82,11 @@ impl Catalog {
         shards: Option<u16>,
         sharing: &Sharing,
     ) -> Result<CreateOutcome, CatalogError> {
-        if sharing.has_lists() {
-            self.check_settings_level(ExtensionTag::OBJECT_OWNERSHIP.level())?;
-        }
         self.insert_bucket(name, owner, |record| BucketRecord {
             shard_count: shards.unwrap_or(SHARD_COUNT),
             ..record.with_sharing(sharing)
         })
         .await
-    }
-
-    /// Refuses a name that AWS reserves while older releases may run: they would overlook its bucket.
-    ///
-    /// # Errors
-    /// The cluster's feature level is too low, or not known yet.
-    pub fn check_name_level(&self, name: &BucketName) -> Result<(), LevelTooLow> {
-        match name.is_reserved_by_aws() {
-            true => level::require(
-                "a bucket name that AWS reserves",
-                level::RESERVED_BUCKET_NAMES,
-                self.level(),
-            ),
-            false => Ok(()),
-        }
     }
 
     /// Creates a bucket with the settings that `configure` gives it, in one write.
@@ -116,7 +96,6 @@ impl Catalog {
         owner: &str,
         configure: impl Fn(BucketRecord) -> BucketRecord,
     ) -> Result<CreateOutcome, CatalogError> {
-        self.check_name_level(name)?;
         for _ in 0..ATTEMPTS_MAX {
             let found = self.settled_bucket(name).await?;
             if let Some(record) = &found.record {

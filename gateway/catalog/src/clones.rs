@@ -272,9 +272,6 @@ impl Catalog {
     /// If a register could not be read.
     #[boxed]
     pub async fn unfinished_clones(&self) -> Result<Vec<CloneJob>, CatalogError> {
-        if !self.supports(ExtensionTag::BUCKET_SNAPSHOTS) {
-            return Ok(Vec::new());
-        }
         self.registers.all_records(PREFIX).await
     }
 

@@ -130,7 +130,7 @@ impl Catalog {
     /// Creates a bucket that only `import` can fill.
     ///
     /// # Errors
-    /// `Invalid` if the feature level is too low; as [`Catalog::create_bucket`].
+    /// As [`Catalog::create_bucket`].
     #[boxed]
     pub async fn create_closed_bucket(
         &self,
@@ -140,7 +140,6 @@ impl Catalog {
         versioning: Versioning,
         sharing: &Sharing,
     ) -> Result<CreateOutcome, CatalogError> {
-        self.require(ExtensionTag::BUCKET_IMPORT, "an import")?;
         let closed = BucketImport::Closed {
             import: import.to_owned(),
             fence: 0,
@@ -176,7 +175,7 @@ impl Catalog {
             .ok_or(FENCED)
     }
 
-    /// Where a bucket was imported from. Release 0.3.0 did not record that.
+    /// Where a bucket was imported from. The oldest imports have no such record.
     ///
     /// # Errors
     /// If the register could not be read.

@@ -1,6 +1,6 @@
-//! Seals secret access keys and the cluster's token keys under the master key, from feature level 3 on.
+//! Seals secret access keys and the cluster's token keys under the master key.
 //!
-//! A sealed record has an empty secret and an [`ExtensionTag::SEALED_SECRET`]. Gateways seal older records in the background, and seal all
+//! A sealed record has an empty secret and an [`ExtensionTag::SEALED_SECRET`]. Gateways seal unsealed records in the background, and seal all
 //! of them again after a rotation. The seeds of roles stay as they are: they are useless without the session key.
 
 use super::Catalog;
@@ -12,7 +12,7 @@ use super::token_key::is_token_key;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use ringfort_jobs::report;
-use ringfort_kms::{Fingerprint, KeyName, KmsError, SealedSecret};
+use ringfort_kms::{Fingerprint, KeyName, SealedSecret};
 use ringfort_types::extensions::{Extension, Extensions};
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::link::Pulse;
@@ -84,7 +84,6 @@ impl Catalog {
                     }
                     CHECK_EVERY
                 }
-                Err(KmsError::LevelTooLow(_)) => RETRY_EVERY,
                 Err(error) => {
                     report::error(&error);
                     RETRY_EVERY
@@ -191,14 +190,10 @@ impl Catalog {
     pub(super) async fn seal<T: Credential>(
         &self,
         register: &str,
-        plain: T,
+        mut record: T,
     ) -> Result<T, CatalogError> {
-        let mut record = plain.clone();
         let secret = record.replace_secret(&[]);
-        let sealed = match self.kms.seal_secret(register, &secret).await {
-            Err(KmsError::LevelTooLow(_)) => return Ok(plain),
-            sealed => sealed?,
-        };
+        let sealed = self.kms.seal_secret(register, &secret).await?;
         record.extensions_mut().set(SEALED, Some(&sealed));
         Ok(record)
     }
@@ -285,20 +280,17 @@ fn sealed_secret(
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use crate::testing::{OneNode, layout};
+    use crate::registers::Register;
+    use crate::testing::OneNode;
     use crate::{BackupEntry, NewKey, Role};
-    use ringfort_coordinator::{Coordinator, CoordinatorOptions};
-    use ringfort_ring::level::Level;
-    use ringfort_wire::environment::Environment;
-    use std::sync::Arc;
 
-    fn at_level_2(node: &OneNode) -> Catalog {
-        let (_, known) = tokio::sync::watch::channel(Some(Arc::new(layout(Level(2)))));
-        let (node, options) = (Arc::new(node.clone()), CoordinatorOptions::default());
-        Catalog::new(
-            Arc::new(Coordinator::new(node, known, Environment::os(), options)),
-            "us-east-1",
-        )
+    /// Stores a record again in the form that has its secret in the clear.
+    async fn store_unsealed<T: Credential>(catalog: &Catalog, register: &str) {
+        let found: Register<T> = catalog.registers.read(register).await.unwrap();
+        let plain = catalog
+            .unseal(register, found.record.clone().unwrap())
+            .await;
+        assert!(found.swap(Some(&plain.unwrap())).await.unwrap());
     }
 
     async fn is_in_the_clear(catalog: &Catalog, secret: &[u8]) -> bool {
@@ -318,16 +310,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn credentials_are_sealed_from_level_3_on() {
+    async fn new_and_stored_credentials_are_sealed() {
         for is_upgraded in [false, true] {
             let node = OneNode::default();
-            let first = if is_upgraded {
-                at_level_2(&node)
-            } else {
-                node.catalog()
-            };
+            let first = node.catalog();
             let key = first.create_key(NewKey::drawn(Role::Admin)).await.unwrap();
             let session_key = first.session_key().await.unwrap();
+            if is_upgraded {
+                store_unsealed::<KeyRecord>(&first, &format!("key/{}", key.id)).await;
+                store_unsealed::<SecretRecord>(&first, "secret/session-tokens").await;
+            }
             let secrets = [key.secret.as_bytes(), &session_key[..]];
             for secret in secrets {
                 assert_eq!(is_in_the_clear(&first, secret).await, is_upgraded);
@@ -371,10 +363,9 @@ mod tests {
     #[tokio::test]
     async fn sealing_does_not_bring_back_a_deleted_key() {
         let node = OneNode::default();
-        let key = at_level_2(&node)
-            .create_key(NewKey::drawn(Role::Admin))
-            .await
-            .unwrap();
+        let first = node.catalog();
+        let key = first.create_key(NewKey::drawn(Role::Admin)).await.unwrap();
+        store_unsealed::<KeyRecord>(&first, &format!("key/{}", key.id)).await;
         let (other, id) = (node.catalog(), key.id.clone());
         node.after_read(&format!("key/{id}"), async move {
             other.forget_key(&id).await.unwrap()

@@ -69,8 +69,7 @@ impl Catalog {
         limit: RateLimit,
     ) -> Result<(), CatalogError> {
         limit.check()?;
-        self.require(ExtensionTag::KEY_TERMS, "replacing an access key")?;
-        self.check_document_levels(terms.policy.as_deref())?;
+        crate::identity_rules::check_syntax(terms.policy.as_deref())?;
         let new = self.new_key(spec, &terms)?;
         let register = register_name(&new.id)?;
         for attempt in 0..ATTEMPTS_MAX {
@@ -141,7 +140,6 @@ impl Catalog {
         owner: &str,
         declared: &DeclaredBucket,
     ) -> Result<CreateOutcome, CatalogError> {
-        self.check_settings_level(ExtensionTag::BUCKET_ENCRYPTION.level())?;
         self.insert_bucket(name, owner, |record| {
             let mut record = record
                 .with_sharing(&declared.sharing)

@@ -153,7 +153,6 @@ impl Catalog {
         account: &str,
         check: &DirectoryCheck,
     ) -> Result<(), CatalogError> {
-        self.require_people()?;
         let set = |_: Option<Stored<DirectoryCheck>>| {
             let (value, extensions) = (check.clone(), Extensions::new());
             Ok(Update::Set(Stored { value, extensions }, ()))

@@ -91,7 +91,7 @@ impl Catalog {
     /// Changes what is asked of a bucket's feed. `since` and `subscriptions` follow from that.
     ///
     /// # Errors
-    /// `Invalid` if the feature level is too low; as [`Catalog::set_setting`].
+    /// As [`Catalog::set_setting`].
     pub async fn change_feed(
         &self,
         bucket: &Bucket,
@@ -193,7 +193,6 @@ impl Catalog {
         if wanted.is_empty() && !record.had_feed() {
             return Ok(record);
         }
-        self.require(ExtensionTag::BUCKET_FEED, "a change feed")?;
         let is_needed = feed.is_enabled || feed.watched_until_ms.is_some() || !wanted.is_empty();
         let had = feed.subscriptions.iter().map(|it| &it.name);
         if is_needed == feed.since.is_some() && had.eq(&wanted) {

@@ -4,7 +4,6 @@ use crate::Catalog;
 use crate::error::CatalogError;
 use crate::record::SecretRecord;
 use crate::registers::Update;
-use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
 use ringfort_wire::task::boxed;
 use tokio::sync::watch;
@@ -31,9 +30,6 @@ impl Catalog {
     /// If the registers could not be listed.
     #[boxed]
     pub async fn unfinished_imports(&self) -> Result<Vec<String>, CatalogError> {
-        if !self.supports(ExtensionTag::SEALED_SECRET) {
-            return Ok(Vec::new());
-        }
         self.registers.folders(SECRETS).await
     }
 
@@ -74,7 +70,7 @@ impl ImportPages<'_> {
     /// Creates or replaces a page.
     ///
     /// # Errors
-    /// `Invalid` below the feature level; or if the register or the master key could not be reached.
+    /// If the register or the master key could not be reached.
     #[boxed]
     pub async fn write(
         &self,
@@ -82,8 +78,6 @@ impl ImportPages<'_> {
         page: u64,
         bytes: Vec<u8>,
     ) -> Result<(), CatalogError> {
-        self.catalog
-            .require(ExtensionTag::SEALED_SECRET, "an import")?;
         let register = self.register(revision, page);
         let mut record = SecretRecord {
             secret: bytes,

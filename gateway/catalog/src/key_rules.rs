@@ -4,7 +4,6 @@ use super::Catalog;
 use super::error::CatalogError;
 use super::model::key::{KeyTerms, NewKey, ROOT_ACCOUNT};
 use super::record::KeyRecord;
-use ringfort_ring::level;
 use ringfort_s3::names::BucketName;
 
 /// The maximum length of a name or an account.
@@ -14,9 +13,6 @@ const SHOWN_BYTES_MAX: usize = 256;
 const ID_ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 /// 64 characters: six bits each. None needs escaping in a shell, a URL or a file.
 const SECRET_ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-
-/// Characters of e-mail addresses. Below [`level::EMAIL_KEY_IDS`], some gateway may not find a key whose id has one.
-const ADDRESS_CHARS: [char; 2] = ['@', '+'];
 
 impl Catalog {
     /// Generates a secret key.
@@ -42,15 +38,6 @@ impl Catalog {
             .secret
             .unwrap_or_else(|| draw(&random[18..58], SECRET_ALPHABET));
         check_id(&id)?;
-        if id.contains(ADDRESS_CHARS)
-            && let current @ Some(_) = self.level()
-        {
-            level::require(
-                "an access key id with @ or +",
-                level::EMAIL_KEY_IDS,
-                current,
-            )?;
-        }
         check_secret(&secret)?;
         check_buckets(spec.buckets.as_deref())?;
         check_shown("a name", &spec.name)?;
@@ -88,7 +75,7 @@ pub fn check_id(id: &str) -> Result<(), CatalogError> {
     let is_good = (3..=128).contains(&id.len())
         && id
             .chars()
-            .all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c) || ADDRESS_CHARS.contains(&c));
+            .all(|c| c.is_ascii_alphanumeric() || "-_.@+".contains(c));
     if is_good {
         return Ok(());
     }

@@ -12,7 +12,7 @@ use ringfort_types::manifest::Extensions;
 use serde::{Deserialize, Serialize};
 
 const PREFIX: &str = "kms/";
-/// The retired generations. Older releases preserve it.
+/// The retired generations.
 const RETIRED: Extension<Vec<Fingerprint>> = Extension::new(ExtensionTag::optional(70));
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]

@@ -9,7 +9,6 @@ use crate::record::{BucketRecord, EpochRecord};
 use crate::state::{NameIndex, SharedIndex};
 use crate::{Bucket, BucketNames, Catalog, CatalogError, bucket_register};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use ringfort_ring::level;
 use ringfort_s3::names::BucketName;
 use ringfort_wire::task::boxed;
 use std::collections::BTreeSet;
@@ -58,9 +57,6 @@ impl Catalog {
         account: &str,
         name: &str,
     ) -> Result<bool, CatalogError> {
-        if self.level() < Some(level::KEY_NAMES_EPOCH) {
-            return Ok(true);
-        }
         let epoch = self.registers.read::<EpochRecord>(KEY_NAMES_EPOCH).await?;
         // Whoever stores such a key either raises this epoch, or waits until the index has expired.
         let is_current = |it: &NameIndex<_>| {

@@ -162,11 +162,6 @@ impl Catalog {
     /// If the register could not be read.
     #[boxed]
     pub async fn account_rate_limit(&self, account: &str) -> Result<RateLimit, CatalogError> {
-        // No account can have a limit yet, and each lookup of a key would pay for the read.
-        let level = ExtensionTag::ACCOUNT_RATE_LIMIT.level();
-        if self.level().is_some_and(|it| it < level) {
-            return Ok(RateLimit::default());
-        }
         let record = self.account_record(account).await?;
         let limits = record.map(AccountRecord::limits).transpose()?;
         Ok(limits.map(|(.., limit)| limit).unwrap_or_default())
@@ -175,7 +170,7 @@ impl Catalog {
     /// Replaces the rate limit that all keys and sessions of an account share. Gateways notice within a second.
     ///
     /// # Errors
-    /// As [`Catalog::set_account_quota`], or if the feature level is too low. After a failure, repeat the call.
+    /// As [`Catalog::set_account_quota`]. After a failure, repeat the call.
     #[boxed]
     pub async fn set_account_rate_limit(
         &self,
@@ -184,9 +179,6 @@ impl Catalog {
     ) -> Result<(), CatalogError> {
         limit.check()?;
         let wanted = (!limit.is_none()).then_some(&limit);
-        if wanted.is_some() {
-            self.require(ExtensionTag::ACCOUNT_RATE_LIMIT, "an account's rate limit")?;
-        }
         let set = |it: &mut AccountRecord| it.extensions.set(ACCOUNT_LIMIT, wanted);
         self.change_account(account, &set).await?;
         self.forget_keys().await

@@ -75,7 +75,7 @@ pub(super) enum BucketPhase {
     Raising,
     /// It is being removed: its generation is raised, and then it is checked for objects.
     Deleting,
-    /// From feature level 6: it is moving to the name in its [`KeptCopy`](crate::KeptCopy), and this record goes after that.
+    /// It is moving to the name in its [`KeptCopy`](crate::KeptCopy), and this record goes after that.
     Moving,
 }
 

@@ -213,7 +213,6 @@ impl Registers {
                 let body = body.clone().map_or(InlineBody::None, InlineBody::New);
                 Change::WriteBehind {
                     rows: Vec::new(),
-                    is_in_place: false,
                     needs_room: self.needs_room,
                     then: Box::new(Change::Write {
                         state,

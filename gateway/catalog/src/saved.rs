@@ -6,7 +6,7 @@ use super::identities::{Entity, Identity, IdentityKind, ManagedPolicy};
 use super::model::limits::Quota;
 use super::quota;
 use super::record::{self, BucketRecord, KeyRecord, SecretRecord, Stored};
-use super::{BucketPolicy, Catalog, CatalogError, CreateOutcome, NewKey, Protections, RateLimit};
+use super::{Catalog, CatalogError, CreateOutcome, NewKey, Protections, RateLimit};
 use crate::model::key::KeyTerms;
 use crate::registers::READS_AT_ONCE;
 use futures_util::FutureExt as _;
@@ -14,10 +14,9 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::level::{self, Level};
 use ringfort_s3::names::BucketName;
-use ringfort_types::form::{ExtensionTag, version_of};
+use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
 use ringfort_wire::task::boxed;
-use std::sync::Arc;
 
 /// A register from a backup that can be loaded.
 pub enum BackupEntry {
@@ -48,8 +47,6 @@ pub struct BucketBackup {
     shard_count: u16,
     /// All its settings, as they were stored. They are known to decode.
     settings: Extensions,
-    /// The policy among them, whose syntax may need a feature level of its own.
-    policy: Option<Arc<BucketPolicy>>,
 }
 
 impl BackupEntry {
@@ -70,13 +67,12 @@ impl BackupEntry {
             for tag in [ExtensionTag::BUCKET_SNAPSHOTS, ExtensionTag::SNAPSHOT_NOTES] {
                 record.extensions.set_bytes(tag, None);
             }
-            let decoded = to_bucket(&bucket, &record).map_err(|why| why.to_string())?;
+            to_bucket(&bucket, &record).map_err(|why| why.to_string())?;
             return Ok(Self::Bucket(Box::new(BucketBackup {
                 name: bucket,
                 owner: record.owner,
                 shard_count: record.shard_count,
                 settings: record.extensions,
-                policy: decoded.policy,
             })));
         }
         if name == crate::leading_slash::REGISTER {
@@ -130,17 +126,12 @@ impl Catalog {
     /// Recreates a bucket, empty, unless it exists. This is one write, so it never exists without its settings.
     ///
     /// # Errors
-    /// `Invalid` if the cluster cannot store its settings yet; or if the register could not be read or changed.
+    /// If the register could not be read or changed.
     #[boxed]
     pub async fn load_saved_bucket(
         &self,
         saved: &BucketBackup,
     ) -> Result<CreateOutcome, CatalogError> {
-        let level = Level(version_of([&saved.settings]) - 1);
-        self.check_settings_level(level)?;
-        if let Some(policy) = &saved.policy {
-            self.check_policy_level(&policy.rules)?;
-        }
         let configure = |record| BucketRecord {
             shard_count: saved.shard_count,
             extensions: saved.settings.clone(),
@@ -228,7 +219,6 @@ mod tests {
             name: BucketName::parse("kept").unwrap(),
             owner: "root".to_owned(),
             shard_count: 16,
-            policy: None,
             settings: vec![
                 (ExtensionTag::BUCKET_POLICY.tag(), policy.into()),
                 (ExtensionTag::PUBLIC_ACCESS_BLOCK.tag(), vec![1]),

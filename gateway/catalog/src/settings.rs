@@ -165,7 +165,6 @@ impl Catalog {
         bucket: &Bucket,
         days: u32,
     ) -> Result<(), CatalogError> {
-        self.require(ExtensionTag::LIFECYCLE, "a lifecycle rule")?;
         self.change_rules(bucket, &|record| {
             if record.is_closed() {
                 return Err(CatalogError::InvalidState(bucket.why_closed()));

@@ -3,7 +3,6 @@
 use crate::record::{Record, records};
 use crate::registers::{Register, Update};
 use crate::{Catalog, CatalogError};
-use ringfort_ring::level;
 use ringfort_types::extensions::Extensions;
 use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
@@ -44,19 +43,12 @@ impl SignOutRecord {
 }
 
 impl Catalog {
-    /// Ends a session on every process. Does nothing below feature level 3.
+    /// Ends a session on every process.
     ///
     /// # Errors
     /// If the register could not be changed.
     #[boxed]
     pub async fn sign_out(&self, identity: &str, session: SessionId) -> Result<(), CatalogError> {
-        if self
-            .coordinator
-            .layout()
-            .is_none_or(|layout| layout.level < level::SIGN_OUTS)
-        {
-            return Ok(());
-        }
         let register = format!("{PREFIX}{identity}");
         let insert = |found: Option<SignOutRecord>| {
             let mut record = found.unwrap_or_default();

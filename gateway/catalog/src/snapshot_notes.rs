@@ -6,7 +6,6 @@ use crate::{Bucket, Catalog, CatalogError, SnapshotError, Snapshots};
 use ringfort_ring::id::Generation;
 use ringfort_s3::names::BucketName;
 use ringfort_s3::versioning::Versioning;
-use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
@@ -70,15 +69,11 @@ impl Catalog {
         self.bucket_fresh(name).await
     }
 
-    /// Does nothing below feature level 5.
-    async fn note<T: Default + Send>(
+    async fn note<T: Send>(
         &self,
         bucket: &Bucket,
         change: impl Fn(&mut Snapshots) -> T + Sync,
     ) -> Result<T, CatalogError> {
-        if !self.supports(ExtensionTag::SNAPSHOT_NOTES) {
-            return Ok(T::default());
-        }
         let noted = self.change_snapshots(bucket, BucketRecord::clone, |_, it| Ok(change(it)));
         noted.await.map_err(|error| match error {
             SnapshotError::Catalog(error) => error,

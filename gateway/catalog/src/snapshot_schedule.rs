@@ -139,14 +139,13 @@ impl Catalog {
     #[must_use]
     pub fn snapshot_obstacle(&self, bucket: &Bucket) -> Option<String> {
         let is_full = bucket.snapshots.list.len() >= SNAPSHOTS_MAX;
-        match self.check_snapshots_possible(bucket) {
+        match Self::check_snapshots_possible(bucket) {
             Ok(()) => is_full.then(|| SnapshotError::TooMany.to_string()),
             Err(refusal) => Some(refusal.to_string()),
         }
     }
 
-    fn check_snapshots_possible(&self, bucket: &Bucket) -> Result<(), CatalogError> {
-        self.require(ExtensionTag::SNAPSHOT_SCHEDULE, "a snapshot")?;
+    fn check_snapshots_possible(bucket: &Bucket) -> Result<(), CatalogError> {
         let why = if bucket.is_closed() {
             "the bucket is still being filled by an import or a clone; finish that first".to_owned()
         } else if bucket.versioning == Versioning::Enabled {
@@ -168,7 +167,7 @@ impl Catalog {
         schedule: Option<SnapshotSchedule>,
     ) -> Result<(), CatalogError> {
         if schedule.is_some() {
-            self.check_snapshots_possible(bucket)?;
+            Self::check_snapshots_possible(bucket)?;
         }
         let encoded = schedule.as_ref().map(encode);
         self.set_setting(bucket, ExtensionTag::SNAPSHOT_SCHEDULE, encoded)

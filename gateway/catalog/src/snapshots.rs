@@ -154,7 +154,7 @@ impl Catalog {
     /// `complete_ms`: the time before which a copy lacks no replica.
     ///
     /// # Errors
-    /// A refusal; `Invalid` if the feature level is too low; or as [`Catalog::set_setting`].
+    /// A refusal; or as [`Catalog::set_setting`].
     #[boxed]
     pub async fn create_snapshot(
         &self,
@@ -164,8 +164,6 @@ impl Catalog {
         complete_ms: Option<u64>,
     ) -> Result<Snapshot, SnapshotError> {
         check_snapshot_name(name)?;
-        let allowed = self.require(ExtensionTag::BUCKET_SNAPSHOTS, "a snapshot");
-        allowed.map_err(CatalogError::from)?;
         let created = self.change_snapshots(bucket, raising, |record, snapshots| {
             if record.is_closed() {
                 return Err(CatalogError::InvalidState(bucket.why_closed()).into());
@@ -186,7 +184,7 @@ impl Catalog {
                 notes.of_site.insert(record.generation);
                 notes.has_hidden = true;
             }
-            if bucket.is_copy() && self.supports(ExtensionTag::SNAPSHOT_NOTES) {
+            if bucket.is_copy() {
                 notes.of_copy.insert(record.generation, complete_ms);
             }
             Ok(snapshot)

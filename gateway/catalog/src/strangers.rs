@@ -93,7 +93,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn made_up_keys_cost_few_reads_at_once_and_the_rest_are_told_to_slow_down() {
         let reads = Arc::new(AtomicUsize::new(0));
-        let (_sender, known) = watch::channel(Some(Arc::new(layout(Level::FIRST))));
+        let (_sender, known) = watch::channel(Some(Arc::new(layout(Level::NEWEST))));
         let coordinator = Coordinator::new(
             Arc::new(Silent(Arc::clone(&reads))),
             known,

@@ -11,7 +11,6 @@ use ringfort_catalog::CatalogError;
 use ringfort_coordinator::FeedSurvey;
 use ringfort_jobs::{report, schedule};
 use ringfort_ring::id::{DiskId, Era};
-use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::BucketId;
 use ringfort_wire::link::Pulse;
 use ringfort_wire::message::ChangeMark;
@@ -116,9 +115,6 @@ impl Job {
         drop(trim_due_ms);
         self.to_visit.append(&mut self.unvisited);
         self.lags.update(&feeds.behind());
-        if !feeds.catalog().supports(ExtensionTag::OUTBOX) {
-            return report::pass_finished();
-        }
         if !std::mem::replace(&mut self.is_surveying, true) {
             let (coordinator, marks) = (
                 Arc::clone(feeds.catalog().coordinator()),

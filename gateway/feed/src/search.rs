@@ -6,7 +6,6 @@ use futures_util::{FutureExt as _, StreamExt as _, stream};
 use ringfort_catalog::{CatalogError, FeedOwner, Progress};
 use ringfort_coordinator::ReadError;
 use ringfort_s3::replication::ReplicationDestination;
-use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::BucketId;
 use ringfort_wire::task::boxed;
 use std::time::Duration;
@@ -49,9 +48,6 @@ impl Feeds {
 
     #[boxed]
     async fn search_into(&self, found: &mut FoundSubscriptions) -> Result<(), CatalogError> {
-        if !self.catalog().supports(ExtensionTag::OUTBOX) {
-            return Ok(());
-        }
         let mut logs = self.catalog().feed_logs().await?;
         if !logs.is_empty() {
             // All reads then share one survey.

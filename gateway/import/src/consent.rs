@@ -65,7 +65,7 @@ impl Consent {
         })
     }
 
-    /// The consent for the job's current pass. An older release keeps that of an earlier pass in the record.
+    /// The consent for the job's current pass. The record may still hold that of an earlier pass.
     pub(crate) fn load(job: &Job, extensions: &Extensions) -> Self {
         match extensions.get(CONSENT) {
             Ok(Some((report, consent))) if report == job.pass.report => consent,

@@ -125,7 +125,6 @@ impl Pass {
     async fn confirm_people(&self, items: &mut Vec<ImportItem>) {
         let people = &self.worker.people;
         if people.ldap().is_some()
-            && self.worker.catalog.require_people().is_ok()
             && let Err(why) | Ok(Some(why)) = people.check().await.map_err(|it| it.to_string())
         {
             tracing::warn!(why, "cannot confirm the imported people");

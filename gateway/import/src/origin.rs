@@ -115,7 +115,7 @@ impl Pass {
         if let Some(recorded) = self.worker.catalog.bucket_origin(bucket).await? {
             return Ok(is_same_store(recorded, self.origin_of(source, name)));
         }
-        // Release 0.3.0 recorded nothing. A version with the same key, id, date and contents shows it too.
+        // The oldest imports have no record. A version with the same key, id, date and contents shows it too.
         let remote = self.source.remote()?;
         let there = match remote.list_histories(name, "", None).next_page().await {
             Err(RemoteError::Refused { .. }) => return Ok(false),

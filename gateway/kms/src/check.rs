@@ -105,7 +105,7 @@ impl Kms {
     /// Checks all generations that are not retired. Changes nothing.
     ///
     /// # Errors
-    /// `LevelTooLow`, or if the records cannot be read.
+    /// If the records cannot be read.
     #[boxed]
     pub async fn check(&self, freshness: Freshness) -> Result<KmsStatus, KmsError> {
         let began = Instant::now();
@@ -114,7 +114,6 @@ impl Kms {
         {
             return Ok(status);
         }
-        self.check_level()?;
         self.checks.state.lock().pending_since.get_or_insert(began);
         let mut status = self.locate_all().await?;
         status.generations.retain(|it| !it.generation.is_retired);

@@ -2,14 +2,10 @@
 
 use crate::name::KeyName;
 use ringfort_coordinator::WriteError;
-use ringfort_ring::level::LevelTooLow;
 
 /// Why an operation with keys failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KmsError {
-    /// The cluster cannot store envelopes yet.
-    #[error(transparent)]
-    LevelTooLow(LevelTooLow),
     /// The request is invalid.
     #[error("{0}")]
     Invalid(String),

@@ -86,7 +86,6 @@ impl Kms {
     /// `Invalid` if they do not fit, or if too few nodes answer. It is safe to repeat the call.
     #[boxed]
     pub async fn import(&self, file: &KeyFile) -> Result<usize, KmsError> {
-        self.check_level()?;
         let held = self.sources.built_in.entries().await?;
         let (entries, added) = merge(held, file)?;
         self.sources.built_in.store(entries.clone()).await?;

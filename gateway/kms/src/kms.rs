@@ -16,8 +16,6 @@ use crate::vault::Vault;
 use futures_util::{FutureExt as _, TryFutureExt as _};
 use parking_lot::Mutex;
 use ringfort_coordinator::Coordinator;
-use ringfort_ring::level;
-use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::BucketId;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::task::boxed;
@@ -90,7 +88,7 @@ impl Kms {
     /// Wraps the data key of an object in `bucket`.
     ///
     /// # Errors
-    /// `LevelTooLow`, `NoSuchKey`, or why the key cannot be reached.
+    /// `NoSuchKey`, or why the key cannot be reached.
     #[boxed]
     pub async fn wrap(
         &self,
@@ -98,7 +96,6 @@ impl Kms {
         how: &Encryption,
         bucket: BucketId,
     ) -> Result<Envelope, KmsError> {
-        self.check_level()?;
         let (key, header) = match how {
             Encryption::Customer(key) => (key.clone(), Header::Customer),
             Encryption::S3 => {
@@ -206,7 +203,7 @@ impl Kms {
         };
         let loaded = loading.await;
         let state = match &loaded {
-            Ok(_) | Err(KmsError::LevelTooLow(_)) => MasterKeyState::Usable,
+            Ok(_) => MasterKeyState::Usable,
             Err(KmsError::KeyMissing(why) | KmsError::Unavailable(why)) => {
                 MasterKeyState::Unusable(why.clone())
             }
@@ -256,12 +253,6 @@ impl Kms {
     #[must_use]
     pub fn is_external(&self) -> bool {
         self.sources.key_file.is_some() || self.sources.vault.is_some()
-    }
-
-    pub(crate) fn check_level(&self) -> Result<(), KmsError> {
-        let layout = self.sources.built_in.layout()?;
-        let needed = ExtensionTag::SEALED_SECRET.level();
-        level::require("encryption", needed, Some(layout.level)).map_err(KmsError::LevelTooLow)
     }
 
     async fn current_for(&self, name: &KeyName, purpose: Purpose) -> Result<KeyVersion, KmsError> {

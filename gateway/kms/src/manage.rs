@@ -151,7 +151,6 @@ impl Kms {
         name: &KeyName,
         purpose: Purpose,
     ) -> Result<KeyVersion, KmsError> {
-        self.check_level()?;
         let mut creating = None;
         for _ in 0..ATTEMPTS_MAX {
             let found = self.registry.read(name).await?;

@@ -17,7 +17,6 @@ impl Kms {
         name: &KeyName,
         wanted: &[String],
     ) -> Result<Vec<Generation>, KmsError> {
-        self.check_level()?;
         select(&self.record(name).await?, wanted)
     }
 

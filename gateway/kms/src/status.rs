@@ -69,9 +69,8 @@ impl Kms {
     /// The names of all keys that have a record.
     ///
     /// # Errors
-    /// `LevelTooLow`, or if the records cannot be read.
+    /// If the records cannot be read.
     pub async fn key_names(&self) -> Result<Vec<KeyName>, KmsError> {
-        self.check_level()?;
         let records = self.registry.list().await?;
         Ok(records.iter().map(|it| it.name().clone()).collect())
     }
@@ -79,7 +78,7 @@ impl Kms {
     /// Checks all recorded generations. Changes nothing.
     ///
     /// # Errors
-    /// `LevelTooLow`, or if the records cannot be read.
+    /// If the records cannot be read.
     #[boxed]
     pub async fn status(&self) -> Result<KmsStatus, KmsError> {
         let mut status = self.locate_all().await?;
@@ -96,7 +95,6 @@ impl Kms {
 
     /// Looks on the nodes and in the key file. The generations in Vault stay unchecked.
     pub(crate) async fn locate_all(&self) -> Result<KmsStatus, KmsError> {
-        self.check_level()?;
         let began = Instant::now();
         let records = self.registry.list().await?;
         let nodes = self.node_keys().await?;

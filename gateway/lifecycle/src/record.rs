@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::ops::AddAssign;
 
 const PREFIX: &str = "lifecycle/";
-/// The extension with the digest of a job's rules. A release that lacks it starts over whenever the generation changes.
+/// The extension with the digest of a job's rules. A job without it starts over whenever the generation changes.
 const RULES_DIGEST: u16 = 1;
 
 /// Identifies what a scan looks for.

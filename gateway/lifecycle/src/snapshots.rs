@@ -14,7 +14,6 @@ use ringfort_jobs::{
 };
 use ringfort_replication::Replicator;
 use ringfort_s3::names::BucketName;
-use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -67,9 +66,6 @@ impl SharedJob for Worker {
     }
 
     async fn list(&self) -> Result<Vec<BucketName>, Interrupted> {
-        if !self.catalog.supports(ExtensionTag::SNAPSHOT_SCHEDULE) {
-            return Ok(Vec::new());
-        }
         let catalog = &self.catalog;
         let query = async { tokio::try_join!(catalog.site_schedule(), catalog.schedule_jobs()) };
         let (of_site, mut names) = self.listing.get(catalog, query).await?;

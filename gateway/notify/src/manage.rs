@@ -12,7 +12,6 @@ use ringfort_catalog::{
     StuckEvent,
 };
 use ringfort_feed::Feeds;
-use ringfort_ring::level;
 use ringfort_s3::notification::{SUBSCRIPTION_KIND, target_arn};
 use ringfort_targets::SigningKey;
 use ringfort_wire::task::boxed;
@@ -124,20 +123,14 @@ impl Notifier {
         name: &str,
         definition: &mut TargetDefinition,
     ) -> Result<MessageFormat, DefinitionError> {
-        let current = self.catalog.level();
         let format = match (definition.format, self.definitions().inspect(name).await?) {
             (Some(named), _) => named,
             (None, Some((_, Ok(old)))) => old.0.format.unwrap_or_default(),
             // Its old definition is lost, so only the operator knows.
             (None, Some((_, Err(_)))) => MessageFormat::Aws,
-            (None, None) if current >= Some(level::EVENT_DIALECTS) => MessageFormat::Auto,
-            (None, None) => MessageFormat::Aws,
+            (None, None) => MessageFormat::Auto,
         };
         definition.format = Some(format).filter(|it| *it != MessageFormat::Aws);
-        if definition.format.is_some() || definition.skip_test {
-            let feature = "a target with --format minio, --format auto or --skip-test";
-            level::require(feature, level::EVENT_DIALECTS, current).map_err(CatalogError::from)?;
-        }
         Ok(format)
     }
 

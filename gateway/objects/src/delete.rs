@@ -12,7 +12,6 @@ use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::VersionId;
 use ringfort_s3::versioning::Versioning;
-use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::{InvocationDigest, ObjectKey};
 use ringfort_types::manifest::ObjectHead;
 use ringfort_wire::task::boxed;
@@ -328,9 +327,8 @@ fn remove(
     // A version that was only hidden still fills its quota, except in a pair. Each site there hides other versions, so clients
     // would find less room after a switch.
     let is_paired = object.bucket.follows_site() || object.bucket.has_site_rule();
-    let catalog = &object.objects.catalog;
     if edit.state().hides(id) {
-        match is_paired && catalog.supports(ExtensionTag::HIDDEN_UNCHARGED) {
+        match is_paired {
             true => edit.stop_charging_hidden(),
             false => removed.head = None,
         }

@@ -176,11 +176,9 @@ impl ObjectHandle<'_> {
             }
             (None, Some(_)) => Encryption::S3,
             (None, None) => {
-                let key = data_key
-                    .map(BodyKey::bare)
-                    .or_else(|| self.coordinator().new_bare_key());
+                let data_key = data_key.unwrap_or_else(|| self.coordinator().new_data_key());
                 return Ok(BodyCipher {
-                    key,
+                    key: Some(BodyKey::bare(data_key)),
                     ..BodyCipher::default()
                 });
             }
@@ -366,7 +364,6 @@ fn key_name(managed: &ManagedEncryption) -> Result<KeyName, KmsError> {
 
 pub(crate) fn kms_failure(error: KmsError) -> OperationError {
     let (code, message) = match &error {
-        KmsError::LevelTooLow(_) => (ErrorCode::NotImplemented, error.to_string()),
         KmsError::Invalid(_) | KmsError::NoSuchKey(_) => (ErrorCode::KmsNotFound, error.to_string()),
         KmsError::CustomerKeyRequired => (
             ErrorCode::InvalidRequest,

@@ -69,8 +69,7 @@ impl PendingPut {
                 }
             };
         } else if wrapped.is_some() {
-            // The bucket now requires encryption, but the chunks are plaintext, so the request has to start over. Chunks are
-            // plaintext if the transfer began while the cluster was below feature level 3.
+            // The bucket now requires encryption, but the chunks are plaintext, so the request has to start over.
             return Err(OperationError::BucketChanged);
         }
 

@@ -4,7 +4,6 @@
 use ringfort_catalog::{Bucket, Catalog, CatalogError, Record, Register, Update};
 use ringfort_jobs::Lease;
 use ringfort_ring::ballot::Ballot;
-use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::{BucketId, ObjectKey};
 use ringfort_types::manifest::Extensions;
 use serde::{Deserialize, Serialize};
@@ -93,13 +92,12 @@ impl Rewrites<'_> {
     /// busy with another action.
     ///
     /// # Errors
-    /// `Invalid` below the feature level; or if the register could not be read or changed.
+    /// If the register could not be read or changed.
     pub async fn start(
         self,
         bucket: &Bucket,
         action: RewriteAction,
     ) -> Result<Option<RewriteJob>, CatalogError> {
-        self.0.require(ExtensionTag::REWRITES, "a rewrite")?;
         let job = RewriteJob {
             lease: Lease::default(),
             bucket: bucket.name.as_str().to_owned(),
@@ -154,9 +152,6 @@ impl Rewrites<'_> {
     /// # Errors
     /// If the registers could not be listed.
     pub(crate) async fn unfinished(self) -> Result<Vec<String>, CatalogError> {
-        if !self.0.supports(ExtensionTag::REWRITES) {
-            return Ok(Vec::new());
-        }
         self.0.registers().names_below(ACTIVE).await
     }
 

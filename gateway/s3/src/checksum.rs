@@ -156,16 +156,6 @@ impl ChecksumAlgorithm {
         }
     }
 
-    /// Returns whether this algorithm is newer than the first released version of Ringfort. That version cannot read checksums of
-    /// the newer algorithms.
-    #[must_use]
-    pub const fn is_newer(self) -> bool {
-        !matches!(
-            self,
-            Self::Crc32 | Self::Crc32c | Self::Crc64Nvme | Self::Sha1 | Self::Sha256
-        )
-    }
-
     const fn crc(self) -> Option<CrcAlgorithm> {
         match self {
             Self::Crc32 => Some(CrcAlgorithm::Crc32IsoHdlc),

@@ -170,38 +170,6 @@ fn declared(headers: &HeaderMap) -> Result<Option<ChecksumValue>, S3Error> {
     Ok(only)
 }
 
-/// Checks whether the request uses a checksum algorithm that was added after Ringfort's first release. If so, returns the name of
-/// the header that selects it.
-#[must_use]
-pub fn newer_algorithm(headers: &HeaderMap) -> Option<&'static str> {
-    // This runs for every request. One pass over the header names is cheaper than a look-up for each algorithm.
-    let may_name = |name: &str| name == TRAILER || name.starts_with(CHECKSUM_PREFIX);
-    if !headers.keys().any(|name| may_name(name.as_str())) {
-        return None;
-    }
-
-    let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
-    let trailer = text(TRAILER);
-    let named = text(ALGORITHM);
-    let names = |value: Option<&str>, algorithm: &str| {
-        value.is_some_and(|value| value.trim().eq_ignore_ascii_case(algorithm))
-    };
-
-    let mut newer = ChecksumAlgorithm::ALL
-        .into_iter()
-        .filter(|algorithm| algorithm.is_newer());
-    newer.find_map(|algorithm| {
-        let header = algorithm.header_name();
-        if headers.contains_key(header) {
-            Some(header)
-        } else if names(trailer, header) {
-            Some(TRAILER)
-        } else {
-            names(named, algorithm.name()).then_some(ALGORITHM)
-        }
-    })
-}
-
 /// Returns the checksum algorithm that `x-amz-trailer` announces. S3 allows one checksum in a trailer, and nothing else.
 fn announced(headers: &HeaderMap) -> Result<Option<ChecksumAlgorithm>, S3Error> {
     let mut announced = None;

@@ -26,26 +26,6 @@ fn check_refused(lines: &[(&'static str, &str)]) {
 }
 
 #[test]
-fn a_newer_algorithm_is_seen_wherever_it_is_named() {
-    let newer = |name, value| newer_algorithm(&headers(&[(name, value)]));
-    for (name, value) in [
-        ("x-amz-checksum-md5", "XrY7u+Ae7tCTyyK7j1rNww=="),
-        ("x-amz-trailer", "x-amz-checksum-XXHASH64"),
-        ("x-amz-checksum-algorithm", "xxhash3"),
-    ] {
-        assert_eq!(newer(name, value), Some(name));
-    }
-    for (name, value) in [
-        ("content-md5", "XrY7u+Ae7tCTyyK7j1rNww=="),
-        ("x-amz-trailer", "x-amz-checksum-crc32"),
-        ("x-amz-checksum-algorithm", "SHA256"),
-    ] {
-        assert_eq!(newer(name, value), None);
-    }
-    check_refused(&[("x-amz-checksum-xxhash", "AAAA")]);
-}
-
-#[test]
 fn a_request_may_promise_nothing_a_value_or_a_trailer() {
     assert!(!parse(&[]).unwrap().is_some());
     let declared = parse(&[

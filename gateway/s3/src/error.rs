@@ -5,7 +5,6 @@
 
 use super::xml::escape;
 use http::HeaderName;
-use ringfort_ring::level::LevelTooLow;
 use std::borrow::Cow;
 use std::fmt;
 
@@ -22,12 +21,6 @@ pub struct S3Error {
     pub extra: Vec<(&'static str, String)>,
     /// Additional response headers, such as the `Allow` that HTTP requires with a 405.
     pub headers: Vec<(HeaderName, String)>,
-}
-
-impl From<LevelTooLow> for S3Error {
-    fn from(refusal: LevelTooLow) -> Self {
-        Self::with_message(ErrorCode::NotImplemented, refusal.to_string())
-    }
 }
 
 impl S3Error {

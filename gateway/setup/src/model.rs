@@ -75,7 +75,7 @@ pub struct Identity {
     pub tags: Option<BTreeMap<String, String>>,
     /// A user's groups.
     pub groups: Option<BTreeSet<String>>,
-    /// The provider's groups whose people are in a group: `ldap:DN` or `oidc:VALUE`. Left out unless it is set, because 0.5.0 refuses it.
+    /// The provider's groups whose people are in a group: `ldap:DN` or `oidc:VALUE`. Left out unless it is set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub links: Option<BTreeSet<String>>,
     /// A user's access keys, by id.
@@ -98,7 +98,7 @@ pub struct Key {
     pub secret: Option<Secret>,
     /// What a key without a user may do: `admin`, `read-write` or `read-only`.
     pub role: Option<String>,
-    /// Whether an `admin` key also has every right over the cluster. Left out unless it is set, because 0.4.0 refuses it.
+    /// Whether an `admin` key also has every right over the cluster. Left out unless it is set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operator: Option<bool>,
     /// The display name of a key without a user.

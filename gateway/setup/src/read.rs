@@ -18,7 +18,6 @@ use ringfort_catalog::{
 use ringfort_notify::StoredTarget;
 use ringfort_policy::{Policy, PrincipalName};
 use ringfort_replication::{SITE_REMOTE, StoredRemote};
-use ringfort_ring::level;
 use ringfort_s3::time::iso8601;
 use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,13 +60,11 @@ impl Store {
     /// Reads all that is set up.
     ///
     /// # Errors
-    /// If the catalog cannot be read, or the cluster's feature level is too low.
+    /// If the catalog cannot be read.
     #[boxed]
     pub async fn read(&self) -> Result<Snapshot, SetupError> {
         // Without a lost group or policy, the set-up would give its users what it denies them.
         let catalog = &self.catalog.with_whole_lists();
-        level::require("a set-up file", level::SETUP_FILES, catalog.level())
-            .map_err(CatalogError::from)?;
         let mut reader = Reader::default();
         for name in catalog.kms().key_names().await? {
             if !name.is_master() {

@@ -32,7 +32,7 @@ const ROOM_TIMEOUT: Duration = Duration::from_secs(5);
 /// What a scan has found out about the bodies that versions need.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Comparison {
-    /// The ledger's entries that it has covered. It is fewer than all if an older release did a part of the scan.
+    /// The ledger's entries that it has covered. It is fewer than all if a part of the scan compared nothing.
     pub(super) entries: u64,
     pub(super) intact: u64,
     pub(super) sampled: u64,

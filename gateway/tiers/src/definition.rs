@@ -13,7 +13,6 @@ use ringfort_catalog::{
 use ringfort_objects::tier_store::TierDefinition;
 use ringfort_ring::class::ClassName;
 use ringfort_ring::layout::Layout;
-use ringfort_ring::level;
 use ringfort_s3::storage_class::STORAGE_CLASS;
 
 const PREFIX_BYTES_MAX: usize = 512;
@@ -37,7 +36,7 @@ impl DefinitionKind for Tiers {
         let store = self.stores().connect(tier)?;
         let id = self.coordinator().environment().random_id();
         let name = format!("probe-{}", hex::encode(id));
-        let purges = tier.purges_versions && self.can_purge();
+        let purges = tier.purges_versions;
         let probed = store
             .probe((&tier.bucket, &tier.prefix), &name, &headers, purges)
             .await;
@@ -46,7 +45,6 @@ impl DefinitionKind for Tiers {
 
     /// A tier changes its place only if the new one has its bodies, or if no version needs any.
     async fn commit(&self, mut new: NewDefinition<TierDefinition>) -> Result<(), DefinitionError> {
-        new.definition.purges_versions &= self.can_purge();
         let name = new.name.as_str();
         let Some(before) = &new.replaces else {
             // A recovery may have lost only the definition.
@@ -95,12 +93,6 @@ impl Tiers {
             .swap(&before, Some((&before.accounts, &definition)))
             .await?;
         self.request_scan(name).await
-    }
-
-    fn can_purge(&self) -> bool {
-        self.catalog
-            .level()
-            .is_some_and(|it| it >= level::TIER_VERSION_DELETES)
     }
 
     async fn has_bodies(&self, name: &str) -> Result<bool, CatalogError> {

@@ -34,7 +34,7 @@ const DRAINING_EVERY_MS: u64 = 10_000;
 const RETRY_AFTER_MS: u64 = 20_000;
 /// A gateway replaces evidence from the future only this often, or gateways whose clocks differ would take turns for ever.
 const DISTRUST_EVERY: Duration = Duration::from_hours(24);
-/// Older releases preserve it, and scan without it.
+/// A record may lack it, or hold that of an earlier scan.
 const EVIDENCE: Extension<ScanEvidence> = Extension::new(ExtensionTag::optional(1));
 
 /// At `sweep/TIER`.
@@ -49,7 +49,7 @@ pub(super) struct ScanRecord {
 #[cfg(test)]
 ringfort_pins::pin!("tier-sweep", types: [ScanRecord], extensions: [EVIDENCE]);
 
-/// The comparisons of a record's scans. Each names its scan, and is void once an older release has changed that.
+/// The comparisons of a record's scans. Each names its scan, and is void once the record has another.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct ScanEvidence {
     running: Option<(Progress, Comparison)>,
@@ -68,7 +68,7 @@ pub(super) struct ScanCursor {
     population: u64,
 }
 
-/// What the last finished scan has found, unless an older release has finished it.
+/// What the last finished scan has found, unless it finished without comparing.
 pub(super) fn last_comparison(register: &LedgerRegister<ScanRecord>) -> Option<Comparison> {
     let (_, finished_ms) = register.value()?.finished.as_ref()?;
     let (at_ms, comparison) = register.extension(EVIDENCE)?.finished?;

@@ -37,7 +37,7 @@ pub struct TierStatus {
     pub last_error: Option<String>,
     /// The buckets with bodies here that have another name than in the last metadata backup.
     pub unsaved_buckets: Vec<String>,
-    /// What the last scan has found out about the bodies, unless an older release did some of it.
+    /// What the last scan has found out about the bodies, unless a part of it compared nothing.
     pub check: Option<TierCheck>,
 }
 

@@ -96,7 +96,7 @@ impl TierHandle<'_> {
         moved
     }
 
-    /// Seals the chunks of an earlier release, and returns the version as it is then.
+    /// Seals chunks that are stored as plaintext, and returns the version as it is then.
     async fn seal_in_place(&self, version: ObjectVersion) -> Result<ObjectVersion, OperationError> {
         let position = version.head.version;
         let extensions = version.head.extensions.clone();

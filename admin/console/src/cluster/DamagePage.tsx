@@ -6,7 +6,6 @@ import { inConsoleTerms } from "../lib/advice";
 import { ringfort } from "../lib/command";
 import { capitalize, count, dateTime } from "../lib/format";
 import { given } from "../services/fields";
-import { Remark } from "../services/parts";
 import { useSession } from "../session/session";
 import type { Task } from "../tasks/Task";
 import { startTask } from "../tasks/TaskViews";
@@ -52,14 +51,8 @@ export function DamagePage() {
     >
       <Checkbox label="Show accepted losses instead" checked={is_accepted} onChange={() => setAccepted(!is_accepted)} />
       <Loaded query={query}>
-        {({ pages: [first] }) => (
+        {() => (
           <>
-            {first?.is_durable === false && (
-              <Remark
-                tone="info"
-                text="Below feature level 4, each process has a list of its own, and forgets it when it restarts."
-              />
-            )}
             <FilteredTable
               label="Damaged versions"
               rows={versions}

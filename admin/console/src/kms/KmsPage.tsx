@@ -71,7 +71,7 @@ function KeyTable({ keys, mayManage }: { keys: Generation[]; mayManage: boolean 
       rowKey={({ name, fingerprint }) => `${name} ${fingerprint}`}
       empty={
         <Empty icon={LockKeyhole} title="No keys">
-          The cluster creates its master key at feature level 3.
+          The cluster creates its master key when it first needs one.
         </Empty>
       }
       columns={[

@@ -138,7 +138,7 @@ impl<'a> Faults<'a> {
     }
 }
 
-/// A node ends the reason for a closed disk with its folder, and also its note about a lack of space. Older releases do not.
+/// A node ends the reason for a closed disk with its folder, and also its note about a lack of space.
 pub(crate) fn folder_of(disk: &DiskState) -> Option<&str> {
     let mut lines = disk.writes_closed.iter().chain(&disk.recovery);
     lines.find_map(|it| it.rsplit_once(" (folder: ")?.1.strip_suffix(')'))

@@ -11,9 +11,8 @@ use ringfort_admin_api::message::DiskState;
 use ringfort_admin_api::step::{Step, StepAction};
 use ringfort_ring::capacity::Access;
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding, Row};
-use ringfort_ring::level::{DISK_RETURNS, SALVAGE};
 use ringfort_ring::recover::{self, Deciders};
-use ringfort_ring::salvage::{needs_restore, stranded};
+use ringfort_ring::salvage::stranded;
 
 impl Trial<'_> {
     /// Adds the steps that lead to health. Returns `None` if there are none.
@@ -77,7 +76,7 @@ impl Trial<'_> {
         let dead = dead.filter(|it| it.state.partitions > 0 || it.state.standing == "in");
         loss.disks.extend(dead.map(|it| it.id));
 
-        let mut layout = self.layout.clone();
+        let layout = self.layout.clone();
         let nodes = layout.nodes.iter().filter(|it| loss.takes_node(it.id));
         let names = nodes.map(|it| quoted(&it.name));
         let names = names.chain(loss.disks.iter().map(|it| disk_name(&layout, *it)));
@@ -85,16 +84,12 @@ impl Trial<'_> {
         let damaged = stranded(&layout, &loss);
         let mut step = match damaged.is_empty() {
             true => give_up(&flags, loses_data),
-            false => salvage(&layout, needs_restore(&layout, &damaged), &flags),
+            false => salvage(&layout, &flags),
         };
         if !loss.nodes.is_empty() {
             step.text += " Silence proves no loss: first make sure, at each of these machines, that it will never run again.";
         }
 
-        // A restore merges the same copies as a salvage.
-        if step.action == StepAction::Restore {
-            layout.level = SALVAGE;
-        }
         let nodes = layout.nodes.iter().map(|it| it.id);
         let answering = nodes.filter(|it| !self.loss.takes_node(*it)).collect();
         let Ok(recovery) = recover::plan(&layout, &loss, &self.deciders, &answering) else {
@@ -133,10 +128,6 @@ impl Trial<'_> {
         (lost.is_empty() || self.change(lost, "so that the cluster stops waiting")).then_some(())
     }
 
-    pub(super) fn may_return_disks(&self) -> bool {
-        self.layout.level >= DISK_RETURNS || self.status.features.obstacles.is_empty()
-    }
-
     /// Brings back the disks that are out but work. No move copies from them until then. Returns whether there are any.
     pub(super) fn return_disks(&mut self) -> bool {
         let disks = self.layout.disks.iter();
@@ -149,17 +140,6 @@ impl Trial<'_> {
             return false;
         }
 
-        if !self.may_return_disks() {
-            let why = self.status.features.obstacles.join("; ");
-            self.push(manual(format!(
-                "Finish the upgrade, so that a disk that is out can return: {why}."
-            )));
-            self.cut();
-        }
-        if self.layout.level < DISK_RETURNS {
-            let raise = vec![WantedChange::Level { to: DISK_RETURNS.0 }];
-            self.change(raise, "so that disks can return. That rules out a rollback");
-        }
         self.restart_after_failed_checks();
         let is_spare = self.access(None) == Access::Whole
             && self.status.capacity.bodies.iter().all(|it| it.members > 1)
@@ -283,23 +263,14 @@ fn give_up(flags: &str, loses_data: bool) -> Step {
 }
 
 /// The step that merges the copies of damaged disks. `flags` give up the members that are lost.
-pub(crate) fn salvage(layout: &Layout, needs_restore: bool, flags: &str) -> Step {
-    let (action, command) = match needs_restore {
-        true => (
-            StepAction::Restore,
-            "stop every server or node, run `ringfort cluster restore` with the --data of each, and do what it prints".to_owned(),
-        ),
-        false => (
-            StepAction::Recover,
-            format!(
-                "run `ringfort unsafe-recover{flags}` with the --data of a running server or node (in a script, add --confirm {})",
-                layout.cluster
-            ),
-        ),
-    };
+pub(crate) fn salvage(layout: &Layout, flags: &str) -> Step {
+    let command = format!(
+        "run `ringfort unsafe-recover{flags}` with the --data of a running server or node (in a script, add --confirm {})",
+        layout.cluster
+    );
     let text = format!(
         "Keep the disks. If a node's log names missing segment files, put back any that you still have, and restart it before you \
          go on. Then {command}. That salvages all that the disks can still read, but the keys of the damaged records may roll back."
     );
-    Step::new(action, text).giving_up_data()
+    Step::new(StepAction::Recover, text).giving_up_data()
 }

@@ -234,7 +234,6 @@ fn flag(change: &WantedChange) -> Option<String> {
         WantedChange::Remove { what } => format!(" --remove {}", quoted(what)),
         WantedChange::In { node } => format!(" --in {}", quoted(node)),
         WantedChange::Weight { disk, bytes } => format!(" --weight {disk}={}MiB", bytes >> 20),
-        WantedChange::Level { to } => format!(" --level {to}"),
         _ => return None,
     })
 }

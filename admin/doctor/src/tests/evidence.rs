@@ -41,7 +41,6 @@ pub(super) fn erasure_code(status: &mut ClusterStatus) -> &mut BodyStorage {
 
 pub(super) fn damage_log(status: &mut ClusterStatus) -> &mut DamageState {
     status.damage.insert(DamageState {
-        is_durable: true,
         ..DamageState::default()
     })
 }

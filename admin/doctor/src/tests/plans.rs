@@ -60,9 +60,7 @@ fn layout_of(status: &ClusterStatus) -> Option<Layout> {
         nodes,
     };
     let mut layout = first_layout(&topology, 16).ok()?;
-    layout.level = Some(Level(status.features.level))
-        .filter(|it| it.0 > 0)
-        .unwrap_or(Level::NEWEST);
+    layout.level = Level::NEWEST;
 
     for entry in &mut layout.disks {
         let (node, disk) = status.disks().find(|it| it.1.id == entry.id.to_string())?;

@@ -64,7 +64,7 @@ fn only_a_probe_confirms_that_clients_are_served() {
 }
 
 #[test]
-fn a_restart_or_an_older_release_is_no_missing_gateway() {
+fn a_restart_or_a_missing_report_is_no_missing_gateway() {
     let changes: [fn(&mut ClusterStatus); 4] = [
         |it| process(it).report.s3 = None,
         |it| it.nodes.iter_mut().for_each(|it| it.uptime_s = Some(9)),
@@ -187,21 +187,17 @@ fn what_a_recovery_gave_up_does_not_come_back() {
 
 #[test]
 fn a_disk_that_is_out_but_serves_is_brought_back_before_another_is_replaced() {
-    for level in [5, 6] {
-        let (_, findings) = found(|it| {
-            (it.features.level, it.features.newest) = (level, 6);
-            it.nodes[0].disks[0].standing = "out".into();
-            it.nodes[1].disks[0].writes_closed = Some("an fsync failed".into());
-            it.partitions.degraded = std::mem::take(&mut it.partitions.whole);
-        });
-        let remedy = |code: &str| &findings.iter().find(|it| it.code == code).unwrap().remedy;
-        for remedy in [remedy("disk-out"), remedy("disk-closed")] {
-            assert!(
-                remedy.contains("`ringfort layout apply --use 1111aaaa`"),
-                "{remedy}"
-            );
-            assert_eq!(remedy.contains("--level 6"), level < 6);
-        }
-        assert!(remedy("disk-out").contains("Do not empty or replace it"));
+    let (_, findings) = found(|it| {
+        it.nodes[0].disks[0].standing = "out".into();
+        it.nodes[1].disks[0].writes_closed = Some("an fsync failed".into());
+        it.partitions.degraded = std::mem::take(&mut it.partitions.whole);
+    });
+    let remedy = |code: &str| &findings.iter().find(|it| it.code == code).unwrap().remedy;
+    for remedy in [remedy("disk-out"), remedy("disk-closed")] {
+        assert!(
+            remedy.contains("`ringfort layout apply --use 1111aaaa`"),
+            "{remedy}"
+        );
     }
+    assert!(remedy("disk-out").contains("Do not empty or replace it"));
 }

@@ -303,7 +303,7 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
         }
         SecretOnDisk => keys(it).secrets_on_disk.push("admin-token".into()),
         VaultToken => gateway_keys(it).token_error = why,
-        ProviderUnusable => people(it).lacks_level = true,
+        ProviderUnusable => people(it).unreachable_issuer = Some("https://idp.example".into()),
         DirectoryUnchecked => people(it).check_error = why,
         PeopleMissing => people(it)
             .people
@@ -548,7 +548,7 @@ fn the_code_of_another_release_passes_through() {
 #[test]
 fn a_pinned_store_with_holes_is_restored_before_any_recovery() {
     let layout = ringfort_ring::layout::Layout::new(ringfort_ring::id::ClusterId::from_u128(1), 1);
-    let step = crate::planner::salvage(&layout, false, "");
+    let step = crate::planner::salvage(&layout, "");
     let mut status = healthy();
     status.stranded = Some(ringfort_admin_api::redundancy::Stranded {
         count: 1,

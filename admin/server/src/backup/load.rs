@@ -2,7 +2,7 @@
 
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::{AdminState, quotas, rate_limits};
+use crate::{AdminState, rate_limits};
 use ringfort_admin_api::backup::{PostBackupLoad, Restored};
 use ringfort_catalog::{
     BackupEntry, BucketBackup, Catalog, CatalogError, CreateOutcome, IdentityError, IdentityKind,
@@ -128,7 +128,6 @@ async fn load_saved_account(
     quota: Quota,
     limit: RateLimit,
 ) -> Result<(), CatalogError> {
-    quotas::check_level(catalog)?;
     if !quota.is_none() {
         catalog.set_account_quota(account, quota).await?;
         let value = rate_limits::in_words(quota.objects, "objects", quota.bytes);
@@ -149,11 +148,6 @@ async fn load_saved_key(
     (key, terms, limit): (NewKey, KeyTerms, RateLimit),
     restored: &mut Restored,
 ) -> Option<String> {
-    if !limit.is_none()
-        && let Err(refusal) = rate_limits::check_level(catalog)
-    {
-        return Some(refusal.to_string());
-    }
     let id = key.id.clone().unwrap_or_default();
     let was_there = matches!(catalog.stored_key(&id).await, Ok(Some(_)));
     let made = match catalog.create_limited_key(key, terms, limit).await {

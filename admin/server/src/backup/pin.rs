@@ -6,7 +6,6 @@ use crate::error::ApiError;
 use ringfort_admin_api::backup_pin::{DeleteBackupPin, PinReport, PostBackupPin};
 use ringfort_admin_api::figures::moment;
 use ringfort_ring::layout::{DiskEntry, DiskStanding};
-use ringfort_ring::level::{self, require};
 use ringfort_wire::message::{PinRequest, PinState, PinStatus};
 use std::collections::BTreeMap;
 
@@ -74,7 +73,6 @@ fn pins(disks: &[DiskPin]) -> impl Iterator<Item = PinStatus> {
 async fn ask(state: &AdminState, request: PinRequest) -> Result<Vec<DiskPin>, ApiError> {
     let layout = state.coordinator.layout();
     let layout = layout.ok_or_else(ApiError::not_formed)?;
-    require("a pin", level::BACKUP_PINS, Some(layout.level))?;
     let replies = state.coordinator.ask_all_nodes(&request).await;
     let replies = BTreeMap::from_iter(replies);
     let is_used = |disk: &&DiskEntry| disk.standing != DiskStanding::Out;

@@ -4,18 +4,13 @@ use ringfort_admin_api::message::ClusterStatus;
 use ringfort_admin_api::redundancy::{DiskBacklogState, RepairProgress};
 use ringfort_coordinator::Coordinator;
 use ringfort_ring::id::NodeId;
-use ringfort_ring::layout::Layout;
-use ringfort_ring::level;
 use ringfort_wire::message::{BacklogReply, BacklogRequest};
 
 /// The answers of the nodes that give one.
 pub(crate) struct Backlogs(Vec<(NodeId, BacklogReply)>);
 
 impl Backlogs {
-    pub(crate) async fn gather(coordinator: &Coordinator, layout: &Layout) -> Self {
-        if layout.level < level::BACKLOG_REPORTS {
-            return Self(Vec::new());
-        }
+    pub(crate) async fn gather(coordinator: &Coordinator) -> Self {
         let replies = coordinator.ask_all_nodes(&BacklogRequest {}).await;
         let answered = replies
             .into_iter()

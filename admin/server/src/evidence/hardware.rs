@@ -6,7 +6,7 @@ use ringfort_ring::id::DiskId;
 use ringfort_wire::message::ListHardwareRequest;
 use std::collections::BTreeMap;
 
-/// Returns the reports of the nodes that answer. Releases up to 0.6.0 refuse the request.
+/// Returns the reports of the nodes that answer. Release 0.6.0 refuses the request.
 pub(crate) async fn gather(coordinator: &Coordinator) -> BTreeMap<DiskId, DiskHardware> {
     let replies = coordinator.ask_all_nodes(&ListHardwareRequest {}).await;
     let answered = replies.into_iter().filter_map(|(_, reply)| reply.ok());

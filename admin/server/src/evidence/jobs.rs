@@ -7,7 +7,7 @@ use ringfort_admin_api::figures::span;
 use ringfort_admin_api::jobs::{JobError, JobInfo, JobList, JobProgress, ProcessJobs};
 use ringfort_coordinator::JOB_REPORT_EVERY;
 use ringfort_ring::id::NodeId;
-use ringfort_wire::error::{CallError, NodeErrorCode};
+use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
     Caller, GatewayJobs, JobState, JobStatus, ListJobsReply, ListJobsRequest, ReleasesRequest, Role,
 };
@@ -64,10 +64,6 @@ fn nodes(
                     .map(|job| describe(node_of(&job), job))
                     .collect())
             }
-            Err(CallError::Refused(error)) if error.code == NodeErrorCode::UnknownRequest => Err((
-                "unsupported",
-                "it runs an older release: upgrade it to see its jobs".to_owned(),
-            )),
             Err(error) => Err(("unreachable", format!("it does not answer ({error})"))),
         };
         processes.push(process(name_of(id), "node", jobs));
@@ -97,7 +93,7 @@ fn gateways(mut reports: Vec<GatewayJobs>, callers: Vec<Caller>) -> Vec<ProcessJ
     }
     for caller in callers {
         if caller.role == Role::Gateway && caller.left_s_ago.is_none() && listed.insert(caller.id) {
-            let why = "it has sent no report: it has just started, or it or the control set runs an older release";
+            let why = "it has sent no report: it has just started";
             processes.push(process(
                 format!("gateway at {}", caller.address),
                 "gateway",
@@ -157,7 +153,6 @@ fn describe(node: Option<String>, job: JobStatus) -> JobInfo {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringfort_wire::error::NodeError;
     use ringfort_wire::message::ReportJobsRequest;
     use ringfort_wire::release::Release;
 
@@ -169,8 +164,8 @@ mod tests {
     }
 
     #[test]
-    fn each_process_is_listed_once_even_if_it_is_old_or_down() {
-        let ids = [1, 2, 3, 4].map(NodeId::from_u128);
+    fn each_process_is_listed_once_even_if_it_is_down() {
+        let ids = [1, 2, 3].map(NodeId::from_u128);
         let job = |id| JobStatus {
             node: Some(id),
             ..JobStatus::default()
@@ -179,20 +174,11 @@ mod tests {
             jobs: vec![job(ids[0]), job(ids[1])],
             gateways: Vec::new(),
         };
-        let old = NodeError::new(NodeErrorCode::UnknownRequest, "");
-        let replies = [
-            Ok(shared.clone()),
-            Ok(shared),
-            Err(old.into()),
-            Err(CallError::TimedOut),
-        ];
+        let replies = [Ok(shared.clone()), Ok(shared), Err(CallError::TimedOut)];
         let listed = nodes(ids.into_iter().zip(replies).collect(), |id| {
             format!("n{}", id.0[15])
         });
-        assert_eq!(
-            states(&listed),
-            ["n1 up", "n3 unsupported", "n4 unreachable"]
-        );
+        assert_eq!(states(&listed), ["n1 up", "n3 unreachable"]);
         assert_eq!(listed[0].jobs[1].subject.as_deref(), Some("n2"));
     }
 

@@ -108,7 +108,7 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
                 state.feeds.search(STATUS_TIMEOUT),
                 in_time(Box::pin(imports.unfinished())),
                 in_time(Box::pin(crate::clones::unfinished(state))),
-                Backlogs::gather(coordinator, &layout),
+                Backlogs::gather(coordinator),
                 hardware::gather(coordinator),
             );
             let mut status = of_layout(&layout, replies);

@@ -13,7 +13,7 @@ use report::{CheckReport, NodeReport, Versions};
 use ringfort_control::keyring;
 use ringfort_engine::restore::{CopyKind, PinChoice};
 use ringfort_extract::{CheckOptions, Event, check};
-use ringfort_ring::level;
+use ringfort_ring::level::Level;
 use ringfort_server::restore::backup::{Backup, NodeCopy};
 use ringfort_server::restore::kit::Kit;
 use ringfort_server::restore::{RestoreRequest, preview};
@@ -65,7 +65,7 @@ pub(super) fn run(args: &CheckArgs) -> Result<ExitCode, Failure> {
     let mut report = CheckReport {
         lacks_keys: kit.is_none() && !found.folders.iter().any(has_keys),
         missing_nodes: backup.missing_nodes,
-        needs_raise_level: backup.level < level::AUTO_RESTORE,
+        needs_raise_level: backup.level < Level::OLDEST,
         ..CheckReport::default()
     };
     for copy in &backup.copies {

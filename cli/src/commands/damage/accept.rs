@@ -37,21 +37,13 @@ pub(super) async fn run(
     consent: &Consent,
 ) -> Result<Option<AllPages>, Failure> {
     let admin = &selection.admin;
-    let accept_all = || pages(selection, false, |body| PostDamageAccept { body });
     let may_ask = !consent.yes && !admin.json && can_prompt();
     let needs_preview = consent.dry_run || consent.preview.is_some();
     if consent.yes && !needs_preview {
-        return accept_all().await.map(Some);
+        let accepted = pages(selection, false, |body| PostDamageAccept { body });
+        return accepted.await.map(Some);
     }
-    let Preview { all, requests } = match preview(&admin.client()?, selection).await {
-        // Releases up to 0.5.0 have no dry run, and delete nothing here.
-        Err(AdminError::Refused {
-            status: 400 | 422, ..
-        }) if !needs_preview => {
-            return accept_all().await.map(Some);
-        }
-        found => found?,
-    };
+    let Preview { all, requests } = preview(&admin.client()?, selection).await?;
 
     let id = PreviewId::new(&Vec::from_iter(requests.iter().map(|it| &it.preview)), 0);
     let mut page = all.page;

@@ -58,7 +58,7 @@ pub(crate) fn print_layout(layout: &LayoutState) {
     print_table(&header, rows.collect());
 }
 
-/// Shows how much fits and what can fail. Earlier releases do not report that.
+/// Shows how much fits and what can fail.
 pub(crate) fn print_capacity(capacity: &CapacityState) {
     for storage in &capacity.bodies {
         let mut scheme = storage.scheme();

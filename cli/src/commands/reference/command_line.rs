@@ -25,7 +25,7 @@ const COMMANDS: &str = "# Commands
 | 4 | an [import](import.md#the-report) or a takeover has left something out or needs consent, or a [restore](backups.md#restoring-files) may be incomplete |
 
 The verbs are `create`, `list`, `show`, `set`, `enable`, `disable` and `delete`. `add`, `ls`, `status`, `info`, `on`, `off`, `remove` and `rm`
-work too, as do all spellings of earlier releases.
+work too.
 ";
 
 /// The settings, grouped by the processes that have them.

@@ -54,13 +54,12 @@ fn no_command_is_named_by_a_synonym() {
 }
 
 #[test]
-fn an_older_spelling_keeps_its_meaning() {
+fn a_synonym_keeps_its_meaning() {
     let tree = tree();
     for (old, new) in [
         ("group add team ann", "group add-user"),
         ("group remove team ann", "group remove-user"),
         ("rewrite status --wait", "rewrite list"),
-        ("backup metadata -o file", "backup create"),
         ("bucket feed off photos", "bucket feed disable"),
         ("replication status", "replication show"),
     ] {

@@ -74,7 +74,7 @@ pub struct ClusterStatus {
     /// Why they could not be read.
     #[serde(default)]
     pub tiers_error: Option<String>,
-    /// Lost versions, and the scheduled verification; `None` from older releases.
+    /// Lost versions, and the scheduled verification; `None` if they were not checked.
     #[serde(default)]
     pub damage: Option<crate::damage::DamageState>,
     /// After a recovery: the ids of the buckets that have objects but no record, or why that is not known.
@@ -122,7 +122,7 @@ pub struct ClusterStatus {
     /// Why they could not be read.
     #[serde(default)]
     pub protections_error: Option<String>,
-    /// What brings the nodes and disks back to health, in order. Empty if they need nothing, and from older releases.
+    /// What brings the nodes and disks back to health, in order. Empty if they need nothing.
     #[serde(default)]
     pub steps: Vec<crate::step::Step>,
     /// The layout that this status describes.
@@ -152,7 +152,7 @@ pub struct ClusterStatus {
     /// The nodes that miss most nodes, although this process reaches most.
     #[serde(skip)]
     pub cut_off: Vec<String>,
-    /// What each process has reported about itself. Older releases report nothing.
+    /// What each process has reported about itself.
     #[serde(skip)]
     pub processes: Vec<ProcessState>,
     /// The address from which another cluster keeps calling this process. Gathered only for the health report.
@@ -218,7 +218,7 @@ pub struct NodeState {
     /// What the layout, the others and its clock say of it.
     #[serde(default)]
     pub watch: NodeWatchState,
-    /// Whether its sweeps and moves advance; `None`: it did not say, or the feature level is below 4.
+    /// Whether its sweeps and moves advance; `None`: it did not say.
     #[serde(default)]
     pub repair: Option<RepairProgress>,
 }
@@ -260,7 +260,7 @@ pub struct DiskState {
     pub partitions: u64,
     /// Why it takes no writes; `None`: it does, or its node did not answer.
     pub writes_closed: Option<String>,
-    /// What kind of reason that is; `None` also if its node runs an older release.
+    /// What kind of reason that is.
     #[serde(skip)]
     pub fault: Option<DiskFault>,
     /// Whether it takes no writes, but must not be replaced: it is intact, or may hold the last copy of some data.
@@ -300,7 +300,7 @@ pub struct DiskState {
     /// What its node measures of it; `None`: it did not say.
     #[serde(default)]
     pub health: Option<DiskHealthState>,
-    /// What it has left to repair; `None`: its node did not say, or the feature level is below 4.
+    /// What it has left to repair; `None`: its node did not say.
     #[serde(default)]
     pub backlog: Option<DiskBacklogState>,
     /// Its machine and its devices; `None`: its node did not say.

@@ -31,10 +31,10 @@ pub enum TokenRole {
 pub struct CreateToken {
     /// For what.
     pub role: TokenRole,
-    /// How long it is valid, in seconds. Earlier releases reject this field.
+    /// How long it is valid, in seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub valid_for_s: Option<u64>,
-    /// The name of a node whose disks the joining node takes over. Earlier releases reject this field.
+    /// The name of a node whose disks the joining node takes over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replace: Option<String>,
 }

@@ -12,7 +12,6 @@ use super::{EXAMINE_LIMIT, PageSize, Scan};
 use crate::congestion::round_deadline;
 use bytes::Bytes;
 use ringfort_ring::id::{DiskId, NodeId, Shard};
-use ringfort_ring::level;
 use ringfort_ring::placement::shard_of;
 use ringfort_ring::quorum::QuorumRule;
 use ringfort_ring::register::acceptor::{Reason, Refusal};
@@ -29,12 +28,6 @@ use std::time::Duration;
 use tokio::sync::MutexGuard;
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// The limit on lone rows in one page of multipart uploads.
-///
-/// A replica may omit the rows that have no uploads. A row is *lone* if one replica omits it and another sends it.
-///
-/// Each lone row can cost a separate read. Above this limit, it is cheaper to list again and ask for all rows.
-const LONE_ROWS_MAX: usize = 256;
 /// How long a page that wants the rows of all disks waits for the rest, once a majority has answered.
 const STRAGGLERS_WAIT: Duration = Duration::from_millis(500);
 
@@ -53,7 +46,7 @@ impl Coordinator {
         // Internal listings of the catalog, or of one key's versions, skip the queue. They serve other requests, which must not
         // wait behind clients' listings.
         let is_look_up = bucket.id == BucketRef::SYSTEM.id || bucket.partition.is_some();
-        let mut is_sparse = query.what == ListWhat::Uploads;
+        let is_sparse = query.what == ListWhat::Uploads;
         let mut scan_turn = None;
 
         loop {
@@ -72,12 +65,11 @@ impl Coordinator {
             let view = self.view().ok_or_else(|| {
                 ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
             })?;
-            let has_dead_runs = view.layout.level >= level::DEAD_RUNS;
-            if has_dead_runs && size.scan == Scan::Brief {
+            if size.scan == Scan::Brief {
                 list.examine_limit |= BRIEF_LISTING;
             }
             let mut page = self.page(bucket, query, &list, *size, &view).await;
-            if has_dead_runs && let Ok((merged, pages)) = &mut page {
+            if let Ok((merged, pages)) = &mut page {
                 if size.scan != Scan::AllDisks
                     && self.has_uneven_runs(bucket, query.what, merged, pages)
                 {
@@ -97,15 +89,6 @@ impl Coordinator {
             }
 
             let why = match page {
-                // Many rows came from only some of the replicas. Most likely, a node with older software has sent all its rows,
-                // while a newer node has omitted those without uploads. Ask all nodes again, this time for all rows.
-                Ok((merged, pages))
-                    if is_sparse && merged.lone_rows(&pages, bucket) > LONE_ROWS_MAX =>
-                {
-                    is_sparse = false;
-                    budget.note_answers();
-                    continue;
-                }
                 Ok((merged, pages)) => return Ok((merged, Arc::new(pages), view)),
                 Err(ListError::Refused(refusal)) if refusal.reason == Reason::Generation => {
                     return Err(ReadError::BucketChanged);
@@ -156,7 +139,7 @@ impl Coordinator {
             let merged = merge(&mut pages, query, bucket);
             Ok((merged, pages))
         };
-        if view.layout.level < level::COMPARED_LISTINGS || size.scan == Scan::AllDisks {
+        if size.scan == Scan::AllDisks {
             return of_all.await;
         }
 

@@ -5,7 +5,6 @@ use super::super::Coordinator;
 use super::super::view::Place;
 use super::ask::claims_by_disk;
 use ringfort_ring::id::{NodeId, Shard};
-use ringfort_ring::level;
 use ringfort_ring::quorum::{QuorumRule, Replica};
 use ringfort_wire::message::ShardClaim;
 use std::cmp::Reverse;
@@ -57,10 +56,7 @@ impl Coordinator {
         let count = u64::try_from(disks.len()).unwrap_or(1).max(1);
         let first = self.environment().random_below(count);
         disks.rotate_left(usize::try_from(first).unwrap_or(0));
-        if shards.first()?.1.view.layout.level >= level::MULTI_DISK_LISTINGS {
-            disks = by_node(disks);
-        }
-        plan(&rules, &disks)
+        plan(&rules, &by_node(disks))
     }
 }
 

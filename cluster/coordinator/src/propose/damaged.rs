@@ -63,31 +63,17 @@ impl<S: RegisterState> Proposal<'_, S> {
             let why = "no reachable replica can read the metadata";
             return Err(WriteError::NotEnoughReplicas(why.to_owned()));
         }
-        let passes_on = self.identity.is_some() && self.coordinator.may_record_losses();
-        match passes_on || self.operation.replaces_lost {
+        match self.identity.is_some() || self.operation.replaces_lost {
             true => Ok(S::placeholder(&self.row.key, accepted)),
             false => Err(ReadError::from(Loss::Value).into()),
         }
     }
 
-    /// Refuses to store the placeholder of a lost row below feature level 6. No retry could fetch its body.
-    pub(super) fn check_may_keep_body(&self) -> Result<(), WriteError> {
-        let best = self
-            .shown
-            .as_ref()
-            .and_then(|it| self.best_copy_at(it.accepted));
-        if best.and_then(BestCopy::loss) == Some(Loss::Value)
-            && !self.coordinator.may_record_losses()
-        {
-            return Err(ReadError::from(Loss::Value).into());
-        }
-        Ok(())
-    }
-
     /// Returns the inline body to write in place of a damaged one. It is empty if the body is lost for good. Returns `None` while
     /// a silent replica may have the body, because a write without it would supersede that copy.
-    pub(super) fn body_from(&self, best: &BestCopy) -> Option<Bytes> {
-        let is_given_up = best.loss().is_some() && self.coordinator.may_record_losses();
-        best.body.clone().or_else(|| is_given_up.then(Bytes::new))
+    pub(super) fn body_from(best: &BestCopy) -> Option<Bytes> {
+        best.body
+            .clone()
+            .or_else(|| best.loss().map(|_| Bytes::new()))
     }
 }

@@ -109,26 +109,12 @@ impl<S: RegisterState> Proposal<'_, S> {
         change: Change<S, ()>,
         current: CurrentValue<S>,
     ) -> Result<Decided<S>, WriteError> {
-        let mut record_id = self.operation.id.id;
-        let mut invocation = self.operation.invocation;
         let (rows, needs_room, change) = match change {
             Change::WriteBehind {
                 rows,
-                is_in_place,
                 needs_room,
                 then,
-            } => {
-                if is_in_place {
-                    // This write changes an older version's row in place. Older software notices that only if the key's value
-                    // changes too, so we add an entry to the value's list of recent operations.
-                    //
-                    // The entry gets a random id. With the real id, a retry would conclude that the operation was applied. That
-                    // could be wrong: if this attempt fails, a competing writer may overwrite the version's row.
-                    record_id = self.coordinator.environment().random_id();
-                    invocation = None;
-                }
-                (rows, needs_room, *then)
-            }
+            } => (rows, needs_room, *then),
             change => (Vec::new(), false, change),
         };
 
@@ -152,8 +138,8 @@ impl<S: RegisterState> Proposal<'_, S> {
                 let mut remembered = current.operations().clone();
                 if self.operation.is_recorded {
                     remembered.push(OperationRecord {
-                        id: record_id,
-                        invocation,
+                        id: self.operation.id.id,
+                        invocation: self.operation.invocation,
                         ballot: self.proposer.ballot(),
                         answer,
                     });
@@ -222,10 +208,6 @@ impl<S: RegisterState> Proposal<'_, S> {
             return Err(WriteError::Corrupt(
                 "a new value does not match its inline body".to_owned(),
             ));
-        }
-
-        if matches!(body, InlineBody::Keep) {
-            self.check_may_keep_body()?;
         }
 
         // Checked before the Accept is sent, so that a refusal means that nothing was written.

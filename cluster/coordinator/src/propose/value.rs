@@ -60,7 +60,7 @@ impl<S: RegisterState> Proposal<'_, S> {
         let shown = self.shown.clone()?;
         if let Some(body) = self
             .best_copy_at(shown.accepted)
-            .and_then(|it| self.body_from(it))
+            .and_then(|it| Self::body_from(it))
         {
             return Some(body);
         }

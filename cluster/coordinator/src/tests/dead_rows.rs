@@ -3,7 +3,6 @@
 use super::*;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::Shard;
-use ringfort_ring::level::{self, Level};
 use ringfort_ring::register::collect::Holding;
 use ringfort_wire::message::{
     CompareListReply, NoteDeadRowsReply, ReadReply, SurveyTombstonesReply, VersionsSummary,
@@ -41,16 +40,8 @@ fn ballot(ms: u64) -> Ballot {
 }
 
 /// Lists `count` keys with these `versions` from two replicas. The third is down.
-async fn list(
-    replicas: [Replica; 2],
-    count: usize,
-    level: Level,
-    versions: VersionsSummary,
-) -> Outcome {
+async fn list(replicas: [Replica; 2], count: usize, versions: VersionsSummary) -> Outcome {
     let rig = Rig::new();
-    let mut layout = crate::fake::layout();
-    layout.level = level;
-    rig.layout.send_replace(Some(Arc::new(layout)));
     let outcome = Arc::new(Mutex::new(Outcome::default()));
     let seen = Arc::clone(&outcome);
     rig.cluster.script(move |node, request| {
@@ -117,13 +108,7 @@ async fn list_nothing(rig: &Rig) {
 }
 
 async fn list_tombstones(replicas: [Replica; 2], count: usize) -> Outcome {
-    list(
-        replicas,
-        count,
-        level::DEAD_RUNS,
-        VersionsSummary::default(),
-    )
-    .await
+    list(replicas, count, VersionsSummary::default()).await
 }
 
 /// If one replica omitted a tombstone that was never chosen, it would seem to agree with another that has missed the PUT.
@@ -144,10 +129,8 @@ async fn rows_that_one_replica_omits_cost_no_reads() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn few_rows_and_older_clusters_get_no_reports() {
+async fn few_rows_get_no_reports() {
     assert_eq!(list_tombstones([Sends(1); 2], 5).await, Outcome::default());
-    let older = list([Sends(1); 2], ROWS, Level(5), VersionsSummary::default());
-    assert_eq!(older.await, Outcome::default());
 }
 
 #[tokio::test(start_paused = true)]
@@ -156,7 +139,7 @@ async fn a_key_with_a_hidden_version_is_not_dead() {
     versions
         .hidden
         .add(ballot(1), Default::default(), Generation(2));
-    let outcome = list([Sends(1); 2], ROWS, level::DEAD_RUNS, versions);
+    let outcome = list([Sends(1); 2], ROWS, versions);
     assert_eq!(outcome.await, Outcome::default());
 }
 
@@ -164,9 +147,6 @@ async fn a_key_with_a_hidden_version_is_not_dead() {
 /// The third, which a majority does not need, has restarted and sends `2 * ROWS`.
 async fn reported_after_restart(lone: usize) -> usize {
     let rig = Rig::new();
-    let mut layout = crate::fake::layout();
-    layout.level = level::DEAD_RUNS;
-    rig.layout.send_replace(Some(Arc::new(layout)));
     let reported = Arc::new(Mutex::new(0));
     let seen = Arc::clone(&reported);
     let asked = Mutex::new(Vec::new());

@@ -1,17 +1,14 @@
-//! Tests of removing and changing object versions. At feature level 2, a change to an older version is written directly to that
-//! version's row. From level 3, it is first recorded in the key's value.
+//! Tests of removing and changing object versions.
 
 use super::versions::row_of;
 use super::*;
 use ringfort_ring::hlc::Timestamp;
-use ringfort_ring::level::Level;
 use ringfort_ring::register::lock::{Held, Lock, Mode, Retention};
 use ringfort_ring::register::operations::RecentOperations;
-use ringfort_types::form::{ExtensionTag, level_of};
+use ringfort_types::form::ExtensionTag;
 use ringfort_types::labels::set_storage_class;
 use ringfort_types::locks::{lock, set_lock};
 
-const LEVELS: [Level; 2] = [Level(2), Level(3)];
 const HOLD: Lock = Lock {
     retention: None,
     legal_hold: Some(true),
@@ -40,12 +37,8 @@ fn amend_lock(
 
 impl Rig {
     /// A key with three versions, oldest first.
-    async fn with_versions(level: Level) -> (Self, [Ballot; 3]) {
+    async fn with_versions() -> (Self, [Ballot; 3]) {
         let (rig, _) = clock::rig();
-        rig.layout.send_replace(Some(Arc::new(RingLayout {
-            level,
-            ..fake::layout()
-        })));
         let mut ids = [Ballot::ZERO; 3];
         for (id, body) in ids.iter_mut().zip(["one", "two", "three"]) {
             *id = rig.put_version(body).await.unwrap();
@@ -108,67 +101,42 @@ impl Rig {
 /// 3. A retries, and finds its own first attempt in the key's value.
 #[tokio::test(start_paused = true)]
 async fn an_acknowledged_hold_survives_a_rival_that_overwrites_its_row() {
-    for level in LEVELS {
-        let (rig, [id, ..]) = Rig::with_versions(level).await;
-        let unheld = rig.read_at(&row_of(id)).await.0.unwrap().encode();
-        let (nodes, accepts) = (rig.cluster.nodes.clone(), AtomicU32::new(0));
-        rig.cluster.script(move |node, request| {
-            let is_of_key = matches!(request, Request::Accept(accept) if accept.key == row("k"));
-            let is_lost = node == 1 && is_of_key && accepts.fetch_add(1, Ordering::SeqCst) == 0;
-            if is_lost {
-                for node in nodes.lock().iter_mut() {
-                    node.rows.get_mut(&row_of(id)).unwrap().state = unheld.clone();
-                }
-            }
-            (is_lost || node == 2).then(gone)
-        });
-        assert_eq!(rig.lock_version(id, HOLD).await, Ok(Ok(())));
-        assert_eq!(rig.lock_of(id).await, Some(HOLD), "level {level}");
-    }
-}
-
-/// A change is written directly to an older version's row, and only one replica accepts it. The others refuse, because the
-/// bucket's settings have just changed. The outcome must be reported as unknown.
-#[tokio::test(start_paused = true)]
-async fn a_change_in_place_is_in_doubt_when_its_bucket_changes() {
-    let (rig, [id, ..]) = Rig::with_versions(Level(2)).await;
-    let nodes = rig.cluster.nodes.clone();
+    let (rig, [id, ..]) = Rig::with_versions().await;
+    let unheld = rig.read_at(&row_of(id)).await.0.unwrap().encode();
+    let (nodes, accepts) = (rig.cluster.nodes.clone(), AtomicU32::new(0));
     rig.cluster.script(move |node, request| {
-        if node > 0 && matches!(request, Request::Accept(accept) if accept.key == row_of(id)) {
-            nodes.lock()[node].generation = Generation(1);
+        let is_of_key = matches!(request, Request::Accept(accept) if accept.key == row("k"));
+        let is_lost = node == 1 && is_of_key && accepts.fetch_add(1, Ordering::SeqCst) == 0;
+        if is_lost {
+            for node in nodes.lock().iter_mut() {
+                node.rows.get_mut(&row_of(id)).unwrap().state = unheld.clone();
+            }
         }
-        None
+        (is_lost || node == 2).then(gone)
     });
-    let held = rig.lock_version(id, HOLD).await;
-    assert!(
-        matches!(held, Err(WriteError::OutcomeUnknown(_))),
-        "{held:?}"
-    );
+    assert_eq!(rig.lock_version(id, HOLD).await, Ok(Ok(())));
+    assert_eq!(rig.lock_of(id).await, Some(HOLD));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_hold_survives_new_versions_other_amendments_and_promotion() {
-    for level in LEVELS {
-        let (rig, [first, second, third]) = Rig::with_versions(level).await;
-        for id in [first, second] {
-            assert_eq!(rig.lock_version(id, HOLD).await, Ok(Ok(())));
-        }
-        let fourth = rig.put_version("four").await.unwrap();
-        for id in [fourth, third] {
-            let key = rig.read_at(&row("k")).await.0.unwrap();
-            assert!(level_of(&key.encode()) <= Some(level));
-            assert_eq!(rig.remove_version(id).await, Ok(()));
-            assert_eq!(rig.remove_version(first).await, Err(Held::Hold));
-            assert_eq!(rig.remove_version(second).await, Err(Held::Hold));
-        }
-        assert_eq!(rig.read_at(&row("k")).await.1, "two");
-        assert_eq!(rig.read_at(&row_of(first)).await.1, "one");
+    let (rig, [first, second, third]) = Rig::with_versions().await;
+    for id in [first, second] {
+        assert_eq!(rig.lock_version(id, HOLD).await, Ok(Ok(())));
     }
+    let fourth = rig.put_version("four").await.unwrap();
+    for id in [fourth, third] {
+        assert_eq!(rig.remove_version(id).await, Ok(()));
+        assert_eq!(rig.remove_version(first).await, Err(Held::Hold));
+        assert_eq!(rig.remove_version(second).await, Err(Held::Hold));
+    }
+    assert_eq!(rig.read_at(&row("k")).await.1, "two");
+    assert_eq!(rig.read_at(&row_of(first)).await.1, "one");
 }
 
 #[tokio::test(start_paused = true)]
 async fn tidying_moves_an_amendment_to_its_row() {
-    let (rig, [id, ..]) = Rig::with_versions(Level(3)).await;
+    let (rig, [id, ..]) = Rig::with_versions().await;
     assert_eq!(rig.lock_version(id, HOLD).await, Ok(Ok(())));
     for was_untidy in [true, false] {
         assert_eq!(
@@ -181,7 +149,7 @@ async fn tidying_moves_an_amendment_to_its_row() {
 
 #[tokio::test(start_paused = true)]
 async fn the_retention_of_an_older_version_ends_by_the_clocks_of_the_replicas() {
-    let (rig, [id, ..]) = Rig::with_versions(Level(3)).await;
+    let (rig, [id, ..]) = Rig::with_versions().await;
     let ending = retained(Mode::Compliance, clock::NOW_MS);
     assert_eq!(rig.lock_version(id, ending).await, Ok(Ok(())));
     rig.set_behind([100; 3]);
@@ -198,7 +166,7 @@ async fn the_retention_of_an_older_version_ends_by_the_clocks_of_the_replicas() 
 
 #[tokio::test(start_paused = true)]
 async fn a_bypass_removes_a_governed_version_or_changes_nothing() {
-    let (rig, [first, second, third]) = Rig::with_versions(Level(3)).await;
+    let (rig, [first, second, third]) = Rig::with_versions().await;
     let governed = retained(Mode::Governance, u64::MAX);
     for id in [second, third] {
         assert_eq!(rig.lock_version(id, governed).await, Ok(Ok(())));
@@ -225,25 +193,23 @@ async fn a_bypass_removes_a_governed_version_or_changes_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn full_disks_remove_small_versions_and_free_their_rows() {
-    for level in LEVELS {
-        let (rig, [first, _, third]) = Rig::with_versions(level).await;
-        rig.set_full([true; 3]);
-        // Refuse new values for lack of room, as full nodes do if the value has a body.
-        rig.cluster.script(|_, request| {
-            matches!(request, Request::Accept(accept) if accept.claim.born.is_some())
-                .then(|| Err(full()))
-        });
-        assert_eq!(rig.put_version("four").await, Err(WriteError::Full));
-        assert_eq!(rig.remove_version(third).await, Ok(()));
-        assert_eq!(rig.remove_version(first).await, Ok(()));
-        assert_eq!(rig.read_at(&row("k")).await.1, "two");
-        assert_eq!(rig.read_at(&row_of(first)).await.1, "");
-    }
+    let (rig, [first, _, third]) = Rig::with_versions().await;
+    rig.set_full([true; 3]);
+    // Refuse new values for lack of room, as full nodes do if the value has a body.
+    rig.cluster.script(|_, request| {
+        matches!(request, Request::Accept(accept) if accept.claim.born.is_some())
+            .then(|| Err(full()))
+    });
+    assert_eq!(rig.put_version("four").await, Err(WriteError::Full));
+    assert_eq!(rig.remove_version(third).await, Ok(()));
+    assert_eq!(rig.remove_version(first).await, Ok(()));
+    assert_eq!(rig.read_at(&row("k")).await.1, "two");
+    assert_eq!(rig.read_at(&row_of(first)).await.1, "");
 }
 
 #[tokio::test(start_paused = true)]
 async fn versions_that_were_removed_together_stay_removed_though_their_rows_are_left() {
-    let (rig, [first, second, _]) = Rig::with_versions(Level(3)).await;
+    let (rig, [first, second, _]) = Rig::with_versions().await;
     rig.cluster.script(|_, request| {
         matches!(request, Request::Accept(accept) if accept.key != row("k")).then(gone)
     });
@@ -272,7 +238,7 @@ async fn versions_that_were_removed_together_stay_removed_though_their_rows_are_
 #[tokio::test(start_paused = true)]
 async fn an_accept_that_all_refused_leaves_no_doubt_on_a_busy_key() {
     for is_one_silent in [false, true] {
-        let (rig, [id, ..]) = Rig::with_versions(Level(3)).await;
+        let (rig, [id, ..]) = Rig::with_versions().await;
         let mut key = rig.read_at(&row("k")).await.0.unwrap();
         let rival = Ballot::last_at(Timestamp::from_ms(clock::NOW_MS + 1));
         key.operations = RecentOperations::after_empty(rival);
@@ -297,7 +263,7 @@ async fn an_accept_that_all_refused_leaves_no_doubt_on_a_busy_key() {
 
 #[tokio::test(start_paused = true)]
 async fn an_amendment_whose_body_is_lost_stays_and_blocks_no_other() {
-    let (rig, [first, second, _]) = Rig::with_versions(Level(3)).await;
+    let (rig, [first, second, _]) = Rig::with_versions().await;
     assert_eq!(rig.lock_version(first, HOLD).await, Ok(Ok(())));
     rig.set_row_body(first, "");
     assert_eq!(rig.lock_version(second, HOLD).await, Ok(Ok(())));
@@ -319,7 +285,7 @@ async fn an_amendment_whose_body_is_lost_stays_and_blocks_no_other() {
 
 #[tokio::test(start_paused = true)]
 async fn a_key_keeps_at_most_eight_amendments() {
-    let (rig, [.., mut id]) = Rig::with_versions(Level(3)).await;
+    let (rig, [.., mut id]) = Rig::with_versions().await;
     for count in 1..=9 {
         let newest = rig.put_version("new").await.unwrap();
         assert_eq!(rig.lock_version(id, HOLD).await.is_ok(), count <= 8);
@@ -331,7 +297,7 @@ async fn a_key_keeps_at_most_eight_amendments() {
 
 #[tokio::test(start_paused = true)]
 async fn tidying_on_full_disks_only_frees_rows() {
-    let (rig, [id, ..]) = Rig::with_versions(Level(3)).await;
+    let (rig, [id, ..]) = Rig::with_versions().await;
     rig.cluster.script(|_, request| {
         matches!(request, Request::Accept(accept) if accept.key != row("k")).then(gone)
     });
@@ -347,30 +313,28 @@ async fn tidying_on_full_disks_only_frees_rows() {
 
 #[tokio::test(start_paused = true)]
 async fn full_disks_refuse_new_labels_on_older_versions_but_lift_holds() {
-    for level in LEVELS {
-        let (rig, [first, second, _]) = Rig::with_versions(level).await;
-        rig.set_full([true, false, false]);
-        rig.cluster.script(|_, request| {
-            if let Request::Accept(accept) = request {
-                let is_like_repair = accept.key == row("k") && accept.claim.born.is_none();
-                return is_like_repair.then(gone);
-            }
-            None
-        });
-        assert_eq!(rig.lock_version(first, HOLD).await, Ok(Ok(())));
-        rig.cluster.script(|_, _| None);
-        rig.set_full([true, true, false]);
-        let refused = rig.lock_version(second, HOLD).await.unwrap_err();
-        assert!(refused.to_string().ends_with("the disks are full"));
-        assert_eq!(rig.lock_of(second).await, Some(Lock::default()));
-        assert_eq!(rig.lock_version(first, LIFTED).await, Ok(Ok(())));
-        assert_eq!(rig.remove_version(first).await, Ok(()));
-    }
+    let (rig, [first, second, _]) = Rig::with_versions().await;
+    rig.set_full([true, false, false]);
+    rig.cluster.script(|_, request| {
+        if let Request::Accept(accept) = request {
+            let is_like_repair = accept.key == row("k") && accept.claim.born.is_none();
+            return is_like_repair.then(gone);
+        }
+        None
+    });
+    assert_eq!(rig.lock_version(first, HOLD).await, Ok(Ok(())));
+    rig.cluster.script(|_, _| None);
+    rig.set_full([true, true, false]);
+    let refused = rig.lock_version(second, HOLD).await.unwrap_err();
+    assert!(refused.to_string().ends_with("the disks are full"));
+    assert_eq!(rig.lock_of(second).await, Some(Lock::default()));
+    assert_eq!(rig.lock_version(first, LIFTED).await, Ok(Ok(())));
+    assert_eq!(rig.remove_version(first).await, Ok(()));
 }
 
 #[tokio::test(start_paused = true)]
 async fn full_disks_record_the_replication_of_an_older_version() {
-    let (rig, [older, _, newest]) = Rig::with_versions(Level(3)).await;
+    let (rig, [older, _, newest]) = Rig::with_versions().await;
     rig.set_full([true; 3]);
     for (id, expected) in [(older, Ok(Ok(()))), (newest, Err(WriteError::Full))] {
         let recorded = rig.edit(false, |edit| {
@@ -385,7 +349,7 @@ async fn full_disks_record_the_replication_of_an_older_version() {
 
 #[tokio::test(start_paused = true)]
 async fn full_disks_take_a_new_body_only_in_another_class() {
-    let (rig, [first, _, third]) = Rig::with_versions(Level(3)).await;
+    let (rig, [first, _, third]) = Rig::with_versions().await;
     rig.set_full([true; 3]);
     for id in [first, third] {
         for (class, expected) in [(None, Err(WriteError::Full)), (Some("GLACIER"), Ok(Ok(())))] {
@@ -414,24 +378,20 @@ async fn full_disks_take_a_new_body_only_in_another_class() {
 /// its request, it must get the original response, and the hold must stay.
 #[tokio::test(start_paused = true)]
 async fn a_retried_change_of_an_older_version_does_not_undo_a_later_one() {
-    for level in LEVELS {
-        let (rig, [id, ..]) = Rig::with_versions(level).await;
-        let lift = async || {
-            let (key, operation) = (row("k"), rig.coordinator.operation(Some([1; 16])));
-            let edited = rig
-                .coordinator
-                .edit_versions(BUCKET, None, &key, operation, |edit| {
-                    edit.set_answer(b"answer".to_vec());
-                    amend_lock(edit, id, LIFTED)
-                });
-            edited.await.unwrap()
-        };
-        assert_eq!(lift().await, Edited::Done(Ok(())));
-        assert_eq!(rig.lock_version(id, HOLD).await, Ok(Ok(())));
-        let retried = lift().await;
-        assert_eq!(rig.lock_of(id).await, Some(HOLD), "level {level}");
-        assert_eq!(retried, Edited::Repeated(b"answer".to_vec()));
-        let key = rig.read_at(&row("k")).await.0.unwrap();
-        assert!(level_of(&key.encode()) <= Some(level));
-    }
+    let (rig, [id, ..]) = Rig::with_versions().await;
+    let lift = async || {
+        let (key, operation) = (row("k"), rig.coordinator.operation(Some([1; 16])));
+        let edited = rig
+            .coordinator
+            .edit_versions(BUCKET, None, &key, operation, |edit| {
+                edit.set_answer(b"answer".to_vec());
+                amend_lock(edit, id, LIFTED)
+            });
+        edited.await.unwrap()
+    };
+    assert_eq!(lift().await, Edited::Done(Ok(())));
+    assert_eq!(rig.lock_version(id, HOLD).await, Ok(Ok(())));
+    let retried = lift().await;
+    assert_eq!(rig.lock_of(id).await, Some(HOLD));
+    assert_eq!(retried, Edited::Repeated(b"answer".to_vec()));
 }

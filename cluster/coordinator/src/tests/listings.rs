@@ -3,7 +3,6 @@
 use super::*;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::Shard;
-use ringfort_ring::level::Level;
 use ringfort_types::manifest::{EndedUpload, OpenUpload, UploadEnd};
 use ringfort_wire::glance::mentions_uploads;
 use ringfort_wire::message::{
@@ -13,12 +12,9 @@ use std::sync::Mutex as StdMutex;
 
 pub(super) const KEYS: [&str; 4] = ["a", "b", "c", "d"];
 
-/// Returns a cluster that holds four keys and can compare listings, and a log of the names of the requests that listings make.
+/// Returns a cluster that holds four keys, and a log of the names of the requests that listings make.
 pub(super) async fn rig() -> (Rig, Arc<StdMutex<Vec<&'static str>>>) {
     let rig = Rig::new();
-    let mut layout = super::super::fake::layout();
-    layout.level = Level(1);
-    rig.layout.send_replace(Some(Arc::new(layout)));
     for key in KEYS {
         rig.put(key, "x").await.unwrap();
     }
@@ -132,21 +128,14 @@ impl Stage {
 /// Lists multipart uploads, and returns the number of entries and the number of Read requests that the listing needed.
 ///
 /// Each element of `keys` gives one key's stage on each of the three replicas. The third replica fails list requests, but serves
-/// reads. `old_node` acts like older software, and also sends the rows that mention no upload. All writes fail.
-async fn list_uploads(
-    keys: Vec<[Stage; 3]>,
-    level: Level,
-    old_node: Option<usize>,
-) -> (usize, u32) {
+/// reads. All writes fail.
+async fn list_uploads(keys: Vec<[Stage; 3]>) -> (usize, u32) {
     let rig = Rig::new();
-    let mut layout = super::super::fake::layout();
-    layout.level = level;
-    rig.layout.send_replace(Some(Arc::new(layout)));
     let reads = Arc::new(AtomicU32::new(0));
     let counted = reads.clone();
     rig.cluster.script(move |node, request| {
         let entries = |list: &ListRequest| {
-            let sends_all = old_node == Some(node) || list.examine_limit & SPARSE_LISTING == 0;
+            let sends_all = list.examine_limit & SPARSE_LISTING == 0;
             let rows = keys.iter().map(|stages| stages[node].value()).enumerate();
             rows.filter(|(_, (_, state))| sends_all || mentions_uploads(&state.encode()))
                 .map(|(number, (accepted, state))| ListEntry::Row {
@@ -195,32 +184,16 @@ async fn list_uploads(
 #[tokio::test(start_paused = true)]
 async fn a_row_of_uploads_that_one_replica_omits_is_read() {
     use Stage::{Before, Ended, Forgotten, Open};
-    for level in [Level(0), Level(1)] {
-        for (stages, expected) in [
-            ([Before, Open, Open], (1, true)),
-            ([Open, Forgotten, Forgotten], (0, true)),
-            // The first two replicas alone do not show whether the upload's end has reached a majority, so a read is needed.
-            ([Before, Ended, Ended], (0, true)),
-            ([Open, Open, Before], (1, false)),
-            ([Before, Forgotten, Forgotten], (0, false)),
-        ] {
-            let (entries, reads) = list_uploads(vec![stages], level, None).await;
-            assert_eq!((entries, reads > 0), expected);
-        }
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_older_node_does_not_cost_a_read_per_key() {
-    let mut keys = vec![[Stage::Before; 3]; 1_000];
-    keys.push([Stage::Open; 3]);
-    for level in [Level(0), Level(1)] {
-        for old_node in [0, 1] {
-            assert_eq!(
-                list_uploads(keys.clone(), level, Some(old_node)).await,
-                (1, 0)
-            );
-        }
+    for (stages, expected) in [
+        ([Before, Open, Open], (1, true)),
+        ([Open, Forgotten, Forgotten], (0, true)),
+        // The first two replicas alone do not show whether the upload's end has reached a majority, so a read is needed.
+        ([Before, Ended, Ended], (0, true)),
+        ([Open, Open, Before], (1, false)),
+        ([Before, Forgotten, Forgotten], (0, false)),
+    ] {
+        let (entries, reads) = list_uploads(vec![stages]).await;
+        assert_eq!((entries, reads > 0), expected);
     }
 }
 

@@ -2,18 +2,11 @@
 
 use super::*;
 use ringfort_ring::id::PartitionId;
-use ringfort_ring::level::{LOST_ROWS, Level};
 
 impl Rig {
     /// Returns a cluster in which every replica holds "one" under the key `k`.
-    async fn holding_one(level: Level) -> Self {
+    async fn holding_one() -> Self {
         let rig = Self::new();
-        let layout = RingLayout {
-            level,
-            version: 9,
-            ..fake::layout()
-        };
-        rig.layout.send_replace(Some(Arc::new(layout)));
         rig.put_on_all("one").await;
         rig
     }
@@ -31,7 +24,7 @@ impl Rig {
 
     /// Returns a cluster that has lost the value of `k`. A rival's write arrives just before the search for an intact copy.
     async fn with_a_rival_for(loss: Loss) -> Self {
-        let rig = Self::holding_one(LOST_ROWS).await;
+        let rig = Self::holding_one().await;
         let nodes = rig.cluster.nodes.clone();
         let older = nodes.lock()[0].rows.clone();
         rig.put("k", "two").await.unwrap();
@@ -83,12 +76,12 @@ impl Rig {
 async fn one_intact_copy_serves_and_repairs_the_others() {
     for loss in [Loss::Body, Loss::Value] {
         for damaged in [[0, 1], [0, 2], [1, 2]] {
-            let rig = Rig::holding_one(Level(5)).await;
+            let rig = Rig::holding_one().await;
             rig.lose(loss, &damaged);
             assert_eq!(rig.body_of_k().await.unwrap(), "one");
 
             // That read may have begun a repair, so start afresh.
-            let rig = Rig::holding_one(Level(5)).await;
+            let rig = Rig::holding_one().await;
             rig.lose(loss, &damaged);
             assert_eq!(
                 rig.coordinator.rewrite_row(BUCKET, &row("k")).await,
@@ -109,7 +102,7 @@ async fn one_intact_copy_serves_and_repairs_the_others() {
 #[tokio::test(start_paused = true)]
 async fn a_lost_value_fails_a_read_at_once_and_stays_untouched() {
     for loss in [Loss::Body, Loss::Value] {
-        let rig = Rig::holding_one(LOST_ROWS).await;
+        let rig = Rig::holding_one().await;
         rig.lose(loss, &[0, 1, 2]);
         let before = rig.ballots_of_k();
         let calls = Arc::new(AtomicU32::new(0));
@@ -147,7 +140,7 @@ async fn a_rival_that_replaces_a_lost_value_fails_nobody() {
 #[tokio::test(start_paused = true)]
 async fn nothing_is_lost_while_a_replica_is_silent() {
     for loss in [Loss::Body, Loss::Value] {
-        let rig = Rig::holding_one(LOST_ROWS).await;
+        let rig = Rig::holding_one().await;
         rig.lose(loss, &[0, 1]);
         rig.cluster.script(|node, _| (node == 2).then(gone));
         assert!(matches!(
@@ -168,7 +161,7 @@ async fn nothing_is_lost_while_a_replica_is_silent() {
 #[tokio::test(start_paused = true)]
 async fn a_stale_replica_never_stands_in_for_a_lost_value() {
     for loss in [Loss::Body, Loss::Value] {
-        let rig = Rig::holding_one(LOST_ROWS).await;
+        let rig = Rig::holding_one().await;
         rig.cluster.script(|node, _| (node == 2).then(gone));
         rig.put("k", "two").await.unwrap();
         until(|| rig.coordinator.hints_waiting().0 == 1).await;
@@ -184,7 +177,7 @@ async fn a_stale_replica_never_stands_in_for_a_lost_value() {
 #[tokio::test(start_paused = true)]
 async fn a_lost_value_that_was_never_chosen_gives_way() {
     for only in 0..3 {
-        let rig = Rig::holding_one(LOST_ROWS).await;
+        let rig = Rig::holding_one().await;
         let chosen = rig.cluster.nodes.lock()[0].rows[&row("k")].clone();
         rig.put("k", "two").await.unwrap();
         until(|| !rig.ballots_of_k().contains(&chosen.slot.durable)).await;
@@ -200,23 +193,8 @@ async fn a_lost_value_that_was_never_chosen_gives_way() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_loss_is_written_only_from_its_feature_level() {
-    for loss in [Loss::Body, Loss::Value] {
-        for level in [Level(5), LOST_ROWS] {
-            let rig = Rig::holding_one(level).await;
-            rig.lose(loss, &[0, 1, 2]);
-            let written = rig
-                .coordinator
-                .settle::<KeyState>(BUCKET, &row("k"), true)
-                .await;
-            assert_eq!(written.is_ok(), level == LOST_ROWS);
-        }
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_lost_row_keeps_its_chunks_and_is_replaced_only_with_consent() {
-    let rig = Rig::holding_one(LOST_ROWS).await;
+    let rig = Rig::holding_one().await;
     rig.lose(Loss::Value, &[0, 1, 2]);
     let owner = ChunkOwner {
         bucket: BUCKET.id,
@@ -244,15 +222,4 @@ async fn a_lost_row_keeps_its_chunks_and_is_replaced_only_with_consent() {
         .await
         .unwrap();
     assert_eq!(rig.body_of_k().await.unwrap(), "two");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_placeholder_is_refused_for_good_below_its_feature_level() {
-    let rig = Rig::holding_one(Level(5)).await;
-    rig.lose(Loss::Value, &[0, 1, 2]);
-    let stored = rig
-        .coordinator
-        .store_placeholder(BUCKET, &row("k"), false)
-        .await;
-    assert!(matches!(stored, Err(WriteError::Corrupt(_))), "{stored:?}");
 }

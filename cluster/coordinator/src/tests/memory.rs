@@ -4,7 +4,6 @@ use super::*;
 use crate::memory::{ChunkDemand, MemoryBudget, SMALLEST_BUFFER_BYTES};
 use futures_util::future::join_all;
 use futures_util::{FutureExt as _, TryStreamExt as _};
-use ringfort_ring::level::Level;
 use tokio::time::{sleep, timeout};
 
 const MIB: usize = 1 << 20;
@@ -21,7 +20,6 @@ fn rig(code: Option<&str>) -> Rig {
         ..CoordinatorOptions::default()
     });
     let mut layout = crate::fake::layout();
-    layout.level = Level::NEWEST;
     if let Some(code) = code {
         layout = layout.with_first_code(code.parse().unwrap()).unwrap();
     }
@@ -30,7 +28,7 @@ fn rig(code: Option<&str>) -> Rig {
 }
 
 fn writer(rig: &Rig, len: usize) -> BodyWriter {
-    let key = rig.coordinator.new_bare_key();
+    let key = Some(rig.bare_key());
     let mut writer = rig.coordinator.body_writer(owner(), 0, key);
     writer.expect(len as u64);
     writer

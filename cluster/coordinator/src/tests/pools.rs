@@ -1,15 +1,13 @@
 //! Tests of erasure-coded pools: which chunks are stored in them, and how much of a chunk a read fetches.
 
 use super::*;
-use ringfort_ring::level::Level;
 use ringfort_ring::pool::{ChunkHome, PoolState};
 use ringfort_wire::message::PingReply;
 
 const LEN: usize = 1 << 20;
 
 fn coded_rig() -> Rig {
-    let (rig, mut layout) = (Rig::new(), crate::fake::layout());
-    layout.level = Level::NEWEST;
+    let (rig, layout) = (Rig::new(), crate::fake::layout());
     let layout = layout.with_first_code("2+1".parse().unwrap()).unwrap();
     rig.layout.send_replace(Some(Arc::new(layout)));
     rig
@@ -17,7 +15,7 @@ fn coded_rig() -> Rig {
 
 /// A writer whose one chunk has an id, but has not been sent yet.
 async fn filled_writer(rig: &Rig, is_sealed: bool) -> crate::BodyWriter {
-    let key = rig.coordinator.new_bare_key().filter(|_| is_sealed);
+    let key = is_sealed.then(|| rig.bare_key());
     let mut writer = rig.coordinator.body_writer(owner(), 0, key);
     writer.expect(LEN as u64);
     writer.push(vec![7; LEN].into()).await.unwrap();
@@ -98,7 +96,7 @@ async fn a_short_range_fetches_one_frame_of_one_fragment() {
 #[tokio::test]
 async fn consecutive_chunks_of_a_large_body_share_a_partition() {
     let rig = coded_rig();
-    let key = rig.coordinator.new_bare_key();
+    let key = Some(rig.bare_key());
     let mut writer = rig.coordinator.body_writer(owner(), 0, key);
     writer.push(vec![7; 17 * LEN].into()).await.unwrap();
     let body = writer.finish().await.unwrap();

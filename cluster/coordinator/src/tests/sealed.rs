@@ -2,8 +2,6 @@
 
 use super::*;
 use futures_util::TryStreamExt as _;
-use ringfort_ring::level;
-use ringfort_types::data_key::BodyKey;
 use ringfort_types::manifest::PartSummary;
 use std::ops::Range;
 
@@ -12,20 +10,10 @@ const STORED_FRAME: usize = FRAME + 16;
 const MIB: usize = 1 << 20;
 
 fn rig(chunk_bytes: usize) -> Rig {
-    let rig = Rig::with(CoordinatorOptions {
+    Rig::with(CoordinatorOptions {
         chunk_bytes,
         ..CoordinatorOptions::default()
-    });
-    assert!(
-        rig.coordinator.new_bare_key().is_none(),
-        "older releases may still run"
-    );
-    let layout = RingLayout {
-        level: level::SEALED_BODIES,
-        ..crate::fake::layout()
-    };
-    rig.layout.send_replace(Some(Arc::new(layout)));
-    rig
+    })
 }
 
 struct Object {
@@ -108,7 +96,7 @@ async fn an_encrypted_body_of_any_shape_needs_its_key_and_leaves_no_plaintext() 
 #[tokio::test(start_paused = true)]
 async fn tampered_frames_are_read_from_another_replica_or_not_at_all() {
     let (rig, plain) = (rig(2 * FRAME), plaintext(4 * FRAME));
-    let object = Object::write(&rig, &plain, rig.coordinator.new_bare_key()).await;
+    let object = Object::write(&rig, &plain, Some(rig.bare_key())).await;
     let ids: Vec<_> = object.head.body.named_chunks().map(|it| it.id).collect();
     let [good, next] = [0, 1].map(|at| rig.cluster.nodes.lock()[0].chunks[&ids[at]].clone());
     let (first, second) = good.split_at(STORED_FRAME);
@@ -153,7 +141,7 @@ async fn tampered_frames_are_read_from_another_replica_or_not_at_all() {
 #[tokio::test(start_paused = true)]
 async fn chunks_and_a_key_that_disagree_are_neither_completed_nor_read() {
     let (rig, plain) = (rig(MIB), plaintext(2_000));
-    let key = rig.coordinator.new_bare_key();
+    let key = Some(rig.bare_key());
     for (written, named) in [(key.clone(), None), (None, key)] {
         let mut object = Object::write(&rig, &plain, written).await;
         let mut list = object.head.body.embedded_list().unwrap();

@@ -40,18 +40,20 @@ fn marker(key: ObjectKey, id: Ballot) -> ListEntry {
 }
 
 /// Makes nodes 0 and 1 respond to list requests with `rows` as delete markers, while node 2 is down. With `lags`, node 0 lists
-/// nothing. Returns a counter of the list requests that node 1 gets.
-fn serve(rig: &Rig, rows: Vec<(ObjectKey, Ballot)>, lags: bool) -> Arc<AtomicU32> {
+/// nothing. Returns a function that counts the listings so far.
+///
+/// Every comparison fails. So a listing takes four list requests: one before the comparison, and then one to each node.
+fn serve(rig: &Rig, rows: Vec<(ObjectKey, Ballot)>, lags: bool) -> impl Fn() -> u32 + use<> {
     let listings = Arc::new(AtomicU32::new(0));
     let counter = listings.clone();
     rig.cluster.script(move |node, request| {
         let Request::List(request) = request else {
-            return None;
+            return matches!(request, Request::CompareList(_)).then(gone);
         };
+        counter.fetch_add(1, Ordering::Relaxed);
         if node == 2 {
             return Some(gone());
         }
-        counter.fetch_add(u32::from(node == 1), Ordering::Relaxed);
         let is_after = |key: &str| match &request.after {
             After::Start => true,
             After::Key(after) => key > after.as_str(),
@@ -69,7 +71,7 @@ fn serve(rig: &Rig, rows: Vec<(ObjectKey, Ballot)>, lags: bool) -> Arc<AtomicU32
         };
         Some(Ok((Response::List(page), Bytes::new())))
     });
-    listings
+    move || listings.load(Ordering::Relaxed).div_ceil(4)
 }
 
 #[tokio::test(start_paused = true)]
@@ -82,7 +84,7 @@ async fn keys_on_which_replicas_differ_cost_one_more_listing() {
     let page = rig.coordinator.list_versions(BUCKET, &query).await.unwrap();
     let shown: Vec<_> = page.entries.iter().map(ListedVersion::position).collect();
     assert_eq!(shown, [("k".to_owned(), Some(written))]);
-    assert_eq!(listings.load(Ordering::Relaxed), 2);
+    assert_eq!(listings(), 2);
 }
 
 #[tokio::test(start_paused = true)]
@@ -98,6 +100,6 @@ async fn a_few_older_versions_of_each_key_do_not_shrink_the_pages_of_a_snapshot(
         .coordinator
         .list_versions_as_of(BUCKET, &query, Generation(1));
     assert!(page.await.unwrap().next.is_none());
-    let listings = listings.load(Ordering::Relaxed);
+    let listings = listings();
     assert!(listings <= 5, "{listings}");
 }

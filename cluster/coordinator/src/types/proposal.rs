@@ -81,12 +81,6 @@ pub enum Change<S, R> {
     WriteBehind {
         /// The rows, in the key's partition.
         rows: Vec<RowWrite>,
-        /// Whether an older version is changed directly in its row. This is done at feature levels where the key's value cannot
-        /// record such changes.
-        ///
-        /// If this attempt fails, a competing writer may overwrite the row. So a retry must apply the change again, and must not
-        /// treat it as done.
-        is_in_place: bool,
         /// Whether full disks must refuse this write. If `false`, [`crate::RegisterState::adds_to`] decides.
         needs_room: bool,
         /// The new value.

@@ -3,18 +3,16 @@
 use super::edit::{EditContext, IdsBelow, Missing, VersionEdit};
 use super::{is_untidy, row_key};
 use crate::{
-    BucketFollower, BucketRef, Change, Coordinator, InlineBody, Interruption, OperationContext,
-    Proposed, ReadError, Seen, WriteError,
+    BucketFollower, BucketRef, Change, Coordinator, OperationContext, Proposed, ReadError, Seen,
+    WriteError,
 };
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::acceptor::Claim;
-use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::{KeyState, ObjectHead};
 use ringfort_wire::message::AcceptRequest;
 use ringfort_wire::task::{boxed, spawn_boxed};
-use ringfort_wire::timeline::Obstacle;
 use ringfort_wire::transport::Lane;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
@@ -55,11 +53,6 @@ struct Search {
 struct Attempt<R> {
     result: R,
     removed: Vec<(Ballot, Option<Box<ObjectHead>>)>,
-    /// The response for a client's retry, if that response still has to be stored.
-    ///
-    /// Normally the edit stores the response in the key's value. An edit that goes directly to an older version's row does not,
-    /// and so needs a separate write.
-    unrecorded_answer: Option<Vec<u8>>,
 }
 
 impl Coordinator {
@@ -177,7 +170,6 @@ impl Coordinator {
         decide: &(impl Fn(&mut VersionEdit<'_>) -> Result<R, Missing> + Sync),
     ) -> Result<Result<Edited<R>, Search>, WriteError> {
         let mut attempts = BTreeMap::new();
-        let mut was_in_place = false;
         let current = || {
             let followed = follower.and_then(BucketFollower::followed);
             followed.unwrap_or_else(|| (bucket, operation.snapshots.clone()))
@@ -186,15 +178,11 @@ impl Coordinator {
         let change = |seen: Seen<'_, KeyState>| {
             let (bucket, snapshots) = current();
             let ballot = seen.ballot;
-            let may_override = self.may_override(seen.state);
             let context = EditContext {
                 key,
                 now_ms: self.environment().now_ms(),
-                may_override,
-                may_keep_cursors: (self.layout())
-                    .is_some_and(|it| ExtensionTag::FORMER_CURSORS.may_be_written(&it)),
                 bypasses_governance: operation.bypasses_governance,
-                removals_max: removals_max(may_override, attempts.len()),
+                removals_max: removals_max(attempts.len()),
                 listed,
                 snapshots: &snapshots,
                 latest_snapshot: bucket.latest_snapshot,
@@ -212,20 +200,11 @@ impl Coordinator {
                 }
             };
 
-            was_in_place |= edit.is_in_place;
             let removed = std::mem::take(&mut edit.removed);
-            let unrecorded_answer = edit.is_in_place.then(|| edit.answer.clone());
             let Some(write) = edit.finish() else {
                 return Change::Refuse(NoWriteReason::Unchanged(result));
             };
-            attempts.insert(
-                ballot,
-                Attempt {
-                    result,
-                    removed,
-                    unrecorded_answer,
-                },
-            );
+            attempts.insert(ballot, Attempt { result, removed });
             write
         };
 
@@ -235,18 +214,6 @@ impl Coordinator {
         let (ballot, state, answer) = match proposed {
             Ok(Proposed::Written { ballot, state, .. }) => (ballot, state, Vec::new()),
             Ok(Proposed::AlreadyDone { record, state }) => (record.ballot, state, record.answer),
-            // Writing the key's row failed. But this edit also writes directly to an older version's row, and that write may have
-            // succeeded.
-            Err(error) if was_in_place => {
-                if error == WriteError::BucketChanged {
-                    Obstacle::Other("the bucket has changed").record();
-                }
-                return Err(WriteError::OutcomeUnknown(error.into()));
-            }
-            Ok(Proposed::Refused(_)) if was_in_place => {
-                let why = "the version changed between two attempts".to_owned();
-                return Err(WriteError::OutcomeUnknown(Interruption::Contention(why)));
-            }
             Ok(Proposed::Refused(NoWriteReason::Unchanged(result))) => {
                 return Ok(Ok(Edited::Done(result)));
             }
@@ -258,44 +225,7 @@ impl Coordinator {
             return Ok(Ok(Edited::Repeated(answer)));
         };
         self.free_removed(current().0, key, ballot, &state, attempt.removed);
-        if let Some(answer) = attempt.unrecorded_answer
-            && operation.invocation.is_some()
-        {
-            self.record_invocation(bucket, key, operation, answer).await;
-        }
         Ok(Ok(Edited::Done(attempt.result)))
-    }
-
-    /// Records in the key's value that the client's request was applied, so that a retry does not apply it again. Only a change
-    /// that went directly to an older version's row needs this separate write.
-    ///
-    /// Call this only after the change has succeeded. Until then, a competing writer can overwrite the row.
-    #[boxed]
-    async fn record_invocation(
-        &self,
-        bucket: BucketRef,
-        key: &RowKey,
-        operation: &OperationContext,
-        answer: Vec<u8>,
-    ) {
-        let record = |seen: Seen<'_, KeyState>| Change::<KeyState, ()>::Write {
-            state: seen.state.cloned().unwrap_or_default(),
-            body: InlineBody::Keep,
-            answer: answer.clone(),
-        };
-        if let Err(error) = self.propose(bucket, key, operation, record).await {
-            tracing::debug!(%error, "cannot record a change to an older version; a retry would apply it again");
-        }
-    }
-
-    /// Whether an edit may write overrides. An override is a change to an older version that is recorded in the key's value.
-    ///
-    /// Overrides need a certain feature level. If `state` already has one, the cluster has reached that level, even if this
-    /// process has not heard of it yet.
-    fn may_override(&self, state: Option<&KeyState>) -> bool {
-        let layout = self.layout();
-        layout.is_some_and(|layout| ExtensionTag::OVERRIDES.may_be_written(&layout))
-            || state.is_some_and(|state| !state.overrides().is_empty())
     }
 
     /// Frees the bodies of versions that have been removed. Garbage collection frees whatever this misses.
@@ -352,11 +282,7 @@ impl Coordinator {
 /// Returns how many versions the next attempt may remove. The limit is halved after every two failed attempts.
 ///
 /// An attempt with many removals is slow, so it would keep losing to writers on other gateways.
-fn removals_max(may_override: bool, attempts: usize) -> usize {
-    if may_override {
-        let halvings = (attempts / 2).min(8);
-        (REMOVALS_MAX >> halvings).max(1)
-    } else {
-        1
-    }
+fn removals_max(attempts: usize) -> usize {
+    let halvings = (attempts / 2).min(8);
+    (REMOVALS_MAX >> halvings).max(1)
 }

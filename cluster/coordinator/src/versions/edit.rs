@@ -58,11 +58,6 @@ pub(super) struct IdsBelow {
 pub(super) struct EditContext<'a> {
     pub(super) key: &'a RowKey,
     pub(super) now_ms: u64,
-    /// Whether the feature level allows overrides. An override is a change to an older version that is recorded in the key's
-    /// value.
-    pub(super) may_override: bool,
-    /// Whether the feature level lets a key without versions remember its copy cursors.
-    pub(super) may_keep_cursors: bool,
     pub(super) bypasses_governance: bool,
     pub(super) removals_max: usize,
     pub(super) listed: Option<&'a IdsBelow>,
@@ -86,9 +81,8 @@ pub struct VersionEdit<'a> {
     state: KeyState,
     body: InlineBody,
     rows: Vec<RowWrite>,
-    pub(super) answer: Vec<u8>,
+    answer: Vec<u8>,
     is_changed: bool,
-    pub(super) is_in_place: bool,
     needs_room: bool,
     /// The versions that this edit removes, and their objects.
     pub(super) removed: Vec<(Ballot, Option<Box<ObjectHead>>)>,
@@ -106,7 +100,6 @@ impl<'a> VersionEdit<'a> {
             rows: Vec::new(),
             answer: Vec::new(),
             is_changed: false,
-            is_in_place: false,
             needs_room: false,
             removed: Vec::new(),
             removed_aliases: Vec::new(),
@@ -176,10 +169,7 @@ impl<'a> VersionEdit<'a> {
         if !self.state.keeps_row(id) {
             return Ok(());
         }
-        let body = match self.context.may_override {
-            true => BodyNeed::None,
-            false => BodyNeed::Required,
-        };
+        let body = BodyNeed::None;
         let others = self.amended_except(Some(id)).into_iter();
         self.require(others.chain([RowRead { id, body }]))
     }
@@ -242,11 +232,6 @@ impl<'a> VersionEdit<'a> {
 
         if self.is_newest(id) {
             self.state = after;
-        } else if !self.context.may_override {
-            self.is_in_place = true;
-            // Write the row even if it already has this change. The change may come from a proposal that then failed. In that
-            // case, another writer could still overwrite the row.
-            self.write_row(id, &after)?;
         } else if differs {
             self.copy_amendments(Some(id))?;
             let mut overrides = self.state.overrides();
@@ -379,7 +364,6 @@ impl<'a> VersionEdit<'a> {
 
         Some(Change::WriteBehind {
             rows: self.rows,
-            is_in_place: self.is_in_place,
             needs_room: self.needs_room,
             then: Box::new(Change::Write {
                 state: self.state,

@@ -1,4 +1,4 @@
-//! Policies that load, but are unsafe, suspicious or too new for older releases.
+//! Policies that load, but are unsafe or suspicious.
 
 use super::*;
 
@@ -106,7 +106,7 @@ fn a_stored_dead_denial_may_stay_in_any_spelling() {
 }
 
 #[test]
-fn published_names_load_and_are_marked_as_extended() {
+fn published_names_load() {
     assert_eq!(
         policy(&statement("Deny", "")).diagnostics,
         Diagnostics::default()
@@ -117,11 +117,9 @@ fn published_names_load_and_are_marked_as_extended() {
         r#""Condition": {"StringEquals": {"idp.example:8443/realm:sub": "ann"}}"#,
         r#""Action": "s3:ListenBucketNotification""#,
     ] {
-        assert!(
-            policy(&statement("Deny", more))
-                .diagnostics
-                .extended_syntax
-                .is_some(),
+        assert_eq!(
+            policy(&statement("Deny", more)).statements.len(),
+            1,
             "{more}"
         );
     }
@@ -135,7 +133,6 @@ fn published_names_load_and_are_marked_as_extended() {
     ] {
         let text = format!(r#"{{"Statement": {{"Effect": "Allow", {more}}}}}"#);
         let found = Policy::parse_of_identity(&text).unwrap().diagnostics;
-        assert!(found.extended_syntax.is_some(), "{more}");
         let last_word = found
             .warnings
             .first()

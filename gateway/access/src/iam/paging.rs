@@ -2,13 +2,9 @@
 
 use crate::query_api::{QueryError, QueryParameters, QueryRequest, Reply};
 use ringfort_catalog::{Identity, IdentityKind};
-use ringfort_ring::level::{self, Level};
 
 const ITEMS_MAX: u64 = 1000;
 const ITEMS: u64 = 100;
-/// From this level, identities are sorted ignoring case. Below it, an older gateway may serve the next page. That one sorts by
-/// bytes, and a marker from another order would skip names.
-const CASELESS_ORDER: Level = level::KEY_NAMES_EPOCH;
 
 /// A page of a list, and where the next one begins.
 #[derive(Debug, PartialEq, Eq)]
@@ -42,11 +38,6 @@ pub(super) async fn identity_page(
     let prefix = call.form.get("PathPrefix").unwrap_or("/");
     let is_shown = |it: &Identity| it.path.starts_with(prefix) && matches(it);
     let (catalog, account) = (call.service.catalog(), &super::access::signer(call)?.owner);
-    if catalog.level() < Some(CASELESS_ORDER) {
-        let mut all = catalog.identities(account, kind).await?;
-        all.retain(is_shown);
-        return page(&call.form, all, |it| &it.name);
-    }
     let found = catalog.identities_after(account, kind, &after, length + 1, &is_shown);
     Ok(first_page(found.await?, length, |it| &it.name))
 }

@@ -5,7 +5,6 @@ use crate::IdentityService;
 use crate::query_api::{QueryError, QueryParameters, QueryRequest, Reply};
 use ringfort_catalog::testing::OneNode;
 use ringfort_catalog::{AccessKey, IdentityKind, KeyTerms, NewIdentity, NewKey, Role, RoleTerms};
-use ringfort_ring::level::Level;
 use std::sync::Arc;
 
 const ALL: &str = r#"{"Effect": "Allow", "Action": "*", "Resource": "*"}"#;
@@ -413,18 +412,4 @@ async fn a_repeated_deletion_fails_until_every_gateway_can_know() {
         node.hold(None);
         assert_eq!(code(&service, &admin, form).await, "NoSuchEntity");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_marker_of_an_older_gateway_skips_no_user() {
-    let coordinator = OneNode::default().coordinator_at(Level(5));
-    let catalog = ringfort_catalog::Catalog::new(coordinator, "us-east-1");
-    let service = IdentityService::new(catalog);
-    key_of(&service, "Zoe", ALL, KeyTerms::default()).await;
-    let key = key_of(&service, "ann", ALL, KeyTerms::default()).await;
-    let form = format!("Action=ListUsers&Marker={}", hex::encode("Zoe"));
-    let call = call(&service, Arc::new(key), &form);
-    let page = super::paging::identity_page(&call, IdentityKind::User, |_| true).await;
-    let names = page.unwrap().items.into_iter().map(|user| user.name);
-    assert_eq!(Vec::from_iter(names), ["ann"]);
 }

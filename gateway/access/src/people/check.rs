@@ -118,8 +118,11 @@ impl CheckJob {
     async fn is_due(&self) -> Result<bool, CatalogError> {
         let Self(people, ldap) = self;
         // A gateway that cannot check leaves the lease to one that can.
-        let has_settings = people.catalog.has_settings_of(ProviderSettings::LDAP);
-        if people.catalog.require_people().is_err() || !has_settings.await? {
+        if !people
+            .catalog
+            .has_settings_of(ProviderSettings::LDAP)
+            .await?
+        {
             return Ok(false);
         }
         let last = people.catalog.directory_check(people.account()).await?;

@@ -208,7 +208,6 @@ impl People {
 
     /// Refuses to use a provider with fewer settings than the store has recorded for it.
     async fn require_settings(&self, provider: ProviderSettings) -> Result<(), SignInError> {
-        self.catalog.require_people()?;
         let why = "This gateway lacks one of the provider's settings: `ringfort doctor` names it";
         let has_all = self.catalog.has_settings_of(provider).await?;
         has_all.then_some(()).ok_or(SignInError::Off(why))

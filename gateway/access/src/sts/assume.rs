@@ -361,9 +361,6 @@ async fn assume_no_role(call: &QueryRequest, key: &AccessKey) -> Result<Reply, Q
         )));
     }
     let catalog = call.service.catalog();
-    if policies.inline.is_some() {
-        catalog.require_extended_policies("Policy without a RoleArn")?;
-    }
     let trailer = Trailer {
         inline_policy: policies.inline.map(str::to_owned),
         managed_policies: policies.resolve(catalog, &key.owner).await?,

@@ -37,16 +37,14 @@ impl<'a> SessionPolicies<'a> {
         Ok(Self { inline, arns })
     }
 
-    /// Checks that every gateway can enforce the policies, and looks up the managed ones in the session's account.
+    /// Looks up the managed policies in the session's account.
     pub(super) async fn resolve(
         &self,
         catalog: &Catalog,
         account: &str,
     ) -> Result<Vec<IdentityRef>, QueryError> {
-        catalog.check_document_levels(self.inline)?;
         let mut links = Vec::new();
         for arn in &self.arns {
-            catalog.require_extended_policies("PolicyArns")?;
             match catalog.policy_by_arn(account, arn).await {
                 Ok(policy) => links.push(policy.link()),
                 Err(IdentityError::Catalog(error)) => return Err(error.into()),

@@ -36,12 +36,12 @@ pub(super) struct Claims {
     /// Milliseconds since 1970.
     pub(super) expires_ms: u64,
     pub(super) source: SessionSource,
-    /// Follows the other claims in the payload. Releases before feature level 3 neither write nor read it.
+    /// Follows the other claims in the payload. A payload may end before it.
     #[serde(skip)]
     pub(super) trailer: Trailer,
 }
 
-/// The second part of a payload. A gateway that skipped its policies would allow too much, so they need feature level 3.
+/// The second part of a payload.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Trailer {
     /// The [`fingerprint`] of the access key that started the session.
@@ -63,7 +63,7 @@ pub(super) enum SessionSource {
     Key(String),
     /// From a role.
     Role(RoleSource),
-    /// From the user of a person who has signed in. It needs feature level 6.
+    /// From the user of a person who has signed in.
     Person { account: String, user: IdentityRef },
 }
 

@@ -42,7 +42,6 @@ impl Catalog {
     /// Recreates a definition. Returns `false`, and changes nothing, if one of this name exists and its secret is not lost.
     #[boxed]
     pub async fn load_definition(&self, saved: &DefinitionBackup) -> Result<bool, CatalogError> {
-        self.require_definitions()?;
         let register = &saved.register;
         // This fails in a process that merely lacks the master key.
         let record = &self.seal(register, saved.record.clone()).await?;

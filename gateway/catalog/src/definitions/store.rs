@@ -43,10 +43,6 @@ impl Catalog {
             kind: PhantomData,
         }
     }
-
-    pub(super) fn require_definitions(&self) -> Result<(), CatalogError> {
-        Ok(self.require(ExtensionTag::DESTINATION, "a target, remote or tier")?)
-    }
 }
 
 impl<T: Definition> Definitions<'_, T> {
@@ -63,9 +59,6 @@ impl<T: Definition> Definitions<'_, T> {
 
     /// The names of all definitions, including damaged ones.
     pub async fn names(&self) -> Result<Vec<String>, CatalogError> {
-        if !self.catalog.supports(ExtensionTag::DESTINATION) {
-            return Ok(Vec::new());
-        }
         self.catalog
             .registers
             .names_below(&Self::register(""))
@@ -252,7 +245,7 @@ impl<T: Definition> Definitions<'_, T> {
         })
     }
 
-    /// Refuses a bad name, an unknown account, a definition that is too large, or too low a feature level.
+    /// Refuses a bad name, an unknown account, or a definition that is too large.
     async fn to_record(
         &self,
         name: &str,
@@ -260,7 +253,6 @@ impl<T: Definition> Definitions<'_, T> {
         definition: &T,
     ) -> Result<SecretRecord, CatalogError> {
         let invalid = |why: String| Err(CatalogError::Invalid(why));
-        self.catalog.require_definitions()?;
         Self::check_name(name)?;
         let environment = self.catalog.coordinator.environment();
         let head = DefinitionHead {

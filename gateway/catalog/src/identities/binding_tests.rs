@@ -3,14 +3,10 @@
 use super::tests::{make, user};
 use super::*;
 use crate::identities::bindings::BINDINGS;
-use crate::testing::{OneNode, layout};
+use crate::testing::OneNode;
 use crate::{Catalog, NewKey, Role};
-use ringfort_coordinator::{Coordinator, CoordinatorOptions};
 use ringfort_policy::{Caller, Context, Policy, Request, Verdict, Who};
-use ringfort_ring::level::Level;
-use ringfort_wire::environment::Environment;
 use serde_json::json;
-use std::sync::Arc;
 
 const ANN: &str = "arn:aws:iam::root:user/ann";
 
@@ -133,31 +129,6 @@ async fn the_principals_of_a_new_policy_must_exist() {
             "{effect} {principal}"
         );
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_policy_that_older_gateways_cannot_read_waits_for_its_level() {
-    let node = OneNode::default();
-    let (_, known) = tokio::sync::watch::channel(Some(Arc::new(layout(Level(2)))));
-    let coordinator = Coordinator::new(
-        Arc::new(node.clone()),
-        known,
-        Environment::os(),
-        CoordinatorOptions::default(),
-    );
-    let mixed = Catalog::new(Arc::new(coordinator), "us-east-1");
-    make(&mixed, user("ann")).await;
-    let document =
-        r#"{"Statement": {"Effect": "Allow", "Action": "s3:HeadBucket", "Resource": "*"}}"#;
-    let refused = mixed
-        .put_inline(user("ann"), "p", document)
-        .await
-        .unwrap_err();
-    assert!(refused.to_string().contains("--level 3"), "{refused}");
-    node.catalog()
-        .put_inline(user("ann"), "p", document)
-        .await
-        .unwrap();
 }
 
 #[tokio::test(start_paused = true)]

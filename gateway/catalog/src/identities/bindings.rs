@@ -18,14 +18,14 @@ use ringfort_wire::task::boxed;
 use std::collections::HashMap;
 use tokio::sync::OnceCell;
 
-/// The ids of a policy's principals, with the hash of its text. A release that skips this matches them by name.
+/// The ids of a policy's principals, with the hash of its text. Without it, they are matched by name.
 pub(crate) const BINDINGS: Extension<([u8; 32], Bindings)> =
     Extension::new(ExtensionTag::optional(50));
 
 #[cfg(test)]
 ringfort_pins::pin!("catalog-bindings", extensions: [BINDINGS]);
 
-/// The bindings that were stored for this document. An older release can replace a document and leave its bindings behind.
+/// The bindings that were stored for this document. A record can also hold those of a document that was replaced.
 pub(crate) fn read(extensions: &Extensions, document: &str) -> Result<Bindings, RecordError> {
     let stored = read_extension(extensions, BINDINGS, "its principals")?;
     let current = stored.filter(|(hash, _)| *hash == hash_of(document));
@@ -142,9 +142,6 @@ impl PrincipalResolver<'_> {
         if let Some(why) = &policy.diagnostics.unsafe_statement {
             return Err(malformed(why.to_string()));
         }
-        self.catalog
-            .check_policy_level(&policy)
-            .map_err(|why| malformed(why.to_string()))?;
         let mut bindings = Bindings::new();
         for (principal, is_denied) in policy.principal_names() {
             let Some(account) = self.account(principal.account()).await? else {

@@ -166,7 +166,6 @@ impl Catalog {
     ) -> IdentityResult<()> {
         check_name("policy", policy, POLICY_NAME_BYTES_MAX)?;
         check_document(document)?;
-        self.check_document_levels([document])?;
         let change = |identity: &mut Identity| {
             let inline = &mut identity.inline;
             inline.retain(|(name, _)| name != policy);

@@ -38,8 +38,7 @@ impl Catalog {
         links: Vec<GroupLink>,
         role: Option<DeclaredRole>,
     ) -> IdentityResult<()> {
-        self.require_identities()?;
-        self.check_document_levels(rights.inline.iter().map(|(_, text)| text.as_str()))?;
+        super::rules::check_syntax(rights.inline.iter().map(|(_, text)| text.as_str()))?;
         role.iter().try_for_each(|role| role.terms.check())?;
         rights.inline.sort();
         rights.attached.sort_by(|a, b| a.name.cmp(&b.name));
@@ -53,7 +52,7 @@ impl Catalog {
                 let why = format!("A person from a provider has the name {}", identity.name);
                 return Err(IdentityError::AlreadyExists(why));
             }
-            self.put_group_links(&mut identity, links.clone())?;
+            Self::put_group_links(&mut identity, links.clone())?;
             identity.path.clone_from(&created.path);
             identity.tags.clone_from(&created.tags);
             identity.inline.clone_from(&rights.inline);
@@ -87,7 +86,6 @@ impl Catalog {
         description: &str,
         document: &str,
     ) -> IdentityResult<()> {
-        self.require_identities()?;
         let created = self.new_policy(account, new, description, document)?;
         let put = |found: Option<ManagedPolicy>| -> IdentityResult<_> {
             let mut policy = found.unwrap_or_else(|| created.clone());

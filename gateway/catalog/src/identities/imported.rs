@@ -36,7 +36,7 @@ impl Catalog {
         new: NewIdentity,
         mut rights: IdentityRights,
     ) -> IdentityResult<Identity> {
-        self.check_document_levels(rights.inline.iter().map(|(_, text)| text.as_str()))?;
+        super::rules::check_syntax(rights.inline.iter().map(|(_, text)| text.as_str()))?;
         rights.inline.sort();
         rights.attached.sort_by(|a, b| a.name.cmp(&b.name));
         rights.groups.sort_by(|a, b| a.name.cmp(&b.name));
@@ -82,7 +82,7 @@ impl Catalog {
                 groups: identity.groups.clone(),
             };
             edit(&mut rights);
-            self.check_document_levels(rights.inline.iter().map(|(_, text)| text.as_str()))?;
+            super::rules::check_syntax(rights.inline.iter().map(|(_, text)| text.as_str()))?;
             rights.inline.sort();
             for links in [&mut rights.attached, &mut rights.groups] {
                 links.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));

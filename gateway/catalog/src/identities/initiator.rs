@@ -1,7 +1,7 @@
 //! Which rights a user lacks over the uploads that it has started. Pure.
 //!
-//! S3 lets an upload's initiator abort it and list its parts, while MinIO asks for these actions. Releases up to 0.4.0 know that only
-//! from denials in the user's inline policy `minio`. Here, those override no `Allow`, so no change of policies can outdate them.
+//! S3 lets an upload's initiator abort it and list its parts, while MinIO asks for these actions. A stored user may say that only
+//! through denials in its inline policy `minio`. Those override no `Allow`, so no change of policies can outdate them.
 
 use super::record::Identity;
 use super::rules::{INITIATOR_ACTIONS, INITIATOR_SID, MINIO_POLICY};

@@ -33,12 +33,12 @@ impl Catalog {
         if ids.contains(&identity.id) {
             return Ok(false);
         }
-        if identity.person()?.is_some() || !identity.group_links()?.is_empty() {
-            self.require_people()?;
-        }
-        self.check_document_levels(identity.inline.iter().map(|(_, text)| text.as_str()))?;
+        // Store nothing that cannot be read.
+        identity.person()?;
+        identity.group_links()?;
+        super::rules::check_syntax(identity.inline.iter().map(|(_, text)| text.as_str()))?;
         if kind == IdentityKind::Role {
-            self.check_policy_level(&identity.trust()?)?;
+            identity.trust()?;
         }
         let register = register(account, kind.name(), name);
         self.insert(&register, identity, || taken(kind.name(), name))
@@ -63,7 +63,7 @@ impl Catalog {
     #[boxed]
     pub async fn load_saved_policy(&self, policy: &ManagedPolicy) -> Result<bool, IdentityError> {
         let (account, name) = (&policy.account, policy.name.as_str());
-        self.check_document_levels(policy.versions.iter().map(|it| it.document.as_str()))?;
+        super::rules::check_syntax(policy.versions.iter().map(|it| it.document.as_str()))?;
         let register = register(account, POLICY, name);
         match self.insert(&register, policy, || taken(POLICY, name)).await {
             Err(IdentityError::AlreadyExists(why)) => {

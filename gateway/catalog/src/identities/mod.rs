@@ -16,7 +16,6 @@ mod error;
 mod homonyms;
 mod imported;
 mod initiator;
-mod level;
 mod load;
 mod managed;
 #[cfg(test)]

@@ -4,7 +4,7 @@ use super::tests::{ALL, EPOCH, group, look, make, make_key, policies_of, user, w
 use super::{IdentityError, IdentityKind, NewIdentity, count_max};
 use crate::key_lookup::KEY_NAMES_EPOCH;
 use crate::testing::{OneNode, layout};
-use crate::{Catalog, KeyTerms, NewKey, RateLimit, Role};
+use crate::{Catalog, NewKey, Role};
 use futures_util::future::join_all;
 use ringfort_coordinator::{Coordinator, CoordinatorOptions};
 use ringfort_ring::ballot::Ballot;
@@ -22,8 +22,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::sleep;
 
-fn catalog_over(transport: Arc<dyn Transport>, level: Level) -> Catalog {
-    let (_, known) = tokio::sync::watch::channel(Some(Arc::new(layout(level))));
+fn catalog_over(transport: Arc<dyn Transport>) -> Catalog {
+    let (_, known) = tokio::sync::watch::channel(Some(Arc::new(layout(Level::NEWEST))));
     let options = CoordinatorOptions::default();
     let coordinator = Coordinator::new(transport, known, Environment::os(), options);
     Catalog::new(Arc::new(coordinator), "us-east-1")
@@ -96,7 +96,7 @@ impl Transport for RefusesOnce {
 #[tokio::test(start_paused = true)]
 async fn a_raise_that_nobody_has_won_is_repeated() {
     let node = RefusesOnce(OneNode::default(), AtomicBool::new(false));
-    let catalog = catalog_over(Arc::new(node), Level::NEWEST);
+    let catalog = catalog_over(Arc::new(node));
     catalog.settle_keys().await.unwrap();
     assert!(catalog.keys_epoch().await.unwrap().is_some());
 }
@@ -203,16 +203,4 @@ async fn no_user_takes_the_name_of_a_key_that_another_gateway_has_just_created()
         let refused = refusal(&one, IdentityKind::User, "backup").await;
         assert!(matches!(refused, IdentityError::AlreadyExists(_)));
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn names_of_keys_are_not_cached_while_older_gateways_may_run() {
-    let catalog = catalog_over(Arc::new(OneNode::default()), Level(5));
-    make(&catalog, user("bob")).await;
-    // Like an older release, this does not raise the epoch of the names.
-    let (terms, limit) = (KeyTerms::default(), RateLimit::default());
-    let declared = catalog.declare_key(key_named("backup"), terms, limit);
-    declared.await.unwrap();
-    let refused = refusal(&catalog, IdentityKind::User, "backup").await;
-    assert!(matches!(refused, IdentityError::AlreadyExists(_)));
 }

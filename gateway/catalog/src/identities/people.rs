@@ -194,7 +194,6 @@ impl Catalog {
         path: Option<String>,
         rights: IdentityRights,
     ) -> IdentityResult<Identity> {
-        self.require_people()?;
         let mut seed = SessionSeed::default();
         self.coordinator.environment().fill(&mut seed);
         let mut refusal = IdentityError::from(CatalogError::Busy);
@@ -291,7 +290,7 @@ impl Catalog {
         let change = |group: &mut Identity| {
             let mut links = group.group_links()?;
             edit(&mut links);
-            self.put_group_links(group, links)
+            Self::put_group_links(group, links)
         };
         let kind = IdentityKind::Group;
         let whose = (group.account.as_str(), kind, group.name.as_str());
@@ -301,7 +300,6 @@ impl Catalog {
 
     /// Puts links into a group's record, each once.
     pub(super) fn put_group_links(
-        &self,
         group: &mut Identity,
         mut links: Vec<GroupLink>,
     ) -> IdentityResult<()> {
@@ -312,10 +310,6 @@ impl Catalog {
             return Err(IdentityError::LimitExceeded(why));
         }
         let links = Some(links).filter(|it| !it.is_empty());
-        if links.is_some() {
-            self.require(ExtensionTag::GROUP_LINKS, "a linked group")
-                .map_err(CatalogError::from)?;
-        }
         group.extensions.set(GROUP_LINKS, links.as_ref());
         Ok(())
     }

@@ -71,12 +71,10 @@ impl Catalog {
         document: &str,
     ) -> IdentityResult<ManagedPolicy> {
         check_policy_name(&new.name)?;
-        self.check_policy_name_level(&new.name)?;
         let path = new.path.unwrap_or_else(|| "/".to_owned());
         check_path(&path)?;
         check_tags(&new.tags)?;
         check_document(document)?;
-        self.check_document_levels([document])?;
         check_description(description)?;
         let now_ms = self.coordinator.environment().now_ms();
         Ok(ManagedPolicy {
@@ -113,7 +111,6 @@ impl Catalog {
         makes_room: bool,
     ) -> IdentityResult<ManagedPolicy> {
         check_document(document)?;
-        self.check_document_levels([document])?;
         let now_ms = self.coordinator.environment().now_ms();
         let change = |policy: &mut ManagedPolicy| {
             policy.add_version(document, is_default, makes_room, now_ms)

@@ -1,4 +1,4 @@
-//! The stored form of users, groups and managed policies, and of the access key fields added after the first release.
+//! The stored form of users, groups and managed policies, and of the access key fields that are stored as extensions.
 
 use crate::CatalogError;
 use crate::model::key::{IdentityRef, KeyNotes, KeyTerms, iam_arn};
@@ -13,14 +13,14 @@ use std::collections::BTreeMap;
 pub const IMPORT_PATH_PREFIX: &str = "/minio/";
 
 const KEY_TERMS: Extension<KeyTerms> = Extension::new(ExtensionTag::KEY_TERMS);
-/// The owners of an access key's buckets. A release that skips this matches them by name.
+/// The owners of an access key's buckets. Without it, they are matched by name.
 const BUCKET_OWNERS: Extension<BTreeMap<String, String>> =
     Extension::new(ExtensionTag::optional(51));
-/// The key whose rate limit this one shares. A release that skips this gives each key an allowance of its own.
+/// The key whose rate limit this one shares. Without it, the key has an allowance of its own.
 const LIMIT_HOLDER: Extension<String> = Extension::new(ExtensionTag::optional(80));
 /// What MinIO's clients have said about an access key. No decision depends on it.
 const KEY_NOTES: Extension<KeyNotes> = Extension::new(ExtensionTag::optional(52));
-/// Marks a server's first key. A release that skips this gives the key no right over the cluster.
+/// Marks a server's first key. Without it, the key has no right over the cluster.
 const OPERATOR: Extension<()> = Extension::new(ExtensionTag::optional(82));
 /// The number and the creation time of a policy's version, and the document that it was translated from.
 const POLICY_SOURCE: Extension<(u32, u64, String)> = Extension::new(ExtensionTag::optional(53));
@@ -297,7 +297,7 @@ mod tests {
             created_ms: 1,
             extensions: KeyTerms::default().to_extensions(),
         };
-        // The same version that the first release wrote.
+        // Plain terms need no extension, so the version byte stays 1.
         assert_eq!(encode(&record)[0], 1);
         assert!(record.terms().unwrap().are_plain());
         let terms = KeyTerms {

@@ -155,7 +155,6 @@ impl Catalog {
         role.inline = policies;
         role.inline.sort();
         check_policies(&role)?;
-        self.check_document_levels(role.inline.iter().map(|(_, text)| text.as_str()))?;
         // The role can trust itself, although it is not stored yet.
         let mut itself = Policy::default();
         let arn = PrincipalName::Role(role.account.clone(), role.name.clone()).arn();

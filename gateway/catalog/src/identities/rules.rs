@@ -2,6 +2,7 @@
 
 use super::error::IdentityError;
 use super::record::{Identity, IdentityKind};
+use crate::CatalogError;
 use ringfort_policy::{POLICY_BYTES_MAX, Permission, Policy};
 
 /// A user or a group to create.
@@ -181,6 +182,17 @@ pub(super) fn check_document(document: &str) -> Result<(), IdentityError> {
     let read = Policy::parse_of_identity(document);
     read.map(drop)
         .map_err(|wrong| IdentityError::MalformedPolicy(wrong.to_string()))
+}
+
+/// Refuses documents that are not policies of an identity.
+pub(crate) fn check_syntax<'a>(
+    documents: impl IntoIterator<Item = &'a str>,
+) -> Result<(), CatalogError> {
+    for document in documents {
+        Policy::parse_of_identity(document)
+            .map_err(|why| CatalogError::Invalid(why.to_string()))?;
+    }
+    Ok(())
 }
 
 /// All inline policies of a user or a group must fit into its record.

@@ -8,7 +8,6 @@ use crate::record::{self, Record};
 use crate::registers::{Register, Update};
 use crate::state::IdentityCount;
 use crate::{Catalog, CatalogError, IdentityRef};
-use ringfort_types::form::ExtensionTag;
 use ringfort_wire::message::After;
 use ringfort_wire::task::boxed;
 use std::convert::Infallible;
@@ -76,14 +75,6 @@ impl Entity {
 }
 
 impl Catalog {
-    pub(super) fn require_identities(&self) -> Result<(), IdentityError> {
-        self.require(
-            ExtensionTag::KEY_TERMS,
-            "managing users, groups and policies",
-        )
-        .map_err(|refusal| IdentityError::Invalid(refusal.to_string()))
-    }
-
     /// A user, a group or a role. Names ignore case.
     ///
     /// # Errors
@@ -269,7 +260,6 @@ impl Catalog {
         record: &T,
         taken: impl Fn() -> IdentityError,
     ) -> Result<(), IdentityError> {
-        self.require_identities()?;
         let insert = move |found: Option<T>| match found {
             Some(_) => Err(taken()),
             None => Ok(Update::Set(record.clone(), ())),

@@ -38,7 +38,6 @@ impl Catalog {
         terms: KeyTerms,
         shared: Option<SharedLimit>,
     ) -> IdentityResult<AccessKey> {
-        self.require_identities()?;
         let id = new.id.get_or_insert_with(|| self.new_id("RF1")).clone();
         let user = self.list_key(account, user, &id).await?;
         let terms = KeyTerms {

@@ -301,7 +301,7 @@ impl KeyTerms {
         !self.is_inactive && self.expires_ms.is_none_or(|expires_ms| now_ms < expires_ms)
     }
 
-    /// Whether these are the default terms, which every key had in the first release.
+    /// Whether these are the default terms, which are stored as no extension.
     #[must_use]
     pub fn are_plain(&self) -> bool {
         self.user.is_none()

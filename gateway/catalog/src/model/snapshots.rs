@@ -44,7 +44,7 @@ pub struct Snapshots {
     /// Set by a recovery in every versioned bucket, until an operator releases it. It affects only versions that were replaced while
     /// the bucket had snapshots.
     pub hold: Option<RecoveryHold>,
-    /// Stored apart, from feature level 5 on. A cached bucket may lag behind in this.
+    /// Stored apart. A cached bucket may lag behind in this.
     #[serde(skip)]
     pub notes: SnapshotNotes,
 }

@@ -68,7 +68,6 @@ impl RequestContext {
             bucket.check_write(self.routed.operation, self.now_ms())?;
         }
         self.check_bypass(bucket)?;
-        self.check_checksums()?;
         self.check_acl(bucket).await?;
         if bucket.rate_limit.is_none() || self.is_allowed_now(bucket).await? {
             self.charge(bucket, pace).await?;

@@ -12,7 +12,6 @@ use ringfort_objects::tier_store::TierDefinition;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::lifecycle::{Lifecycle, TransitionMinimumSize};
 use ringfort_s3::xml::lifecycle::{read_lifecycle, write_lifecycle};
-use ringfort_types::form::ExtensionTag;
 use std::collections::BTreeSet;
 
 /// Returns the bucket's lifecycle rules as they were set.
@@ -50,10 +49,8 @@ pub(super) async fn put(
     }
 
     if lifecycle.has_transitions() {
-        request.require_form(ExtensionTag::LIFECYCLE_TRANSITIONS, "lifecycle")?;
         check_offers(request, bucket, &lifecycle).await?;
     }
-    request.require_form(ExtensionTag::LIFECYCLE, "lifecycle")?;
 
     let catalog = request.gateway.catalog();
     catalog.set_lifecycle(bucket, Some(&lifecycle)).await?;

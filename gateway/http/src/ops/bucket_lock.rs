@@ -6,11 +6,10 @@ use super::{RequestContext, bucket_error};
 use crate::exchange::{Response, empty, xml};
 use bytes::Bytes;
 use http::StatusCode;
+use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_catalog::{Bucket, Catalog};
-use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::error::ErrorCode;
 use ringfort_s3::xml::object_lock::{read_configuration, write_configuration};
-use ringfort_types::form::ExtensionTag;
 
 /// Shows a bucket's object lock settings for new versions.
 pub(super) fn get(bucket: &Bucket) -> Result<Response, OperationError> {
@@ -29,13 +28,7 @@ pub(super) async fn put(
 ) -> Result<Response, OperationError> {
     let lock = read_configuration(document)?;
     let catalog = request.gateway.catalog();
-    require_locks(catalog)?;
     catalog.set_object_lock(bucket, &lock).await?;
     request.audit_change(bucket, &lock_text(&lock));
     Ok(empty(StatusCode::OK))
-}
-
-/// Refuses the use of object lock if the cluster's feature level is too low to store it.
-pub(super) fn require_locks(catalog: &Catalog) -> Result<(), S3Error> {
-    Ok(catalog.require(ExtensionTag::BUCKET_LOCK, "Object lock")?)
 }

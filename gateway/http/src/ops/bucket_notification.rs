@@ -33,7 +33,6 @@ pub(super) async fn put(
     let notifications = read_notifications(document)?;
     let has_rules = !notifications.rules.is_empty();
     if has_rules {
-        request.require_form(ExtensionTag::NOTIFICATIONS, "notification")?;
         check_targets(request, bucket, &notifications).await?;
     }
     let encoded = has_rules.then(|| encode(&notifications));

@@ -13,9 +13,8 @@ use ringfort_catalog::{Bucket, Sharing};
 use ringfort_s3::access_list::no_access_list;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::operation::Operation;
-use ringfort_s3::ownership::{OBJECT_OWNERSHIP, ObjectOwnership};
+use ringfort_s3::ownership::ObjectOwnership;
 use ringfort_s3::xml::ownership::{read_ownership, write_ownership};
-use ringfort_types::form::ExtensionTag;
 
 /// Shows who owns the bucket's objects.
 pub(super) fn get(bucket: &Bucket) -> Result<Response, OperationError> {
@@ -30,9 +29,6 @@ pub(super) async fn put(
     document: &Bytes,
 ) -> Result<Response, OperationError> {
     let ownership = read_ownership(document)?;
-    if ownership != ObjectOwnership::BucketOwnerEnforced {
-        request.require_form(ExtensionTag::OBJECT_OWNERSHIP, "ownershipControls")?;
-    }
     let catalog = request.gateway.catalog();
     catalog.set_ownership(bucket, Some(ownership)).await?;
     request.audit_change(bucket, ownership.name());
@@ -45,12 +41,6 @@ pub(super) async fn delete(
     request: &RequestContext,
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
-    let may_be_stored = request.require_form(ExtensionTag::OBJECT_OWNERSHIP, "ownershipControls");
-    if may_be_stored.is_err() {
-        // The cluster's feature level is too low to store the removal. Report the controls as missing, which Terraform treats as
-        // a successful deletion.
-        return Err(missing(bucket).into());
-    }
     let catalog = request.gateway.catalog();
     catalog.set_ownership(bucket, None).await?;
     request.audit_change(bucket, "none");
@@ -77,7 +67,6 @@ impl RequestContext {
                 _ => Ok(sharing),
             };
         }
-        self.require_form(ExtensionTag::OBJECT_OWNERSHIP, OBJECT_OWNERSHIP)?;
         if let Some(asked) = asked {
             self.check_accounts(asked, owner).await?;
             sharing.list = asked.list(owner, owner)?;

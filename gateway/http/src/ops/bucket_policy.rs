@@ -11,7 +11,6 @@ use ringfort_catalog::{Bucket, BucketPolicy, IdentityError};
 use ringfort_policy::Policy;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::xml::write_bucket::policy_status;
-use ringfort_types::form::ExtensionTag;
 
 /// Shows the policy as it was set.
 pub(super) fn get(bucket: &Bucket) -> Result<Response, OperationError> {
@@ -50,7 +49,6 @@ pub(super) async fn put(
         .into());
     }
 
-    request.require_form(ExtensionTag::BUCKET_POLICY, "policy")?;
     let catalog = request.gateway.catalog();
     let rules = match catalog.admit_policy(policy, previous).await {
         Ok(rules) => rules,

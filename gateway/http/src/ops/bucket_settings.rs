@@ -36,7 +36,6 @@ pub(super) async fn put(
 ) -> Result<Response, OperationError> {
     let spec = setting.spec();
     let parsed = setting.parse(document)?;
-    request.require_form(spec.tag, spec.sub_resource)?;
     let catalog = request.gateway.catalog();
     catalog
         .set_setting(bucket, spec.tag, Some(parsed.encoded))
@@ -53,9 +52,7 @@ pub(super) async fn put_encryption(
     bucket: &Bucket,
     document: &[u8],
 ) -> Result<Response, OperationError> {
-    let spec = Setting::BucketEncryption.spec();
     let rule = read_encryption_rule(document)?;
-    request.require_form(spec.tag, spec.sub_resource)?;
     let setting = request
         .gateway
         .catalog()

@@ -31,7 +31,6 @@ pub(super) async fn put(
     document: &Bytes,
 ) -> Result<Response, OperationError> {
     let tags = read_tagging(document, TaggedResource::Bucket)?;
-    request.require_tags(&tags)?;
     set(request, bucket, &tags).await
 }
 

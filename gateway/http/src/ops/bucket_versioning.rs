@@ -10,11 +10,9 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_import::IMPORTING_HEADER;
 use ringfort_minio::documents;
 use ringfort_replication::{capabilities, incarnation};
-use ringfort_s3::error::S3Error;
 use ringfort_s3::replication::{CAPABILITIES_HEADER, INCARNATION_HEADER, OBJECT_LOCK_HEADER};
 use ringfort_s3::xml::read_versioning::read_versioning;
 use ringfort_s3::xml::write_bucket::versioning;
-use ringfort_types::form::ExtensionTag;
 
 /// Returns the bucket's versioning status. Extra headers describe the bucket to another Ringfort that replicates into it.
 pub(super) fn get(request: &RequestContext, bucket: &Bucket) -> Response {
@@ -43,9 +41,6 @@ pub(super) async fn put(
     let document = tidied.as_ref().map_or(&document[..], String::as_bytes);
     let asked = read_versioning(document, bucket.versioning)?;
     let catalog = request.gateway.catalog();
-    catalog
-        .require(ExtensionTag::BUCKET_VERSIONING, "Versioning")
-        .map_err(S3Error::from)?;
     catalog.configure_versioning(bucket, asked).await?;
     Ok(empty(StatusCode::OK))
 }

@@ -1,6 +1,5 @@
 //! CreateBucket (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_CreateBucket.html>).
 
-use super::bucket_lock::require_locks;
 use super::head_bucket::BUCKET_ARN;
 use super::{RequestContext, put_header};
 use crate::exchange::{Response, empty};
@@ -98,14 +97,9 @@ pub(super) async fn create_bucket(request: &RequestContext) -> Result<Response, 
     if !request.gateway.config().allow_any_region {
         check_location(asked.location.as_deref(), region)?;
     }
-    request.require_tags(&asked.bucket_tags)?;
     let catalog = request.gateway.catalog();
-    catalog.check_name_level(name).map_err(S3Error::from)?;
     let sharing = request.new_sharing().await?;
     let lock = asked.locks_bucket.then(BucketLock::default);
-    if lock.is_some() {
-        require_locks(catalog)?;
-    }
 
     let refused = |code: ErrorCode| S3Error::new(code).with_extra("BucketName", name.as_str());
     let owner = &key.owner;

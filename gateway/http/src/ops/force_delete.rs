@@ -159,8 +159,7 @@ async fn page<'a>(
     let objects = request.gateway.objects();
     let prefix = prefix.to_owned();
     let (mut entries, mut next): (Vec<_>, _) = match (bucket.versioning, after) {
-        // Use a plain listing for an unversioned bucket. Listing versions is not available at the cluster's lowest feature
-        // levels.
+        // An unversioned bucket has no versions to list.
         (Versioning::Unversioned, AfterVersion::Key(after)) => {
             let query = ListQuery {
                 prefix,

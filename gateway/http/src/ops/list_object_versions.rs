@@ -71,8 +71,7 @@ pub(super) async fn list_object_versions(
     Ok(xml(list_versions(&page)))
 }
 
-/// Fills the page from a plain object listing, showing each object as its key's only version. Unlike a listing of versions, this
-/// works at every feature level of the cluster.
+/// Fills the page from a plain object listing, showing each object as its key's only version.
 async fn add_objects(
     request: &RequestContext,
     bucket: &Bucket,

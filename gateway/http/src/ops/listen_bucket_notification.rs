@@ -17,7 +17,6 @@ use ringfort_s3::listen::Listen;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::sigv4::session_token;
 use ringfort_types::event::{EventKind, KeyEvent};
-use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::ObjectHead;
 use ringfort_wire::task::boxed;
 use serde_json::json;
@@ -38,10 +37,6 @@ pub(super) async fn listen(
     let gateway = &request.gateway;
     let bucket = authorized_bucket(&request, pace).await?;
     let wanted = Listen::parse(&request.routed.query)?;
-    gateway
-        .catalog()
-        .require(ExtensionTag::BUCKET_FEED, "Listening for events")
-        .map_err(S3Error::from)?;
 
     let permit = Arc::clone(&gateway.listeners)
         .try_acquire_owned()

@@ -30,7 +30,6 @@ pub(super) async fn put(
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
     let tags = &request.parameters.tags;
-    request.require_tags(tags)?;
     set(request, bucket, tags, StatusCode::OK).await
 }
 

@@ -13,7 +13,6 @@ use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::replication::ReplicaOperation;
 use ringfort_s3::sigv4::PayloadMode;
 use ringfort_s3::xml::replication::{check_replication, read_replication, summarize};
-use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
@@ -25,7 +24,6 @@ pub(super) async fn put_bucket_replication(
 ) -> Result<Response, OperationError> {
     let tidied = tidy_replication(request.dialect, document);
     let mut rules = read_replication(tidied.as_ref().map_or(document, String::as_bytes))?;
-    request.require_form(ExtensionTag::REPLICATION, "replication")?;
     // Each new or changed rule that is enabled needs `iam:PassRole`, the permission to use the operator's credentials for its
     // destination. Those credentials may also give access to the data that other buckets have replicated there.
     let before = bucket.settings.replication.clone().unwrap_or_default();
@@ -50,7 +48,6 @@ pub(super) async fn receive_replica(
     operation: ReplicaOperation,
     body: &mut RequestBody,
 ) -> Result<Response, OperationError> {
-    request.require_form(ExtensionTag::BUCKET_REPLICAS, operation.name())?;
     if !matches!(request.verified.payload(), PayloadMode::Unsigned) {
         let message = "A replica carries its own digests, so its payload must be unsigned.";
         return Err(S3Error::invalid_request(message).into());

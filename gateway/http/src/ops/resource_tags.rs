@@ -30,7 +30,6 @@ pub(super) async fn change_tags(
     check_named_owner(request.headers(), ACCOUNT_ID, &bucket.owner)?;
     let set = &request.parameters.bucket_tags;
     let removed = &request.parameters.removed_tags;
-    request.require_tags(set)?;
     let change = |mut tags: Tags| {
         tags.retain(|(key, _)| !removed.contains(key) && set.iter().all(|(new, _)| new != key));
         tags.extend(set.iter().cloned());

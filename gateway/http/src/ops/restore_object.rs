@@ -9,7 +9,6 @@ use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_s3::restore::{RESTORE_HEADER, RestoreStatus, read_restore_request};
 use ringfort_tiers::RestoreOutcome;
-use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::ObjectHead;
 use ringfort_types::tier::TierRestore;
 
@@ -23,7 +22,6 @@ pub(super) async fn restore_object(
     bucket: &Bucket,
     document: &Bytes,
 ) -> Result<Response, OperationError> {
-    request.require_form(ExtensionTag::TIER_RESTORE, "restore")?;
     let days = read_restore_request(document)?;
     let object = request.object(bucket)?;
     let found = request.find(bucket, false).await?;

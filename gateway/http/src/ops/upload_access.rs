@@ -33,7 +33,7 @@ use ringfort_types::manifest::{Extensions, OpenUpload};
 use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 
-/// The extension that records who started an upload, and how. Older releases preserve it without reading it.
+/// The extension that records who started an upload, and how.
 const INITIATION: Extension<UploadInitiation> = Extension::new(ExtensionTag::optional(40));
 /// The extension that records the encryption that CreateMultipartUpload explicitly asked for. It is absent if a default applied.
 const NAMED_ENCRYPTION: Extension<ManagedEncryption> = Extension::new(ExtensionTag::optional(41));
@@ -52,7 +52,7 @@ struct UploadInitiation {
 }
 
 impl UploadInitiation {
-    /// Reads who started `upload`, and how. Returns `None` if it was started by an older Ringfort release, which did not record
+    /// Reads who started `upload`, and how. Returns `None` if the upload does not record
     /// that.
     fn of(upload: &OpenUpload) -> Option<Self> {
         upload.extensions.get(INITIATION).ok()?

@@ -1,7 +1,6 @@
 //! No race, outage or recovery loses or replaces a built-in key.
 
 use super::*;
-use ringfort_ring::level::Level;
 
 #[tokio::test(start_paused = true)]
 async fn racing_gateways_use_one_master_key() {
@@ -118,20 +117,6 @@ async fn a_rotation_reaches_every_gateway_and_keeps_old_envelopes_readable() {
         open(&cluster.gateway(), envelope).await.unwrap();
         open(&elsewhere, envelope).await.unwrap();
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn nothing_is_stored_below_level_3() {
-    let mut cluster = Cluster::new();
-    cluster.layout.level = Level(2);
-    let kms = cluster.gateway_with_vault();
-    assert!(matches!(kms.prepare().await, Err(KmsError::LevelTooLow(_))));
-    assert_eq!(kms.why_unready(), None);
-    assert!(matches!(
-        wrap(&kms, "master").await,
-        Err(KmsError::LevelTooLow(_))
-    ));
-    assert!(cluster.state.lock().records.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,8 +7,6 @@ use super::call::Call;
 use super::{AdminError, AdminResult, Reply};
 use ringfort_admin_api::rights::Right;
 use ringfort_catalog::{Bucket, CatalogError, Quota, ROOT_ACCOUNT};
-use ringfort_s3::error::S3Error;
-use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -51,9 +49,6 @@ pub(super) async fn set(call: &mut Call) -> AdminResult {
         .map_or("none".to_owned(), |it| format!("{it} bytes"));
     call.changes(bucket.name.as_str(), &value);
     let catalog = &call.catalog;
-    catalog
-        .require(ExtensionTag::QUOTA, "a quota")
-        .map_err(S3Error::from)?;
     // MinIO's clients know of no limit on objects.
     let quota = Quota {
         bytes: asked.bytes,

@@ -50,9 +50,6 @@ impl ObjectHandle<'_> {
     ) -> Result<LinkSource, OperationError> {
         let coordinator = self.coordinator();
         let head = &source.version.head;
-        if !coordinator.may_link() {
-            return Ok(Err(MoveReason::Level));
-        }
         if let Some(reason) = lack_of_chunks(head) {
             return Ok(Err(reason));
         }

@@ -7,7 +7,6 @@ use super::record::{Cause, DamageRecord};
 use ringfort_admin_api::damage::CATALOG;
 use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_coordinator::Loss;
-use ringfort_ring::level;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::damage::SuspectedVersion;
@@ -95,15 +94,6 @@ impl DamageLog {
         }
 
         let is_versioned = bucket.versioning != Versioning::Unversioned;
-        if !is_versioned && !coordinator.may_record_losses() {
-            return Err(CatalogError::Invalid(format!(
-                "the bucket {} has no versioning, so overwrite or delete its lost objects, and run `ringfort damage check`. \
-                 Only accepting their loss needs feature level 6",
-                record.bucket
-            )));
-        }
-        let reached = coordinator.layout().map(|it| it.level);
-        level::require("accepting lost metadata", level::LOST_ROWS, reached)?;
         coordinator
             .store_placeholder(bucket.reference, &row, is_versioned)
             .await?;

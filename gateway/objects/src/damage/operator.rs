@@ -54,7 +54,6 @@ impl DamageLog {
             group(folder, examples)
         });
         DamageState {
-            is_durable: self.is_durable(),
             error: Some(error),
             groups: groups.collect(),
             ..DamageState::default()
@@ -68,7 +67,6 @@ impl DamageLog {
         let (groups, (accepted, _)) =
             tokio::try_join!(self.groups(), self.names(ACCEPTED, None, 1))?;
         Ok(DamageState {
-            is_durable: self.is_durable(),
             error: None,
             groups,
             has_accepted: !accepted.is_empty(),
@@ -259,7 +257,7 @@ impl DamageLog {
                 .is_none_or(|key| key == it.suspicion.key.as_str())
         });
         let page = DamagePage {
-            is_durable: self.is_durable(),
+            is_durable: true,
             next,
             ..DamagePage::default()
         };

@@ -115,9 +115,6 @@ impl DamageLog {
     /// Makes a pass over all versions begin soon, or after the one in progress.
     #[boxed]
     pub(super) async fn request_verification(&self) -> Result<(), CatalogError> {
-        if !self.is_durable() {
-            return Ok(());
-        }
         for _ in 0..crate::ATTEMPTS_MAX {
             let (mut register, mut record) = self.read_task(Task::Versions).await?;
             if std::mem::replace(&mut record.is_requested, true) || register.set(record).await? {
@@ -129,10 +126,7 @@ impl DamageLog {
 
     #[boxed]
     pub(super) async fn verification(&self) -> Result<VerificationState, CatalogError> {
-        let record = match self.is_durable() {
-            true => self.read_task(Task::Versions).await?.1,
-            false => TaskRecord::default(),
-        };
+        let (_, record) = self.read_task(Task::Versions).await?;
         let running = record.running.as_ref();
         let finished = record.finished.as_ref();
         let confirming = finished.filter(|pass| pass.era == self.era());
@@ -219,9 +213,6 @@ impl SharedJob for Passes {
     async fn list(&self) -> Result<Vec<Task>, Interrupted> {
         let log = &self.0;
         let mut tasks = Vec::new();
-        if !log.is_durable() {
-            return Ok(tasks);
-        }
         if !log.pace.period.is_zero() {
             tasks.push(Task::Versions);
         }

@@ -1,12 +1,10 @@
 //! Stores damage records in the ledger, a part of the cluster's catalog that can be written even when disks are full. A record
-//! stays in this process's memory if the ledger has no quorum, or if the cluster's feature level does not support the damage log
-//! yet.
+//! stays in this process's memory if the ledger has no quorum.
 
 use super::DamageLog;
 use super::record::{DamageRecord, OPEN};
 use ringfort_catalog::CatalogError;
 use ringfort_coordinator::WriteError;
-use ringfort_ring::level;
 use ringfort_wire::task::boxed;
 use std::ops::Bound;
 use std::sync::atomic::Ordering;
@@ -18,16 +16,10 @@ const UNSAVED_MAX: usize = 10_000;
 const IN_RESERVE_MAX: usize = 1_000;
 
 impl DamageLog {
-    /// Whether the cluster's feature level allows storing the damage log. If not, each process keeps its records in memory.
-    pub(super) fn is_durable(&self) -> bool {
-        let layout = self.coordinator().layout();
-        layout.is_some_and(|layout| layout.level >= level::DURABLE_DAMAGE_LOG)
-    }
-
     #[boxed]
     pub(super) async fn get(&self, name: &str) -> Result<Option<DamageRecord>, CatalogError> {
         let unsaved = self.local().unsaved.lock().get(name).cloned();
-        if unsaved.is_some() || !self.is_durable() {
+        if unsaved.is_some() {
             return Ok(unsaved);
         }
         let register = self.objects.catalog.ledger_register(name.to_owned());
@@ -37,20 +29,11 @@ impl DamageLog {
     /// Stores a record. If that fails, the record stays in this process's memory and is stored later.
     #[boxed]
     pub(super) async fn put(&self, name: &str, record: &DamageRecord) -> Result<(), CatalogError> {
-        let is_kept = {
+        {
             let mut unsaved = self.local().unsaved.lock();
-            let has_room = unsaved.len() < UNSAVED_MAX || unsaved.contains_key(name);
-            if has_room {
+            if unsaved.len() < UNSAVED_MAX || unsaved.contains_key(name) {
                 unsaved.insert(name.to_owned(), record.clone());
             }
-            has_room
-        };
-        if !self.is_durable() {
-            let needed = level::DURABLE_DAMAGE_LOG;
-            let why = || format!("the damage log holds {UNSAVED_MAX} records below level {needed}");
-            return is_kept
-                .then_some(())
-                .ok_or_else(|| CatalogError::Invalid(why()));
         }
         self.write(name, record).await?;
         self.local().unsaved.lock().remove(name);
@@ -87,9 +70,6 @@ impl DamageLog {
     #[boxed]
     pub(super) async fn remove(&self, name: &str) -> Result<(), CatalogError> {
         self.local().unsaved.lock().remove(name);
-        if !self.is_durable() {
-            return Ok(());
-        }
         let catalog = &self.objects.catalog;
         for _ in 0..crate::ATTEMPTS_MAX {
             let register = catalog.ledger_register::<DamageRecord>(name.to_owned());
@@ -112,10 +92,11 @@ impl DamageLog {
         // List the records in memory before the stored ones. A record leaves memory only after it is stored, so this order misses
         // no record.
         let mut unsaved = self.unsaved_names(prefix, after, limit + 1);
-        let (mut names, has_more) = match self.is_durable() {
-            true => (self.objects.catalog.ledger_names(prefix, after, limit)).await?,
-            false => (Vec::new(), false),
-        };
+        let (mut names, has_more) = self
+            .objects
+            .catalog
+            .ledger_names(prefix, after, limit)
+            .await?;
         unsaved.retain(|name| !has_more || names.last().is_some_and(|last| name < last));
         names.append(&mut unsaved);
         names.sort_unstable();

@@ -163,7 +163,6 @@ impl Insert<'_> {
                 self.row_state(version),
                 body,
             ),
-            is_in_place: false,
             needs_room: object.is_some(),
             then: Box::new(Change::Write {
                 body: unchanged_body(&state),

@@ -116,7 +116,8 @@ impl ObjectHandle<'_> {
             .admit_part(upload, encryption, decoder.length())
             .await?;
         let (upload, cipher) = self.decided(upload, cipher, None).await?;
-        if self.keeps_digests(&cipher) {
+        // With its digests stored, a later copy of this part need not read it.
+        if !cipher.hides_digests {
             decoder.compute_crc64();
         }
         let body_options = part_options(&upload, &cipher);
@@ -292,11 +293,6 @@ impl ObjectHandle<'_> {
         Ok((upload, cipher))
     }
 
-    /// Whether to store a part's digests, so that a later copy request for this part need not read the data to compute them.
-    fn keeps_digests(&self, cipher: &BodyCipher) -> bool {
-        self.coordinator().may_link() && !cipher.hides_digests
-    }
-
     async fn commit_part(
         &self,
         upload: &OpenUpload,
@@ -314,7 +310,7 @@ impl ObjectHandle<'_> {
             extensions: Extensions::new(),
         };
         cipher.seal_checksums(&mut part.checksums, self.coordinator().environment());
-        part.set_crc64(digests.crc64.filter(|_| self.keeps_digests(cipher)));
+        part.set_crc64(digests.crc64.filter(|_| !cipher.hides_digests));
         upload.mark_part(&mut part);
 
         let mut mutation = PartMutation {

@@ -71,7 +71,7 @@ impl ObjectHandle<'_> {
         cipher.set_label(&mut upload.extensions);
         if let Some(key) = &cipher.key {
             upload.set_key(key.stored());
-            if self.coordinator().may_link() && cipher.lets_parts_link() {
+            if cipher.lets_parts_link() {
                 upload.set_key_origin(Some(KeyOrigin::Undecided));
             }
         }

@@ -17,7 +17,6 @@ use ringfort_catalog::{Bucket, Catalog, CatalogError, Quota};
 use ringfort_coordinator::{BucketRef, Proposed, WriteError};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::versioning::Versioning;
-use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::BucketId;
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::message::Usage;
@@ -106,27 +105,25 @@ impl Quotas {
     /// Returns an empty reservation against the quotas of a bucket and its owner.
     pub(crate) async fn reservation(self: &Arc<Self>, bucket: &Bucket) -> QuotaReservation {
         let mut limits = Vec::new();
-        if self.catalog.supports(ExtensionTag::QUOTA) {
-            let account = self.of_account(&bucket.owner).await;
-            let of_bucket = QuotaScope::Bucket(bucket.reference.id);
-            let of_account = QuotaScope::Account(bucket.owner.clone());
-            for (quota, holder) in [(bucket.quota, of_bucket), (account, of_account)] {
-                if !quota.is_none() {
-                    let held = self.held(&holder);
-                    if matches!(holder, QuotaScope::Account(_)) {
-                        let written = (bucket.reference, Instant::now());
-                        held.written_to.lock().insert(bucket.reference.id, written);
-                    }
-                    limits.push(QuotaLimit {
-                        quota,
-                        holder,
-                        held,
-                        bucket: bucket.reference,
-                    });
-                } else if let Some(held) = self.held.lock().get(&holder) {
-                    // The quota has been removed, so nothing records this write. The next quota needs a new count.
-                    held.ledger.lock().expire();
+        let account = self.of_account(&bucket.owner).await;
+        let of_bucket = QuotaScope::Bucket(bucket.reference.id);
+        let of_account = QuotaScope::Account(bucket.owner.clone());
+        for (quota, holder) in [(bucket.quota, of_bucket), (account, of_account)] {
+            if !quota.is_none() {
+                let held = self.held(&holder);
+                if matches!(holder, QuotaScope::Account(_)) {
+                    let written = (bucket.reference, Instant::now());
+                    held.written_to.lock().insert(bucket.reference.id, written);
                 }
+                limits.push(QuotaLimit {
+                    quota,
+                    holder,
+                    held,
+                    bucket: bucket.reference,
+                });
+            } else if let Some(held) = self.held.lock().get(&holder) {
+                // The quota has been removed, so nothing records this write. The next quota needs a new count.
+                held.ledger.lock().expire();
             }
         }
 

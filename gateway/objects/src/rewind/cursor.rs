@@ -38,15 +38,15 @@ ringfort_pins::pin!("rewind-cursor", types: [RewindCursor]);
 impl RewindCursor {
     /// Encodes the cursor as text. The text begins with the last key that has been through all passes.
     ///
-    /// That prefix is for gateways that run an older Ringfort release. Such a gateway takes the whole text for an object key, and
-    /// continues the rewind after that key. The prefix ensures that no unfinished key is skipped.
+    /// A gateway that cannot decode the rest takes the whole text for an object key, and continues after it. The prefix ensures
+    /// that it skips no unfinished key. Without the separator, 0.6.0 would take every cursor for a key.
     pub(super) fn encode(&self) -> String {
         let done = self.after.as_deref().filter(|_| self.pass == Pass::Markers);
         let state = hex::encode(encode(self));
         format!("{}{SEPARATOR}{state}", done.unwrap_or_default())
     }
 
-    /// Decodes a cursor. Also accepts a plain key, which is what older releases use as their cursor.
+    /// Decodes a cursor. Also accepts a plain key.
     pub(super) fn decode(text: &str) -> Self {
         let state = text.rsplit_once(SEPARATOR);
         let own = state.and_then(|it| postcard::from_bytes(&hex::decode(it.1).ok()?).ok());

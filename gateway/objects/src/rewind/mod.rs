@@ -23,7 +23,6 @@ use ringfort_s3::error::ErrorCode;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::time::iso8601;
 use ringfort_s3::versioning::Versioning;
-use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
 use std::time::Duration;
@@ -278,11 +277,6 @@ impl Objects {
             "the bucket is being imported: finish the import first".to_owned()
         } else if !bucket.accepts_writes() {
             "the bucket is read-only at this site: restore it at the primary".to_owned()
-        } else if let Err(refusal) = self
-            .catalog
-            .require(ExtensionTag::REWRITES, "`bucket restore`")
-        {
-            refusal.to_string()
         } else if request.snapshot.is_some() == (request.to_ms != 0) {
             "choose either a time or a snapshot".to_owned()
         } else if request.snapshot.is_some() && snapshot_of(bucket, request).is_none() {

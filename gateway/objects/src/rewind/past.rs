@@ -82,7 +82,7 @@ impl ObjectHandle<'_> {
 /// log began after `at_ms`, but no later than `oldest_ms`.
 ///
 /// The log is started by a write to the key. So if it had begun by `at_ms`, the key existed then. An empty log does not disprove
-/// that, because older Ringfort releases remove versions without logging them.
+/// that, because a stored key may have lost versions before removals were logged.
 fn began_after(gaps: &HistoryGaps, at_ms: u64, oldest_ms: u64) -> bool {
     !gaps.was_recording(at_ms) && gaps.was_recording(oldest_ms)
 }

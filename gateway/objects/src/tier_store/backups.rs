@@ -15,7 +15,6 @@
 use super::TierStores;
 use ringfort_catalog::skip::skip_damaged;
 use ringfort_catalog::{Bucket, CatalogError};
-use ringfort_ring::level;
 use ringfort_s3::names::BucketName;
 use ringfort_types::labels;
 use ringfort_types::manifest::{KeyState, ObjectHead};
@@ -55,9 +54,6 @@ impl TierStores {
             (Some(before), None) if old.body.key() != new.body.key() => before.tier,
             _ => return Ok(()),
         };
-        if !self.records_renames() {
-            return Ok(());
-        }
         self.write_reminder(format!("{PREFIX}{}/{tier}", bucket.name))
             .await
     }
@@ -106,10 +102,6 @@ impl TierStores {
         bucket: &Bucket,
         saved: &[KeyState],
     ) -> Result<(), CatalogError> {
-        if !self.records_renames() {
-            return Ok(());
-        }
-
         let classes: BTreeSet<&str> = saved
             .iter()
             .filter_map(|state| state.head.as_deref())
@@ -177,15 +169,7 @@ impl TierStores {
     /// Lists the names of the backup reminders that start with `prefix`. Returns at most `PAGE` names. That is enough, because
     /// reminders only produce a warning for the operator.
     async fn renames(&self, prefix: &str) -> Result<Vec<String>, CatalogError> {
-        if !self.records_renames() {
-            return Ok(Vec::new());
-        }
         Ok(self.catalog.ledger_names(prefix, None, PAGE).await?.0)
-    }
-
-    fn records_renames(&self) -> bool {
-        let layout = self.coordinator().layout();
-        layout.is_some_and(|it| it.level >= level::TIER_RENAME_RECORDS)
     }
 }
 

@@ -33,7 +33,7 @@ pub struct TierDefinition {
     pub is_draining: bool,
     /// Whether deleting a body also deletes its old versions in the remote bucket.
     ///
-    /// This is `false` for tiers that were defined before feature level 5. The access key of such a tier may not be allowed to
+    /// This is `false` if the stored definition lacks the field. The access key of such a tier may not be allowed to
     /// delete versions, and the operator may rely on the old versions.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub purges_versions: bool,

@@ -144,8 +144,7 @@ impl Lifecycle {
 
     /// Serialises the storage class transitions of all rules, or returns `None` if there are none.
     ///
-    /// Transitions are stored in their own entry of the bucket's metadata, apart from the rest of the rules. They need a newer
-    /// storage format (a higher feature level) than the rules do.
+    /// Transitions are stored in their own entry of the bucket's metadata, apart from the rest of the rules.
     #[must_use]
     pub fn encode_transitions(&self) -> Option<Vec<u8>> {
         let lists: Vec<_> = self.rules.iter().map(|rule| &rule.transitions).collect();

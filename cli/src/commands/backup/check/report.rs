@@ -86,7 +86,7 @@ impl CheckReport {
         let notes = [
             (!self.missing_nodes.is_empty(), missing.as_str()),
             (has_holes, "A copy is damaged or incomplete. Scrub the store, and then take a new backup."),
-            (self.needs_raise_level, "The restore needs --raise-level. These results assume it."),
+            (self.needs_raise_level, "The restore raises this store to feature level 6, which releases before 0.6.0 cannot run."),
             (self.lacks_keys, "These copies hold NO ENCRYPTION KEYS. After a restore, access keys and encrypted objects work only if you \
                                also have a recovery kit, an export of the keys, or the store's key file or Vault. Add --kit FILE to \
                                verify that a kit is intact and belongs to this store."),

@@ -18,7 +18,7 @@ use ringfort_types::versions::Predecessor;
 pub enum IfHeld {
     /// Refuse to remove the version.
     Refuse,
-    /// Hide the version: clients no longer see it, but it stays stored for the snapshot. This needs feature level 5.
+    /// Hide the version: clients no longer see it, but it stays stored for the snapshot.
     ///
     /// If a removal has just made a version current, the same edit must not hide that version. Hiding would store it with the
     /// inline body that the key had before the edit, which belongs to the removed version.
@@ -128,7 +128,7 @@ impl VersionEdit<'_> {
         let extensions = &mut self.state.extensions;
         let cursors = extensions.bytes(ExtensionTag::COPY_CURSORS).map(Vec::from);
         extensions.set_bytes(ExtensionTag::COPY_CURSORS, None);
-        if cursors.is_some() && self.context.may_keep_cursors {
+        if cursors.is_some() {
             extensions.set_bytes(ExtensionTag::FORMER_CURSORS, cursors);
         }
     }
@@ -140,7 +140,7 @@ impl VersionEdit<'_> {
         self.state.set_hidden(&hidden);
     }
 
-    /// Exempts the key's hidden versions from quotas. Call it only after this edit has hidden one. It needs feature level 6.
+    /// Exempts the key's hidden versions from quotas. Call it only after this edit has hidden one.
     pub fn stop_charging_hidden(&mut self) {
         self.state.extensions.set(UNCHARGED, Some(&()));
     }

@@ -179,7 +179,6 @@ impl PendingRepairs {
             if let CorruptRecord::Row { key, .. } = &rotten.record
                 && let Some(bucket) = self.lost_rows.get(key)
                 && segments.contains(&rotten.segment())
-                && coordinator.may_record_losses()
             {
                 match coordinator.record_loss(*bucket, key).await {
                     Ok(()) => continue,

@@ -92,16 +92,6 @@ fn only_long_chunks_link_and_only_into_their_pool() {
     });
 }
 
-#[test]
-fn nothing_links_below_level_4() {
-    on_store_with(Settings::calm_at(3), async |store| {
-        store.upload(SOURCE, &[], 8_000).await;
-        assert_eq!(store.head(SOURCE).await.part_digests(0), None);
-        assert_eq!(store.copy(&[]).await.1.links, 0);
-        store.assert_reads(COPY, &[], BYTES).await;
-    });
-}
-
 impl Store {
     /// Makes every copy read its source's bytes, and so slowly that a deleted source's chunks are gone first.
     fn slow_copies(&self) {

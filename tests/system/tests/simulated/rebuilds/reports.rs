@@ -47,12 +47,12 @@ impl Store {
             changes: changes.to_vec(),
             ..ChangeRequest::default()
         };
-        let version = admin.call(PostLayoutChange { body }).await.unwrap().version;
+        let changed = admin.call(PostLayoutChange { body }).await.unwrap();
         let (goal, began) = (
             MoveGoal {
                 changes: &changes,
-                version,
-                nodes_out: &[],
+                version: changed.version,
+                nodes_out: &changed.nodes_out,
             },
             Instant::now(),
         );

@@ -181,10 +181,15 @@ fn a_version_that_a_recovery_has_lost_does_not_hold_up_a_relocation() {
     });
 }
 
-/// Below feature level 4, no download holds its chunks.
+/// The download's holds never arrive, so nothing keeps its chunks.
 #[test]
 fn a_download_with_a_customer_key_outlasts_a_relocation() {
-    on_store_with(Settings::calm_at(3), async |store| {
+    on_store(async |store| {
+        store
+            .cluster
+            .world
+            .network
+            .delay("HoldBodies", Duration::from_hours(24));
         let store = store.reconfigured().await;
         let (id, object) = (store.put_secret(40_000).await, store.object());
         let mut version = object.find(Some(&id), true).await.unwrap();

@@ -228,10 +228,15 @@ fn a_reader_never_pairs_an_inline_amendment_with_a_rewritten_row() {
     });
 }
 
-/// Below feature level 4, no download holds its chunks.
+/// The download's holds never arrive, so nothing keeps its chunks.
 #[test]
 fn a_download_outlasts_rewrites_but_not_a_deletion() {
-    on_store_with(Settings::calm_at(3), async |store| {
+    on_store(async |store| {
+        store
+            .cluster
+            .world
+            .network
+            .delay("HoldBodies", Duration::from_hours(24));
         let (id, object) = (store.put(100_000).await, store.object());
         let version = object.find(Some(&id), true).await.unwrap();
         let mut download = object.read(&version, 7..99_000).await.unwrap();

@@ -293,17 +293,6 @@ fn rules_remove_a_held_marker_only_if_it_covers_nothing() {
 }
 
 #[test]
-fn nothing_is_hidden_below_level_five() {
-    on_store_with(Settings::calm_at(4), async |store| {
-        store.take("first").await;
-        let why = erase(store.gateway.objects(), "old", "null")
-            .await
-            .unwrap_err();
-        assert!(why.contains("snapshot first holds"), "{why}");
-    });
-}
-
-#[test]
 fn after_a_switch_the_sites_snapshots_refuse_no_delete_and_then_go() {
     on_store(async |store| {
         let catalog = store.gateway.catalog();

@@ -281,10 +281,15 @@ fn a_body_moves_on_to_a_colder_tier_and_then_to_a_class_without_one() {
     });
 }
 
-/// Below feature level 4, no download holds its chunks.
+/// The download's holds never arrive, so nothing keeps its chunks.
 #[test]
 fn a_download_outlasts_the_moves_of_its_body() {
-    on_store_with(1, Settings::calm_at(3), LONG_DAY_S, async |store| {
+    on_store(LONG_DAY_S, async |store| {
+        store
+            .cluster
+            .world
+            .network
+            .delay("HoldBodies", Duration::from_hours(24));
         let version = store.put_in_outage("k", LARGE, &[]).await;
         let (gateway, bucket) = (store.gateway(), store.bucket().await);
         let key = ObjectKey::parse("k").unwrap();

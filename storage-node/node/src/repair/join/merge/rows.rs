@@ -163,9 +163,7 @@ impl Merge<'_> {
                     if is_whole(key, &row) {
                         return Ok(Some((row, body)));
                     }
-                    if self.joiner.coordinator.may_record_losses() {
-                        damaged = damaged.filter(|it| !is_lost(&it.state)).or(Some(row));
-                    }
+                    damaged = damaged.filter(|it| !is_lost(&it.state)).or(Some(row));
                 }
                 tracing::error!(%disk, ?key, "a restored row cannot be read; trying its other copies");
             }
