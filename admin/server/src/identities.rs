@@ -15,7 +15,7 @@ use ringfort_catalog::{
     Catalog, CatalogError, GroupLink, Identity, IdentityError, IdentityKind, IdentityRef,
     ManagedPolicy, NewIdentity,
 };
-use ringfort_minio::admin::{create_built_in, update_denials};
+use ringfort_minio::admin::create_built_in;
 use ringfort_policy::account_id;
 use std::collections::HashMap;
 
@@ -200,12 +200,10 @@ async fn apply(
         }
         IdentityChange::AddToGroup { user, group } => {
             catalog.set_membership(account, user, group, true).await?;
-            update_denials(catalog, account, IdentityKind::User, user).await?;
             ("AddUserToGroup", format!("added {user} to group {group}"))
         }
         IdentityChange::RemoveFromGroup { user, group } => {
             catalog.set_membership(account, user, group, false).await?;
-            update_denials(catalog, account, IdentityKind::User, user).await?;
             let mut done = format!("removed {user} from group {group}");
             let group = catalog
                 .identity(account, IdentityKind::Group, group)
@@ -247,7 +245,6 @@ async fn apply(
             catalog.identity(account, kind, name).await?;
             let link = attachable(catalog, account, policy).await?;
             catalog.attach((account, kind, name), &link).await?;
-            update_denials(catalog, account, kind, name).await?;
             let done = format!("attached policy {policy} to {} {name}", kind.name());
             let action = match kind {
                 IdentityKind::Group => "AttachGroupPolicy",
@@ -259,7 +256,6 @@ async fn apply(
             let (kind, name) = holder(from);
             let link = link_to(catalog, account, policy).await?;
             catalog.detach((account, kind, name), &link).await?;
-            update_denials(catalog, account, kind, name).await?;
             let done = format!("detached policy {policy} from {} {name}", kind.name());
             let action = match kind {
                 IdentityKind::Group => "DetachGroupPolicy",

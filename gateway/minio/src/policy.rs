@@ -19,7 +19,6 @@ use actions::{Permission, Scope, permissions};
 use document::{Conditions, Effect, Statement};
 pub(crate) use resources::ARN;
 use resources::{Resources, is_literal};
-use ringfort_catalog::identity_rules::{INITIATOR_ACTIONS, INITIATOR_SID};
 use ringfort_policy::{FORCE_DELETE_BUCKET, POLICY_BYTES_MAX, Policy};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -43,10 +42,6 @@ pub(crate) struct Translation {
     /// Whether MinIO's `admin:` actions grant their counterparts in the account. They always deny them.
     administers: bool,
     allows_uploads: bool,
-    /// Those of [`INITIATOR_ACTIONS`] that some statement does not allow along with uploads.
-    withheld: BTreeSet<&'static str>,
-    /// The resources on which each of them is allowed unconditionally.
-    granted: BTreeMap<&'static str, BTreeSet<String>>,
 }
 
 impl Translation {
@@ -89,13 +84,9 @@ impl Translation {
         Self::try_new(policy, holder, true, item, omissions)
     }
 
-    /// What a stored policy says about listings and uploads. Only one that came from MinIO withholds [`INITIATOR_ACTIONS`].
-    pub(crate) fn of_stored(policy: &Value, is_from_minio: bool) -> Self {
-        let mut translation = Self::new(policy, Holder::Identity, "", &mut Vec::new());
-        if !is_from_minio {
-            translation.withheld.clear();
-        }
-        translation
+    /// Translates a stored policy again.
+    pub(crate) fn of_stored(policy: &Value) -> Self {
+        Self::new(policy, Holder::Identity, "", &mut Vec::new())
     }
 
     fn try_new(
@@ -133,7 +124,7 @@ impl Translation {
             }
         } else {
             if translation.allows_uploads {
-                translation.statements.extend(upload_headers());
+                translation.statements.push(upload_tags());
             }
             Policy::parse_of_identity(&translation.document())
                 .map_err(|error| error.to_string())?;
@@ -226,7 +217,7 @@ impl Translation {
             self.statements.extend(admin_actions::translate(statement));
         }
         if is_allow {
-            self.record_grants(statement, &resources);
+            self.record_grants(statement);
             for (named, reason) in statement.replica_permissions() {
                 if !groups.values().flatten().any(|it| it.name == named.name) {
                     omissions.push(Omission::skipped(item, reason));
@@ -313,22 +304,9 @@ impl Translation {
         }
     }
 
-    fn record_grants(&mut self, statement: &Statement, resources: &Resources) {
+    fn record_grants(&mut self, statement: &Statement) {
         self.listings.add(statement.listings());
-        let allows_uploads = statement.names("PutObject");
-        self.allows_uploads |= allows_uploads;
-        let is_plain =
-            !resources.is_negated && statement.condition.as_ref().is_none_or(BTreeMap::is_empty);
-        for action in INITIATOR_ACTIONS.map(ringfort_policy::Permission::name) {
-            if !statement.names(action) {
-                self.withheld.extend(allows_uploads.then_some(action));
-            } else if is_plain {
-                self.granted
-                    .entry(action)
-                    .or_default()
-                    .extend(resources.translate(Scope::Object));
-            }
-        }
+        self.allows_uploads |= statement.names("PutObject");
     }
 }
 
@@ -336,44 +314,10 @@ fn read_statement(written: &Value) -> Result<Statement, String> {
     Statement::deserialize(written).map_err(|error| error.to_string())
 }
 
-/// Denials that keep a user with these policies from gaining [`INITIATOR_ACTIONS`] in releases up to 0.4.0.
-pub(crate) fn initiator_denials(policies: &[&Translation]) -> Vec<Value> {
-    let is_withheld = |action: &&str| policies.iter().any(|it| it.withheld.contains(*action));
-    let deny = |action: &str| {
-        let granted: BTreeSet<String> = policies
-            .iter()
-            .filter_map(|it| it.granted.get(action))
-            .flatten()
-            .cloned()
-            .collect();
-        let (element, resources) = if granted.is_empty() {
-            ("Resource", json!("*"))
-        } else {
-            ("NotResource", arns(&granted))
-        };
-        json!({"Sid": INITIATOR_SID, "Effect": "Deny", "Action": format!("s3:{action}"), element: resources})
-    };
-    INITIATOR_ACTIONS
-        .into_iter()
-        .map(ringfort_policy::Permission::name)
-        .filter(is_withheld)
-        .map(deny)
-        .collect()
-}
-
-/// In MinIO, an upload with tags or a private ACL needs only `s3:PutObject`. These statements allow nothing without that.
-/// Only releases up to 0.5.0 need the second one.
-fn upload_headers() -> [Value; 2] {
-    let is_upload = json!({"s3:ObjectCreationOperation": "true"});
-    let is_private = json!({"s3:x-amz-acl": ["private", "bucket-owner-full-control"]});
-    let allow = |action: &str, condition: Value| json!({"Effect": "Allow", "Action": action, "Resource": "*", "Condition": condition});
-    [
-        allow("s3:PutObjectTagging", json!({"Bool": is_upload})),
-        allow(
-            "s3:PutObjectAcl",
-            json!({"Bool": is_upload, "StringEquals": is_private}),
-        ),
-    ]
+/// In MinIO, an upload with tags needs only `s3:PutObject`. This statement allows nothing without that.
+fn upload_tags() -> Value {
+    let is_upload = json!({"Bool": {"s3:ObjectCreationOperation": "true"}});
+    json!({"Effect": "Allow", "Action": "s3:PutObjectTagging", "Resource": "*", "Condition": is_upload})
 }
 
 fn resources_of(

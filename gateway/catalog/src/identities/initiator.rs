@@ -1,7 +1,7 @@
 //! Which rights a user lacks over the uploads that it has started. Pure.
 //!
-//! S3 lets an upload's initiator abort it and list its parts, while MinIO asks for these actions. A stored user may say that only
-//! through denials in its inline policy `minio`. Those override no `Allow`, so no change of policies can outdate them.
+//! S3 lets an upload's initiator abort it and list its parts, while MinIO asks for these actions. That follows from the user's
+//! translated policies, and from any generated denials that are stored in its inline policy `minio`. Those override no `Allow`.
 
 use super::record::Identity;
 use super::rules::{INITIATOR_ACTIONS, INITIATOR_SID, MINIO_POLICY};

@@ -1,6 +1,6 @@
 //! The rights that a request needs only in name: for a header that changes nothing, and for what MinIO's policies imply.
 //!
-//! These rules apply when a request is authorized, so they also hold for the translations that earlier releases have stored.
+//! These rules apply when a request is authorized, so they hold for every stored translation.
 
 use super::RequestContext;
 use super::authorize::RequestedAccess;

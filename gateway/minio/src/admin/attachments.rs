@@ -1,7 +1,7 @@
 //! `mc admin policy attach`, `detach`, `entities`, and the older `set`; and the same under `mc idp ldap policy`.
 
 use super::call::Call;
-use super::{AdminError, AdminResult, Reply, directory, policies, rights};
+use super::{AdminError, AdminResult, Reply, directory, policies};
 use crate::identities::BOUNDARY_POLICY;
 use ringfort_catalog::{Identity, IdentityKind, IdentityRights, LINKS_MAX, dn_key};
 use ringfort_policy::Context;
@@ -186,12 +186,8 @@ pub(super) async fn apply(
         rights.attached.retain(|link| !gone.contains(link));
         rights.attached.extend_from_slice(&links);
     };
-    let holder = call.catalog.edit_rights(holder, kind, &edit).await?;
-    let users = match kind {
-        IdentityKind::Group => call.catalog.members(&holder).await?,
-        IdentityKind::User | IdentityKind::Role => vec![holder],
-    };
-    rights::settle(call, &users).await
+    call.catalog.edit_rights(holder, kind, &edit).await?;
+    Ok(call.catalog.settle_keys().await?)
 }
 
 /// The policies of the named users and groups, and the holders of the named policies. If nothing is named, those of all policies.

@@ -142,7 +142,6 @@ pub(super) async fn linked_group(call: &Call, dn: &str, actions: &[&str]) -> Adm
         return Ok(group.clone());
     }
 
-    catalog.require_people()?;
     let link: GroupLink = format!("ldap:{dn}").parse().map_err(AdminError::invalid)?;
     let taken = groups.iter().map(|it| it.name.as_str());
     let mut names = Names::new(taken, count_max(GROUP), name_bytes_max(GROUP));

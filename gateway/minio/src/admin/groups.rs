@@ -55,14 +55,13 @@ pub(super) async fn update(call: &mut Call) -> AdminResult {
             .groups
             .extend((!change.is_remove).then(|| group.link()));
     };
-    for user in &mut users {
-        *user = call
-            .catalog
+    for user in &users {
+        call.catalog
             .edit_rights(user, IdentityKind::User, &edit)
             .await?;
     }
     if !users.is_empty() {
-        rights::settle(call, &users).await?;
+        call.catalog.settle_keys().await?;
     }
     Ok(Reply::empty(200))
 }

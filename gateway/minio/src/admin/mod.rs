@@ -28,7 +28,7 @@ mod users;
 pub use cipher::{HEADER_BYTES, encrypt};
 pub use error::AdminError;
 pub use policies::create_built_in;
-pub use rights::{update_denials, with_current_translations};
+pub use rights::with_current_translations;
 pub use routes::Route;
 
 use bytes::Bytes;

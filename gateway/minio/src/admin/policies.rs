@@ -4,13 +4,12 @@
 //! when it is first attached.
 
 use super::call::Call;
-use super::{AdminError, AdminResult, Reply, rights};
+use super::{AdminError, AdminResult, Reply};
 use crate::policy::{Holder, Translation, built_in, document};
 use ringfort_catalog::audit::excerpt;
 use ringfort_catalog::identity_rules::check_policy_name;
 use ringfort_catalog::{
-    Catalog, Identity, IdentityError, IdentityKind, IdentityRef, ManagedPolicy, NewIdentity,
-    aws_policies,
+    Catalog, IdentityError, IdentityRef, ManagedPolicy, NewIdentity, aws_policies,
 };
 use ringfort_policy::POLICY_BYTES_MAX;
 use ringfort_s3::time::iso8601;
@@ -201,23 +200,8 @@ pub(super) async fn put(call: &mut Call) -> AdminResult {
     catalog
         .set_policy_source(&policy, &translated.source)
         .await?;
-    let users = users_with(call, &policy).await?;
-    rights::settle(call, &users).await?;
+    call.catalog.settle_keys().await?;
     Ok(Reply::empty(200))
-}
-
-/// The users who have a policy, themselves or through a group.
-async fn users_with(call: &Call, policy: &ManagedPolicy) -> AdminResult<Vec<Identity>> {
-    let (catalog, account) = (&call.catalog, call.account());
-    let has_it = |holder: &Identity| holder.attached.iter().any(|link| link.id == policy.id);
-    let mut groups = catalog.identities(account, IdentityKind::Group).await?;
-    groups.retain(has_it);
-    let mut users = catalog.identities(account, IdentityKind::User).await?;
-    users.retain(|user| {
-        let mut links = user.groups.iter();
-        has_it(user) || links.any(|link| groups.iter().any(|group| group.id == link.id))
-    });
-    Ok(users)
 }
 
 /// As in MinIO, removing a missing policy succeeds.

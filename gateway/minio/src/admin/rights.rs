@@ -1,22 +1,18 @@
-//! The inline policies that stand for what MinIO does without a policy: disabling, and withholding the rights of an upload's
-//! initiator.
+//! The policies of a user, and the inline policies that stand for disabling it.
 
 use super::call::Call;
 use super::policies::{linked, read, shown};
 use super::{AdminError, AdminResult};
 use crate::identities::{BOUNDARY_POLICY, DISABLED_GROUP_SID, INLINE_POLICY};
-use crate::policy::{Listings, Translation, document, initiator_denials};
-use ringfort_catalog::identity_rules::INITIATOR_SID;
+use crate::policy::{Listings, Translation, document};
 use ringfort_catalog::{
-    AccessKey, Catalog, CatalogError, Identity, IdentityError, IdentityKind, IdentityRef,
-    IdentityRights, mark_disabled,
+    AccessKey, Catalog, Identity, IdentityError, IdentityKind, IdentityRef, IdentityRights,
+    mark_disabled,
 };
 use ringfort_wire::task::boxed;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-const ROUNDS_MAX: usize = 8;
 
 pub(super) fn is_enabled(identity: &Identity) -> bool {
     !identity.is_disabled()
@@ -33,7 +29,7 @@ pub(super) async fn set_enabled(
     let edit = |rights: &mut IdentityRights| {
         mark_disabled(&mut rights.inline, !is_enabled);
         if is_enabled {
-            replace_statements(rights, DISABLED_GROUP_SID, &[]);
+            remove_group_denial(rights);
         }
     };
     call.catalog.edit_rights(identity, kind, &edit).await?;
@@ -54,83 +50,7 @@ pub(super) async fn to_remove(
     found
 }
 
-/// Derives these users' [`initiator_denials`] again, and returns once every gateway enforces their rights.
-#[boxed]
-pub(super) async fn settle(call: &Call, users: &[Identity]) -> AdminResult<()> {
-    correct_until_stable(&call.catalog, users).await?;
-    Ok(call.catalog.settle_keys().await?)
-}
-
-/// Updates the stored denials of a user, or of a group's members, after a change that did not come through MinIO's API. Releases up to
-/// 0.4.0 rely on them, in this cluster or in a paired site.
-///
-/// # Errors
-/// If the catalog cannot be read or changed. The call can be repeated.
-#[boxed]
-pub async fn update_denials(
-    catalog: &Catalog,
-    account: &str,
-    kind: IdentityKind,
-    name: &str,
-) -> Result<(), IdentityError> {
-    let holder = catalog.identity(account, kind, name).await?;
-    let users = match kind {
-        IdentityKind::Group => catalog.members(&holder).await?,
-        IdentityKind::User | IdentityKind::Role => vec![holder],
-    };
-    if correct_until_stable(catalog, &users).await? {
-        catalog.settle_keys().await?;
-    }
-    Ok(())
-}
-
-/// Returns whether it has changed a user.
-async fn correct_until_stable(
-    catalog: &Catalog,
-    users: &[Identity],
-) -> Result<bool, IdentityError> {
-    let mut users = users.to_vec();
-    // A concurrent call may have changed the policies before a write, so each write is checked by another round.
-    for round in 0..ROUNDS_MAX {
-        users = correct_denials(catalog, &users).await?;
-        if users.is_empty() {
-            return Ok(round > 0);
-        }
-    }
-    Err(CatalogError::Busy.into())
-}
-
-/// Returns the users that it has changed.
-async fn correct_denials(
-    catalog: &Catalog,
-    users: &[Identity],
-) -> Result<Vec<Identity>, IdentityError> {
-    let (mut known, mut changed) = (PolicyCache::default(), Vec::new());
-    for user in users {
-        // No release that needs stored denials knows people, and their groups change without a call here.
-        if user.person()?.is_some() {
-            continue;
-        }
-        let policies = known.of_user(catalog, user).await?;
-        let denials = initiator_denials(&Vec::from_iter(policies.iter().map(|it| &it.translation)));
-        let stored = own_statements(&user.inline).filter(|it| it["Sid"] == INITIATOR_SID);
-        if Vec::from_iter(stored) == denials {
-            continue;
-        }
-        let edit =
-            |rights: &mut IdentityRights| replace_statements(rights, INITIATOR_SID, &denials);
-        let edited = catalog.edit_rights(user, IdentityKind::User, &edit);
-        match edited.await {
-            Ok(user) => changed.push(user),
-            // A deleted user has no rights left to correct.
-            Err(IdentityError::NoSuchEntity(_)) => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(changed)
-}
-
-/// The key for deciding `s3:ForceDeleteBucket`. Releases up to 0.5.0 dropped that action, so the policies that name it are
+/// The key for deciding `s3:ForceDeleteBucket`. A stored translation may lack that action, so the policies that name it are
 /// translated again from what their authors wrote.
 ///
 /// # Errors
@@ -158,7 +78,7 @@ pub async fn with_current_translations(
     // A key's own policy is its first limit.
     let source = key.terms.notes.as_ref().and_then(|it| it.source.as_ref());
     if let Some((source, limit)) = source.zip(principal.limits.first_mut()) {
-        *limit = parse(&Translation::of_stored(&read(source.as_bytes())?, true))?;
+        *limit = parse(&Translation::of_stored(&read(source.as_bytes())?))?;
     }
     Ok(current)
 }
@@ -171,8 +91,8 @@ pub(super) struct UserPolicy {
 }
 
 impl UserPolicy {
-    fn new(shown: Value, is_from_minio: bool) -> Self {
-        let translation = Translation::of_stored(&shown, is_from_minio);
+    fn new(shown: Value) -> Self {
+        let translation = Translation::of_stored(&shown);
         Self { shown, translation }
     }
 }
@@ -236,7 +156,7 @@ impl PolicyCache {
                 let key = (String::new(), text.clone());
                 let policy = serde_json::json!({"Statement": allowing});
                 let entry = self.policies.entry(key.clone());
-                entry.or_insert_with(|| UserPolicy::new(document::with_lists(policy), false));
+                entry.or_insert_with(|| UserPolicy::new(document::with_lists(policy)));
                 keys.push(key);
             }
         }
@@ -256,10 +176,7 @@ async fn read_managed(
     let Some(policy) = policy.filter(|it| !it.name.starts_with(BOUNDARY_POLICY)) else {
         return Ok(None);
     };
-    Ok(Some(UserPolicy::new(
-        shown(&policy)?,
-        policy.is_from_minio()?,
-    )))
+    Ok(Some(UserPolicy::new(shown(&policy)?)))
 }
 
 /// The catalog stores only valid policies.
@@ -274,14 +191,13 @@ fn own_statements(inline: &[(String, String)]) -> impl Iterator<Item = Value> {
     own.flat_map(|(_, text)| statements(text))
 }
 
-/// Replaces those statements of [`INLINE_POLICY`] that have this `Sid`.
-fn replace_statements(rights: &mut IdentityRights, sid: &str, new: &[Value]) {
-    let (old, mut kept): (Vec<_>, Vec<_>) =
-        own_statements(&rights.inline).partition(|it| it["Sid"] == sid);
-    if old == new {
+/// Removes the statement of [`INLINE_POLICY`] that stands for a group's being disabled.
+fn remove_group_denial(rights: &mut IdentityRights) {
+    let (removed, kept): (Vec<_>, Vec<_>) =
+        own_statements(&rights.inline).partition(|it| it["Sid"] == DISABLED_GROUP_SID);
+    if removed.is_empty() {
         return;
     }
-    kept.extend_from_slice(new);
     rights.inline.retain(|(name, _)| name != INLINE_POLICY);
     if !kept.is_empty() {
         let text = document::write(&kept);

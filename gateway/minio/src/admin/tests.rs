@@ -221,13 +221,21 @@ async fn the_initiators_rights_follow_a_changed_policy() {
         assert_eq!(store.put_policy("upload", statement).await, 200);
         store.give_ann("upload").await;
         assert_eq!(store.withholds("ann").await, is_denied);
-        // Older releases need the stored denial.
-        let ann = store
-            .catalog
-            .identity("root", IdentityKind::User, "ann")
-            .await
-            .unwrap();
-        assert_eq!(ann.inline.len(), usize::from(is_denied));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stored_generated_denial_withholds_the_initiators_rights_but_overrides_no_policy() {
+    let store = Store::new().await;
+    let (catalog, abort) = (&store.catalog, "s3:AbortMultipartUpload");
+    let denial = json!({"Statement": {"Sid": "NotImpliedByPutObject", "Effect": "Deny", "Action": abort, "Resource": "*"}});
+    let stored = catalog.put_inline(ANN, "minio", &denial.to_string()).await;
+    stored.unwrap();
+    assert!(store.withholds("ann").await);
+    for (policy, may_abort) in [("writeonly", false), ("readwrite", true)] {
+        store.give_ann(policy).await;
+        assert!(store.allows("ann", "s3:PutObject").await);
+        assert_eq!(store.allows("ann", abort).await, may_abort, "{policy}");
     }
 }
 
@@ -243,7 +251,6 @@ async fn the_initiators_rights_follow_changes_that_bypass_this_api() {
     catalog.attach(ANN, &all).await.unwrap();
     assert!(store.allows("ann", abort).await);
     catalog.detach(ANN, &all).await.unwrap();
-    catalog.delete_inline(ANN, "minio").await.unwrap();
     assert!(!store.allows("ann", abort).await && store.withholds("ann").await);
 
     catalog.attach(ANN, &all).await.unwrap();
@@ -362,7 +369,7 @@ async fn elements_ignore_case_but_no_restriction_is_dropped() {
     assert!(store.allows("ann", "s3:GetObject").await);
 }
 
-/// Release 0.5.0 stored the translation without the denial, but kept the source.
+/// A stored translation may lack the denial that its source has.
 #[tokio::test(start_paused = true)]
 async fn a_denial_that_an_older_translation_dropped_holds() {
     let store = Store::new().await;

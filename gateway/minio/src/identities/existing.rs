@@ -23,8 +23,6 @@ pub(super) struct Existing {
     pub(super) links: BTreeMap<GroupLink, String>,
     /// The users of all people, by [`person_key`]. Their names count as taken, so that no local user replaces one.
     people: BTreeMap<(String, String), Identity>,
-    /// Why the cluster cannot store people.
-    pub(super) people_obstacle: Option<String>,
 }
 
 /// An export knows a person from the directory only by their DN.
@@ -122,8 +120,6 @@ impl Existing {
             other_buckets: buckets.filter(|name| !imported.contains(name)).collect(),
             links,
             people,
-            people_obstacle: (catalog.require_people().err())
-                .map(|why| format!("{why}. Do that before the import finishes")),
         })
     }
 }

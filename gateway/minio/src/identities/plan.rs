@@ -11,7 +11,7 @@ use super::keys::{Parent, PlannedKey, service_terms, uses_user_name};
 use super::names::Names;
 use super::{DISABLED_GROUP_SID, IamDestination, IamReport};
 use crate::export::{Mapping, ServiceAccount};
-use crate::policy::{Holder, Listings, Translation, directory, document, initiator_denials};
+use crate::policy::{Holder, Listings, Translation, directory, document};
 use crate::{IamExport, Omission};
 use people::External;
 use ringfort_catalog::{GroupLink, KEYS_MAX, KeyTerms, LINKS_MAX, Person};
@@ -248,10 +248,6 @@ impl<'a> Planner<'a> {
             .filter_map(|name| self.policies.get(name))
             .map(|(name, policy)| (name, policy))
             .unzip();
-        planned.inline = initiator_denials(&policies);
-        if document::write(&planned.inline).len() > POLICY_BYTES_MAX {
-            return Err("its policies name too many resources for multipart uploads".to_owned());
-        }
         let name = self.user_names.claim(source)?;
         let is_renamed = name != source;
         if is_renamed

@@ -12,7 +12,6 @@ use ringfort_catalog::{
     Catalog, Identity, IdentityKind, KeyTerms, NewIdentity, NewKey, Person, Provider, Role,
     count_max,
 };
-use ringfort_ring::level::Level;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -264,21 +263,19 @@ async fn no_group_is_linked_unless_all_of_them_fit() {
 #[tokio::test(start_paused = true)]
 async fn the_report_says_what_is_missing_for_the_keys_to_work() {
     let (company, export) = (Company::new(), export(&source()));
-    let old = Catalog::new(OneNode::default().coordinator_at(Level(5)), "us-east-1");
     let elsewhere = PeopleConfig {
         account: "staff".to_owned(),
         ..company.people.config().clone()
     };
-    for (catalog, people, advice) in [
-        (&company.catalog, &PeopleConfig::default(), "--ldap-url"),
-        (&company.catalog, &elsewhere, "--people-account root"),
-        (&old, company.people.config(), "--level 6"),
+    for (people, advice) in [
+        (&PeopleConfig::default(), "--ldap-url"),
+        (&elsewhere, "--people-account root"),
     ] {
         let destination = IamDestination {
             people,
             ..destination("one", &[])
         };
-        let report = apply_identities(catalog, &export, &destination)
+        let report = apply_identities(&company.catalog, &export, &destination)
             .await
             .unwrap();
         let mut losses = report.omissions.iter().filter(|it| !it.is_note);

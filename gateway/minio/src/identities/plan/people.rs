@@ -73,7 +73,7 @@ impl<'a> External<'a> {
                 add(&mut external.groups, mapping);
             }
         }
-        // Older releases store the policies of people among those of users.
+        // Older releases of MinIO store the policies of people among those of users.
         for mapping in export.user_policies.iter().chain(&export.external_policies) {
             if !export.users.contains_key(mapping.0) {
                 add(&mut external.of_directory, mapping);
@@ -105,7 +105,7 @@ impl<'a> External<'a> {
 
 impl<'a> Planner<'a> {
     pub(super) fn add_people(&mut self, external: &External<'a>) {
-        let mut obstacle = self.existing.people_obstacle.clone();
+        let mut obstacle: Option<String> = None;
         for group in external.groups.values() {
             let added = obstacle
                 .clone()
@@ -126,8 +126,7 @@ impl<'a> Planner<'a> {
             self.report_person(person, added);
         }
         for person in external.of_openid.values() {
-            let obstacle = self.existing.people_obstacle.clone();
-            let added = obstacle.map_or_else(|| self.add_from_openid(person), Err);
+            let added = self.add_from_openid(person);
             self.report_person(person, added);
         }
         self.confine_newcomers();
