@@ -140,10 +140,11 @@ def test_the_upgrade_deletes_and_unlocks_nothing(sites: list[Store], order: tupl
         assert snapshots(follower, *buckets(follower, "deleted")) == taken, stage
 
     check("old")
-    for stage in upgrade(sites, order):
-        # The link pauses while one site is below level 6.
-        if stage.endswith(str(order[1])):
-            check(stage)
+    # The pair is paused until both sites are upgraded.
+    for index in order:
+        sites[index].run_with(os.environ["RINGFORT_BIN"])
+    wait_until(lambda: all(it["state"] != "paused" for it in leader.ringfort("replication", "show", codes=(0, 1))["links"]), "the links", 120, 1)
+    check("upgraded")
     # The schedule keeps two snapshots, so the kept copy would have expired by now.
     for _ in range(4):
         await_snapshot(follower, "vault")

@@ -69,8 +69,6 @@ pub const TRAFFIC_REPORTS: Level = Level(3);
 
 // Level 4, since release 0.4.0.
 
-/// Replication can queue large objects and send them in the background.
-pub const BACKGROUND_TRANSFERS: Level = Level(4);
 /// Nodes report what they have left to repair (`BacklogRequest`).
 pub const BACKLOG_REPORTS: Level = Level(4);
 /// A copied object can share the stored bytes of its source's chunks, instead of storing them again (`LinkChunkRequest`).
@@ -82,16 +80,8 @@ pub const DOWNLOAD_HOLDS: Level = Level(4);
 pub const DURABLE_DAMAGE_LOG: Level = Level(4);
 /// An event target can name a message format, or skip the test event. Older releases refuse such a definition.
 pub const EVENT_DIALECTS: Level = Level(4);
-/// Two sites can be paired, so that one mirrors the other.
-///
-/// An older gateway may not know the other site's key. It may also replicate out of order, sending an object ahead of an earlier
-/// change to keys or bucket settings.
-pub const PAIRED_SITES: Level = Level(4);
 /// Nodes report how many bytes each partition takes on their disks (`PartitionSizesRequest`).
 pub const PARTITION_SIZES: Level = Level(4);
-/// The cluster stores the results of checking a replicated bucket against its destination. Below this level, each process keeps
-/// its own results in memory.
-pub const RECORDED_COPY_CHECKS: Level = Level(4);
 /// A bucket can have a name that AWS reserves.
 pub const RESERVED_BUCKET_NAMES: Level = Level(4);
 /// The cluster records when it renames object data in a tier (an external store). It can then remind the operator to make a new
@@ -117,13 +107,6 @@ pub const INDEPENDENT_ROOT_KEY_FILE: Level = Level(5);
 pub const INDEX_UPGRADE: Level = Level(5);
 /// Nodes report where records are in a disk's log (`LocateRequest`).
 pub const RECORD_LOCATIONS: Level = Level(5);
-/// When one site mirrors another, it keeps a record of the bucket settings that it received but refused to apply.
-pub const REFUSED_SETTINGS: Level = Level(5);
-/// A site can have one snapshot schedule for the buckets that it mirrors from another site.
-pub const SITE_SCHEDULES: Level = Level(5);
-/// A site records the time at which it hands a bucket over to the other site. For the next minute, it tells the bucket's writers
-/// to retry.
-pub const SWITCH_GRACE_PERIOD: Level = Level(5);
 /// Object data can be moved to an external bucket (a tier) that has versioning enabled. From this level on, every gateway can
 /// delete all versions of the data in such a bucket.
 pub const TIER_VERSION_DELETES: Level = Level(5);
@@ -141,8 +124,6 @@ pub const KEY_NAMES_EPOCH: Level = Level(6);
 pub const DISK_RETURNS: Level = Level(6);
 /// Gateways tell replicas which deleted rows listings may omit (`NoteDeadRowsRequest`), and may survey tombstones.
 pub const DEAD_RUNS: Level = Level(6);
-/// A site can consent to follow the paired site when that site shortens or bypasses a governance retention.
-pub const EXACT_MIRRORS: Level = Level(6);
 /// A recovery can merge the copies of damaged disks. An older node would misread the join epochs that ask for this, and vote
 /// without merging.
 pub const SALVAGE: Level = Level(6);

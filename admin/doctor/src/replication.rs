@@ -9,11 +9,11 @@ use ringfort_admin_api::health::Finding;
 use ringfort_admin_api::message::ClusterStatus;
 use ringfort_admin_api::replication::{CopyEvidence, LAG_MAX_MS, LinkInfo, LinkProblem, LinkState};
 use ringfort_admin_api::site::SITE_REMOTE;
-use ringfort_admin_api::step::{Step, StepAction};
+use ringfort_admin_api::step::Step;
 use ringfort_wire::cause::FailureCause;
 
 const KIND: ClaimKind = ClaimKind::RemoteCopy;
-const UNRECORDED: &str = "checks of copies are recorded only from feature level 4 on";
+pub(super) const UPGRADE: &str = "Upgrade the other site, and raise it to feature level 6 or higher. Replication then resumes by itself.";
 const LATE: &str = "If this cluster is lost, so are the changes that have not arrived.";
 const INCOMPLETE: &str = "The copy cannot stand in for this bucket.";
 
@@ -57,18 +57,6 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 .map(|it| super::site::with_cause(status, link, it, describe(link, it))),
         );
     }
-    let mut evidence = status.bucket_replication.iter().flat_map(|it| &it.evidence);
-    if evidence.any(|it| !it.is_recorded) {
-        let what = format!("The copies in other stores are not confirmed: {UNRECORDED}.");
-        let remedy = [
-            Step::new(
-                StepAction::Change,
-                "Once all processes are upgraded, run `ringfort layout apply --level 4`.",
-            ),
-            inspect("Until then, `ringfort replication show --wait` checks them.").fallback(),
-        ];
-        findings.push(note(FindingCode::ReplicationUnconfirmed, "", what, remedy));
-    }
 }
 
 pub(super) fn claims(status: &ClusterStatus) -> Vec<Claim> {
@@ -98,7 +86,6 @@ fn claim(status: &ClusterStatus, link: &LinkInfo) -> Claim {
     let is_recent = evidence.age_ms.is_some_and(|it| it <= evidence.grace_ms());
     let why = match (evidence.checked_ms.filter(|_| is_recent), &evidence.error) {
         _ if link.state == LinkState::Copying => "A full copy is under way.".to_owned(),
-        _ if !evidence.is_recorded => format!("It is not confirmed: {UNRECORDED}."),
         (_, Some(error)) => format!("The last check of the destination failed: {error}."),
         (None, None) => "The destination has not been checked lately.".to_owned(),
         (Some(at_ms), None) => {
@@ -148,6 +135,12 @@ fn describe(link: &LinkInfo, found: LinkProblem) -> Finding {
         format!("Then run `ringfort replication show {bucket} --wait`."),
     );
     match found {
+        LinkProblem::SiteTooOld => finding(
+            FindingCode::ReplicationSiteTooOld,
+            format!("The replication of {about} is paused, because that site is too old."),
+            LATE,
+            vec![manual(UPGRADE), confirm],
+        ),
         LinkProblem::Paused => finding(
             FindingCode::ReplicationPaused,
             format!("The replication of {about} is paused, because this cluster was recovered. The destination may have versions that were lost here."),
@@ -285,7 +278,7 @@ fn remedy_for_faults(
 mod tests {
     use super::*;
     use ringfort_admin_api::claim::ClaimState::{Broken, Confirmed, Unknown};
-    use ringfort_wire::cause::FailureCause::Unversioned;
+    use ringfort_wire::cause::FailureCause::{SiteTooOld, Unversioned};
 
     type Change = fn(&mut LinkInfo, &mut CopyEvidence);
 
@@ -294,7 +287,13 @@ mod tests {
         let cases: [(Change, _, &[&str]); 10] = [
             (|_, _| (), Confirmed, &[]),
             (|_, it| it.age_ms = None, Unknown, &[]),
-            (|_, it| it.is_recorded = false, Unknown, &[]),
+            (
+                |link, _| {
+                    (link.state, link.error) = (LinkState::Paused, Some(SiteTooOld.to_string()))
+                },
+                Broken,
+                &["replication-site-too-old"],
+            ),
             (|_, it| it.error = Some("403".to_owned()), Unknown, &[]),
             (
                 |_, it| it.unchecked_ms = 601_000,

@@ -9,6 +9,7 @@ use ringfort_admin_api::health::Finding;
 use ringfort_admin_api::message::ClusterStatus;
 use ringfort_admin_api::replication::{LinkInfo, LinkProblem};
 use ringfort_admin_api::site::{REPLACED, SITE_REMOTE, SiteDifferenceKind, SiteInfo, SiteRole};
+use ringfort_wire::cause::FailureCause;
 
 const KIND: ClaimKind = ClaimKind::RemoteCopy;
 pub(super) const ABOUT: &str = "the site";
@@ -17,6 +18,7 @@ const SHOW_COPIES: &str =
     "Run `ringfort replication role` here: it shows up to when each copy is complete.";
 /// How late a comparison may be, beyond twice its period.
 const GRACE_MS: u64 = 60_000;
+const NO_REVOCATIONS: &str = "Revocations do not arrive there, and later objects wait for them.";
 const NAMES_MAX: usize = 3;
 
 pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
@@ -41,7 +43,10 @@ pub(super) fn with_cause(
     finding: Finding,
 ) -> Finding {
     let waits = link.remote == SITE_REMOTE
-        && matches!(problem, LinkProblem::Failing | LinkProblem::Unchecked);
+        && matches!(
+            problem,
+            LinkProblem::Failing | LinkProblem::Unchecked | LinkProblem::SiteTooOld
+        );
     match status.site.as_ref().filter(|_| waits) {
         Some(site) if site.is_rolled_back => finding.caused_by(FindingCode::SiteRolledBack, ABOUT),
         Some(site) if site.error.is_some() => finding.caused_by(FindingCode::SiteFailing, ABOUT),
@@ -130,6 +135,15 @@ pub fn diagnose(site: &SiteInfo) -> Vec<Finding> {
             let risk = "Only this site may have the writes and revocations that the leader has lost.";
             Some(problem(FindingCode::SiteFailing, ABOUT, what, remedy).risking(risk))
         }
+        (Some(why), _) if FailureCause::of(why) == Some(FailureCause::SiteTooOld) => Some(
+            problem(
+                FindingCode::SiteFailing,
+                ABOUT,
+                "Identities and settings do not arrive, because the other site is too old.".to_owned(),
+                [manual(super::replication::UPGRADE)],
+            )
+            .risking(NO_REVOCATIONS),
+        ),
         (Some(why), _) => Some(
             problem(
                 FindingCode::SiteFailing,
@@ -140,7 +154,7 @@ pub fn diagnose(site: &SiteInfo) -> Vec<Finding> {
                     manual("If the other site was rebuilt, repeat `ringfort site create` with its consent.").fallback(),
                 ],
             )
-            .risking("Revocations do not arrive there, and later objects wait for them.")
+            .risking(NO_REVOCATIONS)
             .passing(),
         ),
         (None, Some(age_ms)) => Some(

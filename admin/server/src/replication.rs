@@ -152,9 +152,9 @@ impl From<ReplicationError> for ApiError {
                 (StatusCode::BAD_REQUEST, "Invalid")
             }
             ReplicationError::NotFound(_) => (StatusCode::NOT_FOUND, "NotFound"),
-            ReplicationError::Remote(_) | ReplicationError::DeletionRefused(_) => {
-                (StatusCode::FAILED_DEPENDENCY, "RemoteFailed")
-            }
+            ReplicationError::Remote(_)
+            | ReplicationError::DeletionRefused(_)
+            | ReplicationError::SiteTooOld => (StatusCode::FAILED_DEPENDENCY, "RemoteFailed"),
             ReplicationError::Local(_) | ReplicationError::Deferred => {
                 (StatusCode::SERVICE_UNAVAILABLE, "Unavailable")
             }

@@ -373,7 +373,6 @@ fn revivals(status: &SiteStatus) -> Vec<String> {
             Revocation::Rotated => Some(format!(
                 "if {name} got a new secret at the follower, this revives its old one, unless you rotate it here too"
             )),
-            Revocation::Unknown => None,
         }
     })
     .collect()

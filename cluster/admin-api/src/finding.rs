@@ -223,6 +223,8 @@ findings! {
     /// A link waits, because this cluster was recovered.
     ReplicationPaused = "replication-paused", RemoteCopy, [],
         "Run `ringfort replication compare`, copy back what you need, and run `ringfort replication resume`.";
+    /// A link waits, because the other site is below feature level 6.
+    ReplicationSiteTooOld = "replication-site-too-old", RemoteCopy, [Named(SITE_STUCK)], "Upgrade that site, and raise its level.";
     /// Some keys cannot be sent.
     ReplicationKeysFailing = "replication-keys-failing", RemoteCopy, [],
         "Remove the causes that `ringfort replication show` names, and run `ringfort replication repair`.";
@@ -239,8 +241,6 @@ findings! {
         "Check that a gateway runs, and that the remote's key may list versions.";
     /// The links could not be read.
     ReplicationUnchecked = "replication-unchecked", RemoteCopy, [Any(QUORUM)], "Run `ringfort replication show`.";
-    /// Below feature level 4, checks of copies are not recorded.
-    ReplicationUnconfirmed = "replication-unconfirmed", RemoteCopy, [], "Raise the level.";
     /// A bucket is read-only while it hands over to the other site.
     ReplicationHandingOver = "replication-handing-over", RemoteCopy, [], "Wait.";
     /// Another site has taken over, and may lack changes that were made here.

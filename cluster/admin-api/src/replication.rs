@@ -192,7 +192,7 @@ pub enum LinkState {
     Following,
     /// It cannot go on, and keeps trying.
     Failing,
-    /// It waits for an operator after a recovery.
+    /// It waits for an operator after a recovery, or for the upgrade of a destination that is too old.
     Paused,
 }
 
@@ -208,9 +208,10 @@ pub struct LinkInfo {
     /// What it is doing.
     pub state: LinkState,
     /// Whether the destination is a Ringfort, which keeps ids and dates; `None` until it has answered.
-    pub is_exact: Option<bool>,
-    /// Every change that was acknowledged before this time has arrived. `None` while it copies or is paused, or
-    /// after a clock has gone back.
+    #[serde(rename = "is_exact")]
+    pub is_ringfort: Option<bool>,
+    /// Every change that was acknowledged before this time has arrived. `None` while it copies, while a recovery has
+    /// paused it, or after a clock has gone back.
     pub arrived_before_ms: Option<u64>,
     /// How far it is behind, apart from its parked keys.
     pub lag_ms: Option<u64>,

@@ -223,6 +223,6 @@ pub struct SiteDifference {
     /// Such as `key/ID`, `identity/ACCOUNT/user/NAME`, `account/NAME`, `bucket/NAME` or `settings/BUCKET`.
     /// `replaced/ITEM`, of the kind `own`, notes that both sites had changed the item.
     pub name: String,
-    /// The reason for a refusal. For a change: `deleted`, `disabled` or `edited`, unless the follower runs 0.5.0. Otherwise empty.
+    /// The reason for a refusal. For a change: `deleted`, `disabled` or `edited`. Otherwise empty.
     pub detail: String,
 }

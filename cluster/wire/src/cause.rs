@@ -12,6 +12,8 @@ pub enum FailureCause {
     Hang,
     /// A link's destination has lost its versioning.
     Unversioned,
+    /// A link's destination, or the paired site, is a Ringfort below feature level 6.
+    SiteTooOld,
     /// Too few replicas answer.
     NoQuorum,
     /// A write has found no room.
@@ -30,10 +32,11 @@ pub enum FailureCause {
 
 impl FailureCause {
     /// Errors quote each other, so one may name several causes. The first in this list counts.
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::Overload,
         Self::Hang,
         Self::Unversioned,
+        Self::SiteTooOld,
         Self::NoQuorum,
         Self::DisksFull,
         Self::AnotherCluster,
@@ -46,6 +49,9 @@ impl FailureCause {
         match self {
             Self::Hang => "its current step neither moves data nor fails",
             Self::Unversioned => "versioning is no longer enabled at the destination",
+            Self::SiteTooOld => {
+                "the other site is too old: upgrade it, and raise it to feature level 6 or higher"
+            }
             Self::NoQuorum => "not enough replicas",
             Self::DisksFull => "the disks are full",
             Self::AnotherCluster => "a process of another cluster answers at this address",
@@ -91,6 +97,7 @@ mod tests {
             "the gateway is at its limit of concurrent requests",
             "its current step neither moves data nor fails",
             "versioning is no longer enabled at the destination",
+            "the other site is too old: upgrade it, and raise it to feature level 6 or higher",
             "not enough replicas",
             "the disks are full",
             "a process of another cluster answers at this address",

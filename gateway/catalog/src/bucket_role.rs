@@ -7,7 +7,6 @@ use crate::model::bucket::{BucketRole, RoleState, Term};
 use crate::paired_bucket::{LEADER_ENCRYPTION, LEADER_LOCK, SITE_REMOTE};
 use crate::record::{BucketRecord, RecordError, read_extension};
 use crate::{Bucket, Catalog, CatalogError};
-use ringfort_ring::level;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::operation::Operation;
 use ringfort_s3::replication::{ReplicaOperation, ReplicationDestination};
@@ -16,7 +15,7 @@ use ringfort_types::form::ExtensionTag;
 use std::sync::Arc;
 
 const ROLE: Extension<BucketRole> = Extension::new(ExtensionTag::BUCKET_ROLE);
-/// The date of the last role that a planned switch gave, from feature level 5.
+/// The date of the last role that a planned switch gave.
 const HANDED_OVER: Extension<u64> = Extension::new(ExtensionTag::optional(141));
 /// For how long after a planned switch clients are told to try again, while their load balancer or name server catches up.
 const SWITCH_GRACE_MS: u64 = 60_000;
@@ -89,7 +88,7 @@ impl Bucket {
     /// Checks that neither an import nor its role forbids an operation that writes. The role leaves its settings alone.
     ///
     /// # Errors
-    /// `InvalidBucketState`; `SlowDown` during a planned switch, and from feature level 5 for a minute after it.
+    /// `InvalidBucketState`; `SlowDown` during a planned switch, and for a minute after it.
     pub fn check_write(&self, operation: Operation, now_ms: u64) -> Result<(), S3Error> {
         self.check_open()?;
         let is_refused = operation.changes_versions() && !self.accepts_writes();
@@ -129,20 +128,18 @@ impl Catalog {
     /// Gives a bucket the role that `decide` derives from its current state, in one step. Returns the bucket as it is afterwards.
     ///
     /// # Errors
-    /// `Invalid` if the feature level is too low; as [`Catalog::set_setting`].
+    /// As [`Catalog::set_setting`].
     pub async fn change_bucket_role(
         &self,
         bucket: &Bucket,
         decide: impl Fn(&Bucket) -> Option<BucketRole> + Send + Sync,
     ) -> Result<Arc<Bucket>, CatalogError> {
-        self.require(ExtensionTag::BUCKET_ROLE, "a failover")?;
         self.change_rules(bucket, &|record| {
             let current = to_bucket(&bucket.name, record)?;
             let role = decide(&current);
             let mut next = raising(record);
             next.extensions.set(ROLE, role.as_ref());
-            let has_grace = self.level() >= Some(level::SWITCH_GRACE_PERIOD)
-                && current.role_state() == Some(RoleState::HandingOver);
+            let has_grace = current.role_state() == Some(RoleState::HandingOver);
             let handed_over = role
                 .as_ref()
                 .filter(|it| has_grace && it.state == RoleState::Secondary);

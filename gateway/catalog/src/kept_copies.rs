@@ -54,8 +54,8 @@ impl BucketRecord {
 impl Catalog {
     /// Decides about a copy that [`Catalog::prepare_closing`] has closed, and leaves any other bucket alone.
     ///
-    /// If somebody has replaced its policy, it is in use, and becomes an ordinary bucket. Otherwise, from feature level 6, it moves
-    /// to a new name in `account`.
+    /// If somebody has replaced its policy, it is in use, and becomes an ordinary bucket. Otherwise, it moves to a new name in
+    /// `account`.
     ///
     /// # Errors
     /// As [`Catalog::set_setting`].
@@ -92,7 +92,7 @@ impl Catalog {
             }
             next.extensions.set(KEPT, Some(&kept));
             (next.phase, next.owner) = (BucketPhase::Moving, account.to_owned());
-            Ok(self.supports(ExtensionTag::BUCKET_KEPT).then_some(next))
+            Ok(Some(next))
         })
         .await
     }

@@ -5,8 +5,8 @@
 
 use crate::bucket_register::{bucket_name, raising};
 use crate::buckets::to_bucket;
+use crate::identities::Entity;
 use crate::identities::bindings::BINDINGS;
-use crate::identities::{Entity, Identity};
 use crate::paired_bucket::INCARNATION;
 use crate::record::{self, BucketRecord, KeyRecord, RecordError, Stored, read_extension};
 use crate::registers::PreparedWrite;
@@ -15,7 +15,6 @@ use crate::{
 };
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
-use ringfort_ring::level;
 use ringfort_s3::names::BucketName;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::catalog::BUCKET_PREFIX;
@@ -113,20 +112,6 @@ impl IdentityRecord {
             false => Err(CatalogError::Invalid(format!(
                 "the record does not belong in {register:?}"
             ))),
-        }
-    }
-
-    /// Its bytes for a site that cannot store people. That site gets neither a person nor a check, and a group without its links.
-    #[must_use]
-    pub fn without_people(&self, register: &str) -> Option<Vec<u8>> {
-        let has = |it: &Identity, tag| it.extensions.bytes(tag).is_some();
-        match Entity::read(register, &self.bytes) {
-            Some(Ok(Entity::Identity(_, user))) if has(&user, ExtensionTag::PERSON) => None,
-            Some(Ok(Entity::Identity(_, mut group))) if has(&group, ExtensionTag::GROUP_LINKS) => {
-                group.extensions.set_bytes(ExtensionTag::GROUP_LINKS, None);
-                Some(record::encode(&group))
-            }
-            _ => (!register.starts_with(directory_check::PREFIX)).then(|| self.bytes.clone()),
         }
     }
 }
@@ -281,7 +266,7 @@ impl Catalog {
         Ok(record.and_then(|it| it.extensions.bytes(REFUSED).map(<[u8]>::to_vec)))
     }
 
-    /// Replaces them. It keeps none below feature level 5, where some gateways would not know them.
+    /// Replaces them.
     ///
     /// # Errors
     /// As [`Catalog::set_setting`].
@@ -291,7 +276,6 @@ impl Catalog {
         bucket: &Bucket,
         encoded: Option<Vec<u8>>,
     ) -> Result<(), CatalogError> {
-        let encoded = encoded.filter(|_| self.level() >= Some(level::REFUSED_SETTINGS));
         self.set_setting(bucket, REFUSED, encoded).await
     }
 
@@ -356,7 +340,7 @@ impl Catalog {
             .with_versioning(Versioning::Enabled)
             .with_access(access);
         let mut record = record.map_err(|it| corrupt(name.as_str(), it))?;
-        if is_adopted && self.supports(ExtensionTag::BUCKET_INCARNATION) {
+        if is_adopted {
             let drawn = self.coordinator.environment().random_below(u64::MAX);
             record.extensions.set(INCARNATION, Some(&drawn));
         }

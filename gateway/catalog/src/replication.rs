@@ -6,7 +6,6 @@ use crate::record::{Stored, StoredValue};
 use crate::registers::Update;
 use crate::{Bucket, Catalog, CatalogError, SnapshotSchedule};
 use ringfort_kms::Fingerprint;
-use ringfort_ring::level;
 use ringfort_s3::replication::{Replication, ReplicationDestination};
 use ringfort_s3::switched_off::REPLICATION_OPTIONS;
 use ringfort_s3::versioning::Versioning;
@@ -77,24 +76,18 @@ impl Catalog {
     /// If the register could not be read.
     #[boxed]
     pub async fn site_schedule(&self) -> Result<Option<SnapshotSchedule>, CatalogError> {
-        match self.level() < Some(level::SITE_SCHEDULES) {
-            true => Ok(None),
-            false => self.replication_record(SITE_SCHEDULE).await,
-        }
+        self.replication_record(SITE_SCHEDULE).await
     }
 
     /// Sets a schedule whose limits were checked; `None` ends it.
     ///
     /// # Errors
-    /// If the feature level is too low, or the register could not be changed.
+    /// If the register could not be changed.
     #[boxed]
     pub async fn set_site_schedule(
         &self,
         new: Option<SnapshotSchedule>,
     ) -> Result<(), CatalogError> {
-        if new.is_some() {
-            level::require("a site's schedule", level::SITE_SCHEDULES, self.level())?;
-        }
         let set = |slot: &mut Option<SnapshotSchedule>| *slot = new;
         self.update_replication_record(SITE_SCHEDULE, set).await
     }
@@ -116,10 +109,9 @@ impl Catalog {
     /// Records that consent for the pair with this fingerprint; `None` withdraws it.
     ///
     /// # Errors
-    /// If the feature level is too low, or the register could not be changed.
+    /// If the register could not be changed.
     #[boxed]
     pub async fn set_site_mirror(&self, pair: Option<Fingerprint>) -> Result<(), CatalogError> {
-        level::require("an exact mirror", level::EXACT_MIRRORS, self.level())?;
         let set = |slot: &mut Option<Fingerprint>| *slot = pair;
         self.update_replication_record(SITE_MIRROR, set).await
     }
@@ -130,9 +122,6 @@ impl Catalog {
     /// If the registers could not be listed.
     #[boxed]
     pub async fn replication_records(&self, folder: &str) -> Result<Vec<String>, CatalogError> {
-        if !self.supports(ExtensionTag::REPLICATION) {
-            return Ok(Vec::new());
-        }
         let prefix = format!("{PREFIX}{folder}");
         self.registers.names_below(&prefix).await
     }

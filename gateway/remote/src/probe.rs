@@ -136,7 +136,7 @@ impl RemoteStore {
 
 fn has_versions(bucket: &str) -> RemoteError {
     RemoteError::Config(format!(
-        "the remote bucket {bucket} has versioning, so deleting would free nothing: only a tier that is created or replaced at feature level 5 deletes versions"
+        "the remote bucket {bucket} has versioning, so deleting would free nothing: replace the tier with `ringfort tier create --replace`, so that it deletes versions"
     ))
 }
 

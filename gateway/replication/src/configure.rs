@@ -56,7 +56,7 @@ impl Replicator {
             let link = self.open_destination(bucket, destination).await?;
             let link =
                 link.ok_or_else(|| ReplicationError::invalid("Destination bucket must exist."))?;
-            if !link.versioning.is_enabled && (needs_versions || link.is_exact()) {
+            if !link.versioning.is_enabled && (needs_versions || !link.is_plain()) {
                 let why = "Destination bucket must have versioning enabled.";
                 return Err(ReplicationError::invalid(why));
             }
@@ -187,7 +187,7 @@ impl Replicator {
         let check = self.check_record(name, incarnation).await?;
         let configured_ms = self.link_record(name, incarnation).await?.configured_ms;
         let asked = check.asked_copy.filter(|it| it.0 == configured_ms);
-        let is_usual = !link.bucket.has_replicas || !link.is_exact();
+        let is_usual = !link.bucket.has_replicas || link.is_plain();
         Ok(check.is_replaced() || asked.map_or(is_usual, |it| it.1))
     }
 
@@ -317,7 +317,7 @@ impl Link {
                 "Deleting versions for good is replicated only if an operator allows it: `ringfort remote create --replace --allow-version-deletes`",
             ));
         }
-        if deletes_versions && !self.is_exact() {
+        if deletes_versions && self.is_plain() {
             let why = "Deleting versions for good can be replicated only to another Ringfort.";
             return Err(ReplicationError::invalid(why));
         }
@@ -325,7 +325,7 @@ impl Link {
             self.check_lock().await?;
         }
         // A primary refuses replicas, and the rules to it rest.
-        if self.is_exact() && !self.bucket.follows(&self.destination) {
+        if !self.is_plain() && !self.bucket.follows(&self.destination) {
             // The remote's key may have rights only below a prefix.
             let prefix = rules
                 .rules_to(&self.destination)
@@ -353,7 +353,7 @@ impl Link {
         };
         let why = match has_lock {
             Some(true) => return Ok(()),
-            // Earlier releases have accepted such a destination, and its rules must stay changeable.
+            // The stored rules name this destination already, and must stay changeable.
             None if self
                 .rules
                 .rules

@@ -24,6 +24,9 @@ pub enum ReplicationError {
     /// The destination has lost its versioning.
     #[error("{}", FailureCause::Unversioned)]
     Unversioned,
+    /// The destination is a Ringfort below feature level 6.
+    #[error("{}", FailureCause::SiteTooOld)]
+    SiteTooOld,
     /// The remote has failed or refused.
     #[error(transparent)]
     Remote(#[from] RemoteError),

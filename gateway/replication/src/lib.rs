@@ -30,7 +30,7 @@ pub use configure::with_site_rules;
 pub use error::ReplicationError;
 pub use failover::refusal::{Obstacle, refusal};
 pub use link::remotes::StoredRemote;
-pub use protocol::capability::{Capability, capabilities};
+pub use protocol::compatibility::CAPABILITIES;
 pub use receive::answer::receive;
 pub use ringfort_objects::history::incarnation;
 pub use state::gate::{Gate, SITE_BUCKET, SITE_REMOTE, SITE_REVISION, site_destination};
@@ -40,7 +40,6 @@ use ringfort_catalog::{Catalog, ClientCache};
 use ringfort_import::SourceClient;
 use ringfort_objects::Objects;
 use ringfort_objects::tier_store::TierStores;
-use state::check_record::CheckRecord;
 use state::record::LinkName;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,8 +59,8 @@ pub struct Replicator {
     remotes: Arc<ClientCache<state::remote::Remote>>,
     check_every: Duration,
     gate: Option<Arc<dyn Gate>>,
-    /// What checks have found while the feature level allows no register for it, and when that last changed.
-    unrecorded: Arc<Mutex<BTreeMap<LinkName, (Instant, CheckRecord)>>>,
+    /// When the paired site last answered this process, if that answer has shown it to be too old.
+    peer_too_old_at: Arc<Mutex<Option<Instant>>>,
     /// How far this process has compared each link for a planned switch.
     rounds: Arc<Mutex<BTreeMap<LinkName, state::round::Round>>>,
     wakeups: Arc<state::wakeups::Wakeups>,
@@ -82,7 +81,7 @@ impl Replicator {
             remotes: Arc::default(),
             check_every: CHECK_EVERY,
             gate: None,
-            unrecorded: Arc::default(),
+            peer_too_old_at: Arc::default(),
             rounds: Arc::default(),
             wakeups: Arc::default(),
             tallies: Arc::default(),

@@ -16,6 +16,7 @@ use ringfort_admin_api::replication::{
 use ringfort_catalog::{Bucket, DefinitionError, DefinitionKind as _};
 use ringfort_feed::SubscriptionStatus;
 use ringfort_s3::replication::ReplicationDestination;
+use ringfort_wire::cause::FailureCause;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
@@ -131,23 +132,22 @@ impl Replicator {
         let others_ms = Some(delivered_ms).filter(|_| is_copied && !is_paused);
         let (state, error) = match progress.error.clone().or(other_error) {
             _ if is_paused => (LinkState::Paused, Some(PAUSED.to_owned())),
+            Some(error) if FailureCause::of(&error) == Some(FailureCause::SiteTooOld) => {
+                (LinkState::Paused, Some(error))
+            }
             Some(error) => (LinkState::Failing, Some(error)),
             None if is_copied => (LinkState::Following, None),
             None => (LinkState::Copying, None),
         };
         let copy = progress.pass.as_ref().filter(|it| it.is_copy);
-        let (found, is_recorded) = (check.evidence(clock_ms), self.records_checks());
         let evidence = CopyEvidence {
-            is_recorded,
-            // Without a register, another process may have made the check.
-            unchecked_ms: if is_recorded { found.unchecked_ms } else { 0 },
             withholds_deletes: self.withholds_deletes(&bucket, &name.destination).await?,
             idle_ms: if state == LinkState::Copying && !transfers.is_running(clock_ms) {
                 record.idle_ms(clock_ms)
             } else {
                 0
             },
-            ..found
+            ..check.evidence(clock_ms)
         };
         // The feed knows no time after a clock has gone back.
         let others_ms = others_ms.filter(|it| *it > 0);
@@ -165,7 +165,7 @@ impl Replicator {
             remote: name.destination.remote.clone(),
             target_bucket: name.destination.bucket.clone(),
             state,
-            is_exact: progress.rules.map(|_| progress.incarnation.is_some()),
+            is_ringfort: progress.rules.map(|_| progress.incarnation.is_some()),
             arrived_before_ms: arrived_ms.filter(|it| *it > 0),
             lag_ms: others_ms.map(|it| self.now_ms().min(clock_ms).saturating_sub(it)),
             copied_keys: copy.map(|it| it.keys),
@@ -198,13 +198,11 @@ impl Replicator {
     ) -> Result<(LinkRecord, Tickets), ReplicationError> {
         let mut record = self.link_record(name, link_incarnation).await?;
         let tickets = self.transfer_queue(name).list().await?;
-        if self.has_background() {
-            let later = self.link_record(name, link_incarnation).await?.progress;
-            let progress = &mut record.progress;
-            progress.failing_keys = progress.failing_keys.max(later.failing_keys);
-            let times = [progress.failing_since_ms, later.failing_since_ms];
-            progress.failing_since_ms = times.into_iter().flatten().min();
-        }
+        let later = self.link_record(name, link_incarnation).await?.progress;
+        let progress = &mut record.progress;
+        progress.failing_keys = progress.failing_keys.max(later.failing_keys);
+        let times = [progress.failing_since_ms, later.failing_since_ms];
+        progress.failing_since_ms = times.into_iter().flatten().min();
         Ok((record, tickets))
     }
 

@@ -44,9 +44,9 @@ pub(crate) enum State {
     /// A bucket with neither a role nor a link to the other site, or a copy whose versioning was suspended. Or settings of which some
     /// are only saved.
     Loose,
-    /// A bucket that no longer follows. From feature level 6, it moves to the operators, and is `Local` then.
+    /// A bucket that no longer follows. It moves to the operators, and is `Local` then.
     Closed,
-    /// It belongs to this site's operators or to an import, or the follower cannot store it. It is neither sent nor replaced.
+    /// It belongs to this site's operators or to an import. It is neither sent nor replaced.
     Local,
     /// Its record is damaged, or its secret is lost.
     Unreadable,
@@ -68,7 +68,6 @@ struct Scanned {
     version: Ballot,
     entries: Vec<(String, Entry)>,
     link: Option<LinkState>,
-    is_cut: bool,
 }
 
 /// A bucket's link to the other site.
@@ -84,9 +83,9 @@ pub(crate) enum LinkState {
     },
 }
 
-/// The last scan. Its digests hold only for the secret with that fingerprint, and for that value of `Sites::omits_people`.
+/// The last scan. Its digests hold only for the secret with that fingerprint.
 #[derive(Default)]
-pub(crate) struct ScanCache(Option<(Fingerprint, bool)>, BTreeMap<String, Scanned>);
+pub(crate) struct ScanCache(Option<Fingerprint>, BTreeMap<String, Scanned>);
 
 impl ScanCache {
     /// The names of the directory's checks that it has seen.
@@ -103,8 +102,6 @@ pub(crate) struct Scan {
     /// The items that this process had not seen in this state.
     pub(crate) changed: Vec<String>,
     pub(crate) listing_digest: [u8; 32],
-    /// Whether it has left out people or links.
-    pub(crate) is_cut: bool,
 }
 
 impl LinkState {
@@ -165,7 +162,7 @@ impl Sites {
     #[boxed]
     pub(crate) async fn scan(&self, pair: &Pair) -> Result<Scan, SiteError> {
         let listed = self.catalog.list_mirrored().await?;
-        let fingerprint = Some((pair.pairing.fingerprint, self.omits_people));
+        let fingerprint = Some(pair.pairing.fingerprint);
         let ScanCache(was_for, mut known) = std::mem::take(&mut *self.shared.scanned.lock());
         let is_first = was_for != fingerprint;
         let (mut registers, mut reads) = (BTreeMap::new(), Vec::new());
@@ -194,7 +191,6 @@ impl Sites {
             links: links.collect(),
             changed,
             listing_digest: listing_digest(&listed),
-            is_cut: registers.values().any(|it| it.is_cut),
         };
         // A lost key may be found again without a write.
         registers.retain(|_, it| {
@@ -217,13 +213,12 @@ impl Sites {
         register: &'a str,
         version: Ballot,
     ) -> Result<(&'a str, Scanned), SiteError> {
-        let (mut entries, mut link, mut is_cut) = (Vec::new(), None, false);
+        let (mut entries, mut link) = (Vec::new(), None);
         let mut names = vec![register.to_owned()];
         names.extend(bucket_of(register).map(|it| format!("{SETTINGS}{it}")));
         for name in names {
             if let Some(found) = self.read_item(&pair.secret, &name).await? {
                 link = link.or(found.link);
-                is_cut |= found.is_cut;
                 entries.push((name, found.entry));
             }
         }
@@ -231,7 +226,6 @@ impl Sites {
             version,
             entries,
             link,
-            is_cut,
         };
         Ok((register, scanned))
     }
@@ -268,7 +262,6 @@ impl Sites {
                     entry,
                     item: None,
                     link: None,
-                    is_cut: false,
                 }))
             }
             read => read,
@@ -281,24 +274,19 @@ impl Sites {
         name: &str,
     ) -> Result<Option<Found>, SiteError> {
         Ok(self.catalog.identity_record(name).await?.map(|record| {
-            let bytes = match self.omits_people {
-                true => record.without_people(name),
-                false => Some(record.bytes.clone()),
-            };
             let state = match record.is_disabled {
-                _ if record.account == OPERATORS_ACCOUNT || bytes.is_none() => State::Local,
+                _ if record.account == OPERATORS_ACCOUNT => State::Local,
                 true => State::Inactive,
                 false => State::Plain,
             };
             let entry = Entry {
-                digest: digest(secret, bytes.as_deref().unwrap_or_default()),
+                digest: digest(secret, &record.bytes),
                 origin: None,
                 state,
             };
             Found {
                 entry,
-                is_cut: bytes != Some(record.bytes),
-                item: bytes.map(Item::Identity),
+                item: Some(Item::Identity(record.bytes)),
                 link: None,
             }
         }))
@@ -352,7 +340,6 @@ impl Sites {
             },
             item: Some(item),
             link: Some(LinkState::of(&bucket)),
-            is_cut: false,
         }))
     }
 }
@@ -363,6 +350,4 @@ pub(crate) struct Found {
     /// `None` if it is unreadable.
     pub(crate) item: Option<Item>,
     link: Option<LinkState>,
-    /// Whether it is a person or a check that the follower cannot store, or a group without its links.
-    is_cut: bool,
 }

@@ -1,7 +1,7 @@
 //! Moves buckets aside, and reports those that have moved.
 //!
-//! Copies that are still closed under their old names date from below feature level 6, or from an interrupted offer. A switch may have
-//! followed, so both sites settle them.
+//! A copy may be stored closed under its old name, for example after an interrupted offer. A switch may have followed, so both sites
+//! settle such copies.
 
 use crate::inventory::{BUCKET, Inventory, Scan, State};
 use crate::record::Pair;
@@ -12,9 +12,7 @@ use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
 use ringfort_admin_api::site::SiteDifference;
 use ringfort_admin_api::site::SiteDifferenceKind::{Closed, Conflict};
 use ringfort_catalog::{Bucket, CatalogError, RoleState};
-use ringfort_ring::level;
 use ringfort_types::catalog::KEPT_INFIX;
-use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
@@ -46,9 +44,6 @@ impl Sites {
             let why = "only the follower moves a bucket aside: run `ringfort site sync` at the leader, and then this command at the follower";
             return Err(SiteError::invalid(why));
         }
-        let needed = ExtensionTag::BUCKET_KEPT.level();
-        level::require("moving a bucket aside", needed, self.catalog.level())
-            .map_err(CatalogError::from)?;
         let found = self.catalog.bucket_fresh(&bucket_name(&item)?).await?;
         let is_conflict = |it: &SiteDifference| it.kind == Conflict && it.name == item;
         // The report may be older than the copy that has taken the name since.

@@ -48,8 +48,6 @@ pub struct Sites {
     /// Without the gate, which is this.
     replicator: Replicator,
     compare_every: Duration,
-    /// Whether it reads its items for a follower that cannot store people.
-    omits_people: bool,
     shared: Arc<Shared>,
 }
 
@@ -72,7 +70,6 @@ impl Sites {
             catalog,
             replicator,
             compare_every,
-            omits_people: false,
             shared: Arc::new(Shared {
                 scanned: parking_lot::Mutex::default(),
                 holder: tokio::sync::Mutex::new(holder),

@@ -25,7 +25,7 @@ impl Sites {
         Err(SiteError::invalid(why))
     }
 
-    /// Recognises the leader's defaults in copies that got them from an earlier release, or had them before the pairing.
+    /// Recognises the leader's defaults in copies that lack the mark for them, such as those that had them before the pairing.
     #[boxed]
     pub(crate) async fn note_leader_locks(
         &self,

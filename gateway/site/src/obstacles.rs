@@ -3,15 +3,12 @@
 use crate::inventory::{BUCKET, bucket_of};
 use crate::plan::{DELETED, DISABLED, LOCK_STAYS, kind_of};
 use crate::protocol::Outcome;
-use crate::work::difference;
 use ringfort_admin_api::figures::quoted;
 use ringfort_admin_api::site::SiteDifferenceKind::{Changed, Closed, Conflict, Own, Refused};
 use ringfort_admin_api::site::{REPLACED, SiteDifference};
 use ringfort_admin_api::step::Step;
 use ringfort_admin_api::step::StepSite::{Follower, Leader};
 
-/// Stands for the differences that a follower of 0.5.0 leaves out.
-pub(crate) const UNLISTED: &str = "something unlisted";
 const REVOCATIONS_SHOWN: usize = 20;
 const OVERWRITE: &str = "Run `ringfort site sync --overwrite`. That undoes all changes that were made at the follower, so first repeat here any that should stay, such as a stricter policy.";
 const ROTATE: &str = " If a key got a new secret there, first rotate it here too. Otherwise its old secret works there again.";
@@ -22,12 +19,6 @@ pub(crate) fn all_differences(outcome: Outcome) -> Vec<SiteDifference> {
     let mut all = report.differences;
     all.retain(|it| !it.name.starts_with(REPLACED));
     let omitted = Vec::from_iter(outcome.refused.into_iter().filter(|it| !all.contains(it)));
-    if (omitted.len() as u64) < report.differences_omitted {
-        // 0.5.0 lists the problems first.
-        let may_be_problem = all.last().is_some_and(|it| it.kind.is_problem());
-        let kind = if may_be_problem { Changed } else { Own };
-        all.push(difference(kind, UNLISTED, String::new()));
-    }
     all.extend(omitted);
     // Deleting a user deletes its keys, and only a policy that nobody has can be deleted.
     all.sort_by_key(|it| {
@@ -117,8 +108,6 @@ pub enum Revocation {
     Disabled,
     /// A key was edited, so it may have a new secret.
     Rotated,
-    /// A follower of 0.5.0 does not say what has changed.
-    Unknown,
 }
 
 impl Revocation {
@@ -126,12 +115,11 @@ impl Revocation {
     #[must_use]
     pub fn of(difference: &SiteDifference) -> Option<Self> {
         let SiteDifference { kind, name, detail } = difference;
-        let can_be_revoked = matches!(kind_of(name), "key" | "user" | "role" | UNLISTED);
+        let can_be_revoked = matches!(kind_of(name), "key" | "user" | "role");
         match detail.as_str() {
             _ if *kind != Changed || !can_be_revoked => None,
             DELETED => Some(Self::Deleted),
             DISABLED => Some(Self::Disabled),
-            "" => Some(Self::Unknown),
             _ => (kind_of(name) == "key").then_some(Self::Rotated),
         }
     }
@@ -144,7 +132,6 @@ fn repeat_revocation(difference: &SiteDifference) -> Option<Step> {
         Revocation::Deleted => Leader.run(command("delete", name)?),
         Revocation::Disabled => Leader.run(command("disable", name)?),
         Revocation::Rotated => return None,
-        Revocation::Unknown => Leader.manual(format!("Repeat the follower's change of {name}.")),
     })
 }
 
@@ -164,6 +151,7 @@ fn command(verb: &str, item: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::work::difference;
 
     #[test]
     fn no_step_undoes_a_revocation() {
@@ -185,9 +173,6 @@ mod tests {
                 "edited",
                 Some("ringfort site sync --overwrite"),
             ),
-            // A follower of 0.5.0 does not say what has changed.
-            ("key/AK", "", None),
-            (UNLISTED, "", None),
         ] {
             let all = [policy.clone(), difference(Changed, name, detail.to_owned())];
             let (_, steps) = explain(&policy, &all);

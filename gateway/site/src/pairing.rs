@@ -15,7 +15,6 @@ use ringfort_catalog::{
 };
 use ringfort_kms::SecretKey;
 use ringfort_replication::{SITE_REMOTE, StoredRemote};
-use ringfort_ring::level;
 use ringfort_s3::names::BucketName;
 use ringfort_wire::task::boxed;
 
@@ -87,7 +86,6 @@ impl Sites {
     /// `Invalid` if the site is paired, or is in use and the request does not say what becomes of that.
     #[boxed]
     pub async fn invite(&self, request: &InviteSite) -> Result<SiteInvitation, SiteError> {
-        self.require_level()?;
         if self.pairing().await?.is_some_and(|it| it.peer.is_some()) {
             return Err(SiteError::invalid(PAIRED));
         }
@@ -140,20 +138,19 @@ impl Sites {
     /// Makes the site that has given the invitation follow this one, or changes the options. The job then sends everything.
     ///
     /// # Errors
-    /// `Invalid` if this site follows; `Peer` if the other does not accept it. Nothing has changed here in these cases.
+    /// `Invalid` if this site follows; `Peer` if the other does not accept it, or is too old. Nothing has changed here in these cases.
     #[boxed]
     pub async fn add(&self, request: &AddSite) -> Result<(), SiteError> {
-        self.require_level()?;
         let mut pair = self.pair_for(request.invitation.as_deref()).await?;
         pair.pairing.options = request.options.clone();
         pair.pairing.standing().check_leads()?;
         self.check_options(&pair)?;
-        let purpose = match request.requires_schedule {
-            true => Purpose::GreetIfScheduled,
-            false => Purpose::Greet,
-        };
-        let own = pair.pairing.standing();
-        let (other, _) = self.peer(&pair)?.call(own, purpose).await?;
+        let (peer, own) = (self.peer(&pair)?, pair.pairing.standing());
+        if request.requires_schedule {
+            peer.call(own.clone(), Purpose::GreetIfScheduled).await?;
+        }
+        // Only the answer to a plain greeting shows whether that site is too old.
+        let (other, _) = peer.call(own, Purpose::Greet).await?;
         let (new, fingerprint) = (pair.pairing.clone(), pair.pairing.fingerprint);
         let is_new = new.peer.is_none();
         if is_new {
@@ -218,15 +215,6 @@ impl Sites {
         let (cluster, era) = self.identity();
         let pairing = Pairing::new(&secret, cluster, era, self.now_ms());
         Pair { secret, pairing }
-    }
-
-    fn require_level(&self) -> Result<(), SiteError> {
-        level::require(
-            "pairing two sites",
-            level::PAIRED_SITES,
-            self.catalog.level(),
-        )
-        .map_err(|why| CatalogError::from(why).into())
     }
 
     fn check_options(&self, pair: &Pair) -> Result<(), SiteError> {
@@ -296,9 +284,6 @@ impl Sites {
     /// If a register could not be changed, in which case the call should be repeated.
     #[boxed]
     pub async fn remove(&self) -> Result<(), SiteError> {
-        if self.require_level().is_err() {
-            return Ok(());
-        }
         self.catalog.set_site_secret(None).await?;
         // No offer has this term, so the last one's turn ends.
         let stop = |slot: &mut Option<Pairing>| {

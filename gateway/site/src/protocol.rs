@@ -12,11 +12,12 @@ use crate::inventory::{Inventory, Item};
 use crate::record::{Ledger, Pair, Report, Standing};
 use crate::{SiteError, Sites};
 use ringfort_admin_api::replication::RemoteDefinition;
-use ringfort_admin_api::site::{NEEDS_SCHEDULE, SiteDifference, SiteOptions};
+use ringfort_admin_api::site::{SiteDifference, SiteOptions};
 use ringfort_catalog::{SITE_KEY_ID, site_key_secret};
 use ringfort_kms::SecretKey;
 use ringfort_remote::{RemoteError, RemoteStore};
 use ringfort_types::extensions::encode;
+use ringfort_wire::cause::FailureCause::SiteTooOld;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::task::boxed;
 use serde::de::DeserializeOwned;
@@ -28,10 +29,8 @@ pub const PATH: &str = "/_ringfort/site";
 /// The longest request.
 pub const MESSAGE_BYTES_MAX: usize = 48 << 20;
 const REQUEST: &[u8] = b"request";
-/// A site that can store people answers a greeting with an outcome that wants this item. Older releases ignore that outcome.
+/// A site at feature level 6 or higher answers a greeting with an outcome that wants this item.
 pub(crate) const PEOPLE: &str = "people and linked groups";
-/// 0.4.0 also answers so to a purpose that it does not know.
-pub(crate) const UNREADABLE: &str = "the message is not from the paired site";
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Request {
@@ -46,7 +45,7 @@ pub(crate) enum Purpose {
     Offer(Box<Offer>),
     /// The sender has stopped leading, and asks the receiver to lead, if that still has this revision.
     HandOver(u64),
-    /// From level 5: a greeting that fails, and changes nothing, unless the receiver has a schedule of snapshots.
+    /// A greeting that fails, and changes nothing, unless the receiver has a schedule of snapshots.
     GreetIfScheduled,
 }
 
@@ -81,7 +80,7 @@ pub(crate) struct Outcome {
     pub(crate) report: Option<Report>,
     /// The items that the next offer should contain, the most urgent first.
     pub(crate) wanted: Vec<String>,
-    /// What this offer could not settle. With a report: the differences that it omits, which 0.5.0 neither sends nor reads.
+    /// What this offer could not settle. With a report: the differences that it omits.
     pub(crate) refused: Vec<SiteDifference>,
     /// The buckets that are new there, and so need a full copy.
     pub(crate) created: Vec<String>,
@@ -149,27 +148,28 @@ impl Peer<'_> {
         standing: Standing,
         purpose: Purpose,
     ) -> Result<(Standing, Option<Box<Outcome>>), SiteError> {
-        let needs_schedule = matches!(purpose, Purpose::GreetIfScheduled);
+        let is_greeting = matches!(purpose, Purpose::Greet);
+        let wants_people = |it: &Outcome| it.wanted.iter().any(|it| it == PEOPLE);
         let request = encode(&Request { standing, purpose });
         let body = self.secret.seal(REQUEST, &request, self.environment);
         let context = answer_context(&body);
         let why = match self.store.post_document(PATH, body).await {
             Ok(answer) => match open(self.secret, &context, &answer) {
+                Some(Answer::Done(_, outcome))
+                    if is_greeting && !outcome.as_deref().is_some_and(wants_people) =>
+                {
+                    SiteTooOld.to_string()
+                }
                 Some(Answer::Done(standing, outcome)) => return Ok((standing, outcome)),
                 Some(Answer::Failed(why)) => format!("the other site says: {why}"),
                 None => "the answer is not from the paired site: check its address".to_owned(),
             },
-            Err(RemoteError::Refused { message, .. })
-                if needs_schedule && message == UNREADABLE =>
-            {
-                format!("{NEEDS_SCHEDULE}: upgrade it, and run `ringfort site schedule` there")
-            }
             Err(
                 error @ RemoteError::Refused {
                     status: 400..=404, ..
                 },
             ) => format!(
-                "the other site does not know this pairing: it was rebuilt, has left the pair, or is no Ringfort at feature level 4 ({error})"
+                "the other site does not know this pairing: it was rebuilt, has left the pair, or is no Ringfort at feature level 6 or higher ({error})"
             ),
             Err(error) => error.to_string(),
         };

@@ -13,22 +13,23 @@ use crate::record::{Ledger, Pair, Pairing, Standing};
 use crate::work::{Change, Work, difference};
 use crate::{SiteError, Sites, run_all};
 use futures_util::FutureExt as _;
+use http::HeaderMap;
 use ringfort_admin_api::site::{NEEDS_SCHEDULE, SiteDifferenceKind::Refused, SiteOptions};
 use ringfort_catalog::skip::skip_damaged;
 use ringfort_wire::task::boxed;
 use std::collections::BTreeSet;
 
 impl Sites {
-    /// Answers a sealed request of the paired site.
+    /// Answers a sealed request of the paired site, which came with these headers.
     ///
     /// # Errors
     /// If the pairing cannot be read, or the request is not sealed with its secret. Any other failure is part of the answer.
     #[boxed]
-    pub async fn receive(&self, body: &[u8]) -> Result<Vec<u8>, SiteError> {
+    pub async fn receive(&self, headers: &HeaderMap, body: &[u8]) -> Result<Vec<u8>, SiteError> {
         let mut pair = self.pair().await?;
         let request = open_request(&pair.secret, body)
-            .ok_or_else(|| SiteError::invalid(protocol::UNREADABLE))?;
-        let answer = match self.answer(&mut pair, request).await {
+            .ok_or_else(|| SiteError::invalid("the message is not from the paired site"))?;
+        let answer = match self.answer(&mut pair, headers, request).await {
             Ok(outcome) => Answer::Done(pair.pairing.standing(), outcome.map(Box::new)),
             Err(error) => Answer::Failed(error.to_string()),
         };
@@ -38,8 +39,11 @@ impl Sites {
     async fn answer(
         &self,
         pair: &mut Pair,
+        headers: &HeaderMap,
         request: Request,
     ) -> Result<Option<Outcome>, SiteError> {
+        let checked = self.replicator.check_sender(headers, true);
+        checked.map_err(|refusal| SiteError::invalid(refusal.message))?;
         let Request { standing, purpose } = &request;
         let needs_schedule = matches!(purpose, Purpose::GreetIfScheduled);
         if needs_schedule && self.catalog.site_schedule().await?.is_none() {
@@ -55,8 +59,7 @@ impl Sites {
         pair.pairing = pairing;
         if !is_accepted {
             let is_greeting = matches!(purpose, Purpose::Greet);
-            let wants_people = is_greeting && self.catalog.require_people().is_ok();
-            return Ok(wants_people.then(|| Outcome {
+            return Ok(is_greeting.then(|| Outcome {
                 wanted: vec![protocol::PEOPLE.to_owned()],
                 ..Outcome::default()
             }));

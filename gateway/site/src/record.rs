@@ -8,7 +8,6 @@ use ringfort_catalog::CatalogError;
 use ringfort_jobs::Lease;
 use ringfort_kms::{Fingerprint, SecretKey};
 use ringfort_ring::id::Era;
-use ringfort_ring::level;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -235,9 +234,6 @@ impl Sites {
     }
 
     pub(crate) async fn pairing(&self) -> Result<Option<Pairing>, CatalogError> {
-        if self.catalog.level() < Some(level::PAIRED_SITES) {
-            return Ok(None);
-        }
         let mut found: Option<Pairing> = self.catalog.replication_record(PAIRING).await?;
         self.note_era(&mut found);
         Ok(found)

@@ -19,7 +19,7 @@ use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Begins the name of an empty item for each of the leader's tiers. They are in no inventory, so older releases ignore them.
+/// Begins the name of an empty item for each of the leader's tiers. They are in no inventory.
 pub(crate) const TIER: &str = "tier/";
 /// A similar item, with the names of the leader's KMS keys, one on each line.
 pub(crate) const KMS_KEYS: &str = "kms-keys";

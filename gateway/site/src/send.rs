@@ -5,21 +5,18 @@ use crate::inventory::{
 };
 use crate::kept::kept_copies;
 use crate::obstacles::all_differences;
-use crate::protocol::{Offer, Outcome, PEOPLE, Peer, Purpose};
+use crate::protocol::{Offer, Outcome, Peer, Purpose};
 use crate::record::{Pair, Pairing, Report, Sent, Standing};
 use crate::refused::{KMS_KEYS, TIER};
-use crate::work::{CHANGES_MAX, difference};
+use crate::work::CHANGES_MAX;
 use crate::{AT_ONCE, SiteError, Sites, run_all};
 use futures_util::FutureExt as _;
-use ringfort_admin_api::site::SiteDifferenceKind::Refused;
 use ringfort_types::extensions::encode;
 use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Begins the name of settings that the leader has only saved.
 const LEADER: &str = "leader/";
-const TOO_OLD: &str =
-    "the follower cannot store them: upgrade it, and run `ringfort layout apply --level 6` there";
 /// An offer takes no further items beyond this size.
 const ITEM_BYTES_MAX: usize = 8 << 20;
 /// Enough for the largest site, twice over.
@@ -33,25 +30,20 @@ impl Sites {
     pub(crate) async fn compare(&self, pair: &Pair, overwrites: bool) -> Result<(), SiteError> {
         let (peer, fingerprint) = (self.peer(pair)?, pair.pairing.fingerprint);
         let rights_digest = self.catalog.rights_digest().await?;
-        let greeted = self.exchange_greetings(pair, &peer).await;
+        let greeted = self.greet(pair, &peer).await;
         let listed = &pair.pairing.report.differences;
         // A promoted site cannot wait for the lost one.
         if greeted.is_err() && listed.iter().any(|it| it.kind.is_problem()) {
             let own = self.scan(pair).await?.inventory;
             self.retry_settings(&own, &own, None).await?;
         }
-        let (_, mut follower, wants_people) = greeted?;
-        // One item that the follower cannot store would fail every offer, and hold up revocations.
-        let reader = Self {
-            omits_people: !wants_people,
-            ..self.clone()
-        };
+        let (_, mut follower) = greeted?;
         let (mut wanted, mut refused, mut stale_tickets) = (Vec::new(), Vec::new(), 0);
         let mut listing_digest = None;
         for _ in 0..OFFERS_MAX {
             // The ticket is known before anything is read.
-            let checks = reader.read_checks(pair, &wanted).await?;
-            let mut scan = reader.scan_settled(pair).await?;
+            let checks = self.read_checks(pair, &wanted).await?;
+            let mut scan = self.scan_settled(pair).await?;
             let listing_digest = *listing_digest.get_or_insert(scan.listing_digest);
             wanted.append(&mut scan.changed);
             let mut offer = Offer {
@@ -59,12 +51,10 @@ impl Sites {
                 options: pair.pairing.options.clone(),
                 overwrites,
                 refused: refused.clone(),
-                ..reader
+                ..self
                     .fill_offer(pair, &scan, std::mem::take(&mut wanted), checks)
                     .await?
             };
-            let people = || difference(Refused, PEOPLE, TOO_OLD.to_owned());
-            offer.refused.extend(scan.is_cut.then(people));
             let lacking = self.retry_settings(&scan.inventory, &offer.inventory, None);
             for mut refusal in lacking.await? {
                 refusal.name.insert_str(0, LEADER);
@@ -129,21 +119,10 @@ impl Sites {
         pair: &Pair,
         peer: &Peer<'_>,
     ) -> Result<(Standing, Standing), SiteError> {
-        let (own, other, _) = self.exchange_greetings(pair, peer).await?;
-        Ok((own, other))
-    }
-
-    /// Like [`Self::greet`], but also returns whether the other site can store people.
-    async fn exchange_greetings(
-        &self,
-        pair: &Pair,
-        peer: &Peer<'_>,
-    ) -> Result<(Standing, Standing, bool), SiteError> {
-        let (other, outcome) = peer.call(pair.pairing.standing(), Purpose::Greet).await?;
-        let wants_people = outcome.is_some_and(|it| it.wanted.iter().any(|it| it == PEOPLE));
+        let (other, _) = peer.call(pair.pairing.standing(), Purpose::Greet).await?;
         let meet = |pairing: &mut Pairing| pairing.meet(&other).map(|()| pairing.standing());
         let own = self.change(pair.pairing.fingerprint, meet).await?;
-        Ok((own, other, wants_people))
+        Ok((own, other))
     }
 
     /// Reads the directory's checks that are known or wanted. They are read before the users, so that an offer has every suspension

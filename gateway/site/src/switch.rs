@@ -2,7 +2,7 @@
 
 use crate::inventory::{bucket_of, is_linked};
 use crate::job::Task;
-use crate::obstacles::{UNLISTED, explain, is_kept};
+use crate::obstacles::{explain, is_kept};
 use crate::plan::kind_of;
 use crate::protocol::Purpose;
 use crate::record::Pairing;
@@ -84,7 +84,7 @@ impl Sites {
         let mut obstacles = Vec::new();
         for it in &all {
             let item = it.name.strip_prefix("leader/").unwrap_or(&it.name);
-            let is_meant = request.all || bucket_of(item) == bucket || item == UNLISTED;
+            let is_meant = request.all || bucket_of(item) == bucket;
             if is_meant && !request.force && !is_kept(it, pairing.term) {
                 let account = self.account_of(item).await;
                 if !account.as_ref().is_some_and(|it| request.waives(it)) {
@@ -143,7 +143,7 @@ impl Sites {
         let mut buckets = self.catalog.list_buckets().await?;
         buckets.retain(|it| !it.is_demoted() && !pairing.excludes(it.name.as_str()));
         buckets.retain(|it| it.owner != OPERATORS_ACCOUNT);
-        // Below feature level 6, a deleted bucket's closed copy stays in its account.
+        // A deleted bucket's closed copy stays in its account until it is settled.
         let mut open = Vec::new();
         for bucket in &buckets {
             let access = self.catalog.bucket_access(&bucket.name);

@@ -69,8 +69,8 @@ impl Change<'_> {
     /// Even a new group with links has members, whose records do not change.
     fn may_have_links(&self) -> bool {
         let links = Some(ExtensionTag::GROUP_LINKS.level());
-        let is_recent = matches!(self.item, Some(Item::Identity(it)) if level_of(it) >= links);
-        is_recent && kind_of(self.name) == "group"
+        let is_new_form = matches!(self.item, Some(Item::Identity(it)) if level_of(it) >= links);
+        is_new_form && kind_of(self.name) == "group"
     }
 
     fn is_ready(&self) -> bool {
@@ -237,7 +237,7 @@ impl<'a> Work<'a> {
         let identities = offered().filter(|it| bucket_of(it).is_none() && !is_check(it));
         let is_complete = self.waiting.is_empty() && self.vacated.is_empty();
         let mut listed = Vec::from_iter(self.differences.iter().cloned());
-        // A leader of 0.5.0 sees only the listed differences, and stops a switch only for conflicts and refusals.
+        // The status shows only the listed differences, so conflicts and refusals come first.
         listed.sort_by_key(|it| !it.kind.is_problem() || it.kind == SiteDifferenceKind::Changed);
         let omitted = listed.split_off(listed.len().min(DIFFERENCES_MAX));
         listed.extend(self.notes.iter().cloned());

@@ -41,8 +41,6 @@ impl Sites {
     }
 
     async fn takes_writes(&self, witness: &mut Option<BucketName>) -> Result<Answer, SiteError> {
-        // Without a layout, every site looks unpaired.
-        self.catalog.level().ok_or(SiteError::Busy)?;
         let Some(pairing) = self.pairing().await? else {
             return Ok(Ok(()));
         };

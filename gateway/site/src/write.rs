@@ -15,7 +15,6 @@ use ringfort_catalog::{
 use ringfort_coordinator::{AfterVersion, VersionQuery};
 use ringfort_replication::site_destination;
 use ringfort_s3::names::BucketName;
-use ringfort_types::form::ExtensionTag;
 use ringfort_wire::message::After;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
@@ -167,7 +166,6 @@ impl Sites {
                     false => Err(CatalogError::BucketNotEmpty),
                 };
                 let has_moved = deleted == Err(CatalogError::BucketNotEmpty)
-                    && self.catalog.supports(ExtensionTag::BUCKET_KEPT)
                     && self.settle_copy(bucket.name.as_str()).await;
                 match (deleted, is_replaced) {
                     (Ok(()), true) => Written::MadeRoom,

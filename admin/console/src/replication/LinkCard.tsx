@@ -65,7 +65,7 @@ function Troubles({ link, mayManage }: { link: Link; mayManage: boolean }) {
     <>
       {(error || state === "paused") && (
         <Remark tone="bad" text={error ?? "Replication is paused."}>
-          {state === "paused" && offer("Resume", "resume")}
+          {error?.includes("replication resume") && offer("Resume", "resume")}
         </Remark>
       )}
       {faults.length > 0 && (

@@ -179,7 +179,7 @@ pub(crate) fn confirmed_link() -> LinkInfo {
         remote: "dr".to_owned(),
         target_bucket: "photos".to_owned(),
         state: LinkState::Following,
-        is_exact: Some(true),
+        is_ringfort: Some(true),
         arrived_before_ms: Some(5_000),
         lag_ms: Some(1_000),
         copied_keys: None,
@@ -188,7 +188,6 @@ pub(crate) fn confirmed_link() -> LinkInfo {
         next_unsent: None,
         backlog: None,
         evidence: Some(CopyEvidence {
-            is_recorded: true,
             period_ms: 300_000,
             checked_ms: Some(5_000),
             age_ms: Some(1_000),

@@ -17,7 +17,7 @@ use ringfort_admin_api::site::{SITE_REMOTE, SiteDifferenceKind, SiteRole};
 use ringfort_jobs::ItemName;
 use ringfort_jobs::report::STALLED_UNIT;
 use ringfort_ring::id::DiskId;
-use ringfort_wire::cause::FailureCause::{AnotherCluster, Overload};
+use ringfort_wire::cause::FailureCause::{AnotherCluster, Overload, SiteTooOld};
 use ringfort_wire::message::DiskLatency;
 use ringfort_wire::message::{PinState, PinStatus};
 
@@ -154,7 +154,7 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
         ReplicationDeletesWithheld => copy(it).withholds_deletes = true,
         ReplicationCheckOverdue => copy(it).unchecked_ms = LONG,
         ReplicationUnchecked => it.bucket_replication_error = why,
-        ReplicationUnconfirmed => copy(it).is_recorded = false,
+        ReplicationSiteTooOld => link(it).error = Some(SiteTooOld.to_string()),
         ReplicationHandingOver => primary(it).role = BucketRoleKind::HandingOver,
         ReplicationUnsent => primary(it).role = BucketRoleKind::Deposed,
         ReplicationTwoPrimaries => primary(it).is_contested = true,

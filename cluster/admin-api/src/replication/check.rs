@@ -26,7 +26,7 @@ pub struct CopyFaults {
     pub is_replaced: bool,
     /// Keys of which the destination lacks a version.
     pub missing_keys: u64,
-    /// Keys of which it lacks a version that is a replica here. Below feature level 4, only a full copy sends those.
+    /// Keys of which it lacks a version that is a replica here.
     pub unforwarded_keys: u64,
     /// Keys that are deleted there, or whose current version there may be out of date.
     pub different_keys: u64,
@@ -97,8 +97,6 @@ impl CopyFaults {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct CopyEvidence {
-    /// Whether the results of checks are kept. That needs feature level 4.
-    pub is_recorded: bool,
     /// How often the destination is checked.
     pub period_ms: u64,
     /// When a check last ran to its end.
@@ -136,6 +134,8 @@ impl CopyEvidence {
 /// Why a link needs an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkProblem {
+    /// It waits until its destination has been upgraded.
+    SiteTooOld,
     /// It waits after a recovery.
     Paused,
     /// Its destination is gone or unversioned.
@@ -164,7 +164,10 @@ impl LinkInfo {
     pub fn problems(&self) -> Vec<LinkProblem> {
         let evidence = self.evidence.clone().unwrap_or_default();
         let is_following = self.state == LinkState::Following;
+        let is_too_old =
+            self.error.as_deref().and_then(FailureCause::of) == Some(FailureCause::SiteTooOld);
         let candidates = [
+            (is_too_old, LinkProblem::SiteTooOld),
             (self.state == LinkState::Paused, LinkProblem::Paused),
             (self.needs_repair(), LinkProblem::NoDestination),
             (self.state == LinkState::Failing, LinkProblem::Failing),
@@ -302,7 +305,7 @@ impl LinkInfo {
             remote: "dr".to_owned(),
             target_bucket: "photos".to_owned(),
             state: LinkState::Following,
-            is_exact: Some(true),
+            is_ringfort: Some(true),
             arrived_before_ms: Some(5_000),
             lag_ms: Some(1_000),
             copied_keys: None,
@@ -311,7 +314,6 @@ impl LinkInfo {
             next_unsent: None,
             backlog: None,
             evidence: Some(CopyEvidence {
-                is_recorded: true,
                 period_ms: 300_000,
                 checked_ms: Some(5_000),
                 age_ms: Some(1_000),

@@ -9,7 +9,7 @@ use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_import::IMPORTING_HEADER;
 use ringfort_minio::documents;
-use ringfort_replication::{capabilities, incarnation};
+use ringfort_replication::{CAPABILITIES, incarnation};
 use ringfort_s3::replication::{CAPABILITIES_HEADER, INCARNATION_HEADER, OBJECT_LOCK_HEADER};
 use ringfort_s3::xml::read_versioning::read_versioning;
 use ringfort_s3::xml::write_bucket::versioning;
@@ -23,9 +23,7 @@ pub(super) fn get(request: &RequestContext, bucket: &Bucket) -> Response {
     }
     let incarnation = incarnation(request.gateway.catalog(), bucket);
     put_header(response.headers_mut(), INCARNATION_HEADER, &incarnation);
-    if let Some(names) = capabilities(request.gateway.catalog()) {
-        put_header(response.headers_mut(), CAPABILITIES_HEADER, &names);
-    }
+    put_header(response.headers_mut(), CAPABILITIES_HEADER, CAPABILITIES);
     let has_lock = bucket.lock.is_some().to_string();
     put_header(response.headers_mut(), OBJECT_LOCK_HEADER, &has_lock);
     response

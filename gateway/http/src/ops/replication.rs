@@ -55,6 +55,8 @@ pub(super) async fn receive_replica(
 
     let seen = request.routed.query.get(SITE_REVISION);
     let is_of_site = request.key.as_ref().is_some_and(|it| it.is_of_peer_site());
+    let replicator = request.gateway.replicator();
+    replicator.check_sender(&request.parts.headers, is_of_site)?;
     if is_of_site && let Some(Ok(seen)) = seen.map(str::parse::<u64>) {
         let detected = request.gateway.sites().detect_rollback(seen).await;
         let is_rolled_back = detected
@@ -79,7 +81,6 @@ pub(super) async fn receive_replica(
 
     if operation == ReplicaOperation::Role {
         let key = request.key.as_ref().ok_or(ErrorCode::AccessDenied)?;
-        let replicator = request.gateway.replicator();
         let asked = (&*key.secret, &request.routed.query);
         let answer = replicator.answer_role(bucket, asked, body).await?;
         body.next_bytes().await?;

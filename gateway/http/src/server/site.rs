@@ -39,12 +39,16 @@ pub(super) async fn answer(
 
     // The payload needs no signature, because the message itself is encrypted and authenticated.
     let body = incoming.whole(MESSAGE_BYTES_MAX).await?;
-    let answer = gateway.sites().receive(&body).await.map_err(|error| {
-        let code = match error {
-            SiteError::Invalid(_) => ErrorCode::AccessDenied,
-            _ => ErrorCode::ServiceUnavailable,
-        };
-        S3Error::with_message(code, error.to_string())
-    })?;
+    let answer = gateway
+        .sites()
+        .receive(&parts.headers, &body)
+        .await
+        .map_err(|error| {
+            let code = match error {
+                SiteError::Invalid(_) => ErrorCode::AccessDenied,
+                _ => ErrorCode::ServiceUnavailable,
+            };
+            S3Error::with_message(code, error.to_string())
+        })?;
     Ok(Response::new(ResponseBody::Full(answer.into())))
 }

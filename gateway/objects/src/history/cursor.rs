@@ -67,7 +67,7 @@ impl CopyCursor {
         Self::find(all(state, CURSORS), destination)
     }
 
-    /// Reads the cursor that the key had when its last version was removed. From feature level 6, a key keeps that until its
+    /// Reads the cursor that the key had when its last version was removed. A key keeps that until its
     /// tombstone is purged, or its next copy is recorded.
     #[must_use]
     pub fn former(state: &KeyState, destination: u64) -> Self {

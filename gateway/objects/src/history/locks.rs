@@ -58,7 +58,7 @@ impl LeaderLabels {
         let mut stamp = LabelStamps::of(extensions).retention;
         let sent = self.merge.labels.retention;
         let is_stamped = self.retention != Stamp::default();
-        // An earlier release may have invented a retention without a stamp, so a change of tags must not spread it.
+        // A stored retention without a stamp may be one that no client has set, so a change of tags must not spread it.
         let is_due = match is_stamped {
             true => !stamp.has_seen(&self.retention),
             false => self.is_original && stamp == self.retention,
@@ -97,7 +97,7 @@ impl ObjectHandle<'_> {
     /// harm. Returns whether the version exists.
     ///
     /// # Errors
-    /// [`LOCK_KEPT`] if one retention is longer and the other stricter; as [`Self::receive_labels`].
+    /// [`LOCK_KEPT`] if one retention is longer and the other stricter; `InvalidRequest` for a lock in a bucket without object lock.
     #[boxed]
     pub async fn merge_labels(
         &self,
@@ -107,8 +107,7 @@ impl ObjectHandle<'_> {
         let now_ms = self.now_ms();
         self.store_labels(id, merge, &|extensions| {
             merge.apply(extensions, now_ms, self.is_replicated());
-            // A leader that sends this message may run an earlier release, which could never switch past a refusal.
-            Ok(self.actor.is_peer_site() || merge.labels.is_retained_by(lock(extensions), now_ms))
+            Ok(merge.labels.is_retained_by(lock(extensions), now_ms))
         })
         .await
     }

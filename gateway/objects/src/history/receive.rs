@@ -1,4 +1,4 @@
-//! Stores the versions, tags and locks that another Ringfort replicates into a bucket, while clients use that bucket
+//! Stores the versions that another Ringfort replicates into a bucket, while clients use that bucket
 //! (docs/internals/design/replication.md).
 //!
 //! Object locks apply to replication just as to clients. Nothing here removes or replaces a version, or weakens a retention.
@@ -18,7 +18,6 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{BodyWriter, IncomingChunk};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::lock::Lock;
-use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::headers::ObjectHeaders;
 use ringfort_s3::names::VersionId;
@@ -29,7 +28,6 @@ use ringfort_types::labels;
 use ringfort_types::locks::{lock, set_lock};
 use ringfort_types::manifest::{BodyList, BodyOwner, BodyPlace, Extensions, ObjectHead};
 use ringfort_wire::task::boxed;
-use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::mpsc;
 
 /// The limit on the combined size of a replicated object's tags, checksums and KMS key name, which are all stored in its
@@ -87,45 +85,6 @@ impl ObjectHandle<'_> {
             // Reading the body has failed. Returning here cancels the append, which is safe because the append cannot start its
             // commit before it has all bytes.
             failed = splitting => failed,
-        }
-    }
-
-    /// Applies replicated tags and a replicated lock to the version `id`.
-    ///
-    /// Each version has a revision number that counts these updates. The update is applied only if that number equals `revision`,
-    /// so a delayed request changes nothing.
-    ///
-    /// Returns the version's revision number before the update, or `None` if the version is gone.
-    ///
-    /// # Errors
-    /// `InvalidRequest` for a lock in a bucket without object lock.
-    #[boxed]
-    pub async fn receive_labels(
-        &self,
-        id: &VersionId,
-        revision: u64,
-        labels: &ReplicaLabels,
-        may_release: bool,
-    ) -> Result<Option<u64>, OperationError> {
-        self.check_labels(labels, 0)?;
-        let found = AtomicU64::new(revision);
-        let changed = self.relabel(Some(id), &WriteCondition::None, None, |head| {
-            let mut state = ReplicationState::of(&head.extensions);
-            found.store(state.revision, Ordering::Relaxed);
-            if state.revision != revision {
-                return Ok(false);
-            }
-            state.revision = revision.wrapping_add(1);
-            state.store(&mut head.extensions);
-            let labels = labels.keeping_hold(lock(&head.extensions), may_release);
-            labels.apply(&mut head.extensions, self.now_ms());
-            Ok(true)
-        });
-
-        match changed.await {
-            Ok(_) => Ok(Some(found.load(Ordering::Relaxed))),
-            Err(OperationError::Refused(error)) if error.status() == 404 => Ok(None),
-            Err(error) => Err(error),
         }
     }
 
@@ -269,8 +228,7 @@ impl ObjectHandle<'_> {
         }
 
         let locked = self.with_default_retention(lock(&extensions), version.modified_ms);
-        let is_own = self.actor.is_peer_site() && locked != lock(&extensions);
-        if is_own && self.objects.catalog.supports(OWN_RETENTION.tag()) {
+        if self.actor.is_peer_site() && locked != lock(&extensions) {
             extensions.set(OWN_RETENTION, locked.retention.as_ref());
         }
         set_lock(&mut extensions, &locked);

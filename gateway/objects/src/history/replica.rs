@@ -197,8 +197,7 @@ pub fn short_digest(bytes: &[u8]) -> u64 {
 pub struct ReplicationState {
     /// The digest of the tags and lock that were last received. Set only if the object was replicated from another store.
     pub received: Option<u64>,
-    /// How many updates of the tags and lock `receive_labels` has applied. A sender must quote this number, so a delayed update
-    /// is ignored.
+    /// Unused. It keeps its place in the stored form.
     pub revision: u64,
     /// The state of each destination to which delivery has been tried.
     pub deliveries: Vec<ReplicaDelivery>,

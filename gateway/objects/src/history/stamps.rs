@@ -227,7 +227,7 @@ impl LabelMerge {
             (false, false) => !clocks.keeps(dated(ours, 0), dated(theirs, 1), is_two_way),
             // Each site has seen the other's change, so the version vectors do not pick a winner.
             //
-            // Empty vectors come from an older Ringfort release that keeps none. In that case, take the sender's tags. Otherwise
+            // Tags may be stored without a version vector. In that case, take the sender's tags. Otherwise
             // the sites may have resolved the same conflict differently, so use a tie-breaker that both compute alike.
             (true, true) => {
                 ours.seen.is_empty() || (theirs.rank(), &names[1]) > (ours.rank(), &names[0])
@@ -299,7 +299,7 @@ pub(super) fn note_earlier_tags(before: &Extensions, after: &mut Extensions) {
         .iter()
         .filter(|it| !it.etag.is_empty())
         .peekable();
-    // A destination may be behind although no earlier tags are recorded, because changes below feature level 4 record none. A
+    // A destination may be behind although no earlier tags are recorded, because not every stored change has recorded them. A
     // list begun now would lack the tags that the destination still has, and they would be mistaken for a change by a client
     // there. So record nothing until the destination has caught up.
     let mut sent = plain.clone().filter_map(|it| it.labels);
@@ -326,7 +326,7 @@ impl ObjectHandle<'_> {
         let catalog = &self.objects.catalog;
         let has_copies =
             self.is_replicated() || before.bytes(ExtensionTag::REPLICATION_STATE).is_some();
-        if !has_copies || !catalog.supports(ExtensionTag::TAG_STAMP) {
+        if !has_copies {
             return;
         }
         let site = site_id(&incarnation(catalog, self.bucket));
@@ -336,11 +336,10 @@ impl ObjectHandle<'_> {
                 stamps.tags.advance(site, self.now_ms())
             }
             Operation::PutObjectLegalHold => stamps.hold.advance(site, self.now_ms()),
-            Operation::PutObjectRetention if catalog.supports(ExtensionTag::RETENTION_STAMP) => {
+            Operation::PutObjectRetention => {
                 stamps.retention.advance(site, self.now_ms());
             }
-            Operation::PutObjectRetention if lock(before) != lock(after) => {}
-            Operation::PutObjectAcl if catalog.supports(ExtensionTag::ACL_STAMP) => {
+            Operation::PutObjectAcl => {
                 return super::acl::stamp(after, site, self.now_ms());
             }
             _ => return,

@@ -5,7 +5,7 @@ use crate::link::key::{KeyTask, KeyWork};
 use crate::link::reason::SyncReason;
 use crate::plain::copy::{is_copy, stored};
 use crate::protocol::message::VersionEntry;
-use crate::ringfort::plan::rename_null;
+use crate::ringfort::null::rename_null;
 use crate::state::check_record::CheckRecord;
 use crate::state::record::LinkName;
 use crate::{ReplicationError, Replicator};
@@ -67,7 +67,7 @@ impl Replicator {
         let Some(surveyed) = self.survey(&name).await?.filter(|it| it.is_copied) else {
             return Ok(page);
         };
-        if request.accept && !link.is_exact() {
+        if request.accept && link.is_plain() {
             page.accepted = link.accept_writes(&behind).await?;
         }
         if !page.accepted.is_empty() {
@@ -185,7 +185,7 @@ impl KeyTask<'_> {
         history: &KeyHistory,
         listed: &[ListedVersion],
     ) -> Result<Option<DifferenceKind>, ReplicationError> {
-        let mut kind = if self.link.is_exact() {
+        let mut kind = if !self.link.is_plain() {
             self.compare_histories(history, listed).await?
         } else {
             self.compare_current(history, listed.last()).await?

@@ -8,7 +8,6 @@ use crate::error::shorten;
 use crate::link::Link;
 use crate::link::key::{KeyTask, KeyWork};
 use crate::link::reason::SyncReason;
-use crate::protocol::capability::Capability;
 use crate::state::check_record::{CheckRecord, Findings, REPLACED};
 use crate::state::record::{LinkIncarnation, LinkName, to_position};
 use crate::status::SurveyedLink;
@@ -18,7 +17,6 @@ use ringfort_admin_api::replication::{CheckedCopies, CopyFaults, LinkState};
 use ringfort_catalog::skip::skip_damaged;
 use ringfort_jobs::Step;
 use ringfort_objects::history::KeyHistory;
-use ringfort_ring::level;
 use ringfort_wire::task::boxed;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -163,7 +161,7 @@ impl Replicator {
         let (name, why) = (&surveyed.name, shorten(&error));
         let note = |record: &mut CheckRecord| record.note_failure(&why, surveyed.clock_ms);
         self.update_check(name, surveyed.incarnation, note).await?;
-        if error.needs_repair() {
+        if error.needs_repair() || matches!(error, ReplicationError::SiteTooOld) {
             // A run fails for the same reason, and then the link's own state and the metrics show it.
             self.update(name, |record| record.wants_retry = true)
                 .await?;
@@ -187,7 +185,7 @@ impl Replicator {
             self.update_check(name, *incarnation, note).await?;
             return self.copy_link_again(name).await;
         }
-        if link.can(Capability::Mirror) && !self.mirror_record(name).await?.has_acls {
+        if link.is_pair() && !self.mirror_record(name).await?.has_acls {
             return self.copy_link_again(name).await;
         }
         let mut after = check.cursor().map(str::to_owned);
@@ -335,25 +333,14 @@ impl Replicator {
         Ok(false)
     }
 
-    pub(crate) fn records_checks(&self) -> bool {
-        let layout = self.catalog.coordinator().layout();
-        layout.is_some_and(|it| it.level >= level::RECORDED_COPY_CHECKS)
-    }
-
     pub(crate) async fn check_record(
         &self,
         name: &LinkName,
         incarnation: LinkIncarnation,
     ) -> Result<CheckRecord, ReplicationError> {
-        let mut record = if self.records_checks() {
-            let register = name.check_register();
-            self.catalog
-                .replication_record(&register)
-                .await?
-                .unwrap_or_default()
-        } else {
-            self.with_unrecorded(name, |record| record.clone())
-        };
+        let register = name.check_register();
+        let stored = self.catalog.replication_record(&register).await?;
+        let mut record: CheckRecord = stored.unwrap_or_default();
         record.enter(incarnation);
         Ok(record)
     }
@@ -365,41 +352,23 @@ impl Replicator {
         incarnation: LinkIncarnation,
         change: impl Fn(&mut CheckRecord) -> R + Send + Sync,
     ) -> Result<R, ReplicationError> {
-        let change = |record: &mut CheckRecord| {
+        let register = name.check_register();
+        let change = |slot: &mut Option<CheckRecord>| {
+            let record = slot.get_or_insert_default();
             record.enter(incarnation);
             change(record)
         };
-        if !self.records_checks() {
-            return Ok(self.with_unrecorded(name, change));
-        }
-        let register = name.check_register();
-        let change = |slot: &mut Option<CheckRecord>| change(slot.get_or_insert_default());
         Ok(self
             .catalog
             .update_replication_record(&register, change)
             .await?)
-    }
-
-    /// Below [`level::RECORDED_COPY_CHECKS`], each process has its own record. One that runs no checks forgets it.
-    fn with_unrecorded<R>(&self, name: &LinkName, change: impl FnOnce(&mut CheckRecord) -> R) -> R {
-        let mut records = self.unrecorded.lock();
-        records.retain(|_, (changed, _)| changed.elapsed() < self.check_every * 2);
-        let (changed, record) = records
-            .entry(name.clone())
-            .or_insert_with(|| (Instant::now(), CheckRecord::default()));
-        let before = record.clone();
-        let result = change(record);
-        if *record != before {
-            *changed = Instant::now();
-        }
-        result
     }
 }
 
 impl Link {
     /// Fails if the destination should keep versions and does not. Each write would then destroy an earlier copy.
     pub(crate) fn check_versioning(&self, was_versioned: bool) -> Result<(), ReplicationError> {
-        let is_needed = was_versioned || self.is_exact() || self.versioning.is_suspended;
+        let is_needed = was_versioned || !self.is_plain() || self.versioning.is_suspended;
         if is_needed && !self.versioning.is_enabled {
             return Err(ReplicationError::Unversioned);
         }

@@ -8,9 +8,8 @@ use crate::link::Link;
 use crate::link::key::{KeyTask, KeyWork};
 use crate::link::reason::SyncReason;
 use crate::plain::copy::{is_copy, stored};
-use crate::protocol::capability::Capability;
 use crate::protocol::message::{Message, VersionEntry};
-use crate::ringfort::plan::rename_null;
+use crate::ringfort::null::rename_null;
 use ringfort_admin_api::replication::DifferenceKind;
 use ringfort_catalog::skip::skip_damaged;
 use ringfort_objects::history::{HistoryEntry, KeyHistory, ReplicationState};
@@ -105,10 +104,10 @@ impl KeyTask<'_> {
         listed: &[ListedVersion],
         page: &mut PageFaults<'_>,
     ) -> Result<Vec<Fault>, ReplicationError> {
-        let mut faults = if self.link.is_exact() {
-            self.exact_faults(history, listed, page).await?
-        } else {
+        let mut faults = if self.link.is_plain() {
             self.plain_faults(history, listed).await?
+        } else {
+            self.ringfort_faults(history, listed, page).await?
         };
         if !faults.is_empty() && self.is_expired_there(history, listed).await? {
             faults.clear();
@@ -142,7 +141,7 @@ impl KeyTask<'_> {
         {
             return Ok(true);
         }
-        if top.is_none() || !link.can(Capability::Merge) {
+        if top.is_none() || link.is_plain() {
             return Ok(false);
         }
         // The remote's key need not be allowed to read the rules.
@@ -155,7 +154,7 @@ impl KeyTask<'_> {
         Ok(is_beneath && origins.values().any(|it| it.is_expiry))
     }
 
-    async fn exact_faults(
+    async fn ringfort_faults(
         &self,
         history: &KeyHistory,
         listed: &[ListedVersion],

@@ -22,8 +22,7 @@ const HINT_MAX: Duration = Duration::from_secs(1);
 const FAILURES_SHOWN: usize = 10;
 const NO_COPY: &str =
     "no Ringfort has replicated into the bucket: run this command at the site of its copy";
-pub(super) const NO_ROLES: &str =
-    "the other site keeps no roles: upgrade it, and run `ringfort layout apply --level 4` there";
+const NO_ROLES: &str = "the other store is no Ringfort, so it keeps no roles";
 
 type Change<'a> = BoxFuture<'a, Result<(), ReplicationError>>;
 
@@ -285,7 +284,6 @@ impl Replicator {
         request: &RoleChange,
         applies: impl Fn(&Bucket) -> bool + Send,
     ) -> Result<Vec<Arc<Bucket>>, ReplicationError> {
-        self.require_roles()?;
         let names_bucket = request.peer.as_ref().is_some_and(|it| it.contains('/'));
         match (&request.bucket, request.all) {
             (Some(name), false) => {

@@ -6,7 +6,6 @@
 use super::commands::{has_rule, peer_of};
 use super::record::Coverage;
 use crate::link::Link;
-use crate::protocol::capability::Capability;
 use crate::receive::request::read_message;
 use crate::state::record::LinkName;
 use crate::status::SurveyedLink;
@@ -131,7 +130,6 @@ impl Replicator {
         (secret, query): (&str, &Query),
         body: &mut impl BodySource,
     ) -> Result<Vec<u8>, OperationError> {
-        Capability::Roles.require(&self.catalog)?;
         let (report, _) = read_message::<Report>(query, body).await?;
         let standing = self.hear(bucket, &report).await?;
         Ok(encode(&Answer::new(standing, secret, report.nonce)))
@@ -221,7 +219,7 @@ impl Replicator {
     ) -> Result<Option<Standing>, ReplicationError> {
         let surveyed = self.survey(&LinkName::new(bucket, with)).await?;
         let surveyed = surveyed.filter(|it| it.bucket.reference.id == bucket.reference.id);
-        if surveyed.as_ref().and_then(|it| it.info.is_exact) == Some(false) {
+        if surveyed.as_ref().and_then(|it| it.info.is_ringfort) == Some(false) {
             return Ok(None);
         }
         let sending = surveyed.filter(|it| !it.bucket.is_demoted());
@@ -281,7 +279,7 @@ impl Replicator {
 impl Link {
     #[boxed]
     async fn ask(&self, report: &Report) -> Result<Option<Standing>, ReplicationError> {
-        if !self.can(Capability::Roles) {
+        if self.is_plain() {
             return Ok(None);
         }
         // The remote's key may have rights only below a prefix.

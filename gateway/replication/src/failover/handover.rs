@@ -3,7 +3,7 @@
 //! Writes stop only once every bucket's copy is nearly up to date, and resume if the rest does not arrive. The handover is one write
 //! to the bucket's record. Before it, the job lifts a fence that nobody attends to; after it, the secondary takes over by itself.
 
-use super::commands::{NO_ROLES, all_of, is_meant, peer_of};
+use super::commands::{all_of, is_meant, peer_of};
 use super::exchange::sends_everything;
 use super::refusal::refusal;
 use crate::mirror::remedies;
@@ -11,7 +11,7 @@ use crate::mirror::round::Delay;
 use crate::state::record::{LinkName, to_position};
 use crate::status::SurveyedLink;
 use crate::tasks::run_all;
-use crate::{Capability, Obstacle, ReplicationError, Replicator, SITE_REMOTE};
+use crate::{Obstacle, ReplicationError, Replicator, SITE_REMOTE};
 use futures_util::FutureExt as _;
 use ringfort_admin_api::failover::{Handover, HandoverOutcome, RoleChange};
 use ringfort_admin_api::feed::FeedPosition;
@@ -34,8 +34,6 @@ const DRAIN_MAX: Duration = Duration::from_secs(30);
 const COMPARE_MAX: Duration = Duration::from_secs(10);
 /// How long a successor is asked again whether it has taken over.
 const CONFIRM_MAX: Duration = Duration::from_secs(15);
-const BELOW_LEVEL: &str = "the owners and ACLs of objects have stayed behind, and the comparison of the sites was incomplete, so erased objects may be back and copies may have weaker encryption: run `ringfort layout apply --level 5` at both sites";
-const NOT_EXACT: &str = "tags, ACLs, locks and the room under quotas were not compared: run `ringfort layout apply --level 6` at both sites";
 const EXTRAS: &str = "the other site may show what it has kept, such as older versions that were erased or expired here, or changes of its own";
 const UNSETTLED: &str = "not every node has answered in time, so a write that failed before the switch may appear later, and only at this site: once all nodes are up, run `ringfort replication unsent --all` here";
 const POLL_EVERY: Duration = Duration::from_millis(50);
@@ -71,7 +69,7 @@ impl Replicator {
             let peers = all_of(&leaving, peers.collect())?;
             delay = self.prepare_all(&leaving, &peers, request).await?;
             if delay.is_none() {
-                warnings.extend(self.mirror_warnings(&leaving, &peers).await?);
+                warnings.extend(self.warn_of_extras(&leaving, &peers));
                 fenced_at = Some(Instant::now());
                 let switch = self.switch_all(&leaving, &peers, request, &mut warnings);
                 delay = switch.await?;
@@ -103,37 +101,20 @@ impl Replicator {
         })
     }
 
-    /// What the comparison with the paired site has let pass, or could not check.
-    #[boxed]
-    async fn mirror_warnings(
+    /// Names the buckets in which the comparison with the paired site has let extra versions pass.
+    fn warn_of_extras(
         &self,
         buckets: &[Arc<Bucket>],
         peers: &[ReplicationDestination],
-    ) -> Result<Vec<String>, ReplicationError> {
-        let (mut warnings, mut names) = (Vec::new(), Vec::new());
+    ) -> Option<String> {
+        let (rounds, mut names) = (self.rounds.lock(), Vec::new());
         for (bucket, peer) in buckets.iter().zip(peers) {
-            let round = self
-                .rounds
-                .lock()
-                .get(&LinkName::new(bucket, peer))
-                .cloned();
-            names.extend(
-                round
-                    .filter(|it| it.has_extras)
-                    .map(|_| bucket.name.as_str()),
-            );
-        }
-        warnings.extend((!names.is_empty()).then(|| format!("{}: {EXTRAS}", names.join(", "))));
-        if peers[0].remote == SITE_REMOTE {
-            let name = LinkName::new(&buckets[0], &peers[0]);
-            let link = self.open_link(&buckets[0], &peers[0]).await?;
-            if !self.mirror_record(&name).await?.has_acls {
-                warnings.push(BELOW_LEVEL.to_owned());
-            } else if !link.can(Capability::Exact) {
-                warnings.push(NOT_EXACT.to_owned());
+            let round = rounds.get(&LinkName::new(bucket, peer));
+            if round.is_some_and(|it| it.has_extras) {
+                names.push(bucket.name.as_str());
             }
         }
-        Ok(warnings)
+        (!names.is_empty()).then(|| format!("{}: {EXTRAS}", names.join(", ")))
     }
 
     /// Everything that can be done while clients still write.
@@ -233,9 +214,10 @@ impl Replicator {
         peer: &ReplicationDestination,
     ) -> Result<(), ReplicationError> {
         let Some(standing) = self.exchange(bucket, peer, true).await? else {
-            return match self.open_link(bucket, peer).await?.is_exact() {
-                true => Err(ReplicationError::invalid(NO_ROLES)),
-                false => Ok(()),
+            let why = "the destination has become a Ringfort: try again once `ringfort replication show --wait` has passed";
+            return match self.open_link(bucket, peer).await?.is_plain() {
+                true => Ok(()),
+                false => Err(ReplicationError::invalid(why)),
             };
         };
         let there = &peer.bucket;
@@ -510,11 +492,11 @@ impl Replicator {
         for (hash, _) in queue.after(None).into_iter().take(remedies::KEYS_SHOWN) {
             let entry = queue.get(&hash).await?;
             match entry.and_then(|it| it.into_work(of.incarnation)) {
-                Some(work) if link.can(Capability::Exact) => {
+                Some(work) => {
                     can_unlock |= !link.meets_compliance(&work).await?;
                     unrecorded.extend(link.unrecorded_erasures(&work).await?);
                 }
-                _ => can_unlock = true,
+                None => can_unlock = true,
             }
         }
         Ok(remedies::refused_by_locks(

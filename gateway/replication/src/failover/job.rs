@@ -40,9 +40,7 @@ impl Replicator {
     pub(crate) async fn watch_roles(&self) {
         let (mut rounds, pulse) = (Rounds::default(), Pulse::new(self.now_ms()));
         loop {
-            if self.require_roles().is_ok()
-                && let Err(error) = self.role_round(&mut rounds).await
-            {
+            if let Err(error) = self.role_round(&mut rounds).await {
                 // The survey of links reads the same registers, and reports that.
                 tracing::debug!(%error, "cannot look at the roles of buckets");
             }

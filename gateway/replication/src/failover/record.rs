@@ -115,7 +115,7 @@ impl Replicator {
                     return Ok(None);
                 };
                 let mut record = self.role_record(&bucket).await?;
-                // A leader of an older release goes on reporting what it had sent before the rollback.
+                // The recorded time may cover versions that the rollback has lost.
                 record
                     .coverage
                     .take_if(|_| is_rolled_back && bucket.follows_site());
@@ -188,7 +188,6 @@ impl Replicator {
         bucket: &Bucket,
         decide: impl Fn(Seat<'_>, &Bucket) -> Option<BucketRole> + Send + Sync,
     ) -> Result<Arc<Bucket>, ReplicationError> {
-        self.require_roles()?;
         self.update_role_record(bucket, |_| ()).await?;
         let decide = |current: &Bucket| decide(self.seat(current), current);
         let changed = self.catalog.change_bucket_role(bucket, decide).await?;
@@ -202,12 +201,6 @@ impl Replicator {
             );
         }
         Ok(changed)
-    }
-
-    pub(super) fn require_roles(&self) -> Result<(), ReplicationError> {
-        let tag = ringfort_types::form::ExtensionTag::BUCKET_ROLE;
-        let required = self.catalog.require(tag, "a failover");
-        required.map_err(|why| ReplicationError::Invalid(why.to_string()))
     }
 
     pub(super) fn seat<'a>(&self, bucket: &'a Bucket) -> Seat<'a> {

@@ -11,9 +11,8 @@ use crate::link::Link;
 use crate::link::key::{KeyTask, KeyWork};
 use crate::link::reason::SyncReason;
 use crate::mirror::kept::absent;
-use crate::protocol::capability::Capability;
 use crate::protocol::message::{Message, VersionEntry};
-use crate::ringfort::plan::rename_null;
+use crate::ringfort::null::rename_null;
 use crate::{ReplicationError, Replicator};
 use futures_util::TryStreamExt as _;
 use ringfort_admin_api::failover::{
@@ -283,8 +282,7 @@ impl KeyTask<'_> {
                     received = None;
                 }
                 let labels = ReplicaLabels::of(&head.extensions).digest();
-                let has_new_acl =
-                    self.link.can(Capability::Mirror) && ReplicaAcl::is_unsent(&head.extensions);
+                let has_new_acl = self.link.is_pair() && ReplicaAcl::is_unsent(&head.extensions);
                 let is_locked = lock(&head.extensions).removal(self.link.now_ms()).is_err();
                 match delivered.and_then(|it| it.labels).or(received) {
                     _ if is_there && has_new_acl => Some(UnsentKind::Labels),
@@ -325,7 +323,7 @@ impl KeyTask<'_> {
     async fn can_discard_acl(&self, version: &HistoryEntry) -> Result<bool, ReplicationError> {
         let head = self.head(version).await?;
         let is_unsent = head.is_some_and(|it| ReplicaAcl::is_unsent(&it.extensions));
-        Ok(is_unsent && self.link.can(Capability::Exact))
+        Ok(is_unsent && self.link.is_pair())
     }
 
     /// Takes the primary's ACL in place of an unsent one, which could otherwise make the object public at the next switch.

@@ -4,7 +4,6 @@ use crate::ReplicationError;
 use crate::link::Link;
 use crate::link::mode::Mode;
 use crate::link::reason::SyncReason;
-use crate::protocol::capability::Capability;
 use crate::protocol::message::VERSIONS_MAX;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
@@ -27,10 +26,10 @@ use std::collections::{BTreeMap, BTreeSet};
 /// How many versions are listed at first, besides those that events name.
 const WINDOW_MIN: usize = 16;
 const PURGED_MAX: usize = 64;
-/// Precedes the ETag, if any, of a removal that may lift the legal hold of the follower's copy. The removals that an earlier
-/// release has queued lack it, so an upgrade erases nothing that a hold has kept.
+/// Precedes the ETag, if any, of a removal that may lift the legal hold of the follower's copy. A queued removal without it
+/// erases nothing that a hold has kept.
 pub(crate) const RELEASED: &str = "released ";
-/// Precedes the ETag of a version that lifecycle rules have removed, so that no release takes that for a client's erasure.
+/// Precedes the ETag of a version that lifecycle rules have removed, so that nothing takes that for a client's erasure.
 const EXPIRED: &str = "expired ";
 
 /// What is known to be left to do for a key.
@@ -67,7 +66,7 @@ impl KeyWork {
     pub(crate) fn add_event(&mut self, event: &Event, link: &Link) {
         let is_purge = event.kind == EventKind::Delete && event.source.cause != Cause::Lifecycle;
         // Once such a marker is gone, nothing tells whether the destination is where it came from, or what it has expired.
-        let may_return = link.is_exact()
+        let may_return = !link.is_plain()
             && link.bucket.has_replicas
             && !link.is_pair()
             && matches!(event.source.cause, Cause::Lifecycle | Cause::Replication);
@@ -87,10 +86,10 @@ impl KeyWork {
                 let is_marker = event.kind == EventKind::DeleteMarkerCreated && !may_return;
                 self.marker = is_marker.then_some((event.version, event.time_ms));
             }
-            _ if is_purge && !link.is_exact() => self.note_purged(event),
-            EventKind::Delete if !link.is_exact() => self.note_expired(event),
+            _ if is_purge && link.is_plain() => self.note_purged(event),
+            EventKind::Delete if link.is_plain() => self.note_expired(event),
             _ if is_purge && link.replicates_deletes(self.key.as_str()) => {
-                self.note_removed(event, link.can(Capability::Exact).then_some(RELEASED))
+                self.note_removed(event, link.is_pair().then_some(RELEASED))
             }
             _ => {}
         }
@@ -184,8 +183,8 @@ impl KeyWork {
     }
 }
 
-/// Whether every version with another store's id is a replica. Those of the first protocol record no origin, so nothing else
-/// identifies them.
+/// Whether every version with another store's id is a replica. A stored replica may lack an origin, and then nothing else
+/// identifies it.
 pub(crate) const fn has_only_replica_ids(bucket: &Bucket) -> bool {
     bucket.has_replicas && bucket.import.is_none()
 }
@@ -245,7 +244,7 @@ impl<'a> KeyTask<'a> {
         let site = state
             .delivery(link.id())
             .and_then(|it| it.version_id.as_deref());
-        let is_same_site = !link.can(Capability::Merge) || site == link.incarnation();
+        let is_same_site = link.is_plain() || site == link.incarnation();
         (state.has_reached(link.id()) && is_same_site)
             || (link.is_pair() && state.received.is_some())
     }
@@ -370,14 +369,13 @@ impl<'a> KeyTask<'a> {
         self.record_with(position, change, None).await
     }
 
-    /// Also stores the key's cursor, if the feature level allows that.
+    /// Also stores the key's cursor.
     pub(crate) async fn record_with(
         &self,
         position: Ballot,
         change: impl Fn(&mut ReplicaDelivery) + Send + Sync,
         cursor: Option<&CopyCursor>,
     ) -> Result<(), ReplicationError> {
-        let cursor = cursor.filter(|_| self.link.has_cursors());
         let (destination, object) = (self.link.id(), self.object());
         let rules = self.link.rules.rules.iter();
         let known: BTreeSet<u64> = rules.map(|it| destination_id(&it.destination)).collect();

@@ -1,9 +1,10 @@
 //! A bucket together with one destination.
 
-use crate::protocol::capability::Capability;
+use crate::protocol::compatibility::is_too_old;
 use crate::state::line::{promptly, unavailable};
 use crate::state::remote::Remote;
 use crate::{Gate, ReplicationError, Replicator, SITE_REMOTE};
+use http::HeaderMap;
 use http::header::DATE;
 use parking_lot::Mutex;
 use ringfort_catalog::Bucket;
@@ -13,11 +14,10 @@ use ringfort_remote::{BucketVersioning, ObjectRef, RemoteError, RemoteStore};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::lifecycle::{Lifecycle, LifecycleDay, RuleSubject};
 use ringfort_s3::replication::{
-    CAPABILITIES_HEADER, INCARNATION_HEADER, Replication, ReplicationDestination, ReplicationRule,
+    INCARNATION_HEADER, Replication, ReplicationDestination, ReplicationRule,
 };
 use ringfort_s3::time::parse_http_date;
 use ringfort_s3::xml::lifecycle::read_lifecycle;
-use ringfort_types::form::ExtensionTag;
 use ringfort_types::merge::SiteId;
 use ringfort_wire::task::boxed;
 use std::collections::BTreeSet;
@@ -28,8 +28,38 @@ use tokio::time::Instant;
 
 const DATE_AGE_MS_MAX: u64 = 2_000;
 
-/// A link whose destination has just answered.
+/// What a link's destination is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LinkKind {
+    /// A store that speaks only S3. It chooses its own ids and dates.
+    Plain,
+    /// Another Ringfort. It keeps ids, dates and order.
+    Ringfort,
+    /// The paired site. It also takes owners, ACLs and weaker locks, and describes its copies.
+    Pair,
+}
+
+impl LinkKind {
+    fn of(
+        destination: &ReplicationDestination,
+        answer: &HeaderMap,
+    ) -> Result<Self, ReplicationError> {
+        let is_ringfort = answer.contains_key(INCARNATION_HEADER);
+        match (is_ringfort, destination.remote == SITE_REMOTE) {
+            _ if is_too_old(answer) => Err(ReplicationError::SiteTooOld),
+            (true, true) => Ok(Self::Pair),
+            (true, false) => Ok(Self::Ringfort),
+            (false, true) => Err(ReplicationError::Invalid(format!(
+                "the paired site's answer lacks the header {INCARNATION_HEADER}: check its address, and any proxy on the way"
+            ))),
+            (false, false) => Ok(Self::Plain),
+        }
+    }
+}
+
+/// A link whose destination has just answered, and is not too old.
 pub(crate) struct Link {
+    kind: LinkKind,
     pub(crate) objects: Objects,
     pub(crate) bucket: Arc<Bucket>,
     pub(crate) rules: Arc<Replication>,
@@ -90,7 +120,13 @@ impl Replicator {
             }
             answer
         };
+        let kind = LinkKind::of(destination, &versioning.headers);
+        if destination.remote == SITE_REMOTE {
+            let is_refused = matches!(kind, Err(ReplicationError::SiteTooOld));
+            *self.peer_too_old_at.lock() = is_refused.then(Instant::now);
+        }
         let link = Link {
+            kind: kind?,
             objects: self.objects.clone(),
             bucket: Arc::clone(bucket),
             rules: bucket.settings.replication.clone().unwrap_or_default(),
@@ -130,12 +166,12 @@ impl Link {
 
     /// Whether the destination is at the paired site.
     pub(crate) fn is_pair(&self) -> bool {
-        self.destination.remote == SITE_REMOTE
+        self.kind == LinkKind::Pair
     }
 
-    /// Whether the destination keeps ids, dates and order.
-    pub(crate) fn is_exact(&self) -> bool {
-        self.incarnation().is_some()
+    /// Whether the destination is no Ringfort.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.kind == LinkKind::Plain
     }
 
     /// `None` unless the destination is a Ringfort.
@@ -167,12 +203,6 @@ impl Link {
         let age_ms = u64::try_from(self.opened.elapsed().as_millis()).unwrap_or(u64::MAX);
         let opened_there_ms = self.opened_ms.saturating_add_signed(self.clocks().skew_ms);
         self.now_ms().min(opened_there_ms.saturating_add(age_ms))
-    }
-
-    /// Whether keys can record what was last written at a store that is no Ringfort.
-    pub(crate) fn has_cursors(&self) -> bool {
-        let layout = self.objects.coordinator().layout();
-        layout.is_some_and(|it| ExtensionTag::COPY_CURSORS.may_be_written(&it))
     }
 
     pub(crate) fn warn_of_lost_tags(&self) {
@@ -272,17 +302,6 @@ impl Link {
         let rule = self.rules.rule_for(&self.destination, key, &Vec::new());
         self.remote.definition.allows_version_deletes
             && rule.is_some_and(|it| it.version_deletes == Some(true))
-    }
-
-    /// Whether the destination and this cluster both have a capability.
-    pub(crate) fn can(&self, capability: Capability) -> bool {
-        let header = self.versioning.headers.get(CAPABILITIES_HEADER);
-        let header = header.and_then(|it| it.to_str().ok());
-        let layout = self.objects.coordinator().layout();
-        self.is_exact()
-            && layout.is_some_and(|it| it.level >= capability.level())
-            && (!capability.is_of_pair() || self.is_pair())
-            && header.is_some_and(|it| capability.is_in(it))
     }
 
     /// Call it after reading versions, and before sending one, or a rollback could make it look erased. It takes two round

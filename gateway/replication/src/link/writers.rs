@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct WriterRecord {
-    /// Whether it came first, or an operator has let it in. Nobody has checked the links of earlier releases.
+    /// Whether it came first, or an operator has let it in. Nobody has checked a link that was found without a record.
     is_admitted: bool,
 }
 
@@ -64,7 +64,7 @@ impl Replicator {
     ) -> Result<(), ReplicationError> {
         // First, so that an account learns nothing about a remote that is not offered to it.
         let remote = self.remote(bucket, destination).await?;
-        // The remotes of other accounts' links. Those of earlier releases may have no record yet, but get one before they end.
+        // The remotes of other accounts' links. A link may have no record yet, but gets one before it ends.
         let mut foreign = Vec::new();
         for name in self.catalog.replication_records(LINKS).await? {
             let link =

@@ -4,9 +4,9 @@ use crate::check::compare::{PairedPage, summary, to_entry};
 use crate::link::Link;
 use crate::protocol::message::{Message, VersionEntry};
 use crate::protocol::survey::CopyFacts;
-use crate::ringfort::plan::rename_null;
+use crate::ringfort::null::rename_null;
 use crate::tasks::run_all;
-use crate::{Capability, ReplicationError, Replicator, incarnation};
+use crate::{ReplicationError, Replicator, incarnation};
 use futures_util::FutureExt as _;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::System;
@@ -107,7 +107,7 @@ impl Link {
             return Ok(Some(Mismatch::Missing));
         }
         let mut was_here = top.is_replica || id == VersionId::Null;
-        if top.object.is_some() && self.can(Capability::Mirror) {
+        if top.object.is_some() {
             let facts = self.inspect(&[(key.clone(), top.id.clone())]).await?;
             was_here = facts.iter().flatten().all(|it| it.was_exchanged);
         }

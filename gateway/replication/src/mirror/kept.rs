@@ -6,7 +6,7 @@ use crate::link::key::{KeyTask, has_only_replica_ids};
 use crate::receive::survey::was_exchanged;
 use crate::state::record::{LinkName, MINUTE_MS};
 use crate::tasks::run_all;
-use crate::{Capability, ReplicationError, Replicator, site_destination};
+use crate::{ReplicationError, Replicator, site_destination};
 use futures_util::FutureExt as _;
 use ringfort_admin_api::failover::UnsentKind;
 use ringfort_admin_api::replication::LinkState;
@@ -47,10 +47,7 @@ impl Replicator {
     ) -> Result<Removable, ReplicationError> {
         let link = &self.link_to_primary(&Arc::new(bucket.clone())).await?;
         let removable = self.select_versions(bucket, keys, |key, here| async move {
-            let (mut absent, shared) = link.look_up(&key, &here).await?;
-            // An earlier release announces nothing, so it may have lost whatever it has not replaced.
-            absent.retain(|it| link.can(Capability::Mirror) || Some(*it) < shared);
-            Ok(absent)
+            Ok(link.look_up(&key, &here).await?.0)
         });
         let removable = removable.await;
         link.check_intact().await?;
@@ -177,7 +174,7 @@ impl KeyTask<'_> {
             return Ok(true);
         }
         match self.link.survey_key(self.key(), 1).await {
-            // An earlier release answers only while it follows.
+            // A leader answers only while its bucket has a rule to this site.
             Err(ReplicationError::Remote(RemoteError::Refused { status: 409, .. })) => Ok(false),
             survey => Ok(survey?.0.merges.has_withdrawn(marker.id.as_str())),
         }

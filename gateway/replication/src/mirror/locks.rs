@@ -1,6 +1,7 @@
 //! Lists the locks of a follower that differ from the leader's, and replaces them at its operator's command.
 
 use super::kept::absent;
+use crate::ReplicationError;
 use crate::check::compare::{summary, to_entry};
 use crate::link::Link;
 use crate::link::key::{KeyTask, KeyWork};
@@ -8,7 +9,6 @@ use crate::link::reason::SyncReason;
 use crate::protocol::message::{Message, VersionEntry};
 use crate::protocol::survey::ORIGINS_MAX;
 use crate::receive::survey::describe_heads;
-use crate::{Capability, ReplicationError};
 use ringfort_admin_api::failover::{UnsentChange, UnsentKind, UnsentPage, UnsentRequest};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
@@ -24,7 +24,7 @@ use ringfort_types::manifest::{Extensions, ObjectHead};
 use ringfort_wire::task::boxed;
 use std::collections::HashSet;
 
-const NEEDS_LEVEL: &str = "only paired sites at feature level 6 compare locks: upgrade both, and run `ringfort layout apply --level 6` at each";
+const NEEDS_PAIR: &str = "only paired sites compare locks";
 const NOT_PREVIEWED: &str = "This lock has changed since it was listed: repeat the command.";
 const COMPLIANCE: &str = "Nobody can weaken a compliance retention. Wait until it ends, set the same one at the leader, or switch with --force.";
 
@@ -48,8 +48,8 @@ impl Link {
         if self.bucket.lock.is_none() {
             return Ok(page);
         }
-        if !self.can(Capability::Exact) {
-            return Err(ReplicationError::invalid(NEEDS_LEVEL));
+        if !self.is_pair() {
+            return Err(ReplicationError::invalid(NEEDS_PAIR));
         }
         let paired = self.pair(request.after.as_deref()).await?;
         self.check_intact().await?;

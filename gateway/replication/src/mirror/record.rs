@@ -1,11 +1,11 @@
-//! What a link to the paired site records from feature level 5 on.
+//! What a link to the paired site records.
 
 use crate::check::compare::SUSPECTS_MAX;
 use crate::link::Link;
 use crate::send::transfer_queue::TransferQueue;
 use crate::state::record::{LinkName, hash_of};
 use crate::tasks::run_all;
-use crate::{Capability, ReplicationError, Replicator, SITE_REMOTE};
+use crate::{ReplicationError, Replicator, SITE_REMOTE};
 use futures_util::FutureExt as _;
 use ringfort_types::event::{Cause, EventKind, KeyEvent};
 use ringfort_types::id::ObjectKey;
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MirrorRecord {
-    /// Whether the follower took ACLs when the last copy began.
+    /// Whether the last copy has sent ACLs. Otherwise the next check starts another.
     pub(crate) has_acls: bool,
     /// How many erasures may have made a key read differently there, and the keys of the last ones, newest first.
     pub(super) erasures: usize,
@@ -34,13 +34,13 @@ impl Replicator {
         Ok(record.unwrap_or_default())
     }
 
-    /// Does nothing for any other link, or below the feature level.
+    /// Does nothing for any other link.
     pub(crate) async fn update_mirror(
         &self,
         name: &LinkName,
         change: impl Fn(&mut MirrorRecord) + Send + Sync,
     ) -> Result<(), ReplicationError> {
-        if name.destination.remote == SITE_REMOTE && Capability::Mirror.is_offered(&self.catalog) {
+        if name.destination.remote == SITE_REMOTE {
             let change = |slot: &mut Option<MirrorRecord>| {
                 change(slot.get_or_insert_default());
                 slot.take_if(|it| *it == MirrorRecord::default());

@@ -7,7 +7,7 @@ use crate::link::Link;
 use crate::protocol::message::Message;
 use crate::state::round::Round;
 use crate::status::SurveyedLink;
-use crate::{Capability, Obstacle, ReplicationError, Replicator};
+use crate::{Obstacle, ReplicationError, Replicator};
 use ringfort_admin_api::step::StepSite::Leader;
 use ringfort_catalog::Bucket;
 use ringfort_objects::System;
@@ -143,7 +143,7 @@ impl Replicator {
     #[boxed]
     async fn compare_room(&self, link: &Link) -> Result<Option<Delay>, ReplicationError> {
         let ask = || link.call::<Option<bool>>("test", Message::HasRoom, None);
-        if !link.can(Capability::Exact) || ask().await? == Some(true) {
+        if ask().await? == Some(true) {
             return Ok(None);
         }
         let bucket = &link.bucket;

@@ -1,11 +1,11 @@
 //! Compares the [`MirrorView`]s of objects with those of their copies at the follower. Changes nothing.
 
 use super::differences::Differing;
+use crate::ReplicationError;
 use crate::link::Link;
 use crate::protocol::message::Message;
 use crate::protocol::survey::ORIGINS_MAX;
 use crate::tasks::run_all;
-use crate::{Capability, ReplicationError};
 use futures_util::FutureExt as _;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::history::{HistoryEntry, KeyHistory, MirrorView};
@@ -20,7 +20,7 @@ pub(super) struct Viewed<'a> {
 }
 
 impl Link {
-    /// Reads the objects of these keys. Returns none if the follower cannot describe its copies.
+    /// Reads the objects of these keys.
     #[boxed]
     pub(super) async fn view_all<'a>(
         &self,
@@ -28,7 +28,7 @@ impl Link {
         now_ms: u64,
     ) -> Result<Vec<Viewed<'a>>, OperationError> {
         let mut reads = Vec::new();
-        for it in keys.into_iter().filter(|_| self.can(Capability::Mirror)) {
+        for it in keys {
             for version in it.versions.iter().filter(|it| it.object.is_some()) {
                 reads.push(self.view(&it.key, version, now_ms).boxed());
             }
@@ -80,16 +80,6 @@ impl Link {
     ) -> Result<Vec<Option<MirrorView>>, ReplicationError> {
         let name = |it: &Viewed<'_>| (it.key.clone(), it.version.id.as_str().to_owned());
         let names = Vec::from_iter(viewed.iter().map(name));
-        if self.can(Capability::Exact) {
-            return self.call("test", Message::Views(now_ms, names), None).await;
-        }
-        // At feature level 5, the follower describes only its encryption.
-        let facts = self.inspect(&names).await?;
-        let copies = viewed.iter().zip(facts).map(|(here, facts)| {
-            let mut copy = here.view.clone();
-            copy.encryption = facts?.encryption;
-            Some(copy)
-        });
-        Ok(copies.collect())
+        self.call("test", Message::Views(now_ms, names), None).await
     }
 }

@@ -390,7 +390,7 @@ impl KeyTask<'_> {
 
     /// Whether an operator has let a store that is no Ringfort do without the key's newest version.
     pub(crate) async fn is_given_up(&self, history: &KeyHistory) -> Result<bool, ReplicationError> {
-        let Some(newest) = history.versions.last().filter(|_| !self.link.is_exact()) else {
+        let Some(newest) = history.versions.last().filter(|_| self.link.is_plain()) else {
             return Ok(false);
         };
         let top = self.cursor().await?.top;
@@ -431,21 +431,18 @@ impl KeyTask<'_> {
 }
 
 impl Link {
-    /// Release 0.4.0 has recorded the ids that R2 gives to uploads, although they name nothing there.
+    /// A record may hold an id that R2 has given to an upload, although it names nothing there.
     fn drop_void_id(&self, recorded: &mut Option<String>) {
         recorded.take_if(|_| !self.versioning.has_versions());
     }
 
     /// Lets the destination keep what clients have made of these keys there, and returns those that they have changed. The next
-    /// write here goes on top. Below feature level 4, nothing can record that.
+    /// write here goes on top.
     pub(crate) async fn accept_writes(
         &self,
         keys: &[KeyHistory],
     ) -> Result<Vec<String>, ReplicationError> {
         let mut accepted = Vec::new();
-        if !self.has_cursors() {
-            return Ok(accepted);
-        }
         for history in keys {
             let work = KeyWork::new(history.key.clone(), SyncReason::Check);
             if KeyTask::new(self, &work)

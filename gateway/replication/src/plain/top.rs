@@ -127,7 +127,7 @@ impl Memory<'_> {
         self.cursor.top.is_none() && self.last_sent.is_none()
     }
 
-    /// Whether the link has left this version there. Copies from before feature level 4 have no cursor.
+    /// Whether the link has left this version there. A key may have copies, but no cursor.
     pub(crate) fn expects(&self, top: &Top) -> bool {
         match (&self.cursor.top, &self.last_sent) {
             (Some(left), _) => top.is(left),
@@ -186,7 +186,7 @@ impl KeyTask<'_> {
             if self.work.has_purged(&there.etag, recorded) {
                 return Ok(Writer::Link);
             }
-            // A copy from below feature level 4 loses its only record when its version expires. An expiry alone sends nothing.
+            // A copy without a cursor loses its only record when its version expires. An expiry alone sends nothing.
             let sent = memory.last_sent.as_ref().map(|it| it.0.position);
             if recorded.is_none() && !pending.is_empty() && self.work.has_expired(&there.etag, sent)
             {
@@ -194,7 +194,7 @@ impl KeyTask<'_> {
             }
         }
         if memory.cursor.top.is_none()
-            && (self.resembles_own(top, versions, memory, pending.first().copied())
+            && (self.resembles_own_deletion(top, memory, pending.first().copied())
                 || self.is_former_copy(top).await?)
         {
             return Ok(Writer::Link);
@@ -223,9 +223,7 @@ impl KeyTask<'_> {
                 .clocks()
                 .keeps(dated(top_ms), dated(next.modified_ms), true)
         });
-        let has_no_record =
-            memory.is_empty() || (memory.cursor.top.is_none() && self.is_accepted(memory));
-        Ok(if has_no_record && is_older {
+        Ok(if memory.is_empty() && is_older {
             Writer::Superseded
         } else {
             Writer::Client
@@ -241,34 +239,24 @@ impl KeyTask<'_> {
         Ok(former.top.is_some_and(|it| top.is(&it)) || doubtful.any(|it| top.may_be(it)))
     }
 
-    fn is_accepted(&self, memory: &Memory<'_>) -> bool {
-        !self.link.has_cursors() && memory.last_sent.as_ref().is_some_and(|it| it.1.is_skipped)
-    }
-
-    /// Without a cursor, a write that was not recorded can only be told by its looks.
-    fn resembles_own(
+    /// Without a cursor, a deletion that was not recorded can only be told by its looks.
+    fn resembles_own_deletion(
         &self,
         top: &Top,
-        versions: &[HistoryEntry],
         memory: &Memory<'_>,
         next: Option<&HistoryEntry>,
     ) -> bool {
-        let Top::Object(there) = top else {
-            let is_marker_next = next.is_some_and(|it| it.object.is_none());
-            let has_deleted = self.work.purged.is_some() || is_marker_next;
-            // Below feature level 4, a version that is deleted for good takes the record of its copy with it. A marker that was
-            // sent then looks unsent, or has been deleted too. Raising the level does not help a key until its next copy. But at a
-            // higher level, the marker counts as a client's unless this key has had one above that version.
-            let is_covered = |etag: &str| match self.link.has_cursors() && !is_marker_next {
-                true => memory.last_sent.is_some() && self.work.has_purged_with_marker(etag),
-                false => self.work.has_purged(etag, None),
-            };
-            let covers_purged =
-                matches!(top, Top::Marker { beneath: Some(it), .. } if is_covered(&it.etag));
-            return covers_purged || (has_deleted && covers_copy(top, memory));
+        let is_marker_next = next.is_some_and(|it| it.object.is_none());
+        let has_deleted = self.work.purged.is_some() || is_marker_next;
+        // A version that is deleted for good takes the only record of its copy with it. A marker that was sent then looks unsent, or
+        // has been deleted too. The marker there counts as a client's unless this key has had one above that version.
+        let is_covered = |etag: &str| match is_marker_next {
+            true => self.work.has_purged(etag, None),
+            false => memory.last_sent.is_some() && self.work.has_purged_with_marker(etag),
         };
-        let mut objects = versions.iter().filter_map(|it| it.object.as_ref());
-        !self.link.has_cursors() && objects.any(|it| it.etag == there.etag)
+        let covers_purged =
+            matches!(top, Top::Marker { beneath: Some(it), .. } if is_covered(&it.etag));
+        covers_purged || (has_deleted && covers_copy(top, memory))
     }
 }
 

@@ -128,7 +128,7 @@ impl KeyTask<'_> {
     }
 
     fn upload_register(&self) -> Option<String> {
-        let is_recorded = matches!(self.mode, Mode::Background(_)) && !self.link.is_exact();
+        let is_recorded = matches!(self.mode, Mode::Background(_)) && self.link.is_plain();
         is_recorded.then(|| {
             let name = LinkName::new(&self.link.bucket, &self.link.destination);
             format!("{}{}", uploads_folder(&name), hash_of(&self.work.key))

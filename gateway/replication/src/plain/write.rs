@@ -232,9 +232,6 @@ impl KeyTask<'_> {
         &self,
         object: Option<(u64, Option<String>)>,
     ) -> Result<(), ReplicationError> {
-        if !self.link.has_cursors() {
-            return Ok(());
-        }
         self.announce(self.cursor().await?, object).await
     }
 
@@ -255,13 +252,9 @@ impl KeyTask<'_> {
 
     #[boxed]
     pub(crate) async fn store_cursor(&self, cursor: &CopyCursor) -> Result<(), ReplicationError> {
-        if self.link.has_cursors() {
-            let object = self.object();
-            object
-                .record_replication(None, |_| (), Some(cursor))
-                .await?;
-        }
-        Ok(())
+        let object = self.object();
+        let stored = object.record_replication(None, |_| (), Some(cursor));
+        Ok(stored.await?)
     }
 
     /// Records that an object's copy is on top, and returns that. `labels` is the digest of the copy's tags and lock.

@@ -7,11 +7,10 @@
 //! ```
 //!
 //! The signature covers the message through its BLAKE3 digest, and the message covers the bytes through their checksums. The
-//! response is postcard too. These layouts never change: a new message needs a `Capability`.
-//! With `Merge`, the message of an object or a marker is followed by a [`Merge`], which its length and digest include.
-//! With `Mirror`, a [`ReplicaAcl`] may follow that, and with `Exact` then the [`Stamp`] of the retention.
+//! response is postcard too. These layouts never change: a new message needs a new name in the header of capabilities.
+//! The message of an object or a marker is followed by a [`Merge`], which its length and digest include. To the paired site, a
+//! [`ReplicaAcl`] may follow that, and then the [`Stamp`] of the retention.
 
-use crate::protocol::capability::Capability;
 use ringfort_objects::history::{
     ForeignVersion, HistoryEntry, LabelMerge, LeaderLabels, Merge, ReplicaAcl, ReplicaLabels,
     ReplicaObject, SITES_MAX, Stamp,
@@ -36,7 +35,7 @@ pub(crate) enum Message {
     Object(VersionPosition, Box<ReplicaObject>),
     /// Answered with its position.
     Marker(VersionPosition),
-    /// Answered with the revision that the version's labels had, if it exists. They change only if that is `revision`.
+    /// Always refused. It keeps its place, because postcard numbers variants by position.
     Labels {
         id: String,
         revision: u64,
@@ -78,7 +77,7 @@ pub(crate) struct VersionPosition {
     pub(crate) modified_ms: u64,
     /// The position of the receiver's newest version.
     pub(crate) after: Option<Ballot>,
-    /// Sent after the message.
+    /// Sent after the message. An offer of pieces has none.
     #[serde(skip)]
     pub(crate) merge: Option<Box<Merge>>,
 }
@@ -148,35 +147,46 @@ impl Message {
         bytes
     }
 
-    /// Also returns the capability that it needs.
-    pub(crate) fn from_bytes(bytes: &[u8]) -> Option<(Self, Option<Capability>)> {
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (mut message, rest) = postcard::take_from_bytes::<Self>(bytes).ok()?;
-        let needed = match &mut message {
-            Self::Object(place, _) | Self::Marker(place) if !rest.is_empty() => {
-                let merge = postcard::take_from_bytes::<Merge>(rest).ok();
-                let (merge, rest) = merge.filter(|it| it.0.origin.sites.len() <= SITES_MAX)?;
-                let merge = place.merge.insert(Box::new(merge));
-                if rest.is_empty() {
-                    Some(Capability::Merge)
-                } else if let Ok((acl, stamp)) = postcard::from_bytes(rest) {
-                    (merge.acl, merge.stamps.retention) = (Some(acl), stamp);
-                    Some(Capability::Exact)
-                } else {
-                    merge.acl = Some(postcard::from_bytes(rest).ok()?);
-                    Some(Capability::Mirror)
-                }
+        if let Self::Object(place, _) | Self::Marker(place) = &mut message
+            && !rest.is_empty()
+        {
+            let merge = postcard::take_from_bytes::<Merge>(rest).ok();
+            let (mut merge, rest) = merge.filter(|it| it.0.origin.sites.len() <= SITES_MAX)?;
+            if let Ok((acl, stamp)) = postcard::from_bytes(rest) {
+                (merge.acl, merge.stamps.retention) = (Some(acl), stamp);
+            } else if !rest.is_empty() {
+                merge.acl = Some(postcard::from_bytes(rest).ok()?);
             }
-            Self::Survey(_) | Self::Origins(_) | Self::MergeLabels(..) => Some(Capability::Merge),
-            Self::MergeAcl(..) | Self::Inspect(..) => Some(Capability::Mirror),
-            Self::MirrorLabels(..)
+            place.merge = Some(Box::new(merge));
+        }
+        Some(message)
+    }
+
+    /// Whether only the paired site may send it.
+    pub(crate) fn needs_pair(&self) -> bool {
+        match self {
+            // A retention's stamp never comes without an ACL.
+            Self::Object(place, _) | Self::Marker(place) => {
+                place.merge.as_ref().is_some_and(|it| it.acl.is_some())
+            }
+            Self::MergeAcl(..)
+            | Self::Inspect(..)
+            | Self::MirrorLabels(..)
             | Self::Erase(..)
             | Self::ReadLabels(_)
             | Self::Views(..)
             | Self::HasRoom
-            | Self::ReadAcls(_) => Some(Capability::Exact),
-            _ => None,
-        };
-        Some((message, needed))
+            | Self::ReadAcls(_) => true,
+            Self::List(_)
+            | Self::Labels { .. }
+            | Self::Remove(..)
+            | Self::Reinstate { .. }
+            | Self::Survey(_)
+            | Self::Origins(_)
+            | Self::MergeLabels(..) => false,
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! What a Ringfort that merges tells a sender about a key.
+//! What a Ringfort tells a sender about a key.
 
 use crate::protocol::message::VersionEntry;
 use ringfort_s3::encryption::ManagedEncryption;

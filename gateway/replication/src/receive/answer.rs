@@ -1,7 +1,7 @@
 //! Carries out a message, and encodes the answer.
 
 use crate::mirror::locks::read_labels;
-use crate::protocol::capability::Capability;
+use crate::protocol::compatibility::refuse_old_sender;
 use crate::protocol::message::{Message, VERSIONS_MAX, VersionEntry};
 use crate::protocol::piece::PieceMessage;
 use crate::receive::request::{MALFORMED, PartlyReadBody, read_encoded, read_message, refuse};
@@ -36,18 +36,27 @@ pub async fn receive(
         return Err(OperationError::BucketChanged);
     }
     if operation == ReplicaOperation::Piece {
-        return receive_piece(catalog, object, query, body).await;
+        return receive_piece(object, query, body).await;
     }
     let (encoded, rest) = read_encoded(query, body).await?;
-    let (message, needed) = Message::from_bytes(&encoded).ok_or_else(|| refuse(MALFORMED))?;
-    if needed.is_some_and(Capability::is_of_pair) && !object.actor.is_peer_site() {
+    let message = Message::from_bytes(&encoded).ok_or_else(|| refuse(MALFORMED))?;
+    let is_paired = object.actor.is_peer_site();
+    if message.needs_pair() && !is_paired {
         return Err(refuse("Only the paired site may send this message."));
     }
-    needed.map_or(Ok(()), |it| it.require(catalog))?;
     if message.operation() != operation {
         return Err(refuse("The message is not that of the operation."));
     }
     Ok(match message {
+        // Only a site that is too old sends these.
+        Message::Labels { .. } => return Err(refuse_old_sender().into()),
+        Message::Object(place, _) | Message::Marker(place) if place.merge.is_none() => {
+            return Err(refuse_old_sender().into());
+        }
+        Message::Remove(..) | Message::MergeLabels(..) if is_paired => {
+            return Err(refuse_old_sender().into());
+        }
+
         Message::List(limit) => {
             let history = objects.history(object.bucket, object.key);
             let versions = history.newest_versions(limit.min(VERSIONS_MAX));
@@ -60,16 +69,6 @@ pub async fn receive(
             encode(&received.await?)
         }
         Message::Marker(place) => encode(&object.receive_marker(&place.parse()?).await?),
-        Message::Labels {
-            id,
-            revision,
-            labels,
-            may_release,
-        } => {
-            let id = VersionId::parse(&id)?;
-            let received = object.receive_labels(&id, revision, &labels, may_release);
-            encode(&received.await?)
-        }
         Message::Remove(id, etag) => encode(&remove(&object, &id, etag, None).await?),
         Message::Erase(id, etag, is_released) => {
             encode(&remove(&object, &id, etag, Some(is_released)).await?)
@@ -126,13 +125,11 @@ async fn remove(
 
 /// Answers a request with the operation `Piece`.
 async fn receive_piece(
-    catalog: &Catalog,
     object: ObjectHandle<'_>,
     query: &Query,
     body: &mut impl BodySource,
 ) -> Result<Vec<u8>, OperationError> {
     let (message, rest) = read_message::<PieceMessage>(query, body).await?;
-    Capability::Pieces.require(catalog)?;
     match message {
         PieceMessage::Offer(place, replica, units) => {
             let status = object

@@ -1,15 +1,14 @@
-//! Brings a key up to date in a Ringfort that merges histories: it decides which versions and labels that store is owed.
+//! Brings a key up to date in another Ringfort: it decides which versions and labels that store is owed.
 //!
 //! `placement` finds each version's place. A request names the destination's newest version or its last insertion, and labels carry
 //! stamps. So a request that is repeated or delayed changes nothing.
 
 use crate::link::key::{KeyTask, has_only_replica_ids};
 use crate::link::reason::SyncReason;
-use crate::protocol::capability::Capability;
 use crate::protocol::message::{Message, VERSIONS_MAX, VersionEntry, VersionPosition};
 use crate::protocol::survey::KeySurvey;
+use crate::ringfort::null::rename_null;
 use crate::ringfort::placement::{self, Contest, Ranks};
-use crate::ringfort::plan::rename_null;
 use crate::{ReplicationError, metrics};
 use ::metrics::counter;
 use ringfort_objects::history::{
@@ -33,7 +32,7 @@ struct Held {
     /// Empty if the version is gone.
     state: KeyState,
     origin: Option<Origin>,
-    /// Whether an earlier release has sent it here, so that nothing tells from where.
+    /// Whether it is a replica without an origin, so that nothing tells where it came from.
     is_untraced: bool,
 }
 
@@ -94,7 +93,7 @@ impl Exchange {
 impl KeyTask<'_> {
     /// `is_whole`: compare all versions, not only the newest.
     #[boxed]
-    pub(crate) async fn sync_merged(&mut self, is_whole: bool) -> Result<(), ReplicationError> {
+    pub(crate) async fn sync_ringfort(&mut self, is_whole: bool) -> Result<(), ReplicationError> {
         if is_whole || !self.merge_window(false).await? {
             self.merge_window(true).await?;
         }
@@ -199,7 +198,7 @@ impl KeyTask<'_> {
     }
 
     /// Whether the paired site is owed a marker by which the rules here have expired one of its own objects.
-    /// One that an earlier release kept back in this term stays, or an upgrade would begin to delete copies.
+    /// One from this term whose event has passed without sending it stays, or a later look would begin to delete copies.
     fn goes_back(&self, version: &HistoryEntry, origin: &Origin) -> bool {
         let since_ms = self.link.bucket.role.as_ref().map(|it| it.since_ms);
         let is_new = self.work.first_new.is_some_and(|it| it <= version.position);
@@ -216,9 +215,6 @@ impl KeyTask<'_> {
         missing: Vec<usize>,
     ) -> Result<BTreeSet<Ballot>, ReplicationError> {
         let (link, mut left_out, mut surveyed) = (self.link, BTreeSet::new(), None);
-        if !link.can(Capability::Merge) {
-            return Ok(left_out);
-        }
         for index in missing {
             let version = &versions[index];
             let held = self.held(version).await?;
@@ -375,7 +371,7 @@ impl KeyTask<'_> {
         let place = VersionPosition {
             id: entry.id.clone(),
             modified_ms: entry.modified_ms,
-            // A receiver that has been replaced by an earlier release must not take an insertion for an append.
+            // No version has this position, so an insertion can never pass for an append.
             after: if insertion.is_some() {
                 Some(Ballot::ZERO)
             } else {
@@ -434,7 +430,7 @@ impl KeyTask<'_> {
 
     /// An object's ACL, if the destination takes ACLs.
     pub(crate) fn acl_to_send(&self, head: &ObjectHead) -> Option<ReplicaAcl> {
-        ReplicaAcl::of(&head.extensions).filter(|_| self.link.can(Capability::Mirror))
+        ReplicaAcl::of(&head.extensions).filter(|_| self.link.is_pair())
     }
 
     /// The same, if the destination may have the object without it.
@@ -509,7 +505,7 @@ impl KeyTask<'_> {
             ..LabelMerge::of(&head.extensions)
         };
         let digest = merge.labels.digest();
-        let message = if self.link.can(Capability::Exact) {
+        let message = if self.link.is_pair() {
             let labels = LeaderLabels::new(merge, !self.link.bucket.has_replicas);
             Message::MirrorLabels(id.to_owned(), Box::new(labels))
         } else {

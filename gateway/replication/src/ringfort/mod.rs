@@ -1,9 +1,9 @@
 //! Sends a key to another Ringfort.
 
+mod changes;
 mod client;
-pub(crate) mod exact;
 mod merge;
+pub(crate) mod null;
 mod pieces;
 mod placement;
-pub(crate) mod plan;
 mod survey;

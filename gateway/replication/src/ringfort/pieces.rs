@@ -6,7 +6,6 @@
 use crate::ReplicationError;
 use crate::link::body::{BodyRange, IDLE_ROUNDS_MAX, PIECES_AT_ONCE};
 use crate::link::key::KeyTask;
-use crate::protocol::capability::Capability;
 use crate::protocol::message::VersionPosition;
 use crate::protocol::piece::PieceMessage;
 use crate::state::line::{Cargo, Room, unavailable};
@@ -96,23 +95,18 @@ impl KeyTask<'_> {
         version: &Arc<ObjectVersion>,
         (id, modified_ms): (&str, u64),
         replica: &ReplicaObject,
-    ) -> Result<Option<(Cargo, Payload)>, ReplicationError> {
+    ) -> Result<Option<Payload>, ReplicationError> {
         let (link, size) = (self.link, replica.size);
         self.mode.admit(size > WHOLE_BYTES)?;
         let is_sealed = matches!(replica.body, ReplicaBody::Sealed { .. });
         let suits_line = size <= link.remote.line.window().piece_bytes().max(WHOLE_BYTES);
-        if suits_line || !link.can(Capability::Pieces) {
+        if suits_line {
             let payload = if is_sealed {
                 self.sealed_payload(version, 0..usize::MAX).await?
             } else {
                 self.payload(version, BodyRange::Plain(0..size), size)
             };
-            let cargo = if suits_line {
-                Cargo::Piece
-            } else {
-                Cargo::Part
-            };
-            return Ok(Some((cargo, payload)));
+            return Ok(Some(payload));
         }
         let units = if is_sealed {
             Units::of_chunks(&self.object().sealed_chunk_sizes(version).await?)
@@ -137,14 +131,16 @@ impl KeyTask<'_> {
     /// Lets `append` send the request that adds the version.
     pub(crate) async fn send_append<T, F>(
         &self,
-        body: Option<(Cargo, Payload)>,
+        body: Option<Payload>,
         append: impl FnOnce(Option<Payload>) -> F,
     ) -> Result<T, ReplicationError>
     where
         F: Future<Output = Result<T, ReplicationError>>,
     {
         if let Some(body) = body {
-            return self.send_whole(body, |payload| append(Some(payload))).await;
+            return self
+                .send_whole((Cargo::Piece, body), |payload| append(Some(payload)))
+                .await;
         }
         match append(None).await {
             // The answer to an earlier try may have been lost. The next look at the key tells.

@@ -1,4 +1,4 @@
-//! Decides where a version goes in the history of a Ringfort that merges. Pure. Histories are oldest first.
+//! Decides where a version goes in the history of another Ringfort. Pure. Histories are oldest first.
 //!
 //! A version goes above everything that it followed here, and below everything that follows it here. No clock takes part in that.
 //! Dates only order it against *rivals*: the destination's versions in between, of which this bucket knows nothing.
@@ -49,7 +49,7 @@ impl Contest<'_> {
     }
 
     /// Whether a rival is another site's write. Otherwise it is the marker of a lifecycle rule, or it came from here and was deleted
-    /// for good. A replica without an origin is taken for the latter, as earlier releases do.
+    /// for good. A replica without an origin is taken for the latter.
     fn is_write(&self, rival: &VersionEntry) -> bool {
         match self.origins.get(&rival.position) {
             Some(origin) => !origin.is_expiry && !origin.sites.contains(&self.site),
@@ -82,7 +82,7 @@ pub(crate) fn disputed(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ringfort::plan::tests::history;
+    use crate::ringfort::null::tests::history;
 
     /// The destination's history once the version `id` has arrived.
     fn merged(source: &str, destination: &str, id: &str) -> String {

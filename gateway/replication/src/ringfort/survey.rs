@@ -1,4 +1,4 @@
-//! Asks a Ringfort that merges about a key.
+//! Asks another Ringfort about a key.
 
 use crate::ReplicationError;
 use crate::link::Link;

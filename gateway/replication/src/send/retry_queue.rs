@@ -48,8 +48,7 @@ impl RetryEntry {
 pub(crate) struct RetryQueue<'a> {
     catalog: &'a Catalog,
     folder: String,
-    /// `None` while the feature level allows no overflow.
-    overflow_folder: Option<String>,
+    overflow_folder: String,
     /// The time, by the key's hash.
     index: Mutex<BTreeMap<String, u64>>,
 }
@@ -60,7 +59,7 @@ impl Replicator {
         RetryQueue {
             catalog: &self.catalog,
             folder: format!("parked/{link}/"),
-            overflow_folder: self.has_background().then(|| format!("overflow/{link}/")),
+            overflow_folder: format!("overflow/{link}/"),
             index: Mutex::default(),
         }
     }
@@ -131,11 +130,10 @@ impl RetryQueue<'_> {
     }
 
     async fn overflow_of(&self, key: &RetryEntry) -> Result<Vec<String>, CatalogError> {
-        let folder = self.overflow_folder.as_ref();
-        let Some(folder) = folder.filter(|_| encode(&key.work).len() > WORK_BYTES_MAX / 2) else {
+        if encode(&key.work).len() <= WORK_BYTES_MAX / 2 {
             return Ok(Vec::new());
-        };
-        let folder = format!("{folder}{}/", hash_of(&key.work.key));
+        }
+        let folder = format!("{}{}/", self.overflow_folder, hash_of(&key.work.key));
         let names = self.catalog.replication_records(&folder).await?;
         Ok(names.iter().map(|it| format!("{folder}{it}")).collect())
     }
@@ -143,9 +141,7 @@ impl RetryQueue<'_> {
     /// Stores what does not fit into the key's own register, and returns the registers that this makes needless. They are named
     /// after their contents, so no deletion is ever overwritten.
     async fn write_overflow(&self, key: &mut RetryEntry) -> Result<Vec<String>, CatalogError> {
-        let Some(folder) = &self.overflow_folder else {
-            return Ok(Vec::new());
-        };
+        let folder = &self.overflow_folder;
         let (mut needless, hash) = (self.overflow_of(key).await?, hash_of(&key.work.key));
         let mut pieces = split(key.work.clone()).into_iter();
         if let Some(first) = pieces.next() {
@@ -177,19 +173,13 @@ impl RetryQueue<'_> {
             let index = self.index.lock();
             (index.get(&hash).copied(), index.len())
         };
-        let too_much = |remedy: &str, why: &str| {
-            ReplicationError::Invalid(format!(
-                "too much has failed to go on past a key{remedy}: {why}"
-            ))
-        };
         if before.is_none() && count >= KEYS_MAX {
-            return Err(too_much("", &key.error));
+            return Err(ReplicationError::Invalid(format!(
+                "too much has failed to go on past a key: {}",
+                key.error
+            )));
         }
         let needless = self.write_overflow(&mut key).await?;
-        if encode(&key).len() > RECORD_BYTES_MAX {
-            let remedy = " (`ringfort layout apply --level 4` lifts that limit)";
-            return Err(too_much(remedy, &key.error));
-        }
         let since_ms = before.map_or(since_ms, |it| it.min(since_ms));
         self.write(&self.name(&hash, since_ms), Some(&key)).await?;
         self.index.lock().insert(hash.clone(), since_ms);
@@ -279,7 +269,7 @@ mod tests {
         let [deposed, current] = [(); 2].map(|()| RetryQueue {
             catalog: &catalog,
             folder: "parked/link/".to_owned(),
-            overflow_folder: None,
+            overflow_folder: "overflow/link/".to_owned(),
             index: Mutex::default(),
         });
         let failure = |failed_ms| RetryEntry {
@@ -304,7 +294,7 @@ mod tests {
         let queue = RetryQueue {
             catalog: &catalog,
             folder: "parked/link/".to_owned(),
-            overflow_folder: Some("overflow/link/".to_owned()),
+            overflow_folder: "overflow/link/".to_owned(),
             index: Mutex::default(),
         };
         let mut work = KeyWork::new(ObjectKey::parse("key").unwrap(), SyncReason::Copy);

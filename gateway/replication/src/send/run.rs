@@ -8,7 +8,6 @@ use crate::link::Link;
 use crate::link::key::KeyWork;
 use crate::link::reason::SyncReason;
 use crate::link::remotes::KEYS_AT_ONCE;
-use crate::protocol::capability::Capability;
 use crate::send::retry_queue::RetryQueue;
 use crate::send::settle::{LinkRun, Origin};
 use crate::send::transfer_queue::TransferQueue;
@@ -282,9 +281,7 @@ impl Replicator {
         }
         let rules = rules_digest(bucket, &name.destination);
         if progress.rules != Some(rules) {
-            let has_acls = run.link.can(Capability::Mirror);
-            self.update_mirror(name, |it| it.has_acls = has_acls)
-                .await?;
+            self.update_mirror(name, |it| it.has_acls = true).await?;
         }
         progress.begin_pass(rules, run.link.incarnation(), now_ms);
         run.link.is_settling = progress.settling.is_some();
@@ -345,20 +342,17 @@ impl LinkRun<'_> {
         progress: &Progress,
     ) -> Result<(), ReplicationError> {
         let (link, mut keys) = (&self.link, BTreeMap::new());
-        let merges = link.can(Capability::Merge);
         for KeyEvent { key, event } in events {
             let replicates_deletes =
                 link.replicates_deletes(key.as_str()) && event.source.cause != Cause::Lifecycle;
             let is_ignored = match event.kind {
-                EventKind::AclPut => !link.can(Capability::Mirror),
+                EventKind::AclPut => !link.is_pair(),
                 EventKind::Transition
                 | EventKind::RestorePost
                 | EventKind::RestoreCompleted { .. }
                 | EventKind::RestoreDelete => true,
                 // Any other store needs its current version put right, and cannot send anything back.
-                _ if !link.is_exact() => false,
-                // Only a Ringfort that merges can be told where a replica has been.
-                _ if event.source.cause == Cause::Replication && !merges => true,
+                _ if link.is_plain() => false,
                 kind => kind == EventKind::Delete && !replicates_deletes,
             };
             if is_ignored || link.rules_of(key.as_str()).next().is_none() {
@@ -434,18 +428,6 @@ impl LinkRun<'_> {
                 .filter(|it| *it <= self.replicator.now_ms() + MINUTE_MS)
                 .unwrap_or(0);
             let name = history.key.as_str().to_owned();
-            // Sending only the current object of a lost key would leave its older versions out for good.
-            let is_shown = history
-                .versions
-                .last()
-                .is_some_and(|it| it.object.is_some());
-            let is_own = history.versions.iter().all(|it| !it.has_original_id);
-            let only_appends = link.is_exact() && !link.can(Capability::Merge);
-            let reason = if is_shown && is_own && only_appends {
-                SyncReason::Copy
-            } else {
-                reason
-            };
             let work = KeyWork::new(history.key, reason);
             (
                 name,

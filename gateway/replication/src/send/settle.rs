@@ -6,7 +6,6 @@ use crate::error::shorten;
 use crate::link::Link;
 use crate::link::key::{KeyTask, KeyWork};
 use crate::link::mode::Mode;
-use crate::protocol::capability::Capability;
 use crate::send::retry_queue::{RetryEntry, RetryQueue};
 use crate::send::transfer_queue::{Ticket, TransferQueue};
 use crate::state::line::promptly;
@@ -257,7 +256,7 @@ impl LinkRun<'_> {
             sleep_until(end.min(Instant::now() + PATIENCE)).await;
         }
         is_slow.store(true, Ordering::Relaxed);
-        if !self.link.is_exact() {
+        if self.link.is_plain() {
             sleep(GRACE).await;
             self.has_doubt.store(true, Ordering::Relaxed);
         }
@@ -282,7 +281,8 @@ impl KeyTask<'_> {
             };
             match &error {
                 ReplicationError::Deferred => return Ok(Some(error)),
-                ReplicationError::Local(OperationError::BucketChanged) => return Err(error),
+                ReplicationError::Local(OperationError::BucketChanged)
+                | ReplicationError::SiteTooOld => return Err(error),
                 ReplicationError::Remote(RemoteError::Refused { status: 412, .. })
                 | ReplicationError::Local(_) => {}
                 ReplicationError::Remote(remote) | ReplicationError::DeletionRefused(remote) => {
@@ -316,12 +316,10 @@ impl KeyTask<'_> {
     async fn sync(&mut self, is_whole: bool) -> Result<(), ReplicationError> {
         // If the newest version is damaged, the older ones still need their copies.
         skip_damaged(self.decide_earlier_write().await)?;
-        if self.link.can(Capability::Merge) {
-            self.sync_merged(is_whole).await
-        } else if self.link.is_exact() {
-            self.sync_exact(is_whole).await
-        } else {
+        if self.link.is_plain() {
             self.sync_plain().await
+        } else {
+            self.sync_ringfort(is_whole).await
         }
     }
 }

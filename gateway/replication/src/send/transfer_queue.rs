@@ -1,4 +1,4 @@
-//! The keys that a link's runs have left to the background. It needs feature level 4.
+//! The keys that a link's runs have left to the background.
 //!
 //! Each piece of work has a register, whose name is a *ticket*: it tells what the work holds up, so one listing serves the status. Only
 //! a run adds work, and it sends nothing of a key that has a ticket. A transfer deletes the work that it has done. If it fails, it adds
@@ -11,7 +11,6 @@ use crate::state::record::{LinkIncarnation, LinkName, hash_of};
 use parking_lot::Mutex;
 use ringfort_admin_api::feed::FeedPosition;
 use ringfort_catalog::{Catalog, CatalogError};
-use ringfort_ring::level;
 use ringfort_types::extensions::encode;
 use ringfort_types::id::ObjectKey;
 use ringfort_wire::task::boxed;
@@ -170,26 +169,18 @@ pub(crate) struct Claim {
 
 pub(crate) struct TransferQueue<'a> {
     catalog: &'a Catalog,
-    /// `None` while the feature level allows no queue.
-    folder: Option<String>,
+    folder: String,
     index: Mutex<Tickets>,
     /// The keys that this run has moved into the retry queue.
     parked: Mutex<Vec<Claim>>,
 }
 
 impl Replicator {
-    /// Whether the feature level lets links send keys in the background.
-    pub(crate) fn has_background(&self) -> bool {
-        self.catalog
-            .level()
-            .is_some_and(|level| level >= level::BACKGROUND_TRANSFERS)
-    }
-
     /// A link's queue. It seems empty until it is [loaded](TransferQueue::load).
     pub(crate) fn transfer_queue(&self, link: &LinkName) -> TransferQueue<'_> {
         TransferQueue {
             catalog: &self.catalog,
-            folder: self.has_background().then(|| format!("transfer/{link}/")),
+            folder: format!("transfer/{link}/"),
             index: Mutex::default(),
             parked: Mutex::default(),
         }
@@ -226,15 +217,13 @@ impl TransferQueue<'_> {
     #[boxed]
     async fn list_from(&self, prefix: &str) -> Result<Tickets, CatalogError> {
         let mut tickets = Tickets::default();
-        if let Some(folder) = &self.folder {
-            let folder = format!("{folder}{prefix}");
-            let names = self.catalog.replication_records(&folder).await?;
-            for ticket in names
-                .iter()
-                .filter_map(|it| Ticket::parse(&format!("{prefix}{it}")))
-            {
-                tickets.insert(ticket);
-            }
+        let folder = format!("{}{prefix}", self.folder);
+        let names = self.catalog.replication_records(&folder).await?;
+        for ticket in names
+            .iter()
+            .filter_map(|it| Ticket::parse(&format!("{prefix}{it}")))
+        {
+            tickets.insert(ticket);
         }
         Ok(tickets)
     }
@@ -250,7 +239,7 @@ impl TransferQueue<'_> {
     }
 
     pub(crate) fn has_room(&self) -> bool {
-        self.folder.is_some() && self.index.lock().0.len() < KEYS_MAX
+        self.index.lock().0.len() < KEYS_MAX
     }
 
     pub(crate) fn is_crowded(&self) -> bool {
@@ -434,7 +423,7 @@ impl TransferQueue<'_> {
     }
 
     fn register(&self, ticket: &Ticket) -> String {
-        format!("{}{ticket}", self.folder.as_deref().unwrap_or_default())
+        format!("{}{ticket}", self.folder)
     }
 }
 
@@ -487,7 +476,7 @@ mod tests {
     fn queue_in(catalog: &Catalog) -> TransferQueue<'_> {
         TransferQueue {
             catalog,
-            folder: Some("transfer/link/".to_owned()),
+            folder: "transfer/link/".to_owned(),
             index: Mutex::default(),
             parked: Mutex::default(),
         }

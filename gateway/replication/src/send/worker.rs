@@ -230,7 +230,7 @@ impl Replicator {
             return Ok((None, Vec::new()));
         };
         if is_new {
-            // It may come from an earlier release, or from a backup.
+            // Its writer may have no record, for example after a backup was loaded.
             let noted = self.note_writer(&found.bucket, &name.destination, false);
             noted.await?;
         }

@@ -6,10 +6,10 @@ use ringfort_s3::replication::ReplicationDestination;
 
 pub use ringfort_admin_api::site::SITE_REMOTE;
 
-/// The query parameter that tells the paired site which revision it has shown. Older releases ignore it.
+/// The query parameter that tells the paired site which revision it has shown.
 pub const SITE_REVISION: &str = "site-revision";
 
-/// The query parameter that says which of all buckets with its name a change belongs to. Older releases ignore it.
+/// The query parameter that says which of all buckets with its name a change belongs to.
 pub const SITE_BUCKET: &str = "site-bucket";
 
 /// What a link to the paired site waits for.

@@ -232,7 +232,7 @@ impl Progress {
         self.settling.is_some() && !self.is_unsettled()
     }
 
-    /// A gateway of 0.5.0 may have postponed the comparison that completes a copy.
+    /// The comparison that completes a copy is due at once, whatever time the record names.
     fn is_comparison_due(&self, now_ms: u64) -> bool {
         is_due(self.check_ms, now_ms) || self.is_completing_copy()
     }
@@ -263,7 +263,7 @@ impl Progress {
         });
     }
 
-    /// Notes that a write to a store without exact histories may land late. The comparison waits until it has.
+    /// Notes that a write to a store that is no Ringfort may land late. The comparison waits until it has.
     pub(crate) fn doubt(&mut self, now_ms: u64) {
         if self.incarnation.is_none() {
             self.doubt_ms = now_ms + 5 * MINUTE_MS;

@@ -5,11 +5,9 @@
 use ringfort_admin_api::failover::{HandoverOutcome, PostHandover, RoleChange};
 use ringfort_admin_api::identity::{IdentityChange, PostIdentityChange};
 use ringfort_admin_api::site::{AddSite, InviteSite, SiteDifferenceKind, SiteOptions};
-use ringfort_catalog::{Catalog, IdentityKind, NewKey, Role};
+use ringfort_catalog::Catalog;
 use ringfort_gateway::Gateway;
 use ringfort_import::SourceClient;
-use ringfort_ring::change::LayoutChange;
-use ringfort_ring::level::Level;
 use ringfort_tests::clients::client::create_bucket;
 use ringfort_tests::whole::calm::on_cluster_with;
 use ringfort_tests::whole::cluster::Cluster;
@@ -35,21 +33,21 @@ struct Site {
     directory: Arc<SimulatedDirectory>,
 }
 
-fn small(level: u8) -> Settings {
+fn small() -> Settings {
     Settings {
         nodes: 1,
         gateways: 1,
         partitions: 1,
-        ..Settings::calm_at(level)
+        ..Settings::calm()
     }
 }
 
-/// The second site, which has this feature level, follows the first.
-fn on_pair(level: u8, test: impl AsyncFnOnce(Site, Site) + Send + 'static) {
-    on_cluster_with(1, small(6), move |first| async move {
+/// The second site follows the first.
+fn on_pair(test: impl AsyncFnOnce(Site, Site) + Send + 'static) {
+    on_cluster_with(1, small(), move |first| async move {
         let (folder, trace) = (tempfile::tempdir_in(quick_folder()), Trace::new(false));
         let folder = folder.unwrap();
-        let second = Arc::new(Cluster::new(2, &small(level), folder.path(), &trace, None));
+        let second = Arc::new(Cluster::new(2, &small(), folder.path(), &trace, None));
         second.form().await.unwrap();
         for (cluster, other) in [(&first, &second), (&second, &first)] {
             let wire = Arc::new(Wire::new(other.gateways.clone(), false));
@@ -167,7 +165,7 @@ impl Site {
 
 #[test]
 fn a_follower_gets_departures_and_writes_nobody() {
-    on_pair(6, async |here, there| {
+    on_pair(async |here, there| {
         let both = [&here, &there];
         let (ann, bob) = (hire(&both, "ann").await, hire(&both, "bob").await);
         assert_eq!(here.sync().await, []);
@@ -196,7 +194,7 @@ fn a_follower_gets_departures_and_writes_nobody() {
 
 #[test]
 fn a_check_that_follows_changes_no_rights_and_fills_no_log() {
-    on_pair(6, async |here, there| {
+    on_pair(async |here, there| {
         let ann = hire(&[&here, &there], "ann").await;
         here.sync().await;
         let state = async |site: &Site| {
@@ -213,7 +211,7 @@ fn a_check_that_follows_changes_no_rights_and_fills_no_log() {
 
 #[test]
 fn after_a_switch_only_the_new_leader_checks() {
-    on_pair(6, async |here, there| {
+    on_pair(async |here, there| {
         let (ann, bob) = (
             hire(&[&here, &there], "ann").await,
             hire(&[&here, &there], "bob").await,
@@ -238,7 +236,7 @@ fn after_a_switch_only_the_new_leader_checks() {
 /// follower does not arrive. If that check counted for them, their keys would work there for ever.
 #[test]
 fn a_check_gives_no_time_to_people_who_differ_at_the_follower() {
-    on_pair(6, async |here, there| {
+    on_pair(async |here, there| {
         let both = [&here, &there];
         let (ann, bob) = (hire(&both, "ann").await, hire(&both, "bob").await);
         here.sync().await;
@@ -274,39 +272,8 @@ fn a_check_gives_no_time_to_people_who_differ_at_the_follower() {
 }
 
 #[test]
-fn a_follower_below_the_level_gets_everything_but_people() {
-    on_pair(5, async |here, there| {
-        let ann = hire(&[&here], "ann").await;
-        let local = here.catalog().create_key(NewKey::drawn(Role::Admin)).await;
-        let refused = (
-            SiteDifferenceKind::Refused,
-            "people and linked groups".to_owned(),
-        );
-        assert_eq!(here.sync().await, [refused]);
-        let catalog = there.catalog();
-        let copy = catalog.access_key(&local.unwrap().id).await;
-        assert!(copy.unwrap().is_some());
-        // Local members need the group's denial.
-        let group = catalog.identity("root", IdentityKind::Group, "restricted");
-        assert_eq!(group.await.unwrap().inline.len(), 1);
-        assert_eq!(there.access(&ann).await, Stopped);
-        let refusal = there.sign_in("ann").await.unwrap_err();
-        assert!(
-            refusal.contains("`ringfort layout apply --level 6`"),
-            "{refusal}"
-        );
-
-        let raise = LayoutChange::SetLevel(Level(6));
-        there.cluster.operator.change(raise).await.unwrap();
-        sleep(Duration::from_secs(5)).await;
-        assert_eq!(here.sync().await, []);
-        assert_eq!(there.access(&ann).await, Allowed);
-    });
-}
-
-#[test]
 fn a_wrong_filter_hides_no_denial_from_somebody_who_gains_a_right() {
-    on_cluster_with(1, small(6), async |cluster| {
+    on_cluster_with(1, small(), async |cluster| {
         let site = Site::start(cluster).await;
         link_groups(&site.catalog()).await.unwrap();
         let (ann, bob) = (hire(&[&site], "ann").await, hire(&[&site], "bob").await);
@@ -331,7 +298,7 @@ fn a_wrong_filter_hides_no_denial_from_somebody_who_gains_a_right() {
 
 #[test]
 fn a_wrong_filter_hides_no_denial_from_somebody_who_joins_its_group_later() {
-    on_cluster_with(1, small(6), async |cluster| {
+    on_cluster_with(1, small(), async |cluster| {
         let site = Site::start(cluster).await;
         link_groups(&site.catalog()).await.unwrap();
         let (ann, bob) = (hire(&[&site], "ann").await, hire(&[&site], "bob").await);
@@ -350,7 +317,7 @@ fn a_wrong_filter_hides_no_denial_from_somebody_who_joins_its_group_later() {
 
 #[test]
 fn after_a_restore_keys_wait_for_a_check() {
-    on_cluster_with(1, small(6), async |cluster| {
+    on_cluster_with(1, small(), async |cluster| {
         let site = Site::start(Arc::clone(&cluster)).await;
         link_groups(&site.catalog()).await.unwrap();
         let (ann, bob) = (hire(&[&site], "ann").await, hire(&[&site], "bob").await);

@@ -39,13 +39,18 @@ pub enum Fate {
 
 /// Gets the method, the path and the query as one line.
 type Fault = Box<dyn FnMut(&str) -> Fate + Send>;
+type RequestEdit = Box<dyn Fn(&mut Request<Bytes>) + Send>;
+/// Also gets the body of the request.
+type AnswerEdit = Box<dyn Fn(&Bytes, &mut Response<Bytes>) + Send>;
 
 /// Carries requests to the first gateway of a cluster.
 pub struct Wire {
     gateways: Arc<dyn Reach>,
     /// Whether the cluster passes for any other S3 store.
     is_plain: bool,
-    is_old: AtomicBool,
+    lacks_conditions: AtomicBool,
+    request_edit: Mutex<RequestEdit>,
+    answer_edit: Mutex<AnswerEdit>,
     /// The clock that dates the answers. Without one, they have no date.
     clock: Mutex<Option<Environment>>,
     fault: Mutex<Fault>,
@@ -61,7 +66,9 @@ impl Wire {
         Self {
             gateways,
             is_plain,
-            is_old: AtomicBool::new(false),
+            lacks_conditions: AtomicBool::new(false),
+            request_edit: Mutex::new(Box::new(|_| ())),
+            answer_edit: Mutex::new(Box::new(|_, _| ())),
             clock: Mutex::default(),
             fault: Mutex::new(Box::new(|_| Fate::Answered)),
             held: Mutex::default(),
@@ -69,9 +76,19 @@ impl Wire {
         }
     }
 
-    /// From now on, the cluster passes for a Ringfort without capabilities, or for another store without conditional writes.
-    pub fn pass_for_old(&self) {
-        self.is_old.store(true, Ordering::Relaxed);
+    /// From now on, the cluster passes for a store without conditional writes.
+    pub fn refuse_conditions(&self) {
+        self.lacks_conditions.store(true, Ordering::Relaxed);
+    }
+
+    /// From now on, `edit` changes each request, after it was signed.
+    pub fn edit_requests(&self, edit: impl Fn(&mut Request<Bytes>) + Send + 'static) {
+        *self.request_edit.lock() = Box::new(edit);
+    }
+
+    /// From now on, `edit` changes each answer. It also gets the body of the request.
+    pub fn edit_answers(&self, edit: impl Fn(&Bytes, &mut Response<Bytes>) + Send + 'static) {
+        *self.answer_edit.lock() = Box::new(edit);
     }
 
     /// From now on, answers have a `Date` by this clock.
@@ -113,7 +130,9 @@ impl Wire {
         statuses
     }
 
-    async fn forward(&self, request: Request<Bytes>) -> Option<Response<Bytes>> {
+    async fn forward(&self, mut request: Request<Bytes>) -> Option<Response<Bytes>> {
+        (self.request_edit.lock())(&mut request);
+        let asked = request.body().clone();
         let mut request = request.map(Full::new);
         let host = request.uri().authority()?.as_str().parse().ok()?;
         request.headers_mut().insert("host", host);
@@ -127,15 +146,16 @@ impl Wire {
         if let Some(clock) = &*self.clock.lock() {
             set_date(&mut head.headers, clock.now_ms());
         }
-        if self.is_old.load(Ordering::Relaxed) {
-            head.headers.remove(CAPABILITIES_HEADER);
-        }
         if self.is_plain {
+            head.headers.remove("server");
+            head.headers.remove(CAPABILITIES_HEADER);
             head.headers.remove(INCARNATION_HEADER);
             head.headers.remove(OBJECT_LOCK_HEADER);
         }
         let body = body.collect().await.ok()?.to_bytes();
-        Some(Response::from_parts(head, body))
+        let mut answer = Response::from_parts(head, body);
+        (self.answer_edit.lock())(&asked, &mut answer);
+        Some(answer)
     }
 }
 
@@ -154,7 +174,7 @@ impl HttpClient for Wire {
             let is_conditional = ["if-match", "if-none-match"]
                 .iter()
                 .any(|it| request.headers().contains_key(*it));
-            if is_conditional && self.is_old.load(Ordering::Relaxed) {
+            if is_conditional && self.lacks_conditions.load(Ordering::Relaxed) {
                 return Ok(error(501, "NotImplemented", "No conditions"));
             }
             let fate = (self.fault.lock())(&line);

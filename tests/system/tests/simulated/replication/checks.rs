@@ -120,22 +120,19 @@ fn adding_a_rule_again_copies_what_exists() {
 
 #[test]
 fn a_lost_older_version_is_a_problem_until_it_is_accepted() {
-    for is_plain in [false, true] {
-        on_sites(is_plain, async |here, there| {
-            here.wire.pass_for_old();
-            here.replicate_and_idle().await;
-            there.purge("key", |index| index == 1).await;
-            let missing = [("key".to_owned(), DifferenceKind::Missing)];
-            assert_eq!(here.differences().await, missing);
-            here.restart_gateways().await;
-            here.act(LinkAction::Resync).await;
-            assert!(!here.wait().await);
-            assert_eq!(here.link().await.problems(), [LinkProblem::Faults]);
-            assert_eq!(here.accept().await, ["key"]);
-            assert_eq!(here.link().await.problems(), []);
-            assert!(here.wait().await);
-        });
-    }
+    on_sites(true, async |here, there| {
+        here.replicate_and_idle().await;
+        there.purge("key", |index| index == 1).await;
+        let missing = [("key".to_owned(), DifferenceKind::Missing)];
+        assert_eq!(here.differences().await, missing);
+        here.restart_gateways().await;
+        here.act(LinkAction::Resync).await;
+        assert!(!here.wait().await);
+        assert_eq!(here.link().await.problems(), [LinkProblem::Faults]);
+        assert_eq!(here.accept().await, ["key"]);
+        assert_eq!(here.link().await.problems(), []);
+        assert!(here.wait().await);
+    });
 }
 
 #[test]

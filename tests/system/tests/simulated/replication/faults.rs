@@ -155,7 +155,7 @@ fn a_comparison_follows_the_copy() {
 
 #[test]
 fn delayed_labels_change_nothing() {
-    on_old_sites(async |here, there| {
+    on_sites(false, async |here, there| {
         here.send("PUT /bucket/key", "x").await;
         here.send("PUT /bucket/key?legal-hold", HOLD).await;
         here.replicate(rule()).await;
@@ -237,7 +237,7 @@ fn labels_that_have_arrived_without_an_answer_can_be_taken_back() {
 
 #[test]
 fn a_retry_during_a_copy_sends_the_older_versions_first() {
-    on_old_sites(async |here, there| {
+    on_sites(false, async |here, there| {
         let old = here.send("PUT /bucket/key", "old").await;
         here.replicate(rule()).await;
         here.wire.once("=ReplicateObject", Fate::Refused);

@@ -16,13 +16,11 @@ use ringfort_admin_api::failover::{
     UnsentRequest,
 };
 use ringfort_admin_api::site::{AddSite, ExistingItems, InviteSite, SiteOptions};
-use ringfort_ring::change::LayoutChange;
-use ringfort_ring::level::Level;
 
 const WITH_ACLS: &str = "<OwnershipControls><Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule></OwnershipControls>";
 const MISTYPED_KEY: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>aws:kms</SSEAlgorithm><KMSMasterKeyID>typo</KMSMasterKeyID></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
 
-async fn pair(leader: &Site, follower: &Site) {
+pub(super) async fn pair(leader: &Site, follower: &Site) {
     pair_with(leader, follower, false).await;
 }
 
@@ -32,11 +30,17 @@ async fn pair_with(leader: &Site, follower: &Site, version_deletes: bool) {
 }
 
 async fn begin_pair(leader: &Site, follower: &Site, version_deletes: bool) {
+    let request = invite(follower, version_deletes).await;
+    leader.gateway().sites().add(&request).await.unwrap();
+}
+
+/// Returns the request with which a leader accepts the invitation.
+pub(super) async fn invite(follower: &Site, version_deletes: bool) -> AddSite {
     let request = InviteSite {
         existing: Some(ExistingItems::Keep),
     };
     let invited = follower.gateway().sites().invite(&request).await.unwrap();
-    let request = AddSite {
+    AddSite {
         requires_schedule: false,
         invitation: Some(invited.invitation),
         options: SiteOptions {
@@ -45,11 +49,10 @@ async fn begin_pair(leader: &Site, follower: &Site, version_deletes: bool) {
             version_deletes,
             ..SiteOptions::default()
         },
-    };
-    leader.gateway().sites().add(&request).await.unwrap();
+    }
 }
 
-async fn settle(leader: &Site) {
+pub(super) async fn settle(leader: &Site) {
     leader.gateway().sites().sync(false).await.unwrap();
     leader.catch_up().await;
 }

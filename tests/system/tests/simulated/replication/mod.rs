@@ -3,15 +3,16 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 mod checks;
-mod exact;
 mod failover;
 mod faults;
 mod lines;
 mod merge;
 mod mirror;
 mod plain;
+mod ringfort;
 mod rules;
 mod site;
+mod too_old;
 
 use bytes::Bytes;
 use ringfort_admin_api::replication::{
@@ -20,7 +21,9 @@ use ringfort_admin_api::replication::{
 };
 use ringfort_gateway::Gateway;
 use ringfort_import::SourceClient;
+use ringfort_objects::System;
 use ringfort_replication::Replicator;
+use ringfort_s3::condition::WriteCondition;
 use ringfort_tests::clients::client::{Answer, Client, Request};
 use ringfort_tests::clients::document::Element;
 use ringfort_tests::model::digest::md5_base64;
@@ -30,6 +33,8 @@ use ringfort_tests::whole::many::quick_folder;
 use ringfort_tests::whole::settings::Settings;
 use ringfort_tests::whole::stores::wire::{Fate, Wire};
 use ringfort_tests::whole::trace::Trace;
+use ringfort_types::id::ObjectKey;
+use ringfort_types::manifest::Extensions;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -97,15 +102,6 @@ fn run_test(settings: Settings, is_plain: bool, test: BoxedTest<(Site, Site)>) {
         let lock = [("x-amz-bucket-object-lock-enabled", "true")];
         here.send_with("PUT /bucket", &lock, "").await;
         test((here, there)).await;
-    });
-}
-
-/// Two Ringforts that speak the first protocol, as they do while one is below feature level 4.
-fn on_old_sites(test: impl AsyncFnOnce(Site, Site) + Send + 'static) {
-    on_sites(false, async move |here, there| {
-        here.wire.pass_for_old();
-        there.wire.pass_for_old();
-        test(here, there).await;
     });
 }
 
@@ -386,6 +382,18 @@ impl Site {
         let large = "x".repeat(300_000);
         self.send_with(&put("encrypted"), &sse, &large).await;
         self.upload(&format!("{prefix}parts"), &[&large]).await;
+    }
+
+    /// Changes what is stored with a key's current version, as no request could.
+    async fn edit_stored(&self, key: &str, edit: impl Fn(&mut Extensions) + Send + Sync) {
+        let (gateway, key) = (self.gateway(), ObjectKey::parse(key).unwrap());
+        let bucket = gateway.catalog().require_bucket("bucket").await.unwrap();
+        let object = gateway.objects().object(&System, &bucket, &key);
+        let edited = object.relabel(None, &WriteCondition::None, None, |head| {
+            edit(&mut head.extensions);
+            Ok(true)
+        });
+        edited.await.unwrap();
     }
 
     /// Changes the tags and the lock of a version from [`Site::fill`].

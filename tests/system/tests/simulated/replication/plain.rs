@@ -1,8 +1,8 @@
 //! To a store that speaks only S3.
 
 use super::*;
-use ringfort_ring::change::LayoutChange;
-use ringfort_ring::level::Level;
+use ringfort_objects::history::{CopyCursor, destination_id};
+use ringfort_s3::replication::ReplicationDestination;
 
 #[test]
 fn the_copy_has_the_same_versions_in_the_same_order() {
@@ -109,6 +109,22 @@ async fn erase(here: &Site, version_id: &str) {
         .await;
 }
 
+/// Leaves a key as it may be stored: with copies, but without a cursor.
+async fn forget_cursor(here: &Site, key: &str) {
+    let (gateway, key) = (here.gateway(), ObjectKey::parse(key).unwrap());
+    let bucket = gateway.catalog().require_bucket("bucket").await.unwrap();
+    let empty = CopyCursor {
+        destination: destination_id(&ReplicationDestination::parse("other/bucket").unwrap()),
+        ..CopyCursor::default()
+    };
+    let object = gateway.objects().object(&System, &bucket, &key);
+    let cursor = async || CopyCursor::of(&object.state().await.unwrap(), empty.destination);
+    assert!(cursor().await.top.is_some());
+    let stored = object.record_replication(None, |_| (), Some(&empty));
+    stored.await.unwrap();
+    assert!(cursor().await.top.is_none());
+}
+
 async fn assert_next_write_arrives(here: &Site, there: &Site) {
     here.send("PUT /bucket/key", "next").await;
     here.wire.mend();
@@ -137,11 +153,8 @@ fn an_unrecorded_second_copy_gets_the_current_hold() {
         ("OFF", "ON", "OFF"),
         ("ON", "OFF", "ON"),
     ];
-    for (level, (first, sent, last)) in [3, 6]
-        .into_iter()
-        .flat_map(|level| holds.map(|it| (level, it)))
-    {
-        on_sites_with(Settings::calm_at(level), true, async move |here, there| {
+    for (first, sent, last) in holds {
+        on_sites(true, async move |here, there| {
             here.replicate(rule()).await;
             let header = [("x-amz-object-lock-legal-hold", first)];
             here.send_with("PUT /bucket/key", &header, "old").await;
@@ -160,7 +173,7 @@ fn an_unrecorded_second_copy_gets_the_current_hold() {
             here.wire.mend();
             here.catch_up().await;
             let found = there.header("key", "x-amz-object-lock-legal-hold").await;
-            assert_eq!(found, last, "at level {level}");
+            assert_eq!(found, last);
         });
     }
 }
@@ -194,9 +207,9 @@ fn an_unrecorded_copy_with_another_etag_does_not_pause_its_key() {
 }
 
 #[test]
-fn a_marker_from_below_level_4_above_a_purged_version_does_not_pause_its_key() {
+fn a_marker_above_a_purged_version_does_not_pause_a_key_without_a_cursor() {
     for (has_older, is_marker_erased) in [(true, false), (true, true), (false, true)] {
-        on_sites_with(Settings::calm_at(3), true, async move |here, there| {
+        on_sites(true, async move |here, there| {
             here.replicate(rule()).await;
             if has_older {
                 here.send("PUT /bucket/key", "old").await;
@@ -205,13 +218,11 @@ fn a_marker_from_below_level_4_above_a_purged_version_does_not_pause_its_key() {
             let marker = here.send("DELETE /bucket/key", "").await;
             here.catch_up().await;
             here.wire.cut();
+            forget_cursor(&here, "key").await;
             erase(&here, &erased).await;
             if is_marker_erased {
                 erase(&here, &marker).await;
             }
-            let raise = LayoutChange::SetLevel(Level(5));
-            here.cluster.operator.change(raise).await.unwrap();
-            pass_seconds(10).await;
             assert_next_write_arrives(&here, &there).await;
         });
     }
@@ -219,15 +230,14 @@ fn a_marker_from_below_level_4_above_a_purged_version_does_not_pause_its_key() {
 
 #[test]
 fn an_erasure_leaves_a_clients_marker_alone_although_the_key_has_no_cursor() {
-    on_sites_with(Settings::calm_at(3), true, async |here, there| {
+    on_sites(true, async |here, there| {
         here.replicate(rule()).await;
         here.send("PUT /bucket/key", "old").await;
         let erased = here.send("PUT /bucket/key", "erased").await;
         here.catch_up().await;
-        let raise = LayoutChange::SetLevel(Level(5));
-        here.cluster.operator.change(raise).await.unwrap();
         pass_seconds(90).await;
         here.wire.cut();
+        forget_cursor(&here, "key").await;
         there.send("DELETE /bucket/key", "").await;
         let unsent = here.send("PUT /bucket/key", "unsent").await;
         erase(&here, &erased).await;
@@ -239,8 +249,8 @@ fn an_erasure_leaves_a_clients_marker_alone_although_the_key_has_no_cursor() {
 }
 
 #[test]
-fn below_level_4_an_expired_version_does_not_pause_its_key() {
-    on_sites_with(Settings::calm_at(3), true, async |here, there| {
+fn an_expired_version_does_not_pause_a_key_without_a_cursor() {
+    on_sites(true, async |here, there| {
         here.expire(NONCURRENT).await;
         here.replicate(rule()).await;
         let hold = [("x-amz-object-lock-legal-hold", "ON")];
@@ -248,6 +258,7 @@ fn below_level_4_an_expired_version_does_not_pause_its_key() {
         here.send("PUT /bucket/key", "expired").await;
         here.catch_up().await;
         here.wire.cut();
+        forget_cursor(&here, "key").await;
         here.send("PUT /bucket/key", "new").await;
         pass_seconds(45).await;
         assert_eq!(here.history().await.len(), 2);
@@ -259,14 +270,15 @@ fn below_level_4_an_expired_version_does_not_pause_its_key() {
 }
 
 #[test]
-fn below_level_4_an_expiry_leaves_a_clients_restore_alone() {
-    on_sites_with(Settings::calm_at(3), true, async |here, there| {
+fn an_expiry_leaves_a_clients_restore_alone_although_the_key_has_no_cursor() {
+    on_sites(true, async |here, there| {
         here.replicate(rule()).await;
         here.send("PUT /bucket/key", "restored").await;
         here.send("PUT /bucket/key", "new").await;
         here.catch_up().await;
         // The comparison that follows the copy would find the restore too.
         pass_seconds(90).await;
+        forget_cursor(&here, "key").await;
         there.send("PUT /bucket/key", "restored").await;
         here.expire(NONCURRENT).await;
         pass_seconds(45).await;
@@ -276,41 +288,8 @@ fn below_level_4_an_expiry_leaves_a_clients_restore_alone() {
 }
 
 #[test]
-fn below_level_4_a_link_knows_its_marker_above_a_purged_version() {
-    on_sites_with(Settings::calm_at(3), true, async |here, there| {
-        here.replicate(rule()).await;
-        let ours = here.send("PUT /bucket/ours", "old").await;
-        let theirs = here.send("PUT /bucket/theirs", "old").await;
-        here.catch_up().await;
-        here.wire
-            .misbehave(|line| match line.starts_with("DELETE") {
-                true => Fate::Held,
-                false => Fate::Answered,
-            });
-        let marker = here.send("DELETE /bucket/ours", "").await;
-        pass_seconds(3).await;
-        here.wire.cut();
-        for (key, id) in [("ours", ours), ("ours", marker), ("theirs", theirs)] {
-            here.send(&format!("DELETE /bucket/{key}?versionId={id}"), "")
-                .await;
-        }
-        here.send("PUT /bucket/ours", "new").await;
-        here.send("PUT /bucket/theirs", "new").await;
-        // Both markers are dated after the new versions.
-        pass_seconds(10).await;
-        assert!(here.wire.release().await.contains(&204));
-        there.send("PUT /bucket/theirs", "a client's").await;
-        there.send("DELETE /bucket/theirs", "").await;
-        here.wire.mend();
-        pass_seconds(60).await;
-        assert_eq!(there.read("ours").await, "new");
-        assert_eq!(there.read("theirs").await, "NoSuchKey");
-    });
-}
-
-#[test]
-fn tags_that_change_before_and_after_the_level_is_raised_arrive() {
-    on_sites_with(Settings::calm_at(3), true, async |here, there| {
+fn tags_arrive_although_their_first_change_has_recorded_no_earlier_tags() {
+    on_sites(true, async |here, there| {
         const TAG: &str = "PUT /bucket/key?tagging";
         let tags = |value: &str| TAGS.replace("b c", value);
         here.replicate(rule()).await;
@@ -318,10 +297,13 @@ fn tags_that_change_before_and_after_the_level_is_raised_arrive() {
         here.send(TAG, &tags("sent")).await;
         here.catch_up().await;
         here.wire.cut();
-        here.send(TAG, &tags("before")).await;
-        let raise = LayoutChange::SetLevel(Level(5));
-        here.cluster.operator.change(raise).await.unwrap();
-        pass_seconds(10).await;
+        let before = vec![("a".to_owned(), "before".to_owned())];
+        here.edit_stored("key", |it| ringfort_types::labels::set_tags(it, &before))
+            .await;
+        here.edit_stored("key", |it| {
+            it.set_bytes(ringfort_types::form::ExtensionTag::EARLIER_TAGS, None)
+        })
+        .await;
         here.send(TAG, &tags("after")).await;
         here.send(TAG, &tags("last")).await;
         here.wire.mend();
@@ -336,30 +318,16 @@ fn tags_that_change_before_and_after_the_level_is_raised_arrive() {
 }
 
 #[test]
-fn only_below_level_4_an_erased_kms_version_pauses_its_key() {
-    for level in [3, 4] {
-        on_sites_with(Settings::calm_at(level), true, async move |here, there| {
-            here.replicate(rule()).await;
-            here.send("PUT /bucket/key", "old").await;
-            here.send_with("PUT /bucket/key", &KMS, "erased").await;
-            here.catch_up().await;
-            assert_eq!(there.read("key").await, "erased");
-            let id = here.header("key", "x-amz-version-id").await;
-            here.send(&format!("DELETE /bucket/key?versionId={id}"), "")
-                .await;
-            here.send("PUT /bucket/key", "new").await;
-            if level == 3 {
-                here.until(|it| it.parked_keys == 1).await;
-                let id = there.header("key", "x-amz-version-id").await;
-                there
-                    .send(&format!("DELETE /bucket/key?versionId={id}"), "")
-                    .await;
-                here.act(LinkAction::Retry).await;
-            }
-            here.catch_up().await;
-            assert_eq!(there.read("key").await, "new");
-        });
-    }
+fn an_erased_kms_version_does_not_pause_its_key() {
+    on_sites(true, async |here, there| {
+        here.replicate(rule()).await;
+        here.send("PUT /bucket/key", "old").await;
+        here.send_with("PUT /bucket/key", &KMS, "erased").await;
+        here.catch_up().await;
+        assert_eq!(there.read("key").await, "erased");
+        erase(&here, &here.header("key", "x-amz-version-id").await).await;
+        assert_next_write_arrives(&here, &there).await;
+    });
 }
 
 const KMS: [(&str, &str); 1] = [("x-amz-server-side-encryption", "aws:kms")];
@@ -403,8 +371,8 @@ fn a_key_that_was_just_erased_still_knows_its_copy() {
 
 #[test]
 fn an_unrecorded_encrypted_copy_is_told_by_its_contents() {
-    for level in [3, 5] {
-        on_sites_with(Settings::calm_at(3), true, async move |here, there| {
+    for has_cursors in [true, false] {
+        on_sites(true, async move |here, there| {
             here.replicate(rule()).await;
             here.send("PUT /bucket/ours", "old").await;
             here.send("PUT /bucket/theirs", "old").await;
@@ -413,10 +381,9 @@ fn an_unrecorded_encrypted_copy_is_told_by_its_contents() {
             land_unrecorded((&here, &there), "PUT", write).await;
             here.send_with("PUT /bucket/theirs", &KMS, "new").await;
             there.send_with("PUT /bucket/theirs", &KMS, "not").await;
-            if level > 3 {
-                let raise = LayoutChange::SetLevel(Level(level));
-                here.cluster.operator.change(raise).await.unwrap();
-                pass_seconds(10).await;
+            if !has_cursors {
+                forget_cursor(&here, "ours").await;
+                forget_cursor(&here, "theirs").await;
             }
             assert_only_ours_arrives(&here, &there).await;
             assert_eq!(there.history().await.len(), 4);
@@ -469,7 +436,7 @@ fn an_unrecorded_copy_loses_only_the_hold_that_it_got_from_here() {
 #[test]
 fn a_write_that_lands_late_is_put_right() {
     on_sites(true, async |here, there| {
-        here.wire.pass_for_old();
+        here.wire.refuse_conditions();
         here.replicate(rule()).await;
         // The comparison that follows the copy would find it too.
         pass_seconds(90).await;

@@ -134,7 +134,7 @@ fn only_an_operator_lets_two_accounts_write_into_one_copy() {
         here.act(LinkAction::Remove).await;
         assert_refused().await;
 
-        // A link as an earlier release has left it: nothing records its writer.
+        // A stored link whose writer has no record.
         there.send("PUT /old", "").await;
         there.send("PUT /old?versioning", VERSIONING).await;
         let old = document("", "arn:ringfort:s3:other::old");
@@ -214,27 +214,24 @@ fn a_legal_hold_of_the_destination_stays() {
 
 #[test]
 fn a_version_that_is_selected_late_does_not_become_current() {
-    for is_plain in [false, true] {
-        on_sites(is_plain, async |here, there| {
-            here.wire.pass_for_old();
-            let old = here.send("PUT /bucket/key", "old").await;
-            pass_seconds(1).await;
-            let new_only = AddReplication {
-                skip_existing: true,
-                ..rule()
-            };
-            here.replicate(new_only).await;
-            here.send("PUT /bucket/key", "new").await;
-            here.catch_up().await;
-            here.replicate(rule()).await;
-            assert_eq!(there.read("key").await, "new");
-            assert_eq!(
-                here.header(&format!("key?versionId={old}"), STATUS).await,
-                ""
-            );
-            assert_eq!(here.differences().await, []);
-        });
-    }
+    on_sites(true, async |here, there| {
+        let old = here.send("PUT /bucket/key", "old").await;
+        pass_seconds(1).await;
+        let new_only = AddReplication {
+            skip_existing: true,
+            ..rule()
+        };
+        here.replicate(new_only).await;
+        here.send("PUT /bucket/key", "new").await;
+        here.catch_up().await;
+        here.replicate(rule()).await;
+        assert_eq!(there.read("key").await, "new");
+        assert_eq!(
+            here.header(&format!("key?versionId={old}"), STATUS).await,
+            ""
+        );
+        assert_eq!(here.differences().await, []);
+    });
 }
 
 #[test]

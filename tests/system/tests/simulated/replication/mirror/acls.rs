@@ -1,6 +1,7 @@
 //! Owners and ACLs reach the paired site.
 
 use super::*;
+use ringfort_types::form::ExtensionTag;
 
 #[test]
 fn acls_travel_in_order_and_only_to_the_paired_site() {
@@ -60,35 +61,46 @@ fn a_discarded_acl_gives_way_to_the_leaders() {
     });
 }
 
+/// Pairs the sites, with one public object.
+async fn pair_with_public_key(here: &Site, there: &Site) {
+    here.send("PUT /bucket?ownershipControls", WITH_ACLS).await;
+    here.send("PUT /bucket/key", "x").await;
+    set_acl(here, "key", "public-read").await;
+    pair(here, there).await;
+}
+
+/// Leaves the pair as it may be stored: the copy lacks its ACL, and the leader's link has no record of sending any.
+async fn forget_acls(leader: &Site, holder_of_copy: &Site) {
+    let remove = |it: &mut Extensions| it.set_bytes(ExtensionTag::ACCESS_LIST, None);
+    holder_of_copy.edit_stored("key", remove).await;
+    assert!(!is_public(holder_of_copy, "key").await);
+    let gateway = leader.gateway();
+    let clear = |record: &mut Option<(bool, usize, Vec<ObjectKey>)>| record.take().is_some();
+    let cleared = gateway
+        .catalog()
+        .update_replication_record("mirror/bucket/peer-site/bucket", clear);
+    assert!(cleared.await.unwrap());
+}
+
 #[test]
-fn one_pass_sends_the_acls_once_the_level_is_raised() {
-    on_sites_with(Settings::calm_at(4), false, async |here, there| {
-        here.send("PUT /bucket?ownershipControls", WITH_ACLS).await;
-        here.send("PUT /bucket/key", "x").await;
-        pair(&here, &there).await;
-        set_acl(&here, "key", "public-read").await;
-        settle(&here).await;
-        assert!(!is_public(&there, "key").await);
-        let raise = LayoutChange::SetLevel(Level(5));
-        here.cluster.operator.change(raise).await.unwrap();
-        pass_seconds(10).await;
+fn one_pass_sends_the_acls_that_copies_lack() {
+    on_sites(false, async |here, there| {
+        pair_with_public_key(&here, &there).await;
+        pass_seconds(90).await;
+        forget_acls(&here, &there).await;
         switch(&here, false).await.unwrap();
         assert!(is_public(&there, "key").await);
     });
 }
 
 #[test]
-fn a_replica_from_before_the_upgrade_leaves_its_originals_acl_alone() {
-    on_sites_with(Settings::calm_at(4), false, async |here, there| {
-        here.send("PUT /bucket?ownershipControls", WITH_ACLS).await;
-        here.send("PUT /bucket/key", "x").await;
-        set_acl(&here, "key", "public-read").await;
-        pair(&here, &there).await;
+fn a_replica_without_an_acl_leaves_that_of_its_original_alone() {
+    on_sites(false, async |here, there| {
+        pair_with_public_key(&here, &there).await;
         switch(&here, false).await.unwrap();
-        let raise = LayoutChange::SetLevel(Level(5));
-        here.cluster.operator.change(raise).await.unwrap();
-        pass_seconds(10).await;
-        switch(&there, false).await.unwrap();
+        settle(&there).await;
+        forget_acls(&there, &there).await;
+        switch(&there, true).await.unwrap();
         assert!(is_public(&here, "key").await);
     });
 }

@@ -40,17 +40,14 @@ fn a_forced_switch_leaves_a_refused_deletion_behind_but_no_version() {
 }
 
 #[test]
-fn only_level_5_has_a_grace_period_after_a_switch() {
-    // The second site is at level 5.
-    on_sites_with(Settings::calm_at(4), false, async |here, there| {
+fn writers_are_told_to_retry_after_a_switch() {
+    on_sites(false, async |here, there| {
         pair(&here, &there).await;
-        for (old, status) in [(&here, 409), (&there, 503)] {
-            switch(old, false).await.unwrap();
-            assert_eq!(
-                old.ask("PUT /bucket/key", &[], "x").await.status().as_u16(),
-                status
-            );
-        }
+        switch(&here, false).await.unwrap();
+        assert_eq!(
+            here.ask("PUT /bucket/key", &[], "x").await.code(),
+            "SlowDown"
+        );
     });
 }
 

@@ -27,29 +27,6 @@ fn the_followers_rules_spare_what_the_leader_has() {
 }
 
 #[test]
-fn the_followers_rules_spare_what_an_older_leader_may_have_lost() {
-    on_sites_with(Settings::calm_at(4), false, async |here, there| {
-        let mut ids = Vec::new();
-        for body in ["replaced", "shared", "lost", "lost too"] {
-            ids.push(here.send("PUT /bucket/key", body).await);
-        }
-        pair(&here, &there).await;
-        // Without announcements, a rollback looks the same.
-        for at in [0, 2, 3] {
-            erase(&here, "key", &ids[at]).await;
-        }
-        let read = async |at: usize| there.read(&format!("key?versionId={}", ids[at])).await;
-        there.expire(OLDER_VERSIONS).await;
-        pass_seconds(25).await;
-        assert_eq!([read(0).await, read(2).await], ["NoSuchVersion", "lost"]);
-        let raise = LayoutChange::SetLevel(Level(5));
-        here.cluster.operator.change(raise).await.unwrap();
-        pass_seconds(20).await;
-        assert_eq!([read(1).await, read(2).await], ["shared", "NoSuchVersion"]);
-    });
-}
-
-#[test]
 fn the_rules_of_a_leader_that_is_cut_off_spare_what_the_follower_shows() {
     on_sites(false, async |here, there| {
         let replaced = here.send("PUT /bucket/overwritten", "replaced").await;

@@ -3,6 +3,7 @@
 use super::*;
 use ringfort_admin_api::site::{DeleteSiteSchedule, GetSite, PutSiteMirror, PutSiteSchedule};
 use ringfort_admin_api::snapshot::{GetSnapshots, SnapshotSchedule};
+use ringfort_types::form::ExtensionTag;
 
 const BYPASS: [(&str, &str); 1] = [("x-amz-bypass-governance-retention", "true")];
 const SOFT: &str = "GOVERNANCE";
@@ -96,12 +97,6 @@ async fn keep_unsent(follower: &Site) {
     follower.cluster.admin(0).call(keep).await.unwrap();
 }
 
-async fn raise_level(site: &Site) {
-    let raise = LayoutChange::SetLevel(Level(6));
-    site.cluster.operator.change(raise).await.unwrap();
-    pass_seconds(15).await;
-}
-
 #[test]
 fn a_weaker_retention_is_refused_until_the_followers_operator_agrees() {
     on_sites(false, async |here, there| {
@@ -171,23 +166,18 @@ fn a_delayed_message_does_not_unlock() {
 }
 
 #[test]
-fn an_upgrade_neither_unlocks_what_was_kept_nor_spreads_its_lock() {
-    on_sites_with(Settings::calm_at(5), false, async |here, there| {
-        put_locked(&here, "held", None).await;
+fn a_retention_without_a_stamp_neither_unlocks_its_copy_nor_spreads() {
+    on_sites(false, async |here, there| {
         put_locked(&here, "short", Some(SOFT)).await;
         pair_with(&here, &there, true).await;
+        here.wire.cut();
         retain(&here, "short", &retention(SOFT, 2070)).await;
-        purge(&here, &["held"]).await;
-        expect_refused(&here, 1).await;
-
-        raise_level(&here).await;
+        let remove = |it: &mut Extensions| it.set_bytes(ExtensionTag::RETENTION_STAMP, None);
+        here.edit_stored("short", remove).await;
+        here.wire.mend();
         here.send("PUT /bucket/short?tagging", TAGS).await;
-        expect_refused(&here, 1).await;
-        assert_eq!(there.read("held").await, "held");
-        expect_lock(&there, "short", SOFT, 2080).await;
-        assert_eq!(accept(&there, Some("held")).await, ["held"]);
         expect_refused(&here, 0).await;
-        assert_eq!(there.read("held").await, "NoSuchKey");
+        expect_lock(&there, "short", SOFT, 2080).await;
 
         switch(&here, true).await.unwrap();
         there.send("DELETE /bucket/short?tagging", "").await;

@@ -109,7 +109,7 @@ fn a_waiver_covers_no_other_account_even_beyond_the_listed_differences() {
     });
 }
 
-/// A leader of 0.5.0 judges a switch by the report alone.
+/// The status and `doctor` show only the report.
 #[test]
 fn a_hundred_changes_push_no_refusal_out_of_the_report() {
     const ENCRYPTION: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>aws:kms</SSEAlgorithm><KMSMasterKeyID>main</KMSMasterKeyID></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";

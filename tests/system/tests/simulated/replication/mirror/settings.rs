@@ -29,7 +29,7 @@ fn replicas_get_neither_a_quotas_refusal_nor_the_leaders_default_retention() {
         pair(&here, &there).await;
         assert_eq!(here.history().await, there.history().await);
 
-        // As an earlier release has left it.
+        // A stored copy may lack the mark.
         let gateway = there.gateway();
         let copy = async || gateway.catalog().require_bucket("bucket").await.unwrap();
         let (bucket, tag) = (copy().await, ExtensionTag::optional(143));

@@ -81,7 +81,7 @@ fn a_retention_at_the_destination_is_never_weakened() {
 
 #[test]
 fn two_ways_agree_and_fall_silent() {
-    on_old_sites(async |here, there| {
+    on_sites(false, async |here, there| {
         here.send("PUT /bucket/both", "first").await;
         here.replicate(rule()).await;
         there.replicate(rule()).await;
@@ -114,7 +114,11 @@ fn two_ways_agree_and_fall_silent() {
         pass_seconds(20).await;
         for site in [&here, &there] {
             let requests = site.wire.requests.lock();
-            assert!(requests.iter().all(|it| it.starts_with("GET")));
+            assert!(
+                requests
+                    .iter()
+                    .all(|it| it.starts_with("GET") || it.contains("=ExchangeRoles"))
+            );
         }
     });
 }
@@ -178,8 +182,8 @@ fn a_lost_bucket_is_filled_again_from_its_copy() {
 }
 
 #[test]
-fn replicas_and_reinstated_versions_are_locked() {
-    on_old_sites(async |here, there| {
+fn replicas_get_the_default_retention() {
+    on_sites(false, async |here, there| {
         here.replicate(rule()).await;
         here.wire.cut();
         here.send("PUT /bucket/both", "earlier").await;
@@ -199,9 +203,7 @@ fn replicas_and_reinstated_versions_are_locked() {
         here.catch_up().await;
         assert_eq!(there.read("both").await, "later");
         assert_eq!(there.header("both", hold[0].0).await, "ON");
-        for key in ["both", "ended"] {
-            assert_eq!(there.header(key, briefly[0].0).await, "GOVERNANCE");
-        }
+        assert_eq!(there.header("ended", briefly[0].0).await, "GOVERNANCE");
     });
 }
 
@@ -239,7 +241,7 @@ fn a_snapshot_at_the_destination_outlasts_a_replicated_deletion() {
 
 #[test]
 fn a_hold_arrives_although_a_late_first_try_has_stored_its_version() {
-    on_old_sites(async |here, there| {
+    on_sites(false, async |here, there| {
         here.replicate(rule()).await;
         here.catch_up().await;
         let is_try = |line: &str| line.contains("=ReplicateObject");
