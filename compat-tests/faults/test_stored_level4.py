@@ -126,7 +126,6 @@ def differences(path, stored, now):
 
 def test_everything_opens_whole_and_goes_on_at_the_newest_level(sites):
     assert list(differences("as stored", MANIFEST["state"], dict(state_of(sites)))) == []
-    assert '"operator"' not in json.dumps(sites["server"].ringfort("export")), "0.4.0 could not start with this file"
     for store in sites.values():
         store.raise_level(status_codes=(0, 1))  # The stored damage is a problem.
         store.stop()
@@ -191,5 +190,5 @@ def the_pair_goes_on(server, other):
     replicates(server.s3(), other.s3(), "followed", "later")
     assert read(client_of(other, "reader-key"), "followed", "later") == b"InvalidAccessKeyId"
     replicates(other.s3(), server.s3(), "switched", "later")
-    other.ringfort("replication", "failback", "switched")
+    other.ringfort("replication", "failover", "switched")
     replicates(server.s3(), other.s3(), "switched", "back", (503, "SlowDown"))

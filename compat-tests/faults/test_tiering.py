@@ -123,9 +123,6 @@ def test_objects_of_an_earlier_release_are_sealed_on_their_way_out(remote, cold,
         store.binary = store.process.restart_argv[0] = current
         store.process.restart_argv += ["--lifecycle-day", "1s"]
         store.start()
-        assert "level 3" in refusal(store, *add(store, remote, "GLACIER_IR", cold))
-        wait_until(lambda: not store.ringfort("status", codes=(0, 1))["features"]["obstacles"], "every process on this release", 60)
-        store.ringfort("layout", "apply", "--level", "3", "--yes")
         store.ringfort(*add(store, remote, "GLACIER_IR", cold))
         move_everything(s3, "photos", "GLACIER_IR")
         wait_until(lambda: count_tiered(s3, named) == len(named), "the moves", 60)
@@ -250,7 +247,7 @@ def test_a_backup_brings_back_tiered_objects(store, remote, cold, tmp_path, then
     store.ringfort("tier", "sweep", "GLACIER", "--wait")
     expected, listed, bodies = [describe(s3, **it) for it in named], histories(s3, "locked"), remote_keys(there, cold) - {gone}
     store.ringfort("kms", "export", "--output", exported)
-    assert store.ringfort("backup", "metadata", "--unsealed", "--output", backup)["tiered_objects"] == 8
+    assert store.ringfort("backup", "create", "--unsealed", "--output", backup)["tiered_objects"] == 8
     store.process.kill()
     there.delete_object(Bucket=cold, Key=gone)
 
@@ -300,7 +297,7 @@ def test_a_trial_restore_leaves_out_remotes_and_fails_for_a_missing_body(store, 
     (gone,) = remote_keys(there, cold)
     s3.put_object(Bucket="photos", Key="kept", Body=body(1), StorageClass="GLACIER")
     store.ringfort("tier", "sweep", "GLACIER", "--wait")
-    store.ringfort("backup", "metadata", "--unsealed", "--output", backup)
+    store.ringfort("backup", "create", "--unsealed", "--output", backup)
     there.delete_object(Bucket=cold, Key=gone)
     with running_target(tmp_path / "trial", more=FAST) as trial:
         assert "photos/gone" in refusal(trial, "backup", "restore", backup, "--buckets-and-keys", "--tiered-objects", "--trial", codes=(1,))

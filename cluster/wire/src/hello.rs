@@ -16,10 +16,10 @@ use std::sync::atomic::{AtomicU8, AtomicU32, Ordering};
 /// The protocols that this release speaks, oldest and newest. Any two releases that run together share at least one.
 pub const PROTOCOLS: (u16, u16) = (1, 1);
 
-/// The extension with which a hello asks to leave TLS after the greeting, and with which a welcome agrees.
-pub(crate) const UNENCRYPTED: (u16, Vec<u8>) = (2, Vec::new());
-
 /// The extension with which a hello asks the node to report requests that time out, and with which a welcome agrees.
+/// Every connection reports them, but 0.6.0 does so only if it sees this extension.
+///
+/// Tag 2 is reserved. With it, 0.6.0 asks to leave TLS, and stays inside TLS unless the welcome repeats it.
 pub(crate) const REPORTS_TIMEOUTS: (u16, Vec<u8>) = (3, Vec::new());
 
 /// The first frame of a connection.
@@ -37,7 +37,7 @@ pub struct Hello {
     pub role: Role,
     /// The lane of the connection's requests: [`Lane::number`].
     pub lane: u8,
-    /// Fields that came after the first release: [`Release::to_extensions`].
+    /// Optional fields, such as [`Release::to_extensions`].
     pub extensions: Vec<(u16, Vec<u8>)>,
 }
 
@@ -50,7 +50,7 @@ pub struct Welcome {
     pub cluster: ClusterId,
     /// Who answers.
     pub node: NodeId,
-    /// Fields that came after the first release: [`Release::to_extensions`].
+    /// Optional fields, such as [`Release::to_extensions`].
     pub extensions: Vec<(u16, Vec<u8>)>,
 }
 
@@ -66,10 +66,6 @@ pub struct Accepted {
     pub lane: Lane,
     /// The sender's release.
     pub release: Release,
-    /// Whether the connection leaves TLS after the greeting. Only a member's connection for chunks can.
-    pub is_unencrypted: bool,
-    /// Whether the node sends a Cancel for each request that times out.
-    pub reports_timeouts: bool,
 }
 
 /// Checks a hello against the sender's certificate (`None` for a stranger) and the cluster's feature level.
@@ -125,10 +121,6 @@ pub fn judge(
         protocol,
         lane,
         release,
-        is_unencrypted: certified.is_some()
-            && lane == Lane::Chunks
-            && hello.extensions.contains(&UNENCRYPTED),
-        reports_timeouts: hello.extensions.contains(&REPORTS_TIMEOUTS),
     })
 }
 
@@ -201,7 +193,7 @@ mod tests {
             sender: NodeId([1; 16]),
             role: Role::Node,
             lane: Lane::Chunks.number(),
-            extensions: Vec::new(),
+            extensions: Release::own().to_extensions(),
         }
     }
 
@@ -230,9 +222,7 @@ mod tests {
             Accepted {
                 protocol: 1,
                 lane: Lane::Chunks,
-                release: Release::default(),
-                is_unencrypted: false,
-                reports_timeouts: false,
+                release: Release::own(),
             }
         );
         let too_new = Hello {
@@ -298,22 +288,28 @@ mod tests {
         assert_eq!(code(&no_cluster, None), None);
     }
 
-    /// Its hello has no extensions. If admitted, it would overwrite what it cannot read.
+    /// An old process would overwrite what it cannot read, even if this one has not stored the raise yet.
     #[test]
-    fn the_first_release_is_turned_away_above_level_0() {
-        let own = Hello {
-            extensions: Release::own().to_extensions(),
-            ..hello()
+    fn only_this_release_and_the_previous_one_are_admitted() {
+        let judge = |highest, level| {
+            let release = Release {
+                version: "other".to_owned(),
+                levels: (Level::FIRST, highest),
+            };
+            let hello = Hello {
+                extensions: release.to_extensions(),
+                ..hello()
+            };
+            judge(&hello, Some(&name()), CLUSTER, level).map_err(|why| why.message)
         };
-        for certified in [Some(name()), None] {
-            let judge = |hello: &Hello, level| judge(hello, certified.as_ref(), CLUSTER, level);
-            assert!(judge(&hello(), Level::FIRST).is_ok());
-            let told = judge(&hello(), Level(1)).unwrap_err().message;
-            assert!(told.contains("feature level 1"), "{told}");
-            let accepted = judge(&own, Level::NEWEST).unwrap();
-            assert_eq!(accepted.release, Release::own());
-            assert!(judge(&own, Level(Level::NEWEST.0 + 1)).is_err());
+        for level in [Level::FIRST, Level(5), Level::OLDEST] {
+            let told = judge(Level(5), level).unwrap_err();
+            assert!(told.contains("upgrade the cluster as a whole"), "{told}");
+            assert!(judge(Level::OLDEST, level).is_ok());
         }
+        let told = judge(Level::OLDEST, Level::NEWEST).unwrap_err();
+        assert!(told.contains("the cluster is at feature level 7"), "{told}");
+        assert!(judge(Level::NEWEST, Level::NEWEST).is_ok());
     }
 
     #[test]

@@ -17,7 +17,7 @@ use ringfort_admin_api::site::{SITE_REMOTE, SiteDifferenceKind, SiteRole};
 use ringfort_jobs::ItemName;
 use ringfort_jobs::report::STALLED_UNIT;
 use ringfort_ring::id::DiskId;
-use ringfort_wire::cause::FailureCause::{AnotherCluster, Overload};
+use ringfort_wire::cause::FailureCause::{AnotherCluster, Overload, SiteTooOld};
 use ringfort_wire::message::DiskLatency;
 use ringfort_wire::message::{PinState, PinStatus};
 
@@ -154,7 +154,7 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
         ReplicationDeletesWithheld => copy(it).withholds_deletes = true,
         ReplicationCheckOverdue => copy(it).unchecked_ms = LONG,
         ReplicationUnchecked => it.bucket_replication_error = why,
-        ReplicationUnconfirmed => copy(it).is_recorded = false,
+        ReplicationSiteTooOld => link(it).error = Some(SiteTooOld.to_string()),
         ReplicationHandingOver => primary(it).role = BucketRoleKind::HandingOver,
         ReplicationUnsent => primary(it).role = BucketRoleKind::Deposed,
         ReplicationTwoPrimaries => primary(it).is_contested = true,
@@ -303,7 +303,7 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
         }
         SecretOnDisk => keys(it).secrets_on_disk.push("admin-token".into()),
         VaultToken => gateway_keys(it).token_error = why,
-        ProviderUnusable => people(it).lacks_level = true,
+        ProviderUnusable => people(it).unreachable_issuer = Some("https://idp.example".into()),
         DirectoryUnchecked => people(it).check_error = why,
         PeopleMissing => people(it)
             .people
@@ -548,7 +548,7 @@ fn the_code_of_another_release_passes_through() {
 #[test]
 fn a_pinned_store_with_holes_is_restored_before_any_recovery() {
     let layout = ringfort_ring::layout::Layout::new(ringfort_ring::id::ClusterId::from_u128(1), 1);
-    let step = crate::planner::salvage(&layout, false, "");
+    let step = crate::planner::salvage(&layout, "");
     let mut status = healthy();
     status.stranded = Some(ringfort_admin_api::redundancy::Stranded {
         count: 1,

@@ -13,7 +13,6 @@ use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::replication::ReplicaOperation;
 use ringfort_s3::sigv4::PayloadMode;
 use ringfort_s3::xml::replication::{check_replication, read_replication, summarize};
-use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
@@ -25,7 +24,6 @@ pub(super) async fn put_bucket_replication(
 ) -> Result<Response, OperationError> {
     let tidied = tidy_replication(request.dialect, document);
     let mut rules = read_replication(tidied.as_ref().map_or(document, String::as_bytes))?;
-    request.require_form(ExtensionTag::REPLICATION, "replication")?;
     // Each new or changed rule that is enabled needs `iam:PassRole`, the permission to use the operator's credentials for its
     // destination. Those credentials may also give access to the data that other buckets have replicated there.
     let before = bucket.settings.replication.clone().unwrap_or_default();
@@ -50,7 +48,6 @@ pub(super) async fn receive_replica(
     operation: ReplicaOperation,
     body: &mut RequestBody,
 ) -> Result<Response, OperationError> {
-    request.require_form(ExtensionTag::BUCKET_REPLICAS, operation.name())?;
     if !matches!(request.verified.payload(), PayloadMode::Unsigned) {
         let message = "A replica carries its own digests, so its payload must be unsigned.";
         return Err(S3Error::invalid_request(message).into());
@@ -58,6 +55,8 @@ pub(super) async fn receive_replica(
 
     let seen = request.routed.query.get(SITE_REVISION);
     let is_of_site = request.key.as_ref().is_some_and(|it| it.is_of_peer_site());
+    let replicator = request.gateway.replicator();
+    replicator.check_sender(&request.parts.headers, is_of_site)?;
     if is_of_site && let Some(Ok(seen)) = seen.map(str::parse::<u64>) {
         let detected = request.gateway.sites().detect_rollback(seen).await;
         let is_rolled_back = detected
@@ -82,7 +81,6 @@ pub(super) async fn receive_replica(
 
     if operation == ReplicaOperation::Role {
         let key = request.key.as_ref().ok_or(ErrorCode::AccessDenied)?;
-        let replicator = request.gateway.replicator();
         let asked = (&*key.secret, &request.routed.query);
         let answer = replicator.answer_role(bucket, asked, body).await?;
         body.next_bytes().await?;
