@@ -1,6 +1,4 @@
 //! Tags and legal holds that were acknowledged stay until another request changes them.
-//!
-//! This is all that holds below feature level 3. There, a change that is under way or has failed can be seen and then vanish.
 
 use super::versions::{Answer, Operation, Request};
 

@@ -125,20 +125,6 @@ pub fn check(history: &[Operation]) -> Result<(), String> {
     check_order(history).map_err(described)
 }
 
-/// As [`check`], for a cluster below feature level 3: labels only have to survive once they are acknowledged.
-///
-/// # Errors
-/// As [`check`].
-pub fn check_without_overrides(history: &[Operation]) -> Result<(), String> {
-    labels::check(history)?;
-    let mut rest = history.to_vec();
-    rest.retain(|op| {
-        op.answer != Answer::Held
-            && !matches!(op.request, Request::Relabel(..) | Request::GetLabels(_))
-    });
-    check(&rest)
-}
-
 fn describe(op: &Operation) -> String {
     let end = match op.returned {
         u64::MAX => "open".to_owned(),

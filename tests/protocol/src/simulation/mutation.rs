@@ -134,8 +134,6 @@ mutations! {
     NullLeftBehind = "null-version-left-behind",
     /// Replicas take a removal as soon as the gateway's clock says that the version's lock has ended.
     LockNotAwaited = "lock-ended-by-the-gateways-clock",
-    /// A change of an older version is written to its row, and a retry that finds its record in the key acknowledges it.
-    ChangedInRow = "older-version-changed-in-its-row",
     /// The register forgets an amendment that its row does not have.
     AmendmentForgotten = "amendment-forgotten-early",
     /// A version becomes the newest as its row has it, without its amendment.

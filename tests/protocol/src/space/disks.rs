@@ -66,7 +66,7 @@ pub(super) struct Model {
     /// With the time of their death.
     pub(super) dead_nodes: BTreeMap<NodeId, u64>,
     pub(super) synced: BTreeSet<(DiskId, PartitionId, Epoch)>,
-    /// Whether disks report their partitions' sizes, as they do from feature level 4.
+    /// Whether disks report their partitions' sizes. The conductor estimates those that it does not get.
     pub(super) counts_sizes: bool,
 }
 

@@ -6,7 +6,6 @@ use crate::checkers::labels::Label;
 use crate::checkers::versions::{Answer, Request};
 use crate::simulation::message::Value;
 use ringfort_ring::ballot::Ballot;
-use std::cell::Cell;
 
 impl Operator {
     /// Removes versions in one proposal, unless one of them is locked. `None` names the null version.
@@ -93,7 +92,6 @@ impl Operator {
 
     /// Changes a tag or a hold.
     pub(super) async fn relabel(&self, id: Ballot, label: Label) -> Answer {
-        let was_in_place = Cell::new(false);
         let decide = async |seen: &Value, _| {
             let Some(mut version) = self.version(seen, id).await? else {
                 return Some(Wanted::Nothing(Answer::Labels(None)));
@@ -102,21 +100,14 @@ impl Operator {
             let mut proposal = Proposal::over(seen);
             if seen.is_newest(id) {
                 proposal.next.labels = version.labels;
-            } else if self.may_override {
+            } else {
                 proposal.next.overrides.forget(id);
                 self.copy_amendments(&mut proposal).await?;
                 proposal.next.overrides.amend(id, version.labels);
-            } else {
-                was_in_place.set(true);
-                proposal.is_in_place = !self.broken.trusts_row_of_earlier_attempt;
-                proposal.rows.push((id, version));
             }
             Some(Wanted::Write(Box::new(proposal)))
         };
-        match self.change(1, decide).await {
-            Ended::Other(_) if was_in_place.get() => Answer::Unknown,
-            ended => ended.answer(),
-        }
+        self.change(1, decide).await.answer()
     }
 
     /// What follows an answer: the gateway discards the rows of removed versions, and garbage collection tidies the key.

@@ -18,7 +18,7 @@ use super::settings::Settings;
 use super::world::{Event, World};
 use crate::checkers::Violation;
 use crate::checkers::labels::Label;
-use crate::checkers::versions::{Answer, Operation, Request, check, check_without_overrides};
+use crate::checkers::versions::{Answer, Operation, Request, check};
 use crate::random::Random;
 use desk::Desk;
 use locks::Locked;
@@ -78,8 +78,6 @@ pub(super) struct Shelves {
     broken: Broken,
     /// Whether some versions are locked.
     has_locks: bool,
-    /// Whether the cluster is at feature level 3.
-    may_override: bool,
     locked: Vec<Locked>,
     left_to_ask: u64,
     history: Vec<Operation>,
@@ -167,7 +165,6 @@ impl Shelves {
             weights,
             broken: broken_by(world),
             has_locks,
-            may_override: world.random.chance(650) && !world.has(Mutation::ChangedInRow),
             locked: Vec::new(),
             left_to_ask: settings.operations,
             history: Vec::new(),
@@ -273,7 +270,7 @@ impl Shelves {
         } else {
             named.or(oldest)
         };
-        let other = oldest.filter(|_| self.may_override && random.chance(250));
+        let other = oldest.filter(|_| random.chance(250));
         let request = match (kind, named) {
             (0, _) => put(random, false),
             (1, _) => put(random, true),
@@ -313,7 +310,6 @@ impl Shelves {
             broken: self.broken,
             key,
             number: u64::try_from(place).unwrap_or(0) + 1,
-            may_override: self.may_override,
             removals: RefCell::default(),
         };
         let told = Rc::clone(&self.told);
@@ -353,11 +349,6 @@ impl Shelves {
     /// What the history of each key shows. `ahead_ms`: see [`Simulation::majority_ahead_ms`].
     pub(super) fn judge(&self, ahead_ms: i64) -> Vec<Violation> {
         let mut violations = self.judge_locks(ahead_ms);
-        let check = if self.may_override {
-            check
-        } else {
-            check_without_overrides
-        };
         for key in 0..self.keys {
             let of_key = self.history.iter().filter(|op| op.key == key);
             if let Err(what) = check(&of_key.cloned().collect::<Vec<_>>()) {
@@ -397,7 +388,6 @@ fn broken_by(world: &World) -> Broken {
         promotes_by_old_look: has(Mutation::PromotedByOldLook),
         promotes_afterwards: has(Mutation::PromotedAfterwards),
         leaves_null: has(Mutation::NullLeftBehind),
-        trusts_row_of_earlier_attempt: has(Mutation::ChangedInRow),
         forgets_amendment: has(Mutation::AmendmentForgotten),
         promotes_without_amendment: has(Mutation::PromotedUnamended),
         discards_unchosen: has(Mutation::DiscardedUnchosen),

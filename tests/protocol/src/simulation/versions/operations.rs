@@ -106,7 +106,6 @@ pub(super) struct Broken {
     pub(super) promotes_by_old_look: bool,
     pub(super) promotes_afterwards: bool,
     pub(super) leaves_null: bool,
-    pub(super) trusts_row_of_earlier_attempt: bool,
     pub(super) forgets_amendment: bool,
     pub(super) promotes_without_amendment: bool,
     pub(super) discards_unchosen: bool,
@@ -138,8 +137,6 @@ pub(super) struct Operator {
     pub(super) key: usize,
     /// Sets its identities apart from those of others.
     pub(super) number: u64,
-    /// Whether the cluster is at feature level 3.
-    pub(super) may_override: bool,
     /// The ballots at which it has proposed removals, and their versions.
     pub(super) removals: RefCell<Vec<(Ballot, Ballot)>>,
 }

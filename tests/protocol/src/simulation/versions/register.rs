@@ -28,8 +28,6 @@ pub(super) enum Wanted {
 pub(super) struct Proposal {
     pub(super) next: Value,
     pub(super) rows: Vec<(Ballot, Value)>,
-    /// Whether a row carries the change, so that no retry may recognise it.
-    pub(super) is_in_place: bool,
 }
 
 impl Proposal {
@@ -40,7 +38,6 @@ impl Proposal {
                 ..seen.clone()
             },
             rows: Vec::new(),
-            is_in_place: false,
         }
     }
 
@@ -61,7 +58,7 @@ impl Proposal {
         next.overrides.prune(|id| next.versions.counts_row(id));
         next.operations = seen.operations.clone();
         next.operations.push(OperationRecord {
-            id: if self.is_in_place { [0; 16] } else { id },
+            id,
             invocation: None,
             ballot,
             answer: Vec::new(),
