@@ -23,7 +23,6 @@ async fn run(queue: &Queue) {
     loop {
         let status = queue.status();
         match status.failing_since {
-            // In this form, the health report of release 0.4.0 shows it too.
             Some(since) => report::progress(since.elapsed().as_secs(), None, report::STALLED_UNIT),
             None => report::progress(status.dropped, None, "lines dropped"),
         }

@@ -10,11 +10,13 @@ use ringfort_engine::disk::DiskFile;
 use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_ring::id::{Epoch, PartitionId};
 use ringfort_ring::layout::{DiskEntry, Member, Members, Row};
+use ringfort_ring::level::Level;
 use ringfort_types::id::Payload;
 use ringfort_wire::local::LocalTransport;
 use ringfort_wire::locks::Condvar;
 use ringfort_wire::message::{Request, Response, SurveyRecoveryRequest};
 use ringfort_wire::transport::{Peer, Service as _};
+use std::collections::BTreeMap;
 use std::io::IoSlice;
 use std::time::Duration;
 
@@ -358,6 +360,45 @@ async fn disks_that_wait_for_the_control_set_are_not_lost() {
         let disks = node.disks();
         let disks: Vec<DiskId> = disks.iter().map(|disk| disk.0).collect();
         assert_eq!(reply.serving, disks);
+    })
+    .await;
+}
+
+/// The old release must be able to open the disks until the raise is chosen. A recovery must not give them up meanwhile.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_disks_of_an_older_store_stay_untouched_until_it_is_raised() {
+    let rig = Rig::new();
+    let both = rig.open().await.disks();
+    rig.platters.iter().for_each(SimulatedDisk::kill);
+    rig.publish(&both, 1);
+    rig.layouts
+        .send_modify(|it| Arc::make_mut(it.as_mut().unwrap()).level = Level(5));
+    let files = || {
+        rig.platters.each_ref().map(|disk| {
+            let names = disk.list().unwrap().into_iter();
+            BTreeMap::from_iter(names.map(|name| (name.clone(), disk.bytes(&name))))
+        })
+    };
+    let before = files();
+
+    let node = rig.open().await;
+    let (_running, stops) = watch::channel(false);
+    tokio::spawn(Arc::clone(&node).monitor_disks(stops));
+    comes_to_an_end(async {
+        until(|| node.disks_deferred().count() + node.disks().len() == 2).await;
+        assert_eq!(node.disks(), []);
+        assert!(files() == before);
+        let known = (ringfort_ring::id::Era(0), 0);
+        let survey = Request::SurveyRecovery(SurveyRecoveryRequest { known });
+        let answer = node.handle(Peer::Node(node.id()), survey, Payload::new());
+        let (Response::SurveyRecovery(reply), _) = answer.await.unwrap() else {
+            panic!("another answer");
+        };
+        assert_eq!(reply.serving, [both[0].0, both[1].0]);
+
+        rig.publish(&both, 2);
+        node.inner.disks.when_settled().await;
+        assert_eq!(node.disks(), both);
     })
     .await;
 }

@@ -10,7 +10,6 @@ use ringfort_engine::{Mutation, testing::chunk, testing::row};
 use ringfort_ring::id::{BootId, Epoch};
 use ringfort_ring::layout::{Member, Members, Row};
 use ringfort_ring::merkle::chunk_term;
-use ringfort_wire::error::NodeError;
 use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::{Request, Response, STRIPES};
 use ringfort_wire::transport::BoxFuture;

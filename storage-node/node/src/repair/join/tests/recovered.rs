@@ -405,7 +405,7 @@ async fn damage_two_disks(cluster: &Cluster) -> Layout {
         }
         assert!(!damaged.is_serving());
     }
-    let mut base = Layout::clone(cluster.layouts.borrow().as_ref().unwrap());
+    let base = Layout::clone(cluster.layouts.borrow().as_ref().unwrap());
     recover(&base, Era(1), &loss, None).unwrap().layout
 }
 
