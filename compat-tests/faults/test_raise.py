@@ -264,7 +264,7 @@ def test_an_old_node_behind_a_cut_link_corrupts_nothing() -> None:
         switch(new, n3, g2)
         cluster.wait_all_ready()
         wait_until(cluster.is_whole, "the last node's replicas", 60)
-        cluster.admin("repair", "--wait")
+        cluster.admin("repair")
         assert [it["found"] for it in cluster.admin("verify", "--wait")] == [0, 0, 0]
         n1.kill()
         assert contents(old_s3, "data") == bodies
