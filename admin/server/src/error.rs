@@ -8,7 +8,6 @@ use ringfort_admin_api::message::Problem;
 use ringfort_admin_api::step::{Step, advised};
 use ringfort_catalog::{CatalogError, DefinitionError};
 use ringfort_coordinator::WriteError;
-use ringfort_ring::level::LevelTooLow;
 use serde::de::DeserializeOwned;
 
 #[derive(Debug)]
@@ -125,12 +124,6 @@ impl IntoResponse for ApiError {
             );
         }
         response
-    }
-}
-
-impl From<LevelTooLow> for ApiError {
-    fn from(refusal: LevelTooLow) -> Self {
-        Self::new(StatusCode::CONFLICT, "FeatureLevel", refusal.to_string())
     }
 }
 

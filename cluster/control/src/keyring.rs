@@ -14,7 +14,6 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use ringfort_jobs::report;
 use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_ring::layout::Layout;
-use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::Payload;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::link::Pulse;
@@ -115,12 +114,10 @@ impl Keyring {
         mut shutdown: watch::Receiver<bool>,
     ) {
         let pulling = async {
-            let mut shown = layouts.subscribe();
+            let mut shown = layouts.subscribe_served();
             for round in 1_usize.. {
                 let layout = shown.borrow_and_update().clone();
-                if let Some(layout) =
-                    layout.filter(|it| ExtensionTag::SEALED_SECRET.may_be_written(it))
-                {
+                if let Some(layout) = layout {
                     self.pull(peers(&layout, own, round), transport.as_ref())
                         .await;
                     if round.is_multiple_of(PULLS_PER_CHECK) || self.is_behind() {

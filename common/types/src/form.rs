@@ -7,10 +7,9 @@
 //! or overwrites it.
 //!
 //! To add a form, add a line to the table below. Use [`Level::NEWEST`] if no release supports that level
-//! yet, and the next level otherwise. Check [`ExtensionTag::may_be_written`] before writing one.
+//! yet, and the next level otherwise. Write it only once the cluster has reached its [level](ExtensionTag::level).
 
 use crate::manifest::{DecodeError, Extensions};
-use ringfort_ring::layout::Layout;
 use ringfort_ring::level::Level;
 
 /// Identifies an extension, and the feature level that it needs.
@@ -225,12 +224,6 @@ impl ExtensionTag {
     #[must_use]
     pub const fn level(self) -> Level {
         self.level
-    }
-
-    /// Whether it may be written: whether, according to `layout`, every process of the cluster can read it.
-    #[must_use]
-    pub fn may_be_written(self, layout: &Layout) -> bool {
-        layout.level >= self.level
     }
 }
 

@@ -6,7 +6,7 @@ use super::record::{BucketRecord, RecordError, read_extension};
 use super::registers::ATTEMPTS_MAX;
 use super::{Catalog, CatalogError};
 use parking_lot::Mutex;
-use ringfort_ring::level::{self, Level, LevelTooLow};
+use ringfort_ring::level::Level;
 use ringfort_s3::encryption::BucketEncryption;
 use ringfort_s3::lifecycle::{Lifecycle, Transition};
 use ringfort_s3::notification::Notifications;
@@ -52,21 +52,6 @@ impl BucketRecord {
 }
 
 impl Catalog {
-    /// Whether an extension may be stored, that is, whether every process in the cluster can read it.
-    #[must_use]
-    pub fn supports(&self, tag: ExtensionTag) -> bool {
-        let layout = self.coordinator.layout();
-        layout.is_some_and(|layout| tag.may_be_written(&layout))
-    }
-
-    /// Refuses `feature`, which is stored as `tag`, until the cluster [supports](Self::supports) it.
-    ///
-    /// # Errors
-    /// The cluster's feature level is too low, or not known yet.
-    pub fn require(&self, tag: ExtensionTag, feature: &str) -> Result<(), LevelTooLow> {
-        level::require(feature, tag.level(), self.level())
-    }
-
     /// The cluster's feature level; `None` until the cluster has formed.
     #[must_use]
     pub fn level(&self) -> Option<Level> {

@@ -105,14 +105,6 @@ impl Identity {
 }
 
 impl Catalog {
-    /// Refuses unless the cluster can store people and links.
-    ///
-    /// # Errors
-    /// `Invalid`, with the command that raises the feature level.
-    pub fn require_people(&self) -> Result<(), CatalogError> {
-        Ok(self.require(ExtensionTag::PERSON, "a user from a provider")?)
-    }
-
     /// All people of an account, by name.
     ///
     /// # Errors

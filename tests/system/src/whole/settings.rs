@@ -193,15 +193,6 @@ impl Settings {
         self.theme == Theme::Rewrites || self.faults.contains(&Fault::Recoded)
     }
 
-    /// As [`Settings::calm`], at an older feature level.
-    #[must_use]
-    pub fn calm_at(level: u8) -> Self {
-        Self {
-            level: Level(level),
-            ..Self::calm()
-        }
-    }
-
     /// Three nodes and two gateways on which nothing goes wrong.
     #[must_use]
     pub fn calm() -> Self {
