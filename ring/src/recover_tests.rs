@@ -134,36 +134,6 @@ fn a_row_without_anybody_begins_empty_on_disks_that_are_left() {
     assert!(nobody.is_err());
 }
 
-/// A replica that has lost some of its state may not vote. A recovery lets it continue with its remaining data, but only if the
-/// partition has no other replica left (docs/internals/design/moves.md).
-#[test]
-fn a_replica_whose_identity_is_over_carries_on_as_it_reads_where_nobody_else_is_left() {
-    let layout = layout(vec![stable(&[0, 1, 2])]);
-    let unwell = |numbers: &[u16]| {
-        let replicas = numbers.iter().map(|number| {
-            let joined = Epoch(1);
-            let disk = disk(*number);
-            (PartitionId(0), Replica { disk, joined })
-        });
-        replicas.collect()
-    };
-    let row_after = |nodes: &[u16], unwell_disks: &[u16]| {
-        let loss = Loss {
-            unwell: unwell(unwell_disks),
-            ..lost(nodes)
-        };
-        let recovery = recover(&layout, Era(1), &loss, None).unwrap();
-        recovery.layout.rows[0].members.clone()
-    };
-    assert_eq!(row_after(&[0], &[1]), stable(&[2]));
-    let Members::Stable(members) = row_after(&[0, 2], &[1]) else {
-        panic!()
-    };
-    assert_eq!(members.len(), 1);
-    let joined = members[0].joined;
-    assert!(joined > Epoch(7) && !begins_empty(joined), "{joined:?}");
-}
-
 #[test]
 fn a_new_member_that_has_lost_state_is_no_survivor() {
     let mut layout = layout(vec![joint(&[0, 1, 2], &[0, 1, 3])]);

@@ -278,7 +278,7 @@ impl Recovery {
         if self.report.index_rebuilt.is_some() {
             self.end_rebuild()?;
         } else if !survey.holes.is_empty() {
-            // Later starts then skip the holes, even in a release that would refuse them.
+            // Later starts then skip the holes.
             self.checkpoint_unless_full()?;
         }
         if !survey.healed.is_empty() {

@@ -459,6 +459,8 @@ fn disk_with_a_hole() -> (SimulatedDisk, String) {
 fn an_unlisted_hole_outlasts_a_restart_until_the_disk_joins_again() {
     let (disk, segment) = disk_with_a_hole();
     assert!(have_ended(&open(&disk, options()).0, 1));
+    // An old disk has no list of its holes.
+    disk.remove("holes").unwrap();
 
     let (engine, _) = open(&disk, options());
     compact_all(&engine);

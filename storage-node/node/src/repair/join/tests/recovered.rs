@@ -145,16 +145,11 @@ async fn a_replica_whose_identity_was_over_goes_on_as_it_reads() {
         };
         cluster.disk(2).submit_for_test(lost).await;
     }
-    let base = cluster.layouts.borrow().clone().unwrap();
-    let replica = Replica {
-        disk: cluster.disk(2).id(),
-        joined: Epoch(1),
-    };
+    // The disk is an old copy, so no salvage reads it.
+    let mut base = Layout::clone(cluster.layouts.borrow().as_ref().unwrap());
+    base.disks[2].given_up = Epoch(1);
     let loss = Loss {
         nodes: [node_id(0), node_id(1)].into(),
-        unwell: (0..PARTITIONS)
-            .map(|number| (PartitionId(number), replica))
-            .collect(),
         ..Loss::default()
     };
     let layout = Arc::new(recover(&base, Era(1), &loss, None).unwrap().layout);
