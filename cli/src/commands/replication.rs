@@ -9,7 +9,6 @@ use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
 use ringfort_admin_api::client::{AdminClient, AdminError};
-use ringfort_admin_api::message::GetStatus;
 use ringfort_admin_api::replication::{
     AddReplication, Arrival, ChangeLinks, CheckCopies, CheckedCopies, CompareRequest,
     DifferenceKind, GetBucketLinks, GetLinks, GetRetryQueue, LinkAction, LinkInfo, LinkList,
@@ -225,18 +224,8 @@ async fn status(admin: &AdminArgs, bucket: Option<&str>, wait: bool) -> Result<E
         // A script that fails over must not take a missing link for a complete copy.
         let has_failed = wait || list.links.iter().any(LinkInfo::is_blocked);
         (list.links, has_failed)
-    } else if list.links.iter().all(|it| it.evidence.is_some()) {
-        wait_for_checks(admin, &client, list.links).await?
     } else {
-        // The cluster's clock counts, not this machine's.
-        let began_ms = client.call(GetStatus {}).await.map_err(strict)?.at_ms;
-        let request = || links(&client, bucket);
-        let assess = |list| assess_by_time(list, began_ms);
-        let links = wait::until(admin.json, Some(list), request, assess)
-            .await?
-            .links;
-        let has_failed = links.is_empty() || links.iter().any(LinkInfo::is_blocked);
-        (links, has_failed)
+        wait_for_checks(admin, &client, list.links).await?
     };
     let mut reports = Vec::new();
     for link in links {
@@ -304,23 +293,6 @@ async fn wait_for_checks(
         }
     }
     Ok((links, false))
-}
-
-/// For a server before 0.4.0, which tells only times: the wait is over when every link is well, and has delivered what was
-/// written before `began_ms`.
-fn assess_by_time(list: LinkList, began_ms: u64) -> Verdict<LinkList> {
-    if let Some(link) = list.links.iter().find(|it| it.is_blocked()) {
-        return Verdict::Blocked {
-            progress: Progress::new(link.sentence()),
-            patience: PATIENCE,
-            outcome: Ok(list),
-        };
-    }
-    let is_behind = |link: &&LinkInfo| link.arrived_before_ms < Some(began_ms);
-    match list.links.iter().find(is_behind) {
-        Some(link) => Verdict::Waiting(Progress::new(link.sentence())),
-        None => Verdict::Done(list),
-    }
 }
 
 /// Empty for an operator who may not see the names of objects.

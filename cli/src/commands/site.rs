@@ -259,9 +259,9 @@ async fn add(args: &AddArgs) -> Result<ExitCode, Failure> {
     Ok(code)
 }
 
-/// Whether the follower has confirmed no schedule. A leader of 0.4.0 cannot ask, and refuses the unknown field with 422.
+/// Whether the follower has confirmed no schedule.
 fn lacks_schedule(error: &AdminError) -> bool {
-    matches!(error, AdminError::Refused { status, problem } if *status == 422 || problem.message.contains(NEEDS_SCHEDULE))
+    matches!(error, AdminError::Refused { problem, .. } if problem.message.contains(NEEDS_SCHEDULE))
 }
 
 /// A new invitation of the other site, unless the two are paired already.

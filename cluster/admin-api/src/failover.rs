@@ -282,7 +282,7 @@ pub struct UnsentChange {
     pub modified_ms: u64,
     /// The bytes that were not sent.
     pub size: u64,
-    /// Identifies all listed changes of its key, or the two locks of its version. 0.4.0 gives none.
+    /// Identifies all listed changes of its key, or the two locks of its version.
     #[serde(default)]
     pub receipt: String,
     /// For a request with `locks`: the lock at each site, in words.

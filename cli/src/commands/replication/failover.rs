@@ -258,15 +258,12 @@ pub(super) async fn role(args: RoleArgs) -> Result<ExitCode, Failure> {
     }))
 }
 
-/// The roles of one bucket, or of all. A server before 0.4.0 has none.
+/// The roles of one bucket, or of all.
 pub(super) async fn roles(
     client: &AdminClient,
     bucket: Option<&str>,
 ) -> Result<Vec<BucketRoleInfo>, Failure> {
-    let mut roles = match client.call(GetBucketRoles {}).await {
-        Err(AdminError::Refused { status: 404, .. }) => Vec::new(),
-        list => list.map_err(strict)?.roles,
-    };
+    let mut roles = client.call(GetBucketRoles {}).await.map_err(strict)?.roles;
     roles.retain(|it| bucket.is_none_or(|name| name == it.bucket));
     Ok(roles)
 }

@@ -177,11 +177,9 @@ async fn list(
     name: &str,
     earlier: Option<&[Entry]>,
 ) -> Result<Vec<Entry>, Failure> {
-    // 0.4.0 gives no receipts, and takes none.
-    let has_receipts = |all: &[Entry]| all.iter().any(|it| !it.change.receipt.is_empty());
     // The server takes a receipt as proof that a kept copy is saved.
     let is_bound = args.fetch.is_some() || (args.preview.is_some() && !args.must_fetch());
-    let fetched = earlier.filter(|all| is_bound && has_receipts(all));
+    let fetched = earlier.filter(|_| is_bound);
     let request = UnsentRequest {
         discard: earlier.is_some(),
         erased: args.erased,
