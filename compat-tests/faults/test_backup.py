@@ -93,7 +93,7 @@ def test_a_backup_shows_what_there_is_and_brings_buckets_and_keys_back(two_clust
     assert len(versions) == len(objects) + 1
     assert made["secret_key"].encode() in path.read_bytes()
     # It is not written over, and not believed when a bit is another.
-    again = command(old, "metadata", "--unsealed", "--output", path, "--admin-endpoint", f"http://{old.node_admin[0]}", "--admin-token", old.admin_token)
+    again = command(old, "create", "--unsealed", "--output", path, "--admin-endpoint", f"http://{old.node_admin[0]}", "--admin-token", old.admin_token)
     assert again.returncode == 2 and "exists" in again.stderr
     bent = bytearray(path.read_bytes())
     bent[len(bent) // 2] ^= 1
@@ -152,7 +152,7 @@ def test_a_backup_outlives_a_bucket_that_is_deleted_meanwhile(two_clusters, tmp_
 
     with DeletingRelay(cluster.node_admin[0]) as relay:
         through = ["--admin-endpoint", f"http://{relay.address}", "--admin-token", cluster.admin_token]
-        done = command(cluster, "metadata", "--unsealed", "--output", tmp_path / "backup", "--json", *through)
+        done = command(cluster, "create", "--unsealed", "--output", tmp_path / "backup", "--json", *through)
     assert done.returncode == 0, done.stderr
     assert json.loads(done.stdout)["objects"] == 1
     assert "goes" not in [it["Name"] for it in s3.list_buckets()["Buckets"]]
