@@ -287,7 +287,13 @@ def test_a_pair_of_release_0_4_0_is_upgraded_site_by_site(tmp_path: Path, order:
                 leader.ringfort("replication", "failover", "--all", timeout_seconds=180)
                 assert error_of(there.list_buckets) == (403, "InvalidAccessKeyId")
 
+        def has_resumed() -> bool:
+            """The site that was upgraded first refuses the other until it has asked it again."""
+            links = first.ringfort("replication", "show", codes=(0, 1))["links"]
+            return all(it["state"] == "following" for it in links) and first.run("site", "sync").returncode == 0
+
         for index in order:
             sites[index].run_with(os.environ["RINGFORT_BIN"])
+        wait_until(has_resumed, "the end of the pause", 120, 1)
         switch_and_back()
         assert second.s3().get_object(Bucket=BUCKET, Key="kept", VersionId=erased)["Body"].read() == b"old"
