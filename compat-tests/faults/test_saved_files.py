@@ -38,13 +38,12 @@ def test_no_encoding_changes_the_secret(store):
 
 def test_a_doubtful_folder_opens_no_empty_store(store):
     stray = store.data.rename(f"{store.data}\r")
-    for written, cause in ((stray, "holds data"), (f'"{store.data}"', "in quotes")):
-        store.process.argv[-1] = store.process.restart_argv[-1] = str(written)
-        code, log = store.refuses_to_start()
-        assert code == 2 and cause in log, log
-        assert not store.data.exists()
+    store.process.restart_argv[-1] = str(stray)
+    code, log = store.refuses_to_start()
+    assert code == 2 and "holds data" in log, log
+    assert not store.data.exists()
 
     stray.rename(store.data)
-    store.process.argv[-1] = store.process.restart_argv[-1] = str(stray)
+    store.process.restart_argv[-1] = f'"{store.data}"\r'
     store.start()
     s3_client(f"http://{store.endpoint}", KEYS).head_bucket(Bucket="kept")

@@ -105,10 +105,17 @@ fn conclude(disks: &[RebuiltDisk]) -> Result<ExitCode, Failure> {
 
 fn rebuild(data: &Path, folder: &Path) -> Result<(Engine, RecoveryReport), Failure> {
     let named = |why: &dyn std::fmt::Display| format!("disk {}: {why}", folder.display());
+    // A disk's own copy of the layout stays old until the disk opens, so the node's decides.
+    let of_node = layout_store::look_at_layout(data);
+    if matches!(&of_node, Ok(Some(layout)) if layout.needs_raise()) {
+        return Err(Failure::usage(
+            "this store is below feature level 6: start it once, which raises it, and then repeat this command",
+        ));
+    }
     let disk = OsDisk::open(folder).map_err(|error| Failure::failed(named(&error)))?;
     let layout = match disk_layout::read(folder) {
         Ok(Some(layout)) => Some(layout),
-        _ => layout_store::look_at_layout(data).map_err(Failure::failed)?,
+        _ => of_node.map_err(Failure::failed)?,
     };
     let options = EngineOptions {
         layout: layout.as_ref().map(Into::into).unwrap_or_default(),

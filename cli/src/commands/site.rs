@@ -496,7 +496,6 @@ mod tests {
         let unscheduled = "the other site says: a full mirror needs snapshots at the follower";
         for (status, message, is_retried) in [
             (424, unscheduled, true),
-            (422, "unknown field `requires_schedule`", true),
             (424, "the other site does not know this pairing", false),
             (503, "another gateway is comparing the sites", false),
             (400, "this site follows the other", false),

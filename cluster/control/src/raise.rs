@@ -20,6 +20,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 const AGAIN_AFTER: Duration = Duration::from_millis(500);
+/// Separates the advice from the error behind it.
+const LAST_ERROR: &str = " The last try failed: ";
 
 /// Raises the store if its layout is old, and then ends. Meanwhile, `obstacle` says what an operator must do.
 #[must_use]
@@ -48,13 +50,14 @@ async fn keep_trying(
         let Err(why) = try_to_raise(plane, &layout).await else {
             return;
         };
-        if *obstacle.borrow() != why {
+        // The error's own words change from try to try, which is no reason for another line.
+        if obstacle.borrow().split(LAST_ERROR).next() != why.split(LAST_ERROR).next() {
             tracing::warn!(
                 "cannot raise the store to feature level {} yet: {why}",
                 Level::OLDEST
             );
-            obstacle.send_replace(why);
         }
+        obstacle.send_replace(why);
         tokio::time::sleep(AGAIN_AFTER).await;
     }
 }
@@ -83,12 +86,11 @@ pub(crate) async fn try_to_raise(plane: &ControlPlane, layout: &Layout) -> Resul
             Ok(())
         }
         Err(error @ (ControlError::NoQuorum(_) | ControlError::OutcomeUnknown(_))) => {
-            tracing::debug!(%error, "the control set has not decided on the feature level");
             let control = layout.control_ids().0.into_iter();
             let names = Vec::from_iter(control.map(|it| crate::recover::name(layout, it)));
             Err(format!(
                 "a majority of the control set ({}) must run this release. Start those nodes. If they are lost for good, run \
-                 `ringfort unsafe-recover`; after `ringfort cluster restore`, add --restored",
+                 `ringfort unsafe-recover`; after `ringfort cluster restore`, add --restored.{LAST_ERROR}{error}",
                 names.join(", ")
             ))
         }

@@ -1,15 +1,15 @@
 //! Paths as people write them. A misread data folder means a new, empty store, so a doubtful path is refused.
 //!
-//! A path loses only the white space around it, such as the line end of an env file. The disk never decides which path is meant.
+//! A path loses only the white space and quotes around it, which env files leave there. The disk never decides which path is meant.
 //! A plain path is never looked up: its mount may hang.
 
-use super::text::{has_stray_quote, trim, unquote, unwrap_list};
+use super::text::{has_stray_quote, items, trim, unquote, unwrap_list};
 use ringfort_control::file;
 use std::path::Path;
 
 /// One path, which may be empty.
 pub fn one(written: &str) -> Result<&str, String> {
-    let path = clean(written)?;
+    let path = check(unquote(written))?;
     if path != written {
         check_unused(written)?;
     }
@@ -18,43 +18,17 @@ pub fn one(written: &str) -> Result<&str, String> {
 
 /// The paths between commas or line breaks, separated by commas.
 pub fn list(written: &str) -> Result<String, String> {
-    let trimmed = trim(written);
-    if unwrap_list(trimmed) != unquote(trimmed) {
-        return Err(format!(
-            "{trimmed} is in brackets: remove them, and separate the paths with commas"
-        ));
-    }
-    check_unquoted(trimmed)?;
-
-    let paths = written.split([',', '\n']).map(clean);
-    let mut paths = paths.collect::<Result<Vec<_>, _>>()?;
-    paths.retain(|path| !path.is_empty());
+    let inside = unwrap_list(written);
+    let paths = items(inside).map(check).collect::<Result<Vec<_>, _>>()?;
     let joined = paths.join(",");
 
     // The whole text counts too, because one folder can have a comma in its name.
-    for spelling in written.split(',').chain([trimmed, written]) {
+    for spelling in written.split(',').chain([inside, trim(written), written]) {
         if spelling != joined && !paths.contains(&spelling) {
             check_unused(spelling)?;
         }
     }
     Ok(joined)
-}
-
-fn clean(written: &str) -> Result<&str, String> {
-    check_unquoted(written)?;
-    check(unquote(written))
-}
-
-/// Quotes around nothing are the usual way to leave a variable empty.
-fn check_unquoted(written: &str) -> Result<(), String> {
-    let path = trim(written);
-    let inside = unquote(written);
-    if inside == path || inside.is_empty() {
-        return Ok(());
-    }
-    Err(format!(
-        "{path} is in quotes: remove them. If they are part of its name on disk, rename it too"
-    ))
 }
 
 /// Data under the spelling with stray characters would be left behind.
@@ -122,18 +96,12 @@ mod tests {
     }
 
     #[test]
-    fn a_path_in_quotes_or_brackets_is_refused() {
+    fn quotes_and_brackets_are_dropped() {
         for written in ["\"/a\"", "'/a'\r", "“/a”"] {
-            assert!(one(written).unwrap_err().contains("in quotes"), "{written}");
+            assert_eq!(one(written), Ok("/a"));
         }
-        for (written, cause) in [
-            ("\"/a\"", "in quotes"),
-            ("\"a,b\"", "in quotes"),
-            ("a,'b'", "in quotes"),
-            ("[a,b]", "in brackets"),
-            ("[\"a\", \"b\"]", "in brackets"),
-        ] {
-            assert!(list(written).unwrap_err().contains(cause), "{written}");
+        for written in ["\"a,b\"", "a,'b'", "[a,b]", "[\"a\", \"b\"]"] {
+            assert_eq!(list(written).unwrap(), "a,b");
         }
         assert_eq!(one("\"\"\r"), Ok(""));
     }

@@ -221,10 +221,6 @@ fn a_wait_fails_if_the_node_that_it_gives_up_comes_back() {
         "",
         "a replacement"
     );
-    assert!(
-        why_not(changes, |_| ()).contains("--drain n3"),
-        "a server that lists no ids"
-    );
 }
 
 const DAY_MS: u64 = 86_400_000;

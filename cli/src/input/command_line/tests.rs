@@ -45,29 +45,29 @@ fn no_variable_keeps_stray_characters() {
             let (value, plain) = values
                 .find_map(|value| Some((value, read(words, name, value).ok()?)))
                 .expect(name);
-            let padded = read(words, name, &format!("\u{feff} {value}\u{a0}\r"));
-            assert_eq!(padded, Ok(plain), "{name}");
-
-            let quoted = read(words, name, &format!("\u{feff} \"{value}\"\u{a0}\r"));
-            if arg.get_value_parser().type_id() == TypeId::of::<PathBuf>() {
-                assert!(quoted.unwrap_err().contains("in quotes"), "{name}");
-            } else {
-                assert_eq!(quoted, padded, "{name}");
-            }
+            assert_eq!(
+                read(words, name, &format!("\u{feff} \"{value}\"\u{a0}\r")),
+                Ok(plain),
+                "{name}"
+            );
         }
     }
 }
 
 #[test]
 fn a_list_is_read_however_it_is_written() {
-    let plain = ["a, b", "a,b,\r", "a\r\nb\r\n"];
-    let quoted = ["\"a, b\"", "'a','b'", "[\"a\", \"b\"]"];
-    for (flag, name, lists) in [
-        ("--data", "RINGFORT_DATA", plain),
-        ("--oidc-audience", "RINGFORT_OIDC_AUDIENCE", plain),
-        ("--oidc-audience", "RINGFORT_OIDC_AUDIENCE", quoted),
+    for list in [
+        "a, b",
+        "a,b,\r",
+        "\"a, b\"",
+        "'a','b'",
+        "[\"a\", \"b\"]",
+        "a\r\nb\r\n",
     ] {
-        for list in lists {
+        for (flag, name) in [
+            ("--data", "RINGFORT_DATA"),
+            ("--oidc-audience", "RINGFORT_OIDC_AUDIENCE"),
+        ] {
             assert_eq!(read(&["server"], name, list).unwrap(), "a|b");
             assert_eq!(read(&["server", flag, list], name, "").unwrap(), "a|b");
             assert_eq!(
@@ -117,8 +117,6 @@ fn a_refusal_names_the_variable_and_the_cause() {
         ("RINGFORT_DATA", "/a /b", "several paths"),
         ("RINGFORT_DATA", "/a # first disk", "comment"),
         ("RINGFORT_DATA", "\"/a", "quote"),
-        ("RINGFORT_DATA", "\"/a\"", "in quotes"),
-        ("RINGFORT_DATA", "[/a]", "in brackets"),
         ("RINGFORT_DATA", "$HOME/a", "shell"),
         ("\u{feff}RINGFORT_DATA", "/a", "byte order mark"),
         ("RINGFORT_TLS_SELF_SIGNED", "maybe", "true, false"),

@@ -41,8 +41,7 @@ async fn a_change_of_the_layout_is_judged_by_a_node_that_can_read_it() {
     ] {
         cluster.script(move |node, _| {
             let reply = match node {
-                0 => refusal("this release does not know such a change"),
-                1 => refusal("this release does not support this change"),
+                0 | 1 => refusal("this release does not support this change"),
                 _ => newest.clone(),
             };
             Some(Ok((Response::ChangeLayout(reply), Bytes::new())))

@@ -61,7 +61,11 @@ async fn a_write_that_was_never_chosen_and_has_lost_its_body_gives_way_to_the_on
     // A value that a majority has accepted is never discarded, even if every replica has lost its body.
     (0..3).for_each(lose_body);
     let rewritten = rig.coordinator.settle::<KeyState>(BUCKET, &key, true);
-    assert!(rewritten.await.is_err());
+    drop(rewritten.await);
+    let read = rig.coordinator.read::<KeyState>(BUCKET, &key, true);
+    assert!(read.await.is_err(), "the loss is hidden");
+    let head = rig.coordinator.read::<KeyState>(BUCKET, &key, false);
+    assert!(head.await.unwrap().state.is_some());
 }
 
 /// Node 1 has missed a write, and has just restarted, so it is not connected yet. Then node 2 dies, which leaves only node 0 with

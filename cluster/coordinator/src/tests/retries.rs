@@ -13,8 +13,11 @@ fn script(
 ) -> Arc<AtomicU32> {
     let requests = Arc::new(AtomicU32::new(0));
     let counter = requests.clone();
-    rig.cluster
-        .script(move |node, _| reply(node, counter.fetch_add(1, Ordering::Relaxed)));
+    rig.cluster.script(move |node, request| match request {
+        // A read that meets damage also asks for a check, which is no attempt.
+        Request::VerifyChunk(_) => Some(gone()),
+        _ => reply(node, counter.fetch_add(1, Ordering::Relaxed)),
+    });
     requests
 }
 

@@ -238,6 +238,7 @@ async fn a_first_version_costs_one_proposal_and_other_buckets_look_for_no_alias(
     tokio::time::sleep(Duration::from_millis(10)).await;
     // The first append also loads the quotas and the protections, which takes extra messages. So count only those of the second append.
     store.append("a", None).await.unwrap();
+    tokio::time::sleep(Duration::from_millis(10)).await;
     store.key = ObjectKey::parse("other").unwrap();
     let [prepares, accepts, reads] = counts(&store);
     store.append("a", None).await.unwrap();

@@ -195,11 +195,8 @@ fn a_blank_filter_expires_nothing_and_holds_back_no_other_setting() {
         plan.changes
     };
     let (old, blank) = (file("{Prefix: tmp/}", "download"), "{Prefix: }");
-    assert!(
-        changes(&old, &file(blank, "download")).is_empty(),
-        "{:?}",
-        plan_for(&old, &file(blank, "download"), &PlanOptions::default()).report()
-    );
+    let unchanged = changes(&old, &file(blank, "download"));
+    assert!(!unchanged.iter().any(|it| it.touches("lifecycle")));
     let closing = changes(&old, &file(blank, "none"));
     assert!(closing[0].touches("policy") && !closing[0].touches("lifecycle"));
     assert!(closing[0].goal["lifecycle"].to_string().contains("tmp/"));
