@@ -12,7 +12,7 @@ COPY admin/openapi.json /source/admin/
 COPY admin/console/ ./
 RUN NODE_ENV=production npm run build
 
-FROM rust:1.95.0-bookworm AS build
+FROM rust:1.100.1-bookworm AS build
 WORKDIR /source
 COPY . .
 COPY --from=console /source/admin/console/dist admin/console/dist

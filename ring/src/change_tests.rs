@@ -252,7 +252,7 @@ fn a_control_set_changes_by_way_of_both() {
 /// Different software releases exchange encoded changes, so each variant must keep its number.
 #[test]
 fn changes_have_their_bytes() {
-    let first_byte = |change: &LayoutChange| postcard::to_allocvec(change).unwrap()[0];
+    let first_byte = |change: &LayoutChange| postcard::to_vec(change).unwrap()[0];
     let (node, disk) = (node(1), disk(1));
     let zone = "z".to_string();
     let standing = NodeStanding::Out;
@@ -278,13 +278,13 @@ fn changes_have_their_bytes() {
     ];
     for (number, change) in all.iter().enumerate() {
         assert_eq!(usize::from(first_byte(change)), number);
-        let bytes = postcard::to_allocvec(change).unwrap();
+        let bytes = postcard::to_vec(change).unwrap();
         assert_eq!(
             postcard::from_bytes::<LayoutChange>(&bytes).unwrap(),
             *change
         );
     }
-    assert_eq!(postcard::to_allocvec(&all[12]).unwrap(), [12, 2, 8, 9]);
+    assert_eq!(postcard::to_vec(&all[12]).unwrap(), [12, 2, 8, 9]);
     // An `Apply` inside an `Apply` fails to decode, however deep the nesting.
     let nested: Vec<u8> = core::iter::repeat_n([12_u8, 1], 100_000)
         .flatten()
@@ -303,7 +303,7 @@ fn certificates_are_revoked_by_name_and_by_removal() {
     assert_eq!(refusal(&layout, &revoke(9)), UNCHANGED);
     for is_paused in [false, true] {
         layout.is_balancing_paused = is_paused;
-        let bytes = postcard::to_allocvec(&(&layout, 7_u8)).unwrap();
+        let bytes = postcard::to_vec(&(&layout, 7_u8)).unwrap();
         assert_eq!(postcard::from_bytes(&bytes), Ok((layout.clone(), 7_u8)));
     }
 }

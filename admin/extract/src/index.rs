@@ -158,7 +158,7 @@ impl IndexWriter {
             }
         };
         let file = file.map_err(cannot_write(folder))?;
-        let backend = redb::backends::FileBackend::new(file).map_err(index_failure)?;
+        let backend = redb::backends::FileBackend::new(file);
         let database = Database::builder()
             .set_cache_size(CACHE_BYTES)
             .create_with_backend(backend);

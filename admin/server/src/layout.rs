@@ -37,7 +37,7 @@ pub fn by_the_control_set(coordinator: Arc<Coordinator>) -> ChangeLayout {
     Arc::new(move |change| {
         let coordinator = Arc::clone(&coordinator);
         Box::pin(async move {
-            let change = postcard::to_allocvec(&change).map_err(|error| error.to_string())?;
+            let change = postcard::to_vec(&change).map_err(|error| error.to_string())?;
             let version = coordinator.change_layout(change.into()).await?;
             // Wait so that the next request sees the change. If the new layout does not arrive in time, the change still stands.
             coordinator.await_layout(version, SEEN_WITHIN).await;

@@ -311,7 +311,7 @@ fn is_control(layout: &Layout, node: NodeId) -> bool {
 }
 
 fn write(path: &Path, state: &State) -> Result<(), FileError> {
-    let body = postcard::to_allocvec(state).expect("the state is plain data");
+    let body = postcard::to_vec(state).expect("the state is plain data");
     let framed = file::frame(Kind::Control, FORMAT_VERSION, &body);
     checksummed::write(path, &framed, Secrecy::Plain)
 }

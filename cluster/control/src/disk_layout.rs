@@ -72,7 +72,7 @@ pub fn read_mark(disk: &Path) -> Result<RestoreMark, FileError> {
 }
 
 pub fn write_mark(disk: &Path, mark: &RestoreMark) -> Result<(), FileError> {
-    let body = postcard::to_allocvec(&(mark, mark.preparation)).expect("a mark is plain data");
+    let body = postcard::to_vec(&(mark, mark.preparation)).expect("a mark is plain data");
     let framed = file::frame(Kind::Restored, FORMAT_VERSION, &body);
     checksummed::write(&disk.join(MARK), &framed, Secrecy::Plain)
 }

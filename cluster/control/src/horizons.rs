@@ -111,7 +111,7 @@ impl Horizons {
                 of: seen.of.iter().map(|(disk, at)| (*disk, *at)).collect(),
             }
         };
-        let body = postcard::to_allocvec(&kept).expect("what was seen is plain data");
+        let body = postcard::to_vec(&kept).expect("what was seen is plain data");
         let framed = file::frame(Kind::Horizons, FORMAT_VERSION, &body);
         let written = checksummed::write(&self.path, &framed, Secrecy::Plain);
         if written.is_err() {

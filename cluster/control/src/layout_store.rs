@@ -207,7 +207,7 @@ fn check(layout: &Layout, own: ClusterId) -> Result<(), LayoutError> {
 }
 
 fn encode(layout: &Layout) -> Vec<u8> {
-    let body = postcard::to_allocvec(layout).expect("a layout is plain data");
+    let body = postcard::to_vec(layout).expect("a layout is plain data");
     let version = match layout.level {
         Level::FIRST => FORMAT_VERSION,
         _ => FORMAT_VERSION_WITH_LEVEL,
@@ -274,7 +274,7 @@ pub(crate) mod tests {
 
     #[test]
     fn a_format_that_no_release_wrote_is_refused() {
-        let body = postcard::to_allocvec(&layout(7, 3, "a:1")).unwrap();
+        let body = postcard::to_vec(&layout(7, 3, "a:1")).unwrap();
         for version in [1, 2, FORMAT_VERSION_WITH_LEVEL + 1] {
             let framed = file::frame(Kind::Layout, version, &body);
             let error = decode(Path::new(FILE_NAME), &framed).unwrap_err();

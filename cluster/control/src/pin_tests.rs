@@ -32,7 +32,7 @@ fn a_layout_with_a_deletion_hold_is_pinned() {
     let mut layout = Layout::new(ringfort_ring::id::ClusterId([7; 16]), 3);
     layout.level = ringfort_ring::level::Level(6);
     layout.hold_deletions(3_600_000);
-    let bytes = postcard::to_allocvec(&layout).expect("a layout is plain data");
+    let bytes = postcard::to_vec(&layout).expect("a layout is plain data");
     assert_eq!(postcard::from_bytes(&bytes), Ok(layout));
     let mut pins = Pins::default();
     pins.add_bytes("an empty layout", "held since 3600000", &bytes);

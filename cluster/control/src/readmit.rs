@@ -112,7 +112,7 @@ mod tests {
         };
         let cluster = Cluster::start(&first, options, |_| Arc::new(Answers(Passed(BOOT))));
         let change = LayoutChange::Apply(disks.map(|disk| Change::DiskIn { disk }).to_vec());
-        let change = postcard::to_allocvec(&change).unwrap();
+        let change = postcard::to_vec(&change).unwrap();
         let changer = apply_changes(cluster.plane(1).clone(), Arc::default());
         let refusal = async || {
             changer(change.clone().into())

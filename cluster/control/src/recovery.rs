@@ -155,7 +155,7 @@ impl RecoveryStore {
     }
 
     fn write(&self, state: &State) -> Result<(), FileError> {
-        let body = postcard::to_allocvec(state).expect("the state is plain data");
+        let body = postcard::to_vec(state).expect("the state is plain data");
         let framed = file::frame(Kind::Recovery, FORMAT_VERSION, &body);
         checksummed::write(&self.path, &framed, Secrecy::Plain)
     }

@@ -95,7 +95,7 @@ impl JoinToken {
 /// The whole token, secret included.
 impl fmt::Display for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut bytes = postcard::to_allocvec(self).expect("a token is plain data");
+        let mut bytes = postcard::to_vec(self).expect("a token is plain data");
         let crc = crc32c::crc32c(&bytes);
         bytes.extend_from_slice(&crc.to_be_bytes());
         write!(f, "{PREFIX}{}", hex::encode(bytes))

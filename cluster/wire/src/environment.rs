@@ -48,7 +48,7 @@ impl Entropy for OsEntropy {
         reason = "the one place that reads the system's randomness"
     )]
     fn fill(&self, buffer: &mut [u8]) {
-        rand::RngCore::fill_bytes(&mut rand::rng(), buffer);
+        rand::Rng::fill_bytes(&mut rand::rng(), buffer);
     }
 }
 

@@ -162,8 +162,6 @@ fn summary_of_head(mut head: Fields<'_>) -> Result<ObjectSummary, DecodeError> {
 /// does not show.
 struct Fields<'a>(&'a [u8]);
 
-const UNKNOWN_VARIANT: DecodeError = DecodeError::Malformed(postcard::Error::DeserializeBadEnum);
-
 impl<'a> Fields<'a> {
     fn read<T: Deserialize<'a>>(&mut self) -> Result<T, DecodeError> {
         let (value, rest) = postcard::take_from_bytes(self.0).map_err(DecodeError::Malformed)?;
@@ -186,7 +184,8 @@ impl<'a> Fields<'a> {
     }
 
     fn skip(&mut self, len: usize) -> Result<(), DecodeError> {
-        let end = DecodeError::Malformed(postcard::Error::DeserializeUnexpectedEnd);
+        let end = postcard::DecodeError::Pop(postcard::UnexpectedEnd);
+        let end = DecodeError::Malformed(postcard::DeserializerError::Decode(end));
         self.0 = self.0.get(len..).ok_or(end)?;
         Ok(())
     }
@@ -226,7 +225,7 @@ impl<'a> Fields<'a> {
                 self.skip_number()
             }
             1 => self.skip(ID),
-            _ => Err(UNKNOWN_VARIANT),
+            _ => Err(DecodeError::UnknownVariant),
         }
     }
 

@@ -3,7 +3,7 @@
 //! The key is part of the place, so code that copies a manifest cannot keep the chunks and lose their key.
 
 use crate::data_key::StoredKey;
-use crate::manifest::{BodyList, ChecksumKind, ChunkRef, ObjectHead};
+use crate::manifest::{BodyList, ChecksumKind, ChunkRef, Malformed, ObjectHead};
 use crate::sealed::sealed_inline_len;
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -140,7 +140,7 @@ impl BodyPlace {
     ///
     /// # Errors
     /// If the place is malformed.
-    pub fn skip(encoded: &[u8]) -> Result<&[u8], postcard::Error> {
+    pub fn skip(encoded: &[u8]) -> Result<&[u8], Malformed> {
         type Chunks = Skip<ChunkRef>;
         type Parts<'a> = Skip<(u16, u64, Skip<(ChecksumKind, bool, &'a [u8])>)>;
         type Skipped<'a> = Place<(Chunks, Parts<'a>), Chunks, StoredKey<&'a [u8]>>;
@@ -200,7 +200,7 @@ mod tests {
     #[test]
     fn sealed_places_keep_their_encoding() {
         let encoded = sealed_places(&StoredKey::Wrapped(vec![9]))
-            .map(|place| postcard::to_allocvec(&place).unwrap());
+            .map(|place| postcard::to_vec(&place).unwrap());
         assert_eq!(
             encoded,
             [

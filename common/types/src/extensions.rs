@@ -87,7 +87,7 @@ impl Extensions {
 /// The stored bytes of an extension's value.
 #[must_use]
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    postcard::to_allocvec(value).expect("serialising plain data to a vector does not fail")
+    postcard::to_vec(value).expect("serialising plain data to a vector does not fail")
 }
 
 impl Deref for Extensions {

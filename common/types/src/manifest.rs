@@ -38,8 +38,14 @@ pub enum DecodeError {
     Form(u16),
     /// The body does not match its version.
     #[error("malformed: {0}")]
-    Malformed(postcard::Error),
+    Malformed(Malformed),
+    /// The body names a kind of value that its version does not have.
+    #[error("malformed: an unknown variant")]
+    UnknownVariant,
 }
+
+/// Why postcard could not read a value from a slice.
+pub type Malformed = postcard::DeserializerError<postcard::UnexpectedEnd, std::convert::Infallible>;
 
 /// The value of one key's register.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -346,7 +352,7 @@ fn encode<T: Serialize + HasExtensions>(value: &T) -> Bytes {
     let mut bytes = Vec::with_capacity(384);
     let least = if value.is_sealed() { SEALED_VERSION } else { 1 };
     bytes.push(version_of(value.extensions()).max(least));
-    let bytes = postcard::to_extend(value, bytes)
+    postcard::to_extend(value, &mut bytes)
         .expect("serialising plain data to a vector does not fail");
     Bytes::from(bytes)
 }

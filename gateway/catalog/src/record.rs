@@ -158,8 +158,9 @@ pub(super) fn read_extension<T: DeserializeOwned>(
 }
 
 pub(super) fn encode<T: Record>(record: &T) -> Vec<u8> {
-    postcard::to_extend(record, vec![version_of([record.extensions()])])
-        .expect("serialising plain data to a vector does not fail")
+    let mut bytes = vec![version_of([record.extensions()])];
+    postcard::to_extend(record, &mut bytes).expect("serialising plain data to a vector does not fail");
+    bytes
 }
 
 pub(super) fn decode<T: Record>(bytes: &[u8]) -> Result<T, RecordError> {

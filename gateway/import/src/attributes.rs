@@ -47,7 +47,7 @@ pub(crate) fn fingerprint(key: &str, versions: &[ListedVersion]) -> u64 {
             &it.etag,
             details,
         );
-        let bytes = postcard::to_allocvec(&fields).expect("serialising plain data does not fail");
+        let bytes = postcard::to_vec(&fields).expect("serialising plain data does not fail");
         twox_hash::XxHash64::oneshot(0, &bytes)
     })
 }

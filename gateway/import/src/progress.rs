@@ -121,7 +121,7 @@ pub(crate) fn shorten(mut text: String) -> String {
 pub(crate) fn encode_pages(items: &[ImportItem]) -> Vec<Vec<u8>> {
     let mut pages: Vec<Vec<u8>> = Vec::new();
     for item in items {
-        let bytes = postcard::to_allocvec(item).expect("serialising plain data does not fail");
+        let bytes = postcard::to_vec(item).expect("serialising plain data does not fail");
         match pages.last_mut() {
             Some(page) if page.len() + bytes.len() <= ImportPages::PAGE_BYTES_MAX => {
                 page.extend(bytes)

@@ -161,7 +161,7 @@ impl Envelope {
 
 impl Header {
     fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("serialising plain data to a vector does not fail")
+        postcard::to_vec(self).expect("serialising plain data to a vector does not fail")
     }
 
     fn wrapping_key(&self, key: &SecretKey) -> SecretKey {

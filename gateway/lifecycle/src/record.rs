@@ -26,7 +26,7 @@ struct Rules {
 impl Rules {
     fn of(bucket: &Bucket) -> Self {
         let scanned = (bucket.lifecycle.as_deref(), bucket.versioning as u8);
-        let mut bytes = postcard::to_allocvec(&scanned)
+        let mut bytes = postcard::to_vec(&scanned)
             .expect("serialising plain data to a vector does not fail");
         bytes.extend(
             scanned
@@ -243,7 +243,7 @@ mod tests {
         };
         // The holder, 1,100 ms, the day, the generation, and "not done".
         let start = [&[1; 16][..], &[0xcc, 8, 7, 3, 0]].concat();
-        let bytes = postcard::to_allocvec(&job).unwrap();
+        let bytes = postcard::to_vec(&job).unwrap();
         assert!(bytes.starts_with(&start));
         assert_eq!(postcard::from_bytes(&bytes), Ok(job));
     }

@@ -112,7 +112,7 @@ impl ScanCursor {
 
     /// Encodes the position for the caller that resumes.
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("serialising plain data to a vector does not fail")
+        postcard::to_vec(self).expect("serialising plain data to a vector does not fail")
     }
 
     /// Decodes what [`ScanCursor::encode`] wrote. Falls back to the start, which only costs time.

@@ -95,7 +95,7 @@ fn a_definition_adds_partitions_and_moves_nothing() {
     assert_eq!(standing(&two), standing(&before));
     let plan = preview(&before, &one, |_| 1);
     assert_eq!((plan.replicas, plan.replicas_least), (0, 0));
-    let bytes = postcard::to_allocvec(&(&two, 77_u8)).unwrap();
+    let bytes = postcard::to_vec(&(&two, 77_u8)).unwrap();
     assert_eq!(postcard::from_bytes(&bytes), Ok((two, 77_u8)));
 }
 

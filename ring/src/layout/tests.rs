@@ -156,7 +156,7 @@ fn a_layout_reads_back_from_its_bytes() {
     let mut layout = layout();
     for level in [Level::FIRST, Level::NEWEST] {
         layout.level = level;
-        let bytes = postcard::to_allocvec(&layout).unwrap_or_default();
+        let bytes = postcard::to_vec(&layout).unwrap_or_default();
         assert_eq!(postcard::from_bytes(&bytes), Ok(layout.clone()));
     }
 }
@@ -169,7 +169,7 @@ fn a_layout_reads_back_from_its_bytes() {
 fn the_first_release_reads_a_layout_at_level_0_and_no_other() {
     type Head = (ClusterId, Era, u64, u8);
     let n_of_the_first_release = |layout: &Layout| {
-        let bytes = postcard::to_allocvec(layout).unwrap_or_default();
+        let bytes = postcard::to_vec(layout).unwrap_or_default();
         postcard::take_from_bytes::<Head>(&bytes).map(|((.., replicas), _)| replicas)
     };
     let mut layout = layout();

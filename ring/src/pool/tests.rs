@@ -174,7 +174,7 @@ fn chunks_stay_in_their_partitions_as_pools_and_classes_are_added() {
                 .iter()
                 .all(|(id, partition)| placement.partition_of(*id) == *partition)
         );
-        let bytes = postcard::to_allocvec(&(&layout, 77_u8)).unwrap();
+        let bytes = postcard::to_vec(&(&layout, 77_u8)).unwrap();
         assert_eq!(postcard::from_bytes(&bytes), Ok((layout.clone(), 77_u8)));
     }
     assert!(layout.lacks_class_of(pool(3).chunk_id([0; 16])));

@@ -138,7 +138,7 @@ mod tests {
     fn it_reads_back_from_its_bytes() {
         let mut operations = RecentOperations::after_empty(ballot(3));
         operations.push(record(7));
-        let bytes = postcard::to_allocvec(&operations).unwrap_or_default();
+        let bytes = postcard::to_vec(&operations).unwrap_or_default();
         assert_eq!(postcard::from_bytes(&bytes), Ok(operations));
     }
 }

@@ -93,7 +93,7 @@ impl Pins {
                 panic!("{label} refuses its sample with {choices:?}: {error}");
             }
             let sample = sampler.finish();
-            let again = decode(&sample.bytes).and_then(|it| postcard::to_allocvec(&it).ok());
+            let again = decode(&sample.bytes).and_then(|it| postcard::to_vec(&it).ok());
             assert_eq!(
                 again.map(hex::encode),
                 Some(hex::encode(&sample.bytes)),

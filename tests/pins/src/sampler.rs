@@ -63,7 +63,7 @@ impl Sampler {
     }
 
     fn encode(&mut self, value: &impl Serialize) {
-        let bytes = postcard::to_allocvec(value).expect("plain data can be encoded");
+        let bytes = postcard::to_vec(value).expect("plain data can be encoded");
         self.sample.bytes.extend(bytes);
     }
 

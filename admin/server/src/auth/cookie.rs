@@ -45,7 +45,7 @@ impl Cookie {
     ) -> Result<SetCookie, ApiError> {
         let salt: [u8; SALT_BYTES] = state.coordinator.environment().random_id();
         let (cipher, nonce) = cipher(state, key, &salt).await?;
-        let mut sealed = postcard::to_allocvec(payload)
+        let mut sealed = postcard::to_vec(payload)
             .expect("serialising plain data to a vector does not fail");
         cipher
             .seal_in_place_append_tag(nonce, Aad::from(self.name(state)), &mut sealed)

@@ -35,7 +35,7 @@ pub(crate) async fn layout(
         .layout()
         .ok_or_else(|| ApiError::conflict("NoLayout", "the cluster has no layout yet"))?;
     let bytes =
-        postcard::to_allocvec(&*layout).map_err(|error| ApiError::failed(error.to_string()))?;
+        postcard::to_vec(&*layout).map_err(|error| ApiError::failed(error.to_string()))?;
     Ok(SavedLayout {
         cluster_id: layout.cluster.to_string(),
         release: env!("CARGO_PKG_VERSION").to_owned(),

@@ -342,7 +342,7 @@ fn exactly(file: &mut impl Read, bytes: &mut [u8]) -> Result<(), String> {
 }
 
 fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    postcard::to_allocvec(value).expect("serialising plain data to a vector does not fail")
+    postcard::to_vec(value).expect("serialising plain data to a vector does not fail")
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {

@@ -197,8 +197,8 @@ impl State {
 
     pub(super) fn write(&self, path: &Path) -> Result<(), FileError> {
         let (version, body) = match self.code {
-            None => (FORMAT_VERSION, postcard::to_allocvec(self)),
-            Some(code) => (FORMAT_VERSION_CODED, postcard::to_allocvec(&(self, code))),
+            None => (FORMAT_VERSION, postcard::to_vec(self)),
+            Some(code) => (FORMAT_VERSION_CODED, postcard::to_vec(&(self, code))),
         };
         let framed = file::frame(
             Kind::Authority,

@@ -78,7 +78,7 @@ fn merge(
     if all.is_empty() || intact == [all.len(); 2] {
         return Ok(());
     }
-    let body = postcard::to_allocvec(&(cluster, all))
+    let body = postcard::to_vec(&(cluster, all))
         .expect("serialising plain data to a vector does not fail");
     let bytes = file::frame(Kind::Keyring, FORMAT_VERSION, &body);
     file::create_folder(&mirror_folder.folder)

@@ -56,7 +56,7 @@ impl Term {
         if Self::read(folder).is_ok_and(|held| held == self) {
             return Ok(());
         }
-        let body = postcard::to_allocvec(&self).expect("a term is plain data");
+        let body = postcard::to_vec(&self).expect("a term is plain data");
         let framed = file::frame(Kind::Term, FORMAT_VERSION, &body);
         checksummed::write(&folder.join(FILE_NAME), &framed, Secrecy::Plain)
     }

@@ -356,7 +356,7 @@ async fn a_second_chosen_layout_of_a_version_is_an_alarm() {
 async fn the_feature_level_rises_only_where_every_process_can_do_it() {
     let cluster = Cluster::new(4, &[1, 2, 3]);
     let change = LayoutChange::Apply(vec![Change::SetLevel(Level::NEWEST)]);
-    let change = postcard::to_allocvec(&change).unwrap();
+    let change = postcard::to_vec(&change).unwrap();
     let raise = async || {
         let changed =
             apply_changes(cluster.plane(1).clone(), Arc::default())(change.clone().into()).await;
@@ -433,7 +433,7 @@ async fn an_old_store_is_raised_by_a_majority_unless_an_old_node_answers() {
 #[tokio::test(start_paused = true)]
 async fn an_old_layout_takes_no_change_from_an_operator() {
     let (cluster, _) = old_cluster();
-    let change = postcard::to_allocvec(&LayoutChange::Pause).unwrap();
+    let change = postcard::to_vec(&LayoutChange::Pause).unwrap();
     let changed = apply_changes(cluster.plane(1).clone(), Arc::default())(change.into()).await;
     assert!(changed.unwrap_err().to_string().contains("being raised"));
     assert_eq!(cluster.version(1), 1);

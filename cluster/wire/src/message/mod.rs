@@ -381,8 +381,9 @@ pub const fn may_answer_in_any_era(kind: u16) -> bool {
 
 pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     // Room for most messages: growing from nothing takes seven allocations.
-    postcard::to_extend(value, Vec::with_capacity(512))
-        .expect("serialising plain data to a vector does not fail")
+    let mut bytes = Vec::with_capacity(512);
+    postcard::to_extend(value, &mut bytes).expect("serialising plain data to a vector does not fail");
+    bytes
 }
 
 pub(crate) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, NodeError> {

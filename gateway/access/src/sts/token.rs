@@ -124,7 +124,7 @@ pub(super) fn fingerprint(key: &[u8], access_key: &AccessKey) -> [u8; 32] {
 
 /// The token and the secret key for these claims; `None`: they are too long. `source`: as for [`VerifiedToken::secret`].
 pub(super) fn sign(key: &[u8], source: &[u8], claims: &Claims) -> Option<(String, String)> {
-    let payload = postcard::to_allocvec(&(claims, &claims.trailer))
+    let payload = postcard::to_vec(&(claims, &claims.trailer))
         .expect("serialising plain data to a vector does not fail");
     let mut bytes = vec![VERSION];
     bytes.extend_from_slice(&mac(key, &[TOKEN, &payload]).finalize().into_bytes());
@@ -210,7 +210,7 @@ mod tests {
             trailer: Trailer::default(),
             ..claims()
         };
-        let payload = postcard::to_allocvec(&older).unwrap();
+        let payload = postcard::to_vec(&older).unwrap();
         let tag = mac(b"key", &[TOKEN, &payload]).finalize().into_bytes();
         let token = URL_SAFE_NO_PAD.encode([&[VERSION][..], &tag[..], &payload].concat());
         assert_eq!(open(b"key", &token).unwrap().claims, older);

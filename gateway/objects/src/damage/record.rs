@@ -193,7 +193,7 @@ pub(super) fn folder_of(name: &str) -> &str {
 }
 
 fn digest(value: &impl Serialize) -> String {
-    let bytes = postcard::to_extend(value, Vec::new());
+    let bytes = postcard::to_vec(value);
     let bytes = bytes.expect("serialising plain data to a vector does not fail");
     hex::encode(&blake3::hash(&bytes).as_bytes()[..12])
 }

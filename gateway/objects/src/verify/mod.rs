@@ -69,7 +69,7 @@ impl Cursor {
     }
 
     fn encode(&self) -> String {
-        let bytes = postcard::to_extend(self, Vec::new());
+        let bytes = postcard::to_vec(self);
         hex::encode(bytes.expect("serialising plain data to a vector does not fail"))
     }
 

@@ -19,7 +19,7 @@
 use super::aligned::AlignedFile;
 use crate::disk::DiskFile;
 use crate::disk::watchdog::is_abandoned;
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 use ringfort_wire::blocking::wait_in_place;
 use ringfort_wire::crc;
 use ringfort_wire::locks::{Condvar, Mutex};
@@ -257,13 +257,13 @@ impl RedbFile {
 }
 
 impl StorageBackend for RedbFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         let _access = self.hold.enter(AccessMode::Reads)?;
         let len = self.hold.note(self.file.len())?;
         Ok(len / BLOCK_LEN as u64 * DATA_LEN as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let _access = self.hold.enter(AccessMode::Reads)?;
         let (first, count, skip) = blocks_of(offset, out.len())?;
         let bytes = self.hold.note(self.read_blocks(first, count))?;
@@ -271,17 +271,17 @@ impl StorageBackend for RedbFile {
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let _access = self.hold.enter(AccessMode::Writes)?;
         if !len.is_multiple_of(DATA_LEN as u64) {
             let what = "redb's file has whole pages only";
-            return Err(io::Error::new(io::ErrorKind::Unsupported, what));
+            return Err(io::Error::new(io::ErrorKind::Unsupported, what).into());
         }
         let blocks = len / DATA_LEN as u64;
-        self.hold.note(self.file.set_len(blocks * BLOCK_LEN as u64))
+        Ok(self.hold.note(self.file.set_len(blocks * BLOCK_LEN as u64))?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let _access = self.hold.enter(AccessMode::Writes)?;
         if let Some(aligned) = &self.aligned {
             self.hold.note(aligned.write_checksums())?;
@@ -290,12 +290,12 @@ impl StorageBackend for RedbFile {
         if result.is_err() {
             self.hold.is_sync_failed.store(true, Ordering::SeqCst);
         }
-        self.hold.note(result)
+        Ok(self.hold.note(result)?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let _access = self.hold.enter(AccessMode::Writes)?;
-        self.hold.note(self.write_range(offset, data))
+        Ok(self.hold.note(self.write_range(offset, data))?)
     }
 }
 
@@ -309,7 +309,7 @@ pub(super) struct RedbFileReread {
 }
 
 impl RedbFileReread {
-    pub(super) fn new(file: RedbFile) -> io::Result<Self> {
+    pub(super) fn new(file: RedbFile) -> Result<Self, BackendError> {
         Ok(Self {
             len: AtomicU64::new(file.len()?),
             file,
@@ -331,11 +331,11 @@ impl RedbFileReread {
 }
 
 impl StorageBackend for RedbFileReread {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.len.load(Ordering::SeqCst))
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let _access = self.file.hold.enter(AccessMode::Reads)?;
         let (first, count, skip) = blocks_of(offset, out.len())?;
         let bytes = self.read_blocks(first, count)?;
@@ -343,16 +343,16 @@ impl StorageBackend for RedbFileReread {
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.len.store(len, Ordering::SeqCst);
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let _access = self.file.hold.enter(AccessMode::Writes)?;
         let (first, count, skip) = blocks_of(offset, data.len())?;
         let is_aligned = skip == 0 && data.len().is_multiple_of(DATA_LEN);

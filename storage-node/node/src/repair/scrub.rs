@@ -239,7 +239,7 @@ impl Scrubber<'_> {
 
     /// Saves the progress of the disk's passes. Losing it only means reading some data again.
     async fn keep(&self, disk: &DiskReplica, kept: &SavedScrubState) {
-        let Ok(bytes) = postcard::to_allocvec(kept) else {
+        let Ok(bytes) = postcard::to_vec(kept) else {
             return;
         };
         if let Err(error) = disk.engine().write_note(bytes).await {

@@ -225,7 +225,7 @@ fn thin(unfinished: &mut Vec<BootId>) {
 }
 
 fn write(path: &Path, noted: &BootRecord) -> Result<(), FileError> {
-    let body = postcard::to_allocvec(noted).expect("what is noted is plain data");
+    let body = postcard::to_vec(noted).expect("what is noted is plain data");
     let framed = file::frame(Kind::Boot, FORMAT_VERSION, &body);
     checksummed::write(path, &framed, Secrecy::Plain)
 }

@@ -34,7 +34,7 @@ impl Operator {
     /// # Errors
     /// What the last one said.
     pub async fn change(&self, change: LayoutChange) -> Result<(), String> {
-        let change = postcard::to_allocvec(&change).map_err(|error| error.to_string())?;
+        let change = postcard::to_vec(&change).map_err(|error| error.to_string())?;
         let mut last = "there is no node".to_owned();
         for node in &self.nodes {
             let request = ChangeLayoutRequest {

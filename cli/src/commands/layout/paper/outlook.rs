@@ -190,7 +190,7 @@ fn metadata(layout: &Layout, paper: &PaperCluster, load: &Load) -> Result<Metada
     }
     let replicas = held.into_iter().max().unwrap_or(0);
     Ok(Metadata {
-        layout_bytes: postcard::to_allocvec(layout)
+        layout_bytes: postcard::to_vec(layout)
             .map_err(Failure::failed)?
             .len() as u64,
         replicas,
