@@ -217,7 +217,4 @@ fn is_receiving(layout: &Layout, disk: &DiskEntry) -> bool {
 }
 
 #[cfg(test)]
-mod room_tests;
-#[cfg(test)]
-#[path = "assign_tests.rs"]
 mod tests;

@@ -510,5 +510,4 @@ fn set_control(layout: &mut Layout, nodes: &[NodeId]) -> Result<(), LayoutError>
 }
 
 #[cfg(test)]
-#[path = "change_tests.rs"]
 mod tests;

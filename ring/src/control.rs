@@ -104,5 +104,4 @@ pub fn check_successor(base: &Layout, next: &Layout) -> Result<(), LayoutError> 
 }
 
 #[cfg(test)]
-#[path = "control/tests.rs"]
 mod tests;

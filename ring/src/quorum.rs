@@ -200,5 +200,4 @@ impl Tally {
 }
 
 #[cfg(test)]
-#[path = "quorum_tests.rs"]
 mod tests;

@@ -548,5 +548,4 @@ fn fill(next: &mut Layout, empty: &[usize]) -> Result<(), LayoutError> {
 }
 
 #[cfg(test)]
-#[path = "recover_tests.rs"]
 mod tests;

@@ -318,5 +318,4 @@ fn of_role(role: Role) -> KeyRole {
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
-#[path = "keys_tests.rs"]
 mod tests;

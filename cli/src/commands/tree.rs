@@ -120,6 +120,4 @@ fn help_template(root: &Command) -> String {
 }
 
 #[cfg(test)]
-mod operations_tests;
-#[cfg(test)]
 mod tests;

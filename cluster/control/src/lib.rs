@@ -22,8 +22,6 @@ pub mod keyring;
 pub mod layout_store;
 pub mod mirror;
 pub mod peers;
-#[cfg(test)]
-mod pin_tests;
 pub mod plane;
 mod push;
 pub mod raise;
@@ -34,3 +32,8 @@ mod replacement;
 pub mod restored;
 pub mod service;
 pub mod token;
+
+#[cfg(test)]
+mod tests {
+    mod pins;
+}

@@ -526,5 +526,4 @@ fn inline_len(row: &RowKey, state: &[u8]) -> Option<usize> {
 }
 
 #[cfg(test)]
-#[path = "read_repair_tests.rs"]
 mod tests;

@@ -369,6 +369,5 @@ fn u32_at(bytes: &[u8; HEADER_BYTES], at: usize) -> u32 {
 }
 
 #[cfg(test)]
-#[path = "frame_tests.rs"]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests;

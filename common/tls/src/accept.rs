@@ -78,5 +78,4 @@ pub async fn refuse_http(mut stream: TcpStream, content_type: &str, body: &str) 
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
-#[path = "accept_tests.rs"]
 mod tests;

@@ -195,5 +195,4 @@ fn address(bytes: &[u8]) -> Option<IpAddr> {
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
-#[path = "pair_tests.rs"]
 mod tests;

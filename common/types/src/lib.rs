@@ -19,10 +19,13 @@ pub mod manifest;
 pub mod merge;
 mod overrides;
 pub mod part_digests;
-#[cfg(test)]
-mod pin_tests;
 pub mod rewrites;
 pub mod sealed;
 pub mod stamp;
 pub mod tier;
 pub mod versions;
+
+#[cfg(test)]
+mod tests {
+    mod pins;
+}

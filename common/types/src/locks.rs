@@ -120,5 +120,4 @@ impl KeyState {
 }
 
 #[cfg(test)]
-#[path = "locks_tests.rs"]
 mod tests;

@@ -478,5 +478,4 @@ impl PartState {
 }
 
 #[cfg(test)]
-#[path = "manifest_tests.rs"]
 mod tests;

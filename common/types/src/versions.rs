@@ -167,5 +167,4 @@ impl ObjectKey {
 }
 
 #[cfg(test)]
-#[path = "versions_tests.rs"]
 mod tests;

@@ -41,8 +41,6 @@ mod model;
 mod name_index;
 mod object_lock;
 mod paired_bucket;
-#[cfg(test)]
-mod pin_tests;
 mod poll;
 mod protections;
 mod quota;
@@ -279,4 +277,9 @@ impl Catalog {
     pub fn coordinator(&self) -> &Arc<Coordinator> {
         &self.coordinator
     }
+}
+
+#[cfg(test)]
+mod tests {
+    mod pins;
 }

@@ -159,7 +159,8 @@ pub(super) fn read_extension<T: DeserializeOwned>(
 
 pub(super) fn encode<T: Record>(record: &T) -> Vec<u8> {
     let mut bytes = vec![version_of([record.extensions()])];
-    postcard::to_extend(record, &mut bytes).expect("serialising plain data to a vector does not fail");
+    postcard::to_extend(record, &mut bytes)
+        .expect("serialising plain data to a vector does not fail");
     bytes
 }
 

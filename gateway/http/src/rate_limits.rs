@@ -306,5 +306,4 @@ impl Throttle {
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
-#[path = "rate_limits_tests.rs"]
 mod tests;

@@ -51,7 +51,8 @@ impl WriteReceipt {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(128);
         bytes.push(RECEIPT_VERSION_1);
-        postcard::to_extend(self, &mut bytes).expect("serialising plain data to a vector does not fail");
+        postcard::to_extend(self, &mut bytes)
+            .expect("serialising plain data to a vector does not fail");
         bytes
     }
 

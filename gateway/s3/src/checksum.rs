@@ -390,6 +390,5 @@ impl Hasher {
 }
 
 #[cfg(test)]
-#[path = "checksum_tests.rs"]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests;

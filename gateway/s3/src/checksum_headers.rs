@@ -236,6 +236,5 @@ fn unknown_trailer() -> S3Error {
 }
 
 #[cfg(test)]
-#[path = "checksum_headers_tests.rs"]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests;

@@ -300,5 +300,4 @@ fn read_address(text: &str) -> Option<IpAddr> {
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
-#[path = "origin_tests.rs"]
 mod tests;

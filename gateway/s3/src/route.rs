@@ -467,5 +467,4 @@ fn version_of(operation: Operation, query: &Query) -> Result<Option<VersionId>, 
 }
 
 #[cfg(test)]
-#[path = "route_tests.rs"]
 mod tests;

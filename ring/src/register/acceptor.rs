@@ -238,5 +238,4 @@ pub fn accept(slot: &Slot, guard: &Guard, claim: &Claim) -> Result<Accepting, Re
 }
 
 #[cfg(test)]
-#[path = "acceptor_tests.rs"]
 mod tests;

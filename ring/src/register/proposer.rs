@@ -563,5 +563,4 @@ impl<S> Proposer<S> {
 }
 
 #[cfg(test)]
-#[path = "proposer_tests.rs"]
 mod tests;

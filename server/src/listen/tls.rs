@@ -374,5 +374,4 @@ pub(crate) fn describe_metrics() {
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
-#[path = "tls_tests.rs"]
 mod tests;

@@ -176,5 +176,4 @@ fn text(value: &Value) -> String {
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
-#[path = "protections_tests.rs"]
 mod tests;

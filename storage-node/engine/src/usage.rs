@@ -288,5 +288,4 @@ impl Store {
 }
 
 #[cfg(test)]
-#[path = "usage_tests.rs"]
 mod tests;

@@ -24,11 +24,11 @@ const UNPINNED: &[&str] = &[
     "server/src/settings.rs",
     "server/src/settings/gateway.rs",
     // The set-up file, of which `everything.yaml` there has every key.
-    "gateway/setup/src/",
+    "gateway/services/setup/src/",
     // What other programs write.
     "gateway/access/src/oidc/",
-    "gateway/import/src/hidden_keys.rs",
-    "gateway/import/src/origin.rs",
+    "gateway/services/import/src/hidden_keys.rs",
+    "gateway/services/import/src/origin.rs",
     "gateway/minio/",
     "gateway/s3/src/form/policy.rs",
     // The scratch index, which only the release that wrote it reads.

@@ -45,8 +45,8 @@ impl Cookie {
     ) -> Result<SetCookie, ApiError> {
         let salt: [u8; SALT_BYTES] = state.coordinator.environment().random_id();
         let (cipher, nonce) = cipher(state, key, &salt).await?;
-        let mut sealed = postcard::to_vec(payload)
-            .expect("serialising plain data to a vector does not fail");
+        let mut sealed =
+            postcard::to_vec(payload).expect("serialising plain data to a vector does not fail");
         cipher
             .seal_in_place_append_tag(nonce, Aad::from(self.name(state)), &mut sealed)
             .expect("a cookie is far below the size limit of AES-GCM");

@@ -34,8 +34,7 @@ pub(crate) async fn layout(
     let layout = coordinator
         .layout()
         .ok_or_else(|| ApiError::conflict("NoLayout", "the cluster has no layout yet"))?;
-    let bytes =
-        postcard::to_vec(&*layout).map_err(|error| ApiError::failed(error.to_string()))?;
+    let bytes = postcard::to_vec(&*layout).map_err(|error| ApiError::failed(error.to_string()))?;
     Ok(SavedLayout {
         cluster_id: layout.cluster.to_string(),
         release: env!("CARGO_PKG_VERSION").to_owned(),

@@ -1,3 +1,5 @@
+mod operations;
+
 use super::*;
 use crate::input::command_line::{Variables, parse};
 

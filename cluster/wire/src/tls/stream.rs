@@ -156,5 +156,4 @@ impl<S: Duplex> AsyncWrite for TlsStream<S> {
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
-#[path = "stream_tests.rs"]
 mod tests;

@@ -228,5 +228,4 @@ impl ProviderKey {
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
-#[path = "jwt_tests.rs"]
 mod tests;

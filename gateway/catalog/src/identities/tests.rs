@@ -1,5 +1,11 @@
 //! Users, groups and policies where several change them at once, and where a change is cut short.
 
+#[allow(clippy::unwrap_used, reason = "test code")]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod parallel;
+
+mod binding;
+
 use super::*;
 use crate::testing::OneNode;
 use crate::{AccessKey, Catalog, CatalogError, IdentityRef, KeyTerms, NewKey, Role};

@@ -229,6 +229,5 @@ pub(crate) async fn catch_panic<T>(
 }
 
 #[cfg(test)]
-#[path = "task_tests.rs"]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests;

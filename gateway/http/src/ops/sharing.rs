@@ -133,5 +133,4 @@ fn is_missing(error: &S3Error) -> bool {
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
-#[path = "sharing_tests.rs"]
 mod tests;

@@ -185,5 +185,4 @@ async fn close<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, is_sending: boo
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
-#[path = "connection_tests.rs"]
 mod tests;

@@ -501,5 +501,4 @@ impl BodyFraming {
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
-#[path = "framing_tests.rs"]
 mod tests;

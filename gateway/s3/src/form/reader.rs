@@ -220,6 +220,5 @@ impl PartHeaders {
 }
 
 #[cfg(test)]
-#[path = "reader_tests.rs"]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests;

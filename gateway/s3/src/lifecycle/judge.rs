@@ -225,5 +225,4 @@ impl Lifecycle {
 }
 
 #[cfg(test)]
-#[path = "judge_tests.rs"]
 mod tests;

@@ -320,6 +320,5 @@ fn check_time(headers: &HeaderMap, now_s: i64) -> Result<i64, S3Error> {
 }
 
 #[cfg(test)]
-#[path = "version_2_tests.rs"]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests;

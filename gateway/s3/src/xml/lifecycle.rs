@@ -141,5 +141,4 @@ fn write_actions(document: &mut Document, rule: &Rule) {
 }
 
 #[cfg(test)]
-#[path = "lifecycle_tests.rs"]
 mod tests;

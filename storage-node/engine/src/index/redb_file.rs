@@ -278,7 +278,9 @@ impl StorageBackend for RedbFile {
             return Err(io::Error::new(io::ErrorKind::Unsupported, what).into());
         }
         let blocks = len / DATA_LEN as u64;
-        Ok(self.hold.note(self.file.set_len(blocks * BLOCK_LEN as u64))?)
+        Ok(self
+            .hold
+            .note(self.file.set_len(blocks * BLOCK_LEN as u64))?)
     }
 
     fn sync_data(&self) -> Result<(), BackendError> {

@@ -38,8 +38,6 @@
 //! key's. `location := segment 8, offset 8, meta length 4, payload length 4`.
 
 pub(crate) mod entry;
-#[cfg(test)]
-mod pin_tests;
 
 pub(crate) use entry::{Entry, FactKey, number, split};
 
@@ -525,4 +523,9 @@ impl FieldReader<'_> {
             },
         })
     }
+}
+
+#[cfg(test)]
+mod tests {
+    mod pins;
 }

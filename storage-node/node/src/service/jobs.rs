@@ -69,9 +69,7 @@ pub(super) fn record(
             "only gateways report their jobs",
         ));
     };
-    if !postcard::to_vec(&(&report, &health))
-        .is_ok_and(|bytes| bytes.len() <= REPORT_MAX_BYTES)
-    {
+    if !postcard::to_vec(&(&report, &health)).is_ok_and(|bytes| bytes.len() <= REPORT_MAX_BYTES) {
         return Err(NodeError::new(
             NodeErrorCode::Malformed,
             "the report is too large",

@@ -190,9 +190,7 @@ fn metadata(layout: &Layout, paper: &PaperCluster, load: &Load) -> Result<Metada
     }
     let replicas = held.into_iter().max().unwrap_or(0);
     Ok(Metadata {
-        layout_bytes: postcard::to_vec(layout)
-            .map_err(Failure::failed)?
-            .len() as u64,
+        layout_bytes: postcard::to_vec(layout).map_err(Failure::failed)?.len() as u64,
         replicas,
         // Each leaf has one sum of rows and one of chunks.
         sums_bytes: replicas * (2 * LEAVES * size_of::<u64>()) as u64,
