@@ -19,12 +19,12 @@ run: console
     cargo run --release -p ringfort-cli -- server --data target/try-data
 
 # All Rust tests, or those of one crate: `just test gateway/http website`.
-test *what='rust':
+test *what='ci units':
     ./run-tests {{what}}
 
 # Formatting, lints, licences, and whether one crate's tests compile without the other crates.
 check:
-    ./run-tests lints
+    ./run-tests ci lints
     cargo check --profile checked -p ringfort-storage-node --tests
     cargo deny check
 
@@ -46,7 +46,7 @@ chaos *options='--ci':
 # Long runs with fresh seeds (all simulations, S3 model, policies, fuzzing, and as root real faults and the soak test): `just soak 100000`.
 soak seeds='100000':
     cargo build --workspace --profile checked
-    ./run-tests simulate 60
+    ./run-tests full seeds 60
     just engine-model
     target/checked/simulate --first now --seeds {{seeds}}
     target/checked/simulate --cluster --first now --seeds {{seeds}}

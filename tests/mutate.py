@@ -104,7 +104,7 @@ def has_test(program: str, test: str) -> bool:
             folder = file.parent
         else:
             folder /= module
-            file = folder / "mod.rs" if (folder / "mod.rs").exists() else folder.with_suffix(".rs")
+            file = folder.with_suffix(".rs")
         text = text_of(file) if file.exists() else ""
     return f"fn {function}(" in text or (function in PINNING and PINNING[function] in text)
 

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The seeds of every run but `./run-tests simulate` and `./run-tests full`. With them, a commit gives everybody the same result.
+# The seeds of every run but `./run-tests full`. With them, a commit gives everybody the same result.
 
 # A variable that is already set stays, so that you can replay a failure of `full`.
 fix_seeds() {

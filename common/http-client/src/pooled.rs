@@ -234,7 +234,7 @@ impl PooledClient {
 }
 
 fn no_proxies() -> Arc<Matcher> {
-    Arc::new(Matcher::builder().build())
+    Arc::new(Matcher::builder().build_lossy())
 }
 
 pub(crate) fn is_this_machine(host: &str) -> bool {
