@@ -178,7 +178,8 @@ impl Catalog {
             let (mut record, old) = (before.clone(), to_key(before)?);
             let mut terms = old.terms.clone();
             record.secret = secret.unwrap_or(&old.secret).to_owned();
-            // Whoever may choose a secret must not become an operator by that. An operator's `edit` sets the mark again.
+            // A new secret removes the key's operator mark, or a caller could become an operator by setting the secret of an
+            // operator's key. If the caller is an operator, `edit` sets the mark again.
             terms.is_operator &= record.secret == old.secret;
             edit(&mut terms);
             crate::identity_rules::check_syntax(terms.policy.as_deref())?;

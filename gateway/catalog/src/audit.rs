@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
-/// What is written of a text that somebody chose and nobody has checked.
+/// How many characters of an unchecked text from a client are written to the log.
 const EXCERPT_CHARS: usize = 256;
 /// How many changes a process remembers.
 const RECENT_MAX: usize = 1_000;

@@ -174,7 +174,8 @@ impl Catalog {
             let Some(record) = &found.record else {
                 return Ok(false);
             };
-            // A restore skips many eras, so this shows what is done. Every node tries it at each start.
+            // Every node tries this at each start. A restore skips many eras, so a generation of the current era shows that this
+            // bucket has already been handled.
             if is_restore && record.generation >= first_generation(self.era()) {
                 return Ok(false);
             }

@@ -249,7 +249,8 @@ impl Catalog {
     /// If a register could not be read.
     #[boxed]
     pub async fn clone_of(&self, name: &BucketName) -> Result<Option<CloneRecord>, CatalogError> {
-        // The job first: it goes only after its bucket has opened.
+        // Read the job before the bucket. A job is deleted only after its bucket has opened, so a missing job is never seen
+        // together with a bucket that still waits for it.
         let job = self.clone_job(name.as_str()).await?.record;
         let Some(bucket) = self.settled_bucket(name).await?.record else {
             return Ok(None);

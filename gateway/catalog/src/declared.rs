@@ -114,7 +114,8 @@ impl Catalog {
 
         let old = known.terms().unwrap_or_default();
         if old_secret == new.secret {
-            // Whoever may choose a secret must not become an operator by that.
+            // The key keeps its operator mark only if its secret is unchanged, or a caller could become an operator by choosing a
+            // new secret.
             terms.is_operator |= old.is_operator;
             terms.is_inactive |= old.is_inactive && self.is_start;
         }

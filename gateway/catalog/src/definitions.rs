@@ -52,7 +52,8 @@ pub struct NewDefinition<T> {
     pub accounts: AllowedAccounts,
     /// Its settings.
     pub definition: T,
-    /// What had this name when it was checked. It replaces no other revision, so it never brings back withdrawn accounts.
+    /// The revision that had this name when the new definition was checked. The write replaces only that revision, so it cannot
+    /// give access back to accounts that have lost it since.
     pub replaces: Option<DefinitionHead>,
 }
 

@@ -64,7 +64,7 @@ impl BucketRecord {
     }
 
     fn with_feed(mut self, feed: &FeedState) -> Self {
-        // It stays once it was set, so that a removal knows of the log.
+        // Once set, the extension is never removed: it tells the removal of the bucket that a feed log may exist.
         if *feed != FeedState::default() || self.had_feed() {
             self.extensions.set(FEED, Some(feed));
         }

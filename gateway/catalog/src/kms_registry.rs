@@ -32,7 +32,7 @@ impl KmsRecord {
         let retired: Vec<_> = retired.map(|it| it.key.fingerprint).collect();
         extensions.set(RETIRED, Some(&retired).filter(|it| !it.is_empty()));
         let mut key = key.clone();
-        // As it reads back.
+        // The marks are stored in the extension, so clear them here. The record then equals what a read returns.
         for generation in key.generations_mut() {
             generation.is_retired = false;
         }

@@ -123,9 +123,9 @@ impl BucketRecord {
             owner,
             created_ms,
             extensions,
-            // It is the origin of a bucket that follows no other.
+            // The id serves as the bucket's origin, unless the bucket follows another one.
             id: _,
-            // It names the item.
+            // The name identifies the mirrored item, so it is not part of the item's contents.
             name: _,
             // Each site places and fences the bucket by itself.
             region: _,
@@ -308,7 +308,7 @@ impl Catalog {
     }
 
     /// Prepares to give a bucket this access, and versioning. If it does not exist, it is created with both, in one write.
-    /// One that a new pairing adopts gets a new incarnation, because it may have been rolled back.
+    /// An existing bucket that a new pairing adopts gets a new incarnation, because the bucket may have been rolled back.
     ///
     /// # Errors
     /// `Busy` if it is no longer `found`; `Invalid`; or if the register could not be read.

@@ -12,9 +12,11 @@ use ringfort_wire::task::boxed;
 
 pub(crate) const SITE_REMOTE: &str = "peer-site";
 pub(crate) const INCARNATION: Extension<u64> = Extension::new(ExtensionTag::BUCKET_INCARNATION);
-/// The object lock that the leader has. It is a value and no flag, so that any release's change of the lock ends the match.
+/// The object lock that was last copied from the leader. The bucket has the leader's lock only while its own lock equals this
+/// one. A flag would not do, because a release that does not know the flag would leave it set when it changes the lock.
 pub(crate) const LEADER_LOCK: Extension<BucketLock> = Extension::new(ExtensionTag::optional(143));
-/// The leader's encryption setting, and the one before it. The list is written first, so it covers the bucket throughout a change.
+/// The leader's encryption setting, and the leader's previous one if the bucket had it. This list is written before the bucket's
+/// own setting changes, so that setting is in the list both before and after the change.
 pub(crate) const LEADER_ENCRYPTION: Extension<Vec<BucketEncryption>> =
     Extension::new(ExtensionTag::optional(146));
 
@@ -22,7 +24,7 @@ pub(crate) const LEADER_ENCRYPTION: Extension<Vec<BucketEncryption>> =
 ringfort_pins::pin!("catalog-paired-bucket", extensions: [INCARNATION, LEADER_LOCK, LEADER_ENCRYPTION]);
 
 impl Bucket {
-    /// Whether one of its rules leads to the paired site.
+    /// Whether one of the bucket's replication rules has the paired site as its destination.
     #[must_use]
     pub fn has_site_rule(&self) -> bool {
         let mut rules = self.settings.replication.iter().flat_map(|it| &it.rules);
@@ -62,7 +64,7 @@ impl Catalog {
             .await
     }
 
-    /// Gives a copy the leader's object lock, and notes in the same write whose it is.
+    /// Gives a copy the leader's object lock. The same write records that this lock came from the leader.
     ///
     /// # Errors
     /// `Busy` if its lock is no longer that of `bucket`; as [`Catalog::set_setting`].

@@ -127,7 +127,7 @@ impl Catalog {
         };
         let owner = self.registers.update(&register, set).await?;
         if key.rate_limit.is_none() && !limit.is_none() {
-            // It has had no limit to pass on.
+            // The key had no limit before, so nothing that it created shares one.
             self.forget_keys().await?;
         } else {
             self.set_shared_limit(id, limit).await?;

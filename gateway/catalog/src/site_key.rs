@@ -1,6 +1,7 @@
 //! The secret that two paired sites share, and the access key with which each signs its requests to the other.
 //!
-//! That key is in no list of keys: nobody can change or export it, and it never follows. Its id is one that no other key can have.
+//! That access key is in no list of keys, so nobody can change or export it, and it is never copied to the other site. No other
+//! key can have its id.
 
 use crate::record::SecretRecord;
 use crate::registers::Update;

@@ -61,7 +61,8 @@ impl Catalog {
         }
     }
 
-    /// Returns `false` if it has failed. The health report tells of snapshots that stay as they are.
+    /// Tries once to finalize the bucket's snapshots, and returns `false` on failure. The health report lists snapshots that do
+    /// not become final.
     async fn try_finalize(&self, name: &BucketName) -> bool {
         let finalized = match self.bucket_fresh(name).await {
             Ok(Some(bucket)) => self.finalize_snapshots(&bucket).await,

@@ -2,12 +2,21 @@
 //!
 //! Every value is escaped, and is never searched for placeholders itself.
 
-use crate::record::{BY_NAME, GROUP_CLASSES};
 use ldap3::{ldap_escape, parse_filter};
 use ringfort_catalog::dn_name;
 
 /// Active Directory's matching rule that follows a chain of memberships.
 const IN_CHAIN: &str = "1.2.840.113556.1.4.1941";
+/// The attribute that lists members by their names. The others list DNs.
+const BY_NAME: &str = "memberUid";
+/// The classes of groups, and the attribute in which each lists its members.
+pub(crate) const GROUP_CLASSES: [(&str, &str); 5] = [
+    ("group", "member"),
+    ("groupOfNames", "member"),
+    ("groupOfMembers", "member"),
+    ("groupOfUniqueNames", "uniqueMember"),
+    ("posixGroup", BY_NAME),
+];
 
 /// Finds a person by name. Invariants: it has `%s`, and each one is in a clause `(ATTRIBUTE=%s)`, perhaps with fixed text around it.
 #[derive(Clone, Debug)]

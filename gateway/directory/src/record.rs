@@ -1,6 +1,6 @@
 //! Reads what an entry's attributes say about a person or a group. Pure.
 
-use crate::filter::UserFilter;
+use crate::filter::{GROUP_CLASSES, UserFilter};
 use ldap3::asn1::StructureTag;
 use ldap3::ldap_escape;
 use ringfort_catalog::{dn_key, dn_name};
@@ -28,16 +28,6 @@ const LOCKS: [(&str, &str); 3] = [
     ("nsAccountLock", "true"),
     ("msDS-UserAccountDisabled", "true"),
     ("pwdAccountLockedTime", "000001010000Z"),
-];
-/// The attribute that lists members by their names. The others list DNs.
-pub(crate) const BY_NAME: &str = "memberUid";
-/// The classes of groups, and the attribute in which each lists its members.
-pub(crate) const GROUP_CLASSES: [(&str, &str); 5] = [
-    ("group", "member"),
-    ("groupOfNames", "member"),
-    ("groupOfMembers", "member"),
-    ("groupOfUniqueNames", "uniqueMember"),
-    ("posixGroup", BY_NAME),
 ];
 
 /// An entry, as a search has returned it.

@@ -31,7 +31,7 @@ pub fn describe() {
         "The lag of the bucket that is furthest behind. Every gateway reports it. Labels: `subscription`."
     );
     counter!(PUBLISHED).increment(0);
-    // What alerts name is there from the start.
+    // Alerts refer to these metrics, so export them from the start.
     counter!(FAILED).increment(0);
     counter!(GAPS).increment(0);
     gauge!(LAG).set(0);

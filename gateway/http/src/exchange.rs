@@ -5,6 +5,7 @@
 
 mod body;
 mod form;
+mod form_file;
 mod keep_alive;
 mod response;
 mod task;

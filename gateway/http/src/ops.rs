@@ -301,7 +301,7 @@ fn reads_bucket_itself(operation: Operation) -> bool {
 ///
 /// # Errors
 /// The error for the client.
-pub(crate) async fn run(
+pub(crate) async fn authorize_and_run(
     mut request: Box<RequestContext>,
     mut incoming: RequestBody,
 ) -> Result<Response, S3Error> {
@@ -333,7 +333,7 @@ pub(crate) async fn run(
         listening.await.map_err(|failure| refusal(&failure))?
     } else {
         let request = Arc::<RequestContext>::from(request);
-        let done = run_inner(&request, incoming, &mut pace).await;
+        let done = run_with_headers(&request, incoming, &mut pace).await;
         done.map_err(|failure| refusal(&failure))?
     };
     Ok(throttle(response, pace).await)
@@ -375,7 +375,8 @@ async fn run_with_document(
     run_in_bucket(request, bucket, &document).await
 }
 
-async fn run_inner(
+/// Runs an operation that is authorized by its URL and headers alone, before its body is read.
+async fn run_with_headers(
     request: &Arc<RequestContext>,
     mut incoming: RequestBody,
     pace: &mut Throttle,
@@ -391,7 +392,7 @@ async fn run_inner(
         return batch_upload::batch_upload(request, bucket, incoming).await;
     }
     if operation.streams_body() || matches!(operation, Operation::Replica(_)) {
-        return upload(request, bucket, incoming).await;
+        return run_with_streamed_body(request, bucket, incoming).await;
     }
     let document = document(request, incoming).await?;
     if long_running::is_long_running(operation) {
@@ -403,7 +404,7 @@ async fn run_inner(
 /// Runs an operation that streams a request body. If the bucket is stale, the operation is retried, but only as long as it has
 /// not begun to read the body.
 #[boxed]
-async fn upload(
+async fn run_with_streamed_body(
     request: &RequestContext,
     mut bucket: Arc<Bucket>,
     mut incoming: RequestBody,

@@ -41,7 +41,8 @@ impl Kms {
         }
         let source = match (source, self.sources.preferred(name).await?) {
             (Some(source), _) => source,
-            // Whoever keeps the master key off the disks does not expect other keys there.
+            // Keep the new key where the master key is. An operator who keeps the master key off the disks does not expect other
+            // keys on them.
             (None, Source::BuiltIn) => self.sources.keeper(&master).await?,
             (None, preferred) => preferred,
         };

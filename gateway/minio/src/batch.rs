@@ -17,7 +17,7 @@ use tar::EntryType;
 
 /// The longest archive, both as sent and unpacked. It is held in memory, because its signature can only be checked at its end.
 pub const ARCHIVE_BYTES_MAX: usize = 64 << 20;
-/// So many can be stored before a client stops waiting for the answer.
+/// The most entries in an archive. This many can be stored before a client stops waiting for the answer.
 const ENTRIES_MAX: usize = 10_000;
 const PATH_BYTES_MAX: usize = 4096;
 const ENTRY_HEADERS_MAX: usize = 100;

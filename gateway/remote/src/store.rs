@@ -254,7 +254,8 @@ impl RemoteStore {
             {
                 shared.clock_offset_ms.store(offset_ms, Relaxed);
             } else if status == 404 && !body.is_empty() && error.text_of("Code").is_none() {
-                // It was cut short, or is from a proxy whose server is down. Neither must pass for a setting that is not set.
+                // The response was cut short, or comes from a proxy whose server is down. The caller must not take it to mean
+                // that a setting is absent.
                 let why = "404 with a page that is no S3 error: check the address, and any proxy before the store";
                 return Err(Failure::Transient(RemoteError::protocol(why)));
             } else {

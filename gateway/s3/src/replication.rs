@@ -2,11 +2,13 @@
 //! operations by which one Ringfort cluster replicates objects into another.
 
 use crate::lifecycle::{Filter, FilterPlace};
-use crate::switched_off::DisabledOptions;
+use crate::switched_off::{DisabledOptions, REPLICATION_OPTIONS};
 use ringfort_policy::Permission;
+use ringfort_types::extensions::{Extension, Extensions, encode};
 use ringfort_types::labels::Tags;
+use ringfort_types::manifest::DecodeError;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// The header that says whether a version has been replicated, or is a replica.
@@ -166,6 +168,25 @@ impl Replication {
             let same = earlier.filter(|it| it.has_filter(&rule.filter));
             rule.since_ms = same.map(|it| it.since_ms).min().unwrap_or(now_ms);
         }
+    }
+
+    /// Encodes the rules' disabled options, to be stored under [`REPLICATION_OPTIONS`]. Returns `None` if no rule has any.
+    #[must_use]
+    pub fn encode_disabled(&self) -> Option<Vec<u8>> {
+        let rules = self.rules.iter();
+        let named = rules.filter(|rule| rule.disabled != DisabledOptions::default());
+        let by_id: BTreeMap<_, _> = named.map(|rule| (&rule.id, rule.disabled)).collect();
+        (!by_id.is_empty()).then(|| encode(&by_id))
+    }
+
+    pub(crate) fn decode_disabled(&mut self, extensions: &Extensions) -> Result<(), DecodeError> {
+        let by_id: Option<BTreeMap<String, DisabledOptions>> =
+            extensions.get(Extension::new(REPLICATION_OPTIONS))?;
+        let by_id = by_id.unwrap_or_default();
+        for rule in &mut self.rules {
+            rule.disabled = by_id.get(&rule.id).copied().unwrap_or_default();
+        }
+        Ok(())
     }
 }
 

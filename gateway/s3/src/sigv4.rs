@@ -14,6 +14,7 @@ mod form;
 mod mismatch;
 mod parse;
 mod payload;
+mod percent;
 mod policy;
 mod query;
 mod request_time;

@@ -4,11 +4,12 @@
 //! stored in optional entries (extensions) of the bucket's metadata. Older versions of Ringfort can ignore those entries, so they
 //! may be written without upgrading the cluster's storage format.
 
-use crate::replication::Replication;
-use ringfort_types::extensions::{Extension, Extensions, encode};
+#[cfg(test)]
+use ringfort_types::extensions::Extension;
+use ringfort_types::extensions::Extensions;
 use ringfort_types::form::ExtensionTag;
-use ringfort_types::manifest::DecodeError;
 use serde::{Deserialize, Serialize};
+#[cfg(test)]
 use std::collections::BTreeMap;
 
 /// Identifies a flag in a bucket's stored metadata. The flag is an empty entry, present if transfer acceleration was set to
@@ -47,27 +48,6 @@ pub struct DisabledOptions {
     pub time: Option<Option<u32>>,
     /// Whether the rule disables `UseSourceMultiRegionKey`.
     pub multi_region_key: bool,
-}
-
-impl Replication {
-    /// Encodes the rules' disabled options, to be stored under [`REPLICATION_OPTIONS`]. Returns `None` if no rule has any.
-    #[must_use]
-    pub fn encode_disabled(&self) -> Option<Vec<u8>> {
-        let rules = self.rules.iter();
-        let named = rules.filter(|rule| rule.disabled != DisabledOptions::default());
-        let by_id: BTreeMap<_, _> = named.map(|rule| (&rule.id, rule.disabled)).collect();
-        (!by_id.is_empty()).then(|| encode(&by_id))
-    }
-
-    pub(crate) fn decode_disabled(&mut self, extensions: &Extensions) -> Result<(), DecodeError> {
-        let by_id: Option<BTreeMap<String, DisabledOptions>> =
-            extensions.get(Extension::new(REPLICATION_OPTIONS))?;
-        let by_id = by_id.unwrap_or_default();
-        for rule in &mut self.rules {
-            rule.disabled = by_id.get(&rule.id).copied().unwrap_or_default();
-        }
-        Ok(())
-    }
 }
 
 #[cfg(test)]

@@ -12,8 +12,7 @@ mod batches;
 mod session;
 mod wire;
 
-use crate::target::ACKNOWLEDGE_TIMEOUT;
-use crate::{Login, Message, Outcome, Publisher, SendError, Server};
+use crate::{ACKNOWLEDGE_TIMEOUT, Login, Message, Outcome, Publisher, SendError, Server};
 use batches::Unsent;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all, select_ok};
@@ -29,7 +28,8 @@ use wire::{Leaders, Produced};
 
 /// Below Kafka's default limit of 1 MiB.
 const BATCH_BYTES_MAX: usize = 512 << 10;
-/// It ends before the round does, so that a silent broker does not void the acknowledgements of the others.
+/// A broker's time limit. It is shorter than the round's, so that a silent broker does not void the acknowledgements of the
+/// others.
 const BROKER_TIMEOUT: Duration = ACKNOWLEDGE_TIMEOUT.saturating_sub(Duration::from_secs(1));
 /// A longer throttle is waited for between rounds, where no time limit runs.
 const THROTTLE_IN_ROUND_MAX: Duration = Duration::from_secs(1);
@@ -64,7 +64,8 @@ pub enum SaslMechanism {
 
 pub(crate) struct Producer {
     config: KafkaConfig,
-    /// Not empty, and with the time of the last attempt to get them. Senders that find none wait for one of them to ask.
+    /// The partitions' leaders (never an empty list), and the time of the last attempt to fetch them. If there are none, one
+    /// sender fetches them while the others wait.
     leaders: tokio::sync::Mutex<Option<(Arc<Leaders>, Instant)>>,
     sessions: Mutex<BTreeMap<Server, Arc<SessionSlot>>>,
     batch_bytes_max: AtomicUsize,

@@ -27,6 +27,8 @@ use std::time::Duration;
 
 /// How brokers list this client.
 const CLIENT_NAME: &str = "ringfort";
+/// How long a target has to connect and acknowledge.
+const ACKNOWLEDGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One JSON document for a target.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

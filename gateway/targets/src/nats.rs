@@ -1,8 +1,7 @@
 //! NATS JetStream: the stream that holds the subject acknowledges each message, and drops duplicates by their id.
 
 use crate::connection::Broker;
-use crate::target::ACKNOWLEDGE_TIMEOUT;
-use crate::{CLIENT_NAME, Login, Message, Outcome, SendError, Server};
+use crate::{ACKNOWLEDGE_TIMEOUT, CLIENT_NAME, Login, Message, Outcome, SendError, Server};
 use async_nats::header::NATS_MESSAGE_ID;
 use async_nats::jetstream::context::{PublishError, PublishErrorKind};
 use async_nats::jetstream::{self, Context};

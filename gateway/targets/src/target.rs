@@ -3,15 +3,12 @@
 use crate::connection::Reconnecting;
 use crate::kafka::Producer;
 use crate::webhook::Webhook;
-use crate::{Message, Outcome, Publisher, SendError, TargetConfig};
+use crate::{ACKNOWLEDGE_TIMEOUT, Message, Outcome, Publisher, SendError, TargetConfig};
 use ringfort_http_client::HttpClient;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
-/// How long a target has to connect and acknowledge.
-pub(crate) const ACKNOWLEDGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A webhook answers each message on a connection of its own, so a slow answer holds up no other.
 const WEBHOOK_SHARE: Share = Share {
     rounds: 8,

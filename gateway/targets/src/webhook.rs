@@ -1,7 +1,6 @@
 //! Webhooks: one POST per message, signed as in <https://www.standardwebhooks.com>. Any 2xx status acknowledges it.
 
-use crate::target::ACKNOWLEDGE_TIMEOUT;
-use crate::{Message, Outcome, Publisher, SendError};
+use crate::{ACKNOWLEDGE_TIMEOUT, Message, Outcome, Publisher, SendError};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;

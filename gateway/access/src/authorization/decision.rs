@@ -12,7 +12,8 @@ use ringfort_policy::{Audience, Grant, Permission, Verdict};
 /// The remote that leads to the paired site. The admin API, which this crate does not depend on, has the same name for it.
 const SITE_REMOTE: &str = "peer-site";
 
-/// What the paired site may do to a shared bucket, whatever its policy says: a policy that follows must not stop its own bucket's copy.
+/// What the paired site may do to a shared bucket, regardless of the bucket's policy. That policy is copied from the leader, and
+/// must not block the replication of its own bucket.
 const PEER_SITE: [Permission; 8] = [
     Permission::GetBucketVersioning,
     Permission::GetBucketObjectLockConfiguration,

@@ -1,8 +1,9 @@
 //! Access keys of users.
 
 use super::access::{signer, user_or_self};
+use super::own_keys::{self, no_such_key};
 use super::paging::page;
-use super::{IamResult, note, own_keys};
+use super::{IamResult, note};
 use crate::query_api::{QueryError, QueryRequest, Reply};
 use ringfort_catalog::{AccessKey, Identity, KeyTerms, NewKey, Role};
 
@@ -67,11 +68,6 @@ fn id_of<'a>(call: &'a QueryRequest, user: &Identity) -> Result<&'a str, QueryEr
         true => Ok(id),
         false => Err(no_such_key(id)),
     }
-}
-
-pub(super) fn no_such_key(id: &str) -> QueryError {
-    let message = format!("The Access Key with id {id} cannot be found.");
-    QueryError::new(404, "NoSuchEntity", message)
 }
 
 pub(super) async fn update(call: &QueryRequest) -> IamResult {

@@ -2,7 +2,6 @@
 //! name: policies see them all as one user.
 
 use super::access::{require, signer};
-use super::keys::no_such_key;
 use crate::query_api::{QueryError, QueryRequest};
 use ringfort_catalog::{AccessKey, KEYS_MAX, KeyTerms, NewKey, Role, SharedLimit};
 
@@ -63,4 +62,9 @@ pub(super) async fn named(call: &QueryRequest, is_revoked: bool) -> Result<&str,
         return Err(QueryError::new(409, "DeleteConflict", why));
     }
     Ok(id)
+}
+
+pub(super) fn no_such_key(id: &str) -> QueryError {
+    let message = format!("The Access Key with id {id} cannot be found.");
+    QueryError::new(404, "NoSuchEntity", message)
 }

@@ -1,6 +1,5 @@
 //! Errors as query APIs have them (<https://docs.aws.amazon.com/IAM/latest/APIReference/CommonErrors.html>).
 
-use super::form::QueryParameters;
 use ringfort_catalog::CatalogError;
 use ringfort_catalog::failure::{OperationError, refusal};
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -33,16 +32,9 @@ impl QueryError {
     pub(crate) fn denied(message: impl Into<Cow<'static, str>>) -> Self {
         Self::new(403, "AccessDenied", message)
     }
-
-    /// The service does not have the action that a form names.
-    pub fn no_such_action(form: &QueryParameters) -> Self {
-        let action: String = form.get("Action").unwrap_or("").chars().take(64).collect();
-        let message = format!("Ringfort has no action {action:?} here");
-        Self::new(400, "InvalidAction", message)
-    }
 }
 
-/// What goes wrong before an action begins has S3's codes; SDKs know others here.
+/// Errors that occur before an action begins, such as a bad signature, have S3's codes. SDKs expect other codes from a query API.
 impl From<S3Error> for QueryError {
     fn from(error: S3Error) -> Self {
         let status = error.status();

@@ -12,6 +12,15 @@ const PARAMETERS_MAX: usize = 512;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueryParameters(Vec<(String, String)>);
 
+impl QueryError {
+    /// The service does not have the action that a form names.
+    pub fn no_such_action(form: &QueryParameters) -> Self {
+        let action: String = form.get("Action").unwrap_or("").chars().take(64).collect();
+        let message = format!("Ringfort has no action {action:?} here");
+        Self::new(400, "InvalidAction", message)
+    }
+}
+
 impl QueryParameters {
     /// Reads a form.
     ///

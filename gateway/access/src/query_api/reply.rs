@@ -7,7 +7,7 @@ use ringfort_s3::sigv4::Service;
 use ringfort_s3::time::iso8601;
 use ringfort_s3::xml::escape::push_text;
 
-/// What an action answers: the inside of its result. Most that change something answer nothing.
+/// The XML inside an action's result element. It is empty for most actions that change something.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reply(String);
 

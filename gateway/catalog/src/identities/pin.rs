@@ -25,7 +25,7 @@ impl Catalog {
         self.pinned(register(&policy.account, POLICY, &policy.name), &policy.id)
     }
 
-    /// What a register holds, unless that has replaced the pinned record.
+    /// Returns `found`, or `None` if this register is pinned to a record with another id.
     pub(super) fn unless_replaced<T: Identified>(
         &self,
         register: &str,

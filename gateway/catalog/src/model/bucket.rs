@@ -165,7 +165,7 @@ pub enum RoleState {
     Secondary,
     /// The same, but it may hold versions that the primary never got.
     Deposed,
-    /// No clients' writes: they go to a store that keeps no role.
+    /// The bucket refuses clients' writes. Clients now write to another store, which keeps no role.
     Retired,
 }
 

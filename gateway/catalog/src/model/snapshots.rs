@@ -17,7 +17,8 @@ pub const SNAPSHOT_NAME_BYTES_MAX: usize = 40;
 pub struct Snapshot {
     /// Unique in its bucket, but free again once it is deleted.
     pub name: String,
-    /// It shows what was written under earlier generations. No other snapshot of the bucket ever has the same.
+    /// The snapshot shows what was written under generations before this one. No two snapshots of a bucket ever share a
+    /// generation.
     pub generation: Generation,
     /// When it was taken, in milliseconds since 1970. For display only.
     pub created_ms: u64,
@@ -58,7 +59,8 @@ pub struct SnapshotNotes {
     pub site_schedule: Option<SnapshotSchedule>,
     /// The snapshots which that schedule has taken. Only operators delete them.
     pub of_site: BTreeSet<Generation>,
-    /// Those taken while the bucket received replicas, and before when they lack none.
+    /// The snapshots that were taken while the bucket received replicas. Each has the time before which all of the source's
+    /// changes had arrived, if that time is known.
     pub of_copy: BTreeMap<Generation, Option<u64>>,
     /// When a restore or clone has last said that it reads a snapshot, by the digest of its name.
     pub pins: BTreeMap<(Generation, [u8; 32]), u64>,

@@ -119,7 +119,7 @@ impl<T: Record> Register<T> {
         self.replace_in(self.registers.clone(), new).await
     }
 
-    /// Like `replace`, for a job: whoever has changed the register has superseded it.
+    /// Like `replace`, but for a job: if another writer has changed the register, the job ends with `Superseded`.
     pub async fn save(&mut self, new: T) -> Result<(), Interrupted> {
         let is_saved = self.replace(new).await?;
         is_saved.then_some(()).ok_or(Interrupted::Superseded)

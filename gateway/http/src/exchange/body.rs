@@ -1,6 +1,6 @@
 //! Reads a request's body, subject to a timeout and to the request's rate limits.
 
-use super::form::FormFile;
+use super::form_file::FormFile;
 use crate::config::GatewayConfig;
 use crate::rate_limits::Throttle;
 use bytes::{Bytes, BytesMut};

@@ -1,16 +1,11 @@
 //! The body of an HTML form: first its fields, then its file, which is read like any other body.
 
 use super::body::RequestBody;
+use super::form_file::FormFile;
 use bytes::Bytes;
 use ringfort_s3::error::S3Error;
 use ringfort_s3::form::{FileReader, FormReader, PostForm};
 use std::collections::VecDeque;
-
-/// The part of a form's file that has arrived so far.
-pub(super) struct FormFile {
-    reader: FileReader,
-    ready: VecDeque<Bytes>,
-}
 
 impl RequestBody {
     /// Reads the fields. The rest of the body is the file.
@@ -47,14 +42,5 @@ impl RequestBody {
                 (None, raw) => return Ok(raw),
             }
         }
-    }
-}
-
-impl FormFile {
-    fn push(&mut self, raw: Bytes) -> Result<(), S3Error> {
-        let mut data = Vec::new();
-        self.reader.push(raw, &mut data)?;
-        self.ready.extend(data);
-        Ok(())
     }
 }

@@ -3,7 +3,6 @@
 //! Rare branches are boxed, to keep their state out of the future of every request.
 
 use super::RequestContext;
-use super::sharing::uses_object_acl;
 use ringfort_access::authorization::identity::IdentityDecision;
 use ringfort_access::authorization::{
     AccessList, AccessRequest, Decision, Permission, RequestFacts, add_condition, add_parameters,
@@ -12,6 +11,7 @@ use ringfort_access::authorization::{
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{AccessKey, Bucket, CatalogError, Role, iam_arn};
 use ringfort_policy::{Context, Verdict};
+use ringfort_s3::access_list::allows::is_by_object;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::{BucketName, VersionId};
@@ -515,4 +515,14 @@ impl RequestContext {
         check_expected_owner(self.headers(), &bucket.owner, None)?;
         Ok(bucket)
     }
+}
+
+/// Whether the object's ACL governs this access, rather than the bucket's.
+pub(super) fn uses_object_acl(access: &RequestedAccess<'_>) -> bool {
+    let mut names = access
+        .permissions
+        .iter()
+        .map(|permission| permission.name());
+    // If the access includes PutObject, the bucket's ACL applies, because the object being created has no ACL yet.
+    names.clone().all(|name| name != "PutObject") && names.any(is_by_object)
 }

@@ -4,12 +4,11 @@
 //! that the client will get. Other operations that need an object's ACL or tags look them up first.
 
 use super::RequestContext;
-use super::authorize::RequestedAccess;
+use super::authorize::{RequestedAccess, uses_object_acl};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::ObjectVersion;
 use ringfort_policy::Context;
-use ringfort_s3::access_list::allows::is_by_object;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::operation::Operation;
 use ringfort_types::access_list::AccessList;
@@ -112,16 +111,6 @@ impl RequestContext {
         let context = self.context(bucket, &look, None).await?;
         Ok(self.permit(bucket, &look, &bucket.sharing.list, &context)?)
     }
-}
-
-/// Whether the object's ACL governs this access, rather than the bucket's.
-pub(super) fn uses_object_acl(access: &RequestedAccess<'_>) -> bool {
-    let mut names = access
-        .permissions
-        .iter()
-        .map(|permission| permission.name());
-    // If the access includes PutObject, the bucket's ACL applies, because the object being created has no ACL yet.
-    names.clone().all(|name| name != "PutObject") && names.any(is_by_object)
 }
 
 fn is_missing(error: &S3Error) -> bool {

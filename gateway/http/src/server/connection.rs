@@ -122,7 +122,7 @@ async fn serve_http<S>(
             let state = Arc::clone(&state);
             let text = Arc::clone(&peer_text);
             let interim = interim.of(&http_request);
-            let answer = request::answer(gateway, state, peer, text, http_request);
+            let answer = request::run_to_completion(gateway, state, peer, text, http_request);
             match interim {
                 Some(interim) => interim.until(answer).boxed(),
                 None => answer.boxed(),

@@ -114,7 +114,7 @@ pub(super) async fn post_object(
     audit.record_parameters(&call.parameters);
 
     // Box this future, so that its state does not enlarge the enclosing future.
-    let stored = Box::pin(ops::run(Box::new(call), incoming)).await?;
+    let stored = Box::pin(ops::authorize_and_run(Box::new(call), incoming)).await?;
     Ok(form_response(
         &form,
         &address,

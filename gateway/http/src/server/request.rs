@@ -47,8 +47,8 @@ const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
 /// that the connection keeps reading while the body is hashed and stored.
 const IN_PLACE_BYTES_MAX: u64 = 64 * 1024;
 
-/// Answers a request. Never fails: any error becomes an error document.
-pub(super) async fn answer(
+/// Gives a request its id, and runs it to its end even if the client disconnects. Never fails: any error becomes an error document.
+pub(super) async fn run_to_completion(
     gateway: Arc<Gateway>,
     connection: Arc<ConnectionState>,
     peer: Peer,
@@ -76,7 +76,7 @@ pub(super) async fn answer(
         request.headers().contains_key(EXPECT) && request.body().is_end_stream();
 
     let length = request.body().size_hint().exact();
-    let work = Box::pin(respond(
+    let work = Box::pin(admit_and_log(
         gateway,
         connection,
         request,
@@ -113,7 +113,7 @@ pub(super) async fn answer(
 }
 
 /// Admits a request and runs its handler, then completes and logs the response.
-async fn respond(
+async fn admit_and_log(
     gateway: Arc<Gateway>,
     connection: Arc<ConnectionState>,
     request: Request<hyper::body::Incoming>,
@@ -149,7 +149,7 @@ async fn respond(
                 audit.occupant = gateway.occupancy.enter(free, audit.origin.address);
                 let request_id = audit.request_id.clone();
                 let timeline = audit.timeline.clone();
-                let handled = Box::pin(handle(
+                let handled = Box::pin(route_and_authenticate(
                     &gateway,
                     &connection,
                     acquired,
@@ -285,7 +285,7 @@ fn plain(status: StatusCode, body: ResponseBody) -> Response {
 }
 
 /// Routes and authenticates a request, and runs its operation.
-async fn handle(
+async fn route_and_authenticate(
     gateway: &Arc<Gateway>,
     connection: &ConnectionState,
     permit: Arc<OwnedSemaphorePermit>,
@@ -375,7 +375,7 @@ async fn handle(
     let operation = call.routed.operation;
     let progress = Arc::clone(&incoming.progress);
     // Box this future, so that its state does not enlarge the enclosing future.
-    let mut work = Box::pin(ops::run(call, incoming));
+    let mut work = Box::pin(ops::authorize_and_run(call, incoming));
     let outcome = std::future::poll_fn(|context| {
         audit.bytes = progress.received();
         audit.trace_progress(gateway.coordinator());

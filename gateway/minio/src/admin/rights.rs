@@ -171,7 +171,7 @@ async fn read_managed(
     account: &str,
     link: &IdentityRef,
 ) -> Result<Option<UserPolicy>, IdentityError> {
-    // The import's boundary names the very buckets that the user must not know of.
+    // Hide the import's boundary policy, because it names the buckets that the user must not learn about.
     let policy = linked(catalog, account, link).await?;
     let Some(policy) = policy.filter(|it| !it.name.starts_with(BOUNDARY_POLICY)) else {
         return Ok(None);

@@ -144,7 +144,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Those whose name is taken are not worth another one.
+    /// Plans the groups and policies that nobody uses. If the name of one is taken, it is skipped instead of renamed.
     fn add_unused(&mut self) {
         let export = self.export;
         for name in export.groups.keys() {

@@ -1,6 +1,6 @@
 //! Returns one key to an earlier state, by adding either a copy of an earlier version or a delete marker.
 
-use super::past::Past;
+use super::past::{Past, changed_meanwhile};
 use crate::hidden_upload::end_hidden_upload;
 use crate::history::{KeyHistory, ReplicationState};
 use crate::quota::UsageDelta;
@@ -11,7 +11,7 @@ use ringfort_coordinator::{Change, Proposed};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::Generation;
 use ringfort_ring::register::lock::Lock;
-use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::error::S3Error;
 use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::labels::storage_class;
@@ -159,13 +159,6 @@ impl ObjectHandle<'_> {
         ReplicationState::default().store(&mut object.head.extensions);
         Ok((object, chunks))
     }
-}
-
-pub(super) fn changed_meanwhile() -> S3Error {
-    S3Error::with_message(
-        ErrorCode::PreconditionFailed,
-        "A client has changed it during the restore.",
-    )
 }
 
 fn origin(head: &ObjectHead) -> Ballot {

@@ -3,6 +3,7 @@
 use crate::ObjectHandle;
 use crate::history::HistoryEntry;
 use ringfort_catalog::failure::OperationError;
+use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_types::history_gaps::HistoryGaps;
 
 /// The state of a key at some earlier time.
@@ -49,7 +50,7 @@ impl ObjectHandle<'_> {
             let coordinator = self.coordinator();
             let bucket = self.bucket.reference;
             let read = coordinator.read_version(bucket, self.key, next.position);
-            read.await?.ok_or_else(super::key::changed_meanwhile)?
+            read.await?.ok_or_else(changed_meanwhile)?
         };
 
         let is_unproven = then.is_none() && !began_after(&gaps, at_ms, next.modified_ms);
@@ -85,6 +86,13 @@ impl ObjectHandle<'_> {
 /// that, because a stored key may have lost versions before removals were logged.
 fn began_after(gaps: &HistoryGaps, at_ms: u64, oldest_ms: u64) -> bool {
     !gaps.was_recording(at_ms) && gaps.was_recording(oldest_ms)
+}
+
+pub(super) fn changed_meanwhile() -> S3Error {
+    S3Error::with_message(
+        ErrorCode::PreconditionFailed,
+        "A client has changed it during the restore.",
+    )
 }
 
 #[cfg(test)]

@@ -3,49 +3,11 @@
 //! As S3 requires, the path and the query are decoded once and encoded once, and the path is not normalised
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html#canonical-request>).
 
+use super::percent::encode;
 use super::query::Query;
 use super::transport::implied_value;
 use http::HeaderMap;
 use http::header::HeaderName;
-use std::fmt::Write as _;
-
-/// Undoes percent encoding; `None` for a `%` that is not followed by two hex digits.
-pub(super) fn decode(raw: &[u8], plus_is_space: bool) -> Option<Vec<u8>> {
-    if memchr::memchr2(b'%', b'+', raw).is_none() {
-        return Some(raw.to_vec());
-    }
-    let mut decoded = Vec::with_capacity(raw.len());
-    let mut rest = raw;
-    while let Some((&byte, after)) = rest.split_first() {
-        rest = after;
-        decoded.push(match byte {
-            b'%' => {
-                let (digits, after) = rest.split_at_checked(2)?;
-                rest = after;
-                let mut value = [0];
-                hex::decode_to_slice(digits, &mut value).ok()?;
-                value[0]
-            }
-            b'+' if plus_is_space => b' ',
-            other => other,
-        });
-    }
-    Some(decoded)
-}
-
-/// Appends `bytes` to `out`, percent-encoding everything but `A–Z a–z 0–9 - . _ ~`. With `keep_slash`, `/` is not encoded either.
-pub(super) fn encode(out: &mut String, bytes: &[u8], keep_slash: bool) {
-    for &byte in bytes {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
-                out.push(char::from(byte))
-            }
-            b'/' if keep_slash => out.push('/'),
-            // Writing to a string cannot fail.
-            other => drop(write!(out, "%{other:02X}")),
-        }
-    }
-}
 
 /// Builds the canonical request: the standardised text of a request from which its signature is computed. The result is bytes,
 /// because header values need not be UTF-8. A signed header that is [missing](is_missing) gets an empty value: curl does not send
@@ -125,32 +87,6 @@ fn squeeze(out: &mut Vec<u8>, value: &[u8]) {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use proptest::prelude::*;
-
-    #[track_caller]
-    fn check_path(raw: &str, expected: &str) {
-        let mut out = String::new();
-        encode(&mut out, &decode(raw.as_bytes(), false).unwrap(), true);
-        assert_eq!(out, expected);
-    }
-
-    #[test]
-    fn a_path_is_decoded_once_and_encoded_once() {
-        check_path("/b/a+b", "/b/a%2Bb");
-        check_path("/b/a%2bb", "/b/a%2Bb");
-        check_path("/b/a%20b", "/b/a%20b");
-        check_path("/b/a%252e%252e", "/b/a%252e%252e");
-        check_path("/b//a/./../x/", "/b//a/./../x/");
-        check_path("/b/a%2Fb(1)!*'~", "/b/a/b%281%29%21%2A%27~");
-        check_path("/b/\u{e9}", "/b/%C3%A9");
-    }
-
-    #[test]
-    fn a_percent_without_two_hex_digits_is_no_encoding() {
-        for raw in ["%", "%4", "a%ZZ", "%%41", "%4G", "%+1"] {
-            assert_eq!(decode(raw.as_bytes(), false), None, "{raw}");
-        }
-    }
 
     #[test]
     fn header_values_are_trimmed_squeezed_and_joined() {
@@ -161,19 +97,5 @@ mod tests {
         let mut out = Vec::new();
         canonical_header(&mut out, &headers, &name);
         assert_eq!(out, b"x-amz-meta-a:one two,three\n");
-    }
-
-    proptest! {
-        #[test]
-        fn encoding_is_undone_by_decoding(bytes in proptest::collection::vec(any::<u8>(), 0..100)) {
-            let mut out = String::new();
-            encode(&mut out, &bytes, false);
-            prop_assert_eq!(decode(out.as_bytes(), true).unwrap(), bytes);
-        }
-
-        #[test]
-        fn any_bytes_are_decoded_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..100)) {
-            let _ = decode(&bytes, true);
-        }
     }
 }

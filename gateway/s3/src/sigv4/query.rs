@@ -2,7 +2,7 @@
 //!
 //! `+` is a space here, as in every form encoding. The parameters are interpreted in `route`.
 
-use super::canonical::{decode, encode};
+use super::percent::{decode, encode};
 use super::scope::Service;
 use crate::error::{ErrorCode, S3Error};
 

@@ -1,8 +1,9 @@
 //! A client for tests, which signs requests correctly or with deliberate mistakes.
 
-use super::canonical::{canonical_request, decode};
+use super::canonical::canonical_request;
 use super::chunk_signer::ChunkSigner;
 use super::parse::parse;
+use super::percent::decode;
 use super::query::Query;
 use super::request_time::RequestTime;
 use super::verify::{VerifiedRequest, Verifier};

@@ -1,7 +1,7 @@
 //! Verifies a request's signature with the secret of its access key.
 
 use super::MAX_SKEW_S;
-use super::canonical::{canonical_request, decode};
+use super::canonical::canonical_request;
 use super::chunk_signer::{ChunkSigner, is_signature};
 use super::form::FileSize;
 use super::mismatch::request_mismatch;
@@ -10,6 +10,7 @@ use super::parse::{
     payload_header, use_version_4,
 };
 use super::payload::{PayloadKind, PayloadMode};
+use super::percent::decode;
 use super::query::Query;
 use super::request_time::{RequestTime, extended};
 use super::scope::Service;

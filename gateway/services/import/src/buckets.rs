@@ -154,7 +154,8 @@ impl Pass {
             let recorded = catalog.bucket_origin(bucket).await?;
             let continuity = Continuity::new(recorded, origin);
             budget = self.survey(bucket, continuity, plan.has_lock).await?;
-            // A key that has lost a right must not erase what is known.
+            // Keep the recorded values if the source no longer reports them, for example because the import's access key has lost
+            // a right.
             origin.deployment = origin.deployment.or(recorded.and_then(|it| it.deployment));
             origin.created_ms = origin.created_ms.or(recorded.and_then(|it| it.created_ms));
         }

@@ -69,7 +69,7 @@ impl Consent {
     pub(crate) fn load(job: &Job, extensions: &Extensions) -> Self {
         match extensions.get(CONSENT) {
             Ok(Some((report, consent))) if report == job.pass.report => consent,
-            // What cannot be read allows nothing, and the report asks again.
+            // A consent that is missing, outdated or unreadable allows nothing, so the report asks the operator again.
             Ok(_) | Err(_) => Self::default(),
         }
     }

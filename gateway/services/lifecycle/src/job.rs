@@ -214,7 +214,8 @@ impl Worker {
         let objects = &self.objects;
         let read = LifecycleJob::read(objects.catalog(), bucket, self.day.of(now_ms));
         let (register, job) = read.await?;
-        // The end of a pass says less: it may have been an earlier day's.
+        // Mark the day as done only if no job is left for it. A pass that has ended proves less, because it may belong to an
+        // earlier day.
         if let Some(done_on) = self.known.lock().done_on.get_mut(&bucket.name) {
             *done_on = job.is_none().then_some(self.day.of(now_ms));
         }

@@ -43,7 +43,7 @@ impl Definition for StoredTarget {
     const KIND: &'static str = "target";
 
     fn validate(&self, _name: &str) -> Result<(), String> {
-        // It would count as a key of its own, and the receiver would reject every signature.
+        // A secret with text before `whsec_` would be used as a different key, and the receiver would reject every signature.
         let secret = self.0.signing_secret.as_deref();
         if secret.is_some_and(|it| it.find("whsec_").is_some_and(|at| at > 0)) {
             let why =

@@ -37,7 +37,7 @@ pub(crate) fn select<'a>(
     let rules = all_rules.filter(|rule| rule.target() == target);
     let rules: Vec<_> = rules.map(|rule| (rule, dialect_of(rule))).collect();
     let selected = events.iter().enumerate().filter_map(|(index, event)| {
-        // The paired site has announced what is done in its name.
+        // Skip changes that the paired site has made here, because that site has already sent notifications for them.
         if event.event.source.principal == ringfort_catalog::SITE_KEY_ID {
             return None;
         }

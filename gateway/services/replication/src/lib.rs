@@ -73,7 +73,7 @@ impl Replicator {
     #[must_use]
     pub fn new(catalog: Catalog, client: SourceClient) -> Self {
         Self {
-            // Not the gateway's own, whose feed holds this as a consumer.
+            // Use a separate `Objects`. The gateway's own holds the feed, which in turn holds this replicator as a consumer.
             objects: Objects::new(catalog.clone())
                 .with_tier_stores(TierStores::new(catalog.clone(), client.0.clone())),
             catalog,

@@ -10,9 +10,8 @@ use crate::bucket::{BucketSetting, BucketSetup, change_bucket, create_bucket};
 use crate::error::{SetupError, remark};
 use crate::item::{Kind, typed};
 use crate::model::{Quota, RateLimit, Setup};
+use crate::parallel::{CHANGES_AT_ONCE, in_parallel};
 use crate::plan::{Change, Plan, PlanOptions, plan};
-use futures_util::future::{BoxFuture, FutureExt as _};
-use futures_util::stream::{self, StreamExt as _};
 use ringfort_admin_api::setup::{Remark, SetupAction};
 use ringfort_catalog::audit::AuditEvent;
 use ringfort_catalog::{CatalogError, OfferedSecret, PrincipalResolver};
@@ -21,8 +20,6 @@ use ringfort_wire::task::boxed;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
-
-const CHANGES_AT_ONCE: usize = 16;
 
 /// After so many changes without an answer from the cluster, the others are not tried: each would wait for its timeouts.
 const OUTAGES_MAX: usize = 2 * CHANGES_AT_ONCE;
@@ -34,14 +31,6 @@ pub struct Author<'a> {
     pub name: &'a str,
     /// The client's address, if there is a client.
     pub address: Option<IpAddr>,
-}
-
-/// Runs a few futures at a time, and returns their results in order.
-pub(crate) fn in_parallel<'a, T: Send + 'a>(all: Vec<BoxFuture<'a, T>>) -> BoxFuture<'a, Vec<T>> {
-    stream::iter(all)
-        .buffered(CHANGES_AT_ONCE)
-        .collect()
-        .boxed()
 }
 
 impl Store {
@@ -190,7 +179,7 @@ impl Run<'_> {
         for kind in kinds {
             let mut changes = Vec::from_iter(&self.plan.changes);
             changes.retain(|it| it.item.kind == *kind && step.includes(it));
-            // It remembers which accounts and keys exist, so it must not outlive the kind.
+            // The resolver caches which accounts and keys exist, so each kind of item needs a new resolver.
             let resolver = self.store.catalog.principal_resolver();
             // The keys of one user change the same register, and all KMS keys the same keyring.
             let lanes = changes.chunk_by(|one, other| {

@@ -223,7 +223,7 @@ pub(crate) fn typed<T: DeserializeOwned>(fields: &Fields) -> Result<T, Remark> {
     T::deserialize(fields).at(&[])
 }
 
-/// The fields without those that say what is true anyway. Equal items are then equal maps.
+/// Removes the fields that have their default values, so that equal items have equal maps.
 pub(crate) fn without_defaults(mut fields: Fields) -> Fields {
     fields.retain(|name, value| match name.as_str() {
         // A key with an empty list is valid for no bucket.

@@ -11,6 +11,7 @@ mod error;
 pub mod file;
 mod item;
 mod model;
+mod parallel;
 mod plan;
 mod policy;
 mod read;

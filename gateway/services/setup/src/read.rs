@@ -1,13 +1,13 @@
 //! Reads a store into a [`Setup`].
 
 use crate::Store;
-use crate::apply::in_parallel;
 use crate::bucket::BucketSetup;
 use crate::error::SetupError;
 use crate::item::{Fields, Item, Items, Kind, fields};
 use crate::model::{
     Account, BUILT_IN_POLICY, Identity, Key, ManagedPolicy, RateLimit, Remote, Setup, Target, Tier,
 };
+use crate::parallel::in_parallel;
 use crate::policy::document_of;
 use crate::values::Secret;
 use futures_util::FutureExt as _;

@@ -150,7 +150,7 @@ impl Pairing {
         self.is_rolled_back |= peer.peer_revision > self.revision;
         self.peer_revision = self.peer_revision.max(peer.revision);
         if peer.is_rolled_back {
-            // It may have lost revocations, so the gate must not go by the last comparison.
+            // The other site may have lost revocations, so the gate must not rely on the last comparison.
             self.sending.sent = None;
         }
         if peer.term > self.term {

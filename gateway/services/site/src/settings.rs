@@ -9,7 +9,7 @@ use ringfort_setup::{BucketSetting, BucketSetup, match_bucket};
 use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 
-/// Those that are part of the bucket's access, and those that each site has for itself.
+/// The settings that this module does not copy: they are either part of the bucket's access, or each site has its own.
 const LEFT_OUT: [BucketSetting; 7] = [
     BucketSetting::PublicAccessBlock,
     BucketSetting::Policy,

@@ -28,7 +28,7 @@ pub(crate) struct KeyAddress {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum NamedVersion {
     Stored(Ballot),
-    /// It comes from a backup, and has this id for clients. It exists once `upload` has ended, or never.
+    /// A version from a backup, which clients know by `id`. The version exists once `upload` has ended, or else will never exist.
     Adopted {
         id: String,
         upload: BodyOwner,

@@ -118,7 +118,7 @@ impl Replicator {
             for link in &surveyed {
                 self.check_link(link).await?;
             }
-            // So that the second site knows as much as the operator who has waited here.
+            // Exchange reports now, so that the second site knows as much as the operator who has waited for this check.
             self.ask_partners(&self.bucket(bucket).await?).await;
             self.links_of(bucket).await?
         } else {
@@ -235,7 +235,8 @@ impl Replicator {
             let page = link.pair(Some(after).filter(|it| !it.is_empty())).await?;
             at_anchor = self.confirm_faults(link, &page, false).await?.findings();
         }
-        // Whatever is missing from a destination that has anything left, a client may have deleted on purpose.
+        // Find out whether the destination is empty. If it still holds anything, a client may have deleted the missing objects on
+        // purpose.
         let is_emptied = (found.is_mendable || at_anchor.is_mendable) && link.is_emptied().await?;
         let note = |record: &mut CheckRecord| {
             record.was_versioned |= link.versioning.is_enabled;

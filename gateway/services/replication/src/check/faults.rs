@@ -78,7 +78,7 @@ impl Link {
             let work = KeyWork::new(history.key.clone(), SyncReason::Check);
             let task = KeyTask::new(self, &work);
             let faults = skip_damaged(task.faults(history, listed, &mut found).await)?;
-            // Nothing shows that a key has arrived if it cannot be read here.
+            // If a key is damaged at this site, the check cannot confirm that it has arrived. Count its newest version as unsent.
             let unconfirmed = |newest| Fault::new(FaultKind::Unsent, newest, false);
             let faults =
                 faults.unwrap_or_else(|| Vec::from_iter(history.versions.last().map(unconfirmed)));

@@ -209,7 +209,7 @@ impl Replicator {
         run_all(questions).await.into_iter().flatten().next()
     }
 
-    /// Tells a destination how the bucket stands, and acts on its answer. `None`: it keeps no roles.
+    /// Reports the bucket's state to a destination, and acts on the answer. Returns `None` if the destination keeps no roles.
     #[boxed]
     pub(super) async fn exchange(
         &self,

@@ -1,4 +1,5 @@
-//! What a site has heard about a bucket from the other, and what it shows of a role. It changes too often for the bucket's record.
+//! Stores what the other site has reported about a bucket, and describes the bucket's role to operators. The reports change too
+//! often to be kept in the bucket's record.
 
 use super::decide::Seat;
 use crate::tasks::run_all;

@@ -1,4 +1,4 @@
-//! Who waits for the work on a key, and so whether its body may be sent now.
+//! Tells which caller is waiting for the work on a key. That decides whether the key's body may be sent now.
 
 use crate::ReplicationError;
 use std::sync::atomic::Ordering::Relaxed;

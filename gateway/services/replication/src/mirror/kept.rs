@@ -71,7 +71,8 @@ impl Replicator {
         let arrived_ms = arrived_ms.map(|it| it.saturating_sub(MINUTE_MS));
         let since_ms = bucket.role.as_ref().map(|it| it.since_ms);
         let since_ms = since_ms.filter(|_| has_only_replica_ids(bucket));
-        // Of what is older than this term, only replicas count: a write of this site may be an unsent change that was kept.
+        // A version from before this term counts as arrived only if it is a replica. A version that this site wrote may be an
+        // unsent change that was kept.
         let has_arrived = move |version: &HistoryEntry| {
             let at_ms = Some(version.position.time.ms());
             at_ms < arrived_ms || (version.has_original_id && at_ms < since_ms)

@@ -357,7 +357,8 @@ impl KeyTask<'_> {
         Ok(())
     }
 
-    /// Gives up what is unsent of a key that a client has changed at the destination. Returns whether one has.
+    /// If a client has changed the key at the destination, gives up the key's unsent versions. Returns whether a client has
+    /// changed it.
     #[boxed]
     async fn accept_write(&self, versions: &[HistoryEntry]) -> Result<bool, ReplicationError> {
         let backlog = self.backlog(versions).await?;

@@ -13,7 +13,7 @@ use std::time::Duration;
 /// The value of [`CAPABILITIES_HEADER`]. A sender of release 0.6.0 looks for each of these names.
 pub const CAPABILITIES: &str = "merge,roles,pieces,mirror,exact";
 /// The name that only a site at feature level 6 or higher lists.
-const LEVEL_6: &str = "exact";
+const LEVEL_6_CAPABILITY: &str = "exact";
 /// How the user agents of the releases begin that replicate, but cannot reach that level.
 const OLD_AGENTS: [&str; 3] = ["ringfort/0.3.", "ringfort/0.4.", "ringfort/0.5."];
 /// For how long an answer shows that the paired site is too old. Every gateway asks that site again within seconds.
@@ -25,7 +25,7 @@ pub(crate) fn is_too_old(answer: &HeaderMap) -> bool {
         || answer.get(SERVER).is_some_and(|it| it == "Ringfort");
     let names = answer.get(CAPABILITIES_HEADER);
     let names = names.and_then(|it| it.to_str().ok()).unwrap_or_default();
-    is_ringfort && !names.split(',').any(|it| it.trim() == LEVEL_6)
+    is_ringfort && !names.split(',').any(|it| it.trim() == LEVEL_6_CAPABILITY)
 }
 
 /// The answer to a sender that is too old. That site keeps its changes, and shows these words to its operator.

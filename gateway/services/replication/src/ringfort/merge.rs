@@ -131,7 +131,8 @@ impl KeyTask<'_> {
                 let rest = versions[index..].iter().map(|it| it.position).collect();
                 link.announce(rest).await?;
             }
-            // It must not become current at a follower that removed the newest version while it led. So that one goes first.
+            // The follower may have removed the newest version while it was the leader. This older version must not become
+            // current there, so send the newest version first.
             let (last, there) = (versions.len() - 1, &exchange.there);
             let is_exposed = link.is_pair() && index < last && rivals.end == there.versions.len();
             let is_known =
@@ -307,7 +308,7 @@ impl KeyTask<'_> {
         {
             return Ok(false);
         }
-        // Whatever has kept it back, a switch needs the current version there.
+        // A repair sends the current version despite the rules below, because a switch needs that version at the destination.
         if is_repair && index + 1 == exchange.source.len() {
             return Ok(true);
         }

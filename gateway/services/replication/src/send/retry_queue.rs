@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 const KEYS_MAX: usize = 10_000;
 /// What fits into a register.
 pub(crate) const RECORD_BYTES_MAX: usize = 15 << 10;
-/// What a key's work may take of that. The rest is for an error.
+/// How much of a record a key's work may fill. The rest is reserved for the error message.
 const WORK_BYTES_MAX: usize = 12 << 10;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,8 +34,9 @@ ringfort_pins::pin!("replication-parked", types: [RetryEntry]);
 impl RetryEntry {
     /// What is left for `link` to do; `None` if the entry is of an earlier bucket with this name.
     ///
-    /// An earlier link's erasures have ended with it. The other site may have led since, and sent the version back or locked it.
-    /// So has its duty to send a delete marker that is gone here: the operator may have discarded that marker as unsent.
+    /// An entry of an earlier link loses its erasures, because the other site may have led since, and sent the version back or
+    /// locked it.
+    /// It also loses a delete marker that is gone at this site, because the operator may have discarded that marker as unsent.
     pub(crate) fn into_work(mut self, link: LinkIncarnation) -> Option<KeyWork> {
         if self.link_incarnation != link {
             self.work.removed.clear();

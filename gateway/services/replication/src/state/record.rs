@@ -144,7 +144,7 @@ impl LinkRecord {
     }
 }
 
-/// As the time of a comparison: as soon as the current pass has ended.
+/// In place of the time at which a comparison is due: the comparison begins as soon as the current pass has ended.
 const AT_ONCE: u64 = 0;
 /// In place of the time at which a copy began: every write from before it has been decided.
 const SETTLED: u64 = 0;
