@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures how long emulated disks work per request, with cold caches and random keys. Needs what emulated_disk.py needs."""
+"""Measures how long emulated disks work per request, with cold caches and random keys. Needs what harness.emulated_disk needs."""
 
 import argparse
 import hashlib
@@ -20,8 +20,8 @@ from types import SimpleNamespace
 from typing import NamedTuple
 
 from cpu_per_request import KIB, MIB, Client
-from emulated_disk import Disk, emulated_disk
 from harness.cluster import READY_SECONDS, Keys, http_status
+from harness.emulated_disk import Disk, emulated_disk
 from harness.ports import free_ports
 from harness.process import ManagedProcess, wait_until
 

@@ -22,7 +22,7 @@ from http.client import HTTPException
 from pathlib import Path
 
 from disk_time import BODY, SMALL_BYTES, Request, Server, path_of, requests_of
-from emulated_disk import emulated_disk
+from harness.emulated_disk import emulated_disk
 from harness.process import wait_until
 
 # Stops an ext4 file system, and drops what is not synced.

@@ -41,7 +41,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--rate", type=float, default=30, help="operations per second, of about two requests each (default: 30)")
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1 << 32), help="default: a fresh one")
     parser.add_argument("--disk-mib", type=int, default=768, help="the size of each of the three disks, in memory (default: 768)")
-    parser.add_argument("--spinning", action="store_true", help="put one node on an emulated spinning disk: see bench/emulated_disk.py")
+    parser.add_argument("--spinning", action="store_true", help="put one node on an emulated spinning disk: see harness/emulated_disk.py")
     parser.add_argument("--faults", nargs="+", choices=FAULTS, metavar="FAULT", help=f"of {', '.join(FAULTS)}")
     parser.add_argument("--fault-seconds", type=float, help="from one fault to the next (default: a tenth of the run, from 10 to 100)")
     parser.add_argument("--reports", type=Path, help="where the logs and samples go (default: a new temporary folder)")

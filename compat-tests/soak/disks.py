@@ -6,18 +6,14 @@ import itertools
 import os
 import shutil
 import struct
-import sys
 import time
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from pathlib import Path
 
+from harness.emulated_disk import COUNTERS, emulated_disk, run, when_free
 from harness.incidents import without_inodes
 from harness.slow import SmallDisk
-
-sys.path.append(str(Path(__file__).resolve().parents[2] / "bench"))
-
-from emulated_disk import COUNTERS, emulated_disk, run, when_free  # noqa: E402
 
 # A fortified build would call other functions than those that are wrapped.
 WITH_FAULTS = (Path(__file__).with_name("device_faults.c"), "-U_FORTIFY_SOURCE", "-Wl,--wrap=pread,--wrap=pwrite,--wrap=fallocate")

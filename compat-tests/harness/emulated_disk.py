@@ -19,7 +19,6 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import TypeVar
 
 # Both follow emulator/model.h.
 KINDS = ("fast", "spinning", "cloud")
@@ -27,14 +26,12 @@ COUNTERS = ("reads", "read_bytes", "writes", "written_bytes", "flushes", "seeks"
 IMAGE_BYTES = 32 << 30
 LOOP_ADD, LOOP_REMOVE = 0x4C80, 0x4C81
 
-T = TypeVar("T")
-
 
 def run(*command: str | Path) -> None:
     subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
 
 
-def when_free(action: Callable[[], T]) -> T:
+def when_free[T](action: Callable[[], T]) -> T:
     """The kernel releases devices and mounts a moment after their last user, and sends no notice."""
     for _ in range(50):
         with suppress(OSError, subprocess.CalledProcessError):
@@ -44,7 +41,7 @@ def when_free(action: Callable[[], T]) -> T:
 
 
 class Disk:
-    def __init__(self, device: str, path: Path, shared: mmap.mmap, emulator: "subprocess.Popen[bytes]") -> None:
+    def __init__(self, device: str, path: Path, shared: mmap.mmap, emulator: subprocess.Popen[bytes]) -> None:
         self.device, self.path, self.shared, self.emulator = device, path, shared, emulator
 
     def set_kind(self, kind: str) -> None:
