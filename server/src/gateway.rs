@@ -89,7 +89,7 @@ fn layers(flags: GatewayArgs) -> Result<(GatewayArgs, GatewayFlags, PathBuf), Fa
     // Before anything of the folder is read: the settings of another role would look like damage.
     member::load(&data, Role::Gateway)?;
     let mut kept: GatewayArgs = folder::read_json(&remembered_path(&data))?.unwrap_or_default();
-    // This start does not state these, so what a later start has recorded comes first.
+    // The remembered region and base domain are only defaults, so values that a later start has recorded take precedence.
     let defaults = GatewayFlags {
         region: kept.region.take(),
         base_domain: std::mem::take(&mut kept.base_domain),

@@ -130,8 +130,7 @@ fn overlap(a: SocketAddr, b: SocketAddr) -> bool {
     a == b || (has_wildcard && a.port() == b.port() && a.is_ipv4() == b.is_ipv4())
 }
 
-/// A listener that is this process' own, and closes every connection until there is somebody to answer it: a client that
-/// waits would wait in vain.
+/// Holds a port for this process, and closes every connection until the process is ready to serve, so that clients do not hang.
 pub(crate) struct ReservedListener {
     turning_away: JoinHandle<TcpListener>,
     open: oneshot::Sender<()>,
@@ -170,9 +169,9 @@ impl ReservedListener {
         Self { turning_away, open }
     }
 
-    /// The listener, with whoever comes from now on.
+    /// Stops turning clients away, and returns the listener.
     pub(crate) async fn open(self) -> Result<TcpListener, Failure> {
-        // The task ends by this alone, so it is there to hear it.
+        // The send cannot fail: the task runs until it receives this signal.
         let _ = self.open.send(());
         self.turning_away.await.map_err(Failure::failed)
     }
@@ -184,7 +183,7 @@ pub(crate) struct AdminListener {
 }
 
 impl AdminListener {
-    /// Serves until `shutdown` turns true; at first only that the process lives and what it waits for.
+    /// Serves until `shutdown` turns true. At first it answers only that the process is alive, and what it waits for.
     pub(crate) fn open(
         listener: TcpListener,
         tls: Option<Acceptor>,
@@ -215,8 +214,8 @@ impl AdminListener {
     }
 }
 
-/// What a process answers before it can answer anything else. Each answer ends its connection, so that the next one is
-/// judged by what is true then.
+/// The routes of a process that is still starting. Each answer closes its connection, so that the client's next request gets the
+/// routes that are current by then.
 fn starting(reason: &str) -> Router {
     let ends = || [(header::CONNECTION, "close")];
     let text = format!("starting: {reason}\n");
@@ -269,7 +268,7 @@ pub(crate) fn routes(admin: Router, metrics: Metrics, ready: ReadinessCheck) -> 
     open.fallback_service(admin)
 }
 
-/// Serves until `shutdown` turns true; a connection by what is shown when it comes.
+/// Serves until `shutdown` turns true. Each connection keeps the routes that were current when it was accepted.
 async fn serve(
     listener: &TcpListener,
     tls: Option<Acceptor>,
@@ -366,7 +365,7 @@ where
     let routes = TowerToHyperService::new(routes);
     let service = service_fn(move |mut request: Request<Incoming>| {
         let busy = slot.busy();
-        // For whoever judges the token.
+        // The admin API uses the slot to protect an operator's connection from eviction.
         request.extensions_mut().insert(Arc::clone(&slot));
         request.extensions_mut().insert(peer);
         let answering = routes.call(request);
@@ -425,7 +424,7 @@ mod tests {
         let asked = spawn_boxed(async move { client.call(GetStatus {}).await });
         assert!(ask(address, "/admin/v1/status").await.contains(STARTING));
         admin.show(Router::new().fallback(async || Json(ClusterStatus::default())));
-        // Whoever asked too early has waited.
+        // The client that asked during the start has waited, and now gets its answer.
         assert_eq!(asked.await.unwrap().unwrap(), ClusterStatus::default());
     }
 

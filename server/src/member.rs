@@ -280,11 +280,11 @@ pub(crate) fn save_id(data: &Path, id: NodeId) -> Result<(), Failure> {
     folder::write_json(&data.join("identity.json"), &kept, Secrecy::Plain)
 }
 
-/// Joins, however often the authority has to be asked; a refusal ends it. `None`: a signal came first. `admin` is told what
-/// is waited for.
+/// Joins the cluster, and retries until the authority accepts or refuses. Returns `None` if a signal comes first. Meanwhile `admin`
+/// reports what the process waits for.
 ///
-/// The order makes a crash at any point harmless: key and id are on disk before the first word, and the membership is
-/// written last. Until then the next start asks again, with the same id and key.
+/// A crash at any point is harmless: the key and the id are on disk before the first request, and the membership is written last.
+/// Until then, the next start asks again with the same id and key.
 async fn join_cluster(
     data: &Path,
     token: &JoinToken,

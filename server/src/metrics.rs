@@ -22,7 +22,7 @@ const SCRUB_RECORDS: &str = "ringfort_scrub_records_total";
 const SCRUB_BYTES: &str = "ringfort_scrub_bytes_total";
 /// Damage found by scrubs, by kind.
 const SCRUB_FOUND: &str = "ringfort_scrub_found_total";
-/// Of that, what is well again.
+/// How much of the damage that scrubs found was repaired.
 const SCRUB_MENDED: &str = "ringfort_scrub_mended_total";
 /// What a disk's last finished scrub could not repair.
 const SCRUB_UNMENDED: &str = "ringfort_scrub_unmended";
@@ -47,7 +47,8 @@ pub(crate) struct Metrics {
     gauges: Arc<Mutex<claims::HealthGauges>>,
 }
 
-/// A counter that appears with its first event has no rise that an alert could see. Not so what is labelled by request.
+/// Creates counters at zero, because an alert cannot see the first event of a counter that did not exist before. Counters whose labels
+/// come from requests are left out.
 fn begin_at_zero() {
     use ringfort_wire::metrics::{CONNECT_FAILURES, CUT, RECEIVED_BYTES, SENT_BYTES};
     for lane in Lane::ALL {

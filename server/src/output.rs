@@ -93,7 +93,7 @@ pub fn flush() {
     }
     let pause = Duration::from_millis(20);
     let mut runtime = tokio::runtime::Builder::new_current_thread();
-    // Without file descriptors to spare, it waits all the same.
+    // If no file descriptors are left for a signal listener, wait without one.
     let mut listener = runtime.enable_all().build().ok().and_then(|runtime| {
         let signals = runtime.block_on(async { Signals::install() }).ok()?;
         Some((signals, runtime))

@@ -143,7 +143,7 @@ impl ProcessKind for ServerProcess {
         let scratch = scratch.transpose()?;
         let mut folders = takeover.folders.clone();
         if let Some(scratch) = &scratch {
-            // The real store's shape, addresses and index folder are not for this one.
+            // The scratch store must not use the real store's shape, addresses or index folder.
             args = ServerArgs::default();
             args.task = task;
             folders = vec![scratch.0.clone()];
@@ -359,7 +359,7 @@ impl ProcessKind for ServerProcess {
         admin_routes: &Router,
     ) -> Result<(), Failure> {
         // The key may wait for a quorum or for the master key, and an operator needs the admin API to find out why.
-        // But it would call an incomplete store ready, and let operators change it.
+        // During an incomplete takeover the API stays closed: it would report the store as ready, and let operators change it.
         if !self.takeover.is_incomplete() {
             process.admin.show(admin_routes.clone());
         }

@@ -1,8 +1,8 @@
 //! What the disks really hold, and what follows for the `replicated` line. Pure.
 
-use crate::margin;
+use crate::margin::{self, is_damaged};
 use ringfort_admin_api::damage::DamageState;
-use ringfort_admin_api::message::{ClusterStatus, DiskState};
+use ringfort_admin_api::message::ClusterStatus;
 use ringfort_ring::layout::Layout;
 
 /// Completes `replication` and `capacity`, once the nodes' reports and the damage log are in the status.
@@ -36,8 +36,4 @@ pub(crate) fn count_damage(status: &mut ClusterStatus) {
     } else if state.is_whole && status.damage.as_ref().is_some_and(|it| it.has_accepted) {
         state.sentence += " Accepted losses are left out.";
     }
-}
-
-pub(crate) fn is_damaged(status: &ClusterStatus, disk: &DiskState) -> bool {
-    disk.has_rot() && !status.is_rot_accepted(disk)
 }

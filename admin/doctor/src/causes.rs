@@ -5,6 +5,7 @@
 
 use ringfort_admin_api::finding::{CauseRule, FindingCode, OUTAGES};
 use ringfort_admin_api::health::{Cause, Finding};
+use ringfort_admin_api::message::NodeState;
 
 /// Gives each consequence its root cause, and puts it behind that. `findings` come worst first, and a cause takes the place of
 /// its worst consequence.
@@ -62,6 +63,15 @@ fn direct_cause(findings: &[Finding], at: usize) -> Option<usize> {
             CauseRule::Named(_) | CauseRule::Failure | CauseRule::Feature => None,
         })
     })
+}
+
+/// The code of the finding about a node that does not answer.
+pub(super) fn absence_code(node: &NodeState) -> FindingCode {
+    match node.watch.standing.as_str() {
+        "out" => FindingCode::NodeOut,
+        "maintenance" => FindingCode::NodeInMaintenance,
+        _ => FindingCode::NodeSilent,
+    }
 }
 
 #[cfg(test)]

@@ -252,7 +252,7 @@ fn places(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     let empty = named(|disk| disk.partitions == 0 && !disk.is_full());
     let needed = usize::from(status.replicas);
     if used.len() < needed {
-        // Who is to be emptied may have to stay.
+        // Suggest empty disks. If there are none, suggest the others too: hardware that was to be emptied may have to stay.
         let to_use = match empty.is_empty() {
             true => named(|_| true),
             false => empty,

@@ -1,5 +1,6 @@
 //! Findings about the control set: its margin, its shape, and members that decide nothing.
 
+use super::causes::absence_code;
 use super::{note, problem};
 use crate::advice::{change, inspect, planned, wait};
 use crate::planner::{applied, merge_restored, wait_for_merge};
@@ -56,9 +57,7 @@ fn control_margin(status: &ClusterStatus) -> Option<Finding> {
     let mut nodes = status.nodes.iter();
     let down = nodes.find(|node| !node.is_reachable && silent.contains(&node.name.as_str()));
     Some(match down {
-        Some(node) => finding
-            .passing()
-            .caused_by(super::nodes::absence_code(node), &node.name),
+        Some(node) => finding.passing().caused_by(absence_code(node), &node.name),
         None => finding.passing(),
     })
 }
@@ -149,7 +148,7 @@ fn aside(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             (Some(command), _) => {
                 vec![change(format!("Replace it in the control set: {command}."))]
             }
-            // A node that has left the control set is no longer bound by what it forgot.
+            // The node has forgotten its promises. Once it has left the control set, they no longer bind it, and it can return.
             (None, Some(command)) if status.nodes.iter().all(|it| it.is_reachable) => vec![
                 change(format!("Take it out of the control set: run {command}.")),
                 wait(Some(10), "Wait ten seconds."),

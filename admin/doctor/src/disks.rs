@@ -63,7 +63,7 @@ fn writes(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<
         let finding = problem(FindingCode::ClassLost, &disk.id, what, planned(status));
         return Some(finding.risking("These objects cannot be read."));
     }
-    // The node that has it by mistake reports it.
+    // If the disk was put into another node, that node's finding covers it.
     let is_elsewhere = |it: &DiskState| it.id == disk.id && it.fault == Some(DiskFault::Misplaced);
     if disk.is_absent && status.disks().any(|(_, it)| is_elsewhere(it)) {
         return None;

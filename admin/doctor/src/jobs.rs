@@ -56,7 +56,7 @@ impl<'a> Stall<'a> {
             }
             ItemName::Subscription { name, .. } => {
                 let bucket = FailureCause::Undelivered.subject_in(self.cause)?;
-                // Only the target of a link has two parts.
+                // Only a replication link has a target of the form `remote/bucket`. Any other name is a target of events.
                 Some(match name.split_once('/').filter(|it| it.1.contains('/')) {
                     Some((_, to)) => link(bucket, to),
                     None => vec![(ClaimKind::Events, format!("{bucket} {name}"))],

@@ -2,7 +2,6 @@
 //!
 //! This file only decides how each member is doing. [`ringfort_ring::capacity`] does the counting.
 
-use crate::assessment::is_damaged;
 use crate::processes;
 use ringfort_admin_api::capacity::{CapacityState, FaultTolerance};
 use ringfort_admin_api::damage::DamageCause;
@@ -203,4 +202,8 @@ fn contribution(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> M
     } else {
         MemberState::Complete
     }
+}
+
+pub(crate) fn is_damaged(status: &ClusterStatus, disk: &DiskState) -> bool {
+    disk.has_rot() && !status.is_rot_accepted(disk)
 }

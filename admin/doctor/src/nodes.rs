@@ -1,5 +1,6 @@
 //! Findings about a node: whether it is up, its standing, its clock, garbage that it cannot collect.
 
+use super::causes::absence_code;
 use super::cluster::is_missed_for_quorum;
 use super::processes::running;
 use super::{note, problem};
@@ -42,15 +43,6 @@ pub(super) fn moving(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             .passing(),
         )
     }));
-}
-
-/// The code of the finding about a node that does not answer.
-pub(super) fn absence_code(node: &NodeState) -> FindingCode {
-    match node.watch.standing.as_str() {
-        "out" => FindingCode::NodeOut,
-        "maintenance" => FindingCode::NodeInMaintenance,
-        _ => FindingCode::NodeSilent,
-    }
 }
 
 fn presence(status: &ClusterStatus, node: &NodeState) -> Option<Finding> {
@@ -170,7 +162,7 @@ fn heard(status: &ClusterStatus, node: &NodeState) -> Option<Finding> {
     }
 }
 
-/// Clocks that differ by more than half of what is borne are astray: gateways' ballots are by their clocks.
+/// Reports clocks that differ by more than half of the tolerated skew. They matter because gateways date ballots by their clocks.
 fn clocks(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     let borne = status
         .nodes
@@ -179,11 +171,11 @@ fn clocks(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     let Some(borne_ms) = borne.min() else {
         return;
     };
-    // The process that answers is one of them.
+    // The offsets are relative to the process that answers, so its own clock is at 0.
     let mut clocks: Vec<(i64, &str)> = vec![(0, "the process that answers")];
     for node in &status.nodes {
         if let Some(ahead_ms) = node.watch.clock_ahead_ms {
-            // As near as the time that the answer took allows.
+            // The round trip makes the offset uncertain. Take the smallest offset that the measurement allows.
             let error_ms = i64::try_from(node.watch.clock_error_ms).unwrap_or(i64::MAX);
             let nearest = ahead_ms
                 .signum()

@@ -1,6 +1,5 @@
 //! Findings from what a process reports about itself: its certificates, clock, folders, crashes and jobs.
 
-use super::serving::SET_THE_CLOCK;
 use super::{note, problem};
 use crate::advice::{inspect, restart, run, wait};
 use ringfort_admin_api::figures::{moment, span};
@@ -8,6 +7,8 @@ use ringfort_admin_api::finding::FindingCode::*;
 use ringfort_admin_api::health::Finding;
 use ringfort_admin_api::message::ClusterStatus;
 use ringfort_wire::message::{DiskFault, ProcessReport, ProcessState};
+
+pub(super) const SET_THE_CLOCK: &str = "Set the wrong clock, and synchronise it with time servers.";
 
 /// A gateway has missed three reports by then.
 pub(super) const SILENT_AFTER_S: u64 = 16;

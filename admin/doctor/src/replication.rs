@@ -1,5 +1,6 @@
 //! Findings and claims about the copies in other stores. [`LinkInfo::problems`] judges each link.
 
+use super::site::{UPGRADE, with_cause};
 use super::{note, problem};
 use crate::advice::{accept, inspect, manual, run, wait};
 use ringfort_admin_api::claim::{Claim, ClaimKind};
@@ -13,7 +14,6 @@ use ringfort_admin_api::step::Step;
 use ringfort_wire::cause::FailureCause;
 
 const KIND: ClaimKind = ClaimKind::RemoteCopy;
-pub(super) const UPGRADE: &str = "Upgrade the other site, and raise it to feature level 6 or higher. Replication then resumes by itself.";
 const LATE: &str = "If this cluster is lost, so are the changes that have not arrived.";
 const INCOMPLETE: &str = "The copy cannot stand in for this bucket.";
 
@@ -54,7 +54,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         findings.extend(
             problems(status, link)
                 .into_iter()
-                .map(|it| super::site::with_cause(status, link, it, describe(link, it))),
+                .map(|it| with_cause(status, link, it, describe(link, it))),
         );
     }
 }

@@ -40,7 +40,8 @@ fn is_too_early(status: &ClusterStatus) -> bool {
     status.steps == [still_planning()] || disks.any(|(_, it)| it.fault == Some(DiskFault::Opening))
 }
 
-/// Puts the plan's attempts to bring nodes and disks back before those of `others` that it lacks. A loss is printed above the plan.
+/// Returns the plan's attempts to bring nodes and disks back, then the steps of `others` that the plan lacks. The order matters
+/// because a loss is printed above the plan.
 fn after_attempts(status: &ClusterStatus, mut others: Vec<Step>) -> Vec<Step> {
     others.retain(|other| status.steps.iter().all(|it| it.action != other.action));
     warn_of_outages(status, &mut others);

@@ -1,6 +1,6 @@
 //! Whether clients are served, judged by how requests end.
 
-use super::processes::{SILENT_AFTER_S, running};
+use super::processes::{SET_THE_CLOCK, SILENT_AFTER_S, running};
 use super::{conclude, overload, problem};
 use crate::advice::{inspect, reconnect, restart, wait};
 use ringfort_admin_api::claim::{Claim, ClaimKind::Serving};
@@ -12,8 +12,6 @@ use ringfort_admin_api::health::{Diagnosis, Finding};
 use ringfort_admin_api::message::{ClusterStatus, NodeState};
 use ringfort_ring::hlc::CLIENT_SKEW_MAX_MS;
 use ringfort_wire::message::S3Report;
-
-pub(super) const SET_THE_CLOCK: &str = "Set the wrong clock, and synchronise it with time servers.";
 
 fn ports(status: &ClusterStatus) -> impl Iterator<Item = (&str, &S3Report)> {
     running(status).filter_map(|it| Some((it.name.as_str(), it.report.s3.as_ref()?)))

@@ -11,6 +11,8 @@ use ringfort_admin_api::replication::{LinkInfo, LinkProblem};
 use ringfort_admin_api::site::{REPLACED, SITE_REMOTE, SiteDifferenceKind, SiteInfo, SiteRole};
 use ringfort_wire::cause::FailureCause;
 
+pub(super) const UPGRADE: &str = "Upgrade the other site, and raise it to feature level 6 or higher. Replication then resumes by itself.";
+
 const KIND: ClaimKind = ClaimKind::RemoteCopy;
 pub(super) const ABOUT: &str = "the site";
 const RISK: &str = "After a switch, clients would meet other keys, rights or settings.";
@@ -140,7 +142,7 @@ pub fn diagnose(site: &SiteInfo) -> Vec<Finding> {
                 FindingCode::SiteFailing,
                 ABOUT,
                 "Identities and settings do not arrive, because the other site is too old.".to_owned(),
-                [manual(super::replication::UPGRADE)],
+                [manual(UPGRADE)],
             )
             .risking(NO_REVOCATIONS),
         ),

@@ -1,9 +1,9 @@
 //! Reads the records that the scratch index points to, and remembers those that turn out to be damaged.
 
 use crate::error::Result;
-use crate::index::{Index, Place};
+use crate::index::Index;
 use crate::partitions::Partitions;
-use crate::register::{Register, RowRecord};
+use crate::register::{Place, Register, RowRecord};
 use crate::report::{Damage, Line};
 use crate::scan::Log;
 use bytes::Bytes;

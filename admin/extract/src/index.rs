@@ -5,9 +5,9 @@
 
 use crate::error::{ExtractError, Result, cannot_write, index_failure};
 use crate::partitions::Fact;
-use crate::register::{Register, RegisterMerge, RowRecord};
+use crate::register::{Place, Register, RegisterMerge, RowRecord};
 use crate::report::Damage;
-use redb::{Database, DatabaseError, ReadOnlyTable, ReadableDatabase as _, TableDefinition};
+use redb::{Database, DatabaseError, ReadOnlyTable, ReadableDatabase as _, ReadableTable as _, TableDefinition};
 use ringfort_engine::salvage::{Entry, FactKey, LogRecord};
 use ringfort_engine::segment::location::{Location, Position};
 use ringfort_ring::ballot::Ballot;
@@ -53,13 +53,6 @@ impl Section {
         key.insert(0, self as u8);
         key
     }
-}
-
-/// A record on one of the disks, which are numbered from 0.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Place {
-    pub(crate) disk: usize,
-    pub(crate) location: Location,
 }
 
 type StoredPlace = (usize, u64, u64, u32, u32);
@@ -448,10 +441,7 @@ impl Index {
     }
 
     fn entries<T: DeserializeOwned + 'static>(&self, prefix: Vec<u8>) -> Result<Entries<T>> {
-        let range = self
-            .table
-            .range::<&[u8]>(&prefix[..]..)
-            .map_err(index_failure)?;
+        let range = self.table.range_owned(&prefix[..]..).map_err(index_failure)?;
         Ok(Box::new(range.map_while(move |entry| match entry {
             Ok((key, _)) if !key.value().starts_with(&prefix) => None,
             Ok((_, value)) => Some(postcard::from_bytes(value.value()).map_err(index_failure)),

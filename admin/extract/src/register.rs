@@ -3,7 +3,7 @@
 //! The highest ballot wins, wherever it is. A removal applies only on its own disk, because a disk also removes the rows that have
 //! moved away. A client's deletion is a value like any other.
 
-use crate::index::Place;
+use ringfort_engine::segment::location::Location;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
 use ringfort_types::id::RowKey;
@@ -11,6 +11,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A busy key may have millions. Only the newest are worth a try.
 const RECORDS_MAX: usize = 256;
+
+/// A record on one of the disks, which are numbered from 0.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Place {
+    pub(crate) disk: usize,
+    pub(crate) location: Location,
+}
 
 /// One copy of one value.
 #[derive(Clone, Copy, Debug)]

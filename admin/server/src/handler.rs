@@ -17,6 +17,7 @@ use axum::routing::{MethodRouter, on};
 use futures_util::future::BoxFuture;
 use mime::Mime;
 use ringfort_admin_api::endpoint::{Description, Endpoint, Method, RequestReader};
+use ringfort_wire::blocking::spawn_blocking;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::convert::Infallible;
@@ -173,4 +174,12 @@ impl RequestReader for Received {
     fn body<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
         Ok(Json::from_bytes(&self.body).map_err(malformed)?.0)
     }
+}
+
+/// Runs `think` off the threads that serve requests: a large layout takes a second to compute.
+pub(crate) async fn off_thread<T: Send + 'static>(
+    think: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, ApiError> {
+    let answer = spawn_blocking(think).await;
+    answer.map_err(|error| ApiError::failed(format!("cannot compute the layout: {error}")))
 }

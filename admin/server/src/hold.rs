@@ -168,7 +168,7 @@ async fn count(
         ..DueDeletions::default()
     };
 
-    // The rules will also take the versions that only surplus snapshots protect.
+    // Lifecycle rules will also remove versions that are protected only by snapshots due to be pruned.
     let pruned = state.catalog.preview_pruning(bucket).await?;
     if from.is_none() {
         for _ in pruned.snapshots.list.len()..bucket.snapshots.list.len() {

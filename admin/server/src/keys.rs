@@ -232,7 +232,7 @@ async fn authorize_change(
             caller.require_for(Right::ManageAccounts, &key.owner)?;
             Ok(Some(key))
         }
-        // The change reports the unknown key, and first finishes a revocation that was interrupted.
+        // Leave the error to the requested change, which first finishes any revocation that was interrupted.
         None if caller.has(Right::ManageAccounts) => Ok(None),
         None => {
             catalog.settle_keys().await?;

@@ -39,7 +39,7 @@ pub(crate) async fn check(
     let kms = state.catalog.kms();
     let need = match kms.next_source(name, source).await? {
         Source::BuiltIn => None,
-        // Without the line here, the rotation itself says what to do.
+        // If this process's key file lacks the key's line, skip the check: the rotation fails with its own advice.
         Source::File => kms.key_file_mark(name).await?.map(Need::Line),
         Source::Vault => Some(Need::Vault),
     };

@@ -3,6 +3,7 @@
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::evidence::hardware;
+use crate::handler::off_thread;
 use crate::{AdminState, ChangeLayout, layout_loss, tiers};
 use ringfort_admin_api::capacity::CapacityState;
 use ringfort_admin_api::change::{
@@ -19,7 +20,6 @@ use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
 use ringfort_ring::plan::preview_in;
 use ringfort_ring::readmit::{is_pending, returning};
 use ringfort_ring::space::{DiskReport, Space};
-use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
     NodeHealthRequest, NodeStatusReply, PartitionSizesRequest, disk_reports,
@@ -205,14 +205,6 @@ fn current(state: &AdminState) -> Result<Arc<Layout>, ApiError> {
     })
 }
 
-/// Runs `think` off the threads that serve requests: a large layout takes a second to compute.
-pub(crate) async fn off_thread<T: Send + 'static>(
-    think: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, ApiError> {
-    let answer = spawn_blocking(think).await;
-    answer.map_err(|error| ApiError::failed(format!("cannot compute the layout: {error}")))
-}
-
 /// Replaces node ids in a refusal with names, which the deciding node may no longer know.
 fn in_names(layout: &Layout, why: String) -> String {
     layout.nodes.iter().fold(why, |why, node| {
@@ -346,7 +338,7 @@ mod tests {
             };
             (node, Ok(reply))
         };
-        // The second is silent; the third shows a disk that the layout does not name.
+        // The second node does not answer. The third reports a disk that is not in the layout.
         let statuses = [
             reply(1, vec![disk(1, 1_000)]),
             (NodeId::from_u128(2), Err(CallError::TimedOut)),

@@ -3,7 +3,7 @@
 use crate::AdminState;
 use crate::error::ApiError;
 use crate::evidence::status;
-use crate::layout::off_thread;
+use crate::handler::off_thread;
 use ringfort_admin_api::change::short_id;
 use ringfort_admin_api::effect::{LAST_COPIES, PartitionEffect};
 use ringfort_admin_api::message::ClusterStatus;

@@ -23,7 +23,7 @@ use ringfort_s3::sigv4::SignatureInfo;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The condition keys that only a requester's own connection tells.
+/// The condition keys whose values are known only from the requester's own connection.
 const CONNECTION_KEYS: [&str; 4] = [
     "aws:sourceip",
     "aws:securetransport",

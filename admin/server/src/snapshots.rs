@@ -42,7 +42,7 @@ pub(crate) async fn create(
     PostSnapshot { name, body }: PostSnapshot,
 ) -> Result<SnapshotInfo, ApiError> {
     let bucket = state.catalog.require_bucket(&name).await?;
-    // A key of the leader could fill the places that the site's schedule needs.
+    // The leading site's keys work here too. They must not use up the snapshots that this site's schedule needs.
     if runs_site_schedule(&state, &bucket).await? {
         caller.require(Right::CreateSnapshots)?;
     }

@@ -135,7 +135,7 @@ pub trait Recover: Send + Sync {
     fn plan(&self, request: RecoveryRequest) -> BoxFuture<Result<RecoveryPlan, String>>;
     /// Performs a recovery that has been confirmed, or returns why it cannot.
     fn carry_out(&self, request: RecoveryRequest) -> BoxFuture<Result<RecoveryDone, String>>;
-    /// What was given up before.
+    /// The record of what earlier recoveries gave up.
     fn history(&self) -> RecoveryHistory;
     /// The cluster's id, which an operator must give to confirm a recovery.
     fn cluster_id(&self) -> String;

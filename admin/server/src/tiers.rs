@@ -213,7 +213,7 @@ async fn info_of(
     let status = state.tiers.status(&name).await?;
     let now_ms = state.now_ms();
     let is_past = |at_ms: &u64| *at_ms <= now_ms.saturating_add(CLOCK_TOLERANCE_MS);
-    // A scan from the future proves nothing, but what it has missed is still missing.
+    // A scan with a date in the future does not count as recent. Still report it if it found something missing.
     let is_dated = status.scanned_ms.as_ref().is_some_and(is_past);
     let check = status.check.filter(|it| is_dated || it.missing > 0);
     let unscanned_ms = match status.scanned_ms.unwrap_or(head.defined_ms) {

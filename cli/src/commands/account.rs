@@ -79,13 +79,6 @@ async fn create(NameArgs { name, admin }: NameArgs) -> Result<(), Failure> {
     key::create_and_print(&admin, first).await
 }
 
-/// The failure of a command that changes an account which does not exist.
-pub(super) fn not_found(name: &str) -> Failure {
-    Failure::failed(format!(
-        "there is no account {name:?}: check its name, or create it with `ringfort account create`"
-    ))
-}
-
 fn row(account: &AccountInfo) -> Vec<String> {
     let [objects, size] = usage_in_words(account.usage);
     let (buckets, quota) = (account.buckets.to_string(), quota::in_words(&account.quota));

@@ -37,7 +37,7 @@ pub(crate) fn replace_token(args: &AdminTokenArgs) -> Result<(), Failure> {
             "an admin token needs at least {CHARS_MIN} characters, all printable ASCII; without --admin-token-file, one is generated"
         )));
     }
-    // `ringfort server` goes by the file alone.
+    // `ringfort server` reads only the token file, so it has no stored hash to replace.
     if !data.join("server.json").exists() {
         member::exchange_admin_token(data, hash_token(&token))?;
     }
@@ -96,7 +96,7 @@ mod tests {
         assert!(exchange_for(format!("\u{feff}'{token}'\r")).is_ok());
         assert!(exchange_for(format!("{token}é")).is_err());
         assert_eq!(kept(&data).admin_token_hash().unwrap(), hash_token(&token));
-        // The next process gets the same.
+        // The same token file gives another process the same token.
         let other = tempfile::tempdir().unwrap();
         member.save(other.path()).unwrap();
         replace_token(&args(other.path(), Some(file))).unwrap();

@@ -278,7 +278,7 @@ Failure::usage(format!("with --nodes {}, and {own} --disk on this one, {why}, gi
 }
 
 fn first_access_key(data: &Path, environment: &Environment) -> Result<RootKey, Failure> {
-    // A crashed init has left one: what it may have shown stays true.
+    // Reuse the key that a crashed `init` has left, because that run may have printed it already.
     if let Some(kept) = folder::root_key(data)? {
         return Ok(kept);
     }

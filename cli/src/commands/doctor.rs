@@ -61,7 +61,7 @@ fn brief(report: &Diagnosis) -> Vec<String> {
         false => vec![report.headline.clone(), checked(report)],
     };
     let mut notes = Vec::from_iter(report.causes().filter(|it| !it.is_problem));
-    // A hold that waits for the operator, and what clients feel, must not be cut off.
+    // The list may be cut short, so put held deletions first, then the notes about lag, which clients notice.
     notes.sort_by_key(|it| (it.code != "deletions-held", !it.code.ends_with("-lagging")));
     lines.extend(notes.into_iter().map(|it| {
         format!(

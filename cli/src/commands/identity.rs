@@ -195,7 +195,7 @@ pub(super) fn print_all(
     row: impl Fn(&IdentityInfo) -> Vec<String>,
 ) -> Result<(), Failure> {
     admin.print(all, |all| {
-        // Some rows have more columns, which the table shows only then.
+        // Show the optional columns only if some row has them.
         let usual = row(&IdentityInfo::default()).len();
         let rows = Vec::from_iter(all.iter().map(&row));
         let columns = rows.iter().map(Vec::len).fold(usual, usize::max);

@@ -293,7 +293,7 @@ fn print_new(key: &KmsKeyVersion) {
 }
 
 async fn export(ExportArgs { output, kit, admin }: ExportArgs) -> Result<(), Failure> {
-    // The file is written under the second name first. Either may hold the last copy of a key.
+    // The export is first written to `<output>.new`. Overwrite neither file, because either may hold the last copy of a key.
     for path in [output.clone(), output.with_added_extension("new")] {
         if path.symlink_metadata().is_ok() {
             return Err(Failure::usage(format!(

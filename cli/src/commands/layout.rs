@@ -244,7 +244,7 @@ async fn complete(
         let members = layout.nodes.iter().filter(|node| nodes.contains(&node.id));
         let names = Vec::from_iter(members.map(|node| node.name.as_str())).join(", ");
         errln!("The control set becomes {names}. To choose it yourself, add --control.");
-        // First, so that it is checked against the nodes as they are now.
+        // Put the control set's change first, so that it is checked against the nodes as they are now.
         request.changes.insert(0, WantedChange::Control { nodes });
     }
     Ok(())
@@ -335,8 +335,8 @@ async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
     let plan = client.call(PostLayoutPlan { body }).await;
     if args.yes {
         request.preview.clone_from(&args.preview);
-        // The process that is asked may know an older layout, and is not the one that judges the change. So only a change
-        // that gives something up needs its plan.
+        // The process that plans may know an older layout, and another process decides the change. So a failed plan stops only a
+        // change that gives something up.
         let is_unchecked = args.preview.is_none() && request.changes.iter().any(gives_up);
         let plan = if is_unchecked { Some(plan?) } else { plan.ok() };
         if args.preview.is_none() && plan.as_ref().is_some_and(costs_data) {

@@ -33,7 +33,7 @@ impl Order {
         if age_s < *self.checked_s.lock() + UPTIMES_EVERY_S {
             return Ok(Restarts::default());
         }
-        // Uptimes are whole seconds. Asking on the second also reveals a restart in the order's first second.
+        // Uptimes are whole seconds. Ask a whole number of seconds after the order, so that a restart in its first second shows too.
         sleep_until(self.sent_at + Duration::from_secs(age_s)).await;
         let nodes = client.call(GetStatus {}).await?.nodes;
         *self.checked_s.lock() = self.sent_at.elapsed().as_secs();
@@ -41,7 +41,8 @@ impl Order {
     }
 }
 
-/// Prints what is known to be lost, if anything is. A repair or a scrub has then not made the store whole, whatever it has met itself.
+/// Prints known losses, and returns whether there are any. With a loss, the store is not whole, even if the repair or scrub itself met
+/// no damage.
 pub(super) async fn report_loss(client: &AdminClient) -> Result<bool, Failure> {
     let status = retry_outages(|| client.call(GetStatus {})).await?;
     let loss = status.replication.loss();

@@ -114,8 +114,8 @@ fn table(header: &[&str], rows: &[Vec<String>]) -> String {
     table.trim_fmt()
 }
 
-/// A text that clients may have chosen, as a terminal may get it: with codes in place of control characters, and of those that
-/// turn the direction of writing.
+/// Makes text that a client may have chosen safe for a terminal: escapes control characters, and those that change the direction of
+/// writing.
 pub(crate) fn printable(text: &str) -> Cow<'_, str> {
     if !text.contains(is_control) {
         return Cow::Borrowed(text);

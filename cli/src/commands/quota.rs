@@ -1,6 +1,5 @@
 //! `ringfort bucket quota` and `ringfort account quota`.
 
-use crate::commands::account;
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{bytes, printable};
 use crate::failure::Failure;
@@ -37,7 +36,7 @@ pub(crate) async fn run_of_account(args: &QuotaArgs) -> Result<(), Failure> {
     let there = accounts.find(|account| account.name == args.name);
     // A cluster without keys does not list its first account yet.
     if there.is_none() && args.name != ROOT_ACCOUNT {
-        return Err(account::not_found(&args.name));
+        return Err(account_not_found(&args.name));
     }
     let now = there.map(|account| account.quota).unwrap_or_default();
     if let Some(body) = args.wanted(now) {
@@ -114,6 +113,13 @@ pub(crate) fn size(text: &str) -> Result<Limit, String> {
     size.map(|size| Limit(Some(size))).ok_or_else(|| {
         "give a number of bytes, with a unit if you like: 500GB, 10GiB, or `none`".to_owned()
     })
+}
+
+/// The failure of a command that changes an account which does not exist.
+pub(super) fn account_not_found(name: &str) -> Failure {
+    Failure::failed(format!(
+        "there is no account {name:?}: check its name, or create it with `ringfort account create`"
+    ))
 }
 
 #[cfg(test)]

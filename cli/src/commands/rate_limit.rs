@@ -1,9 +1,8 @@
 //! `ringfort account limit`, `ringfort key limit` and `ringfort bucket limit`: rate limits.
 
-use crate::commands::account;
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{bytes, printable};
-use crate::commands::quota::{Limit, count, size};
+use crate::commands::quota::{Limit, account_not_found, count, size};
 use crate::failure::Failure;
 use clap::Args;
 use ringfort_admin_api::message::{GetBucket, GetKeys};
@@ -36,7 +35,7 @@ pub(crate) async fn run_of_account(args: &RateLimitArgs) -> Result<(), Failure> 
     let account = list.accounts.iter().find(|it| it.name == args.name);
     let now = account
         .map(|it| it.rate_limit)
-        .ok_or_else(|| account::not_found(&args.name))?;
+        .ok_or_else(|| account_not_found(&args.name))?;
     if let Some(body) = args.wanted(now) {
         let name = args.name.clone();
         args.admin.call(PutAccountRateLimit { name, body }).await?;

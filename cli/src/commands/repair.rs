@@ -172,7 +172,7 @@ fn look(state: &RepairState, started: &[(String, u64)]) -> RepairProgress {
             let why = why.unwrap_or_else(|| "it is missing from the answer".to_owned());
             return RepairProgress::Silent(format!("node {name}: {why}"));
         };
-        // A later one covers as much.
+        // A later repair on this node covers the same data, so it counts too.
         if node.last >= *number {
             done += node.compared;
             total += node.compared;

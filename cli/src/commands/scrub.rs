@@ -116,7 +116,7 @@ fn assess(
             };
         };
         let DiskScrubState { current, last, .. } = disk;
-        // A later one of the same disk says as much.
+        // A later scrub of the same disk counts as the result too.
         let last = last.as_ref().filter(|it| it.number >= started.number);
         if let Some(pass) = last {
             ended.push(FinishedScrub {

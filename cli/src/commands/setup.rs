@@ -98,7 +98,8 @@ pub(crate) async fn apply(args: ApplyArgs) -> Result<(), Failure> {
             outln!("nothing was changed");
             return Ok(());
         }
-        // A removal is made only if it was shown. Otherwise a script does not mind that another has been faster.
+        // After a prompt, or with `--prune`, the server may apply only the plan that was shown. Other runs accept a plan that has
+        // changed since.
         (body.dry_run, body.agreed) = (false, (asks || args.prune).then_some(report.changes));
         report = client.call(PostSetup { body }).await?;
     }

@@ -50,7 +50,7 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
         }
         if let Some(report) = report.ok().filter(Diagnosis::has_problems) {
             let mut problems = doctor::problems(&report, false);
-            // The empty line that ends the last paragraph goes before the first.
+            // Move the trailing empty line to the front, to separate the problems from the status above them.
             problems.rotate_right(1);
             doctor::print_lines(&problems);
         }
@@ -92,7 +92,7 @@ async fn overview<F: Future<Output = Result<Look, AdminError>>>(
         && began.elapsed() * 2 + SECOND_LOOK <= REPORT_TIMEOUT
     {
         tokio::time::sleep(SECOND_LOOK).await;
-        // Without a second look, the first one stands.
+        // If the second check fails or times out, keep the result of the first.
         if let Ok(Ok((status, Ok(second)))) = timeout_at(deadline, look()).await {
             return Ok((status, Ok(confirmed(first, second))));
         }

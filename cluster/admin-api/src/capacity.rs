@@ -13,6 +13,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use utoipa::ToSchema;
 
+pub use crate::figures::counted;
+
 /// The command that moves existing objects to their class's present code.
 pub const CONVERT_COMMAND: &str = "ringfort rewrite relocate";
 
@@ -254,11 +256,6 @@ impl fmt::Display for FaultTolerance {
             counted(self.zones, "zone")
         )
     }
-}
-
-/// A number with its noun, in the singular or the plural.
-pub fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// Says how to convert existing objects after a change of code, and where a code would survive less than it does.

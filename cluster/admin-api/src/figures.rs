@@ -98,6 +98,11 @@ pub fn quoted(name: &str) -> String {
     }
 }
 
+/// A number with its noun, in the singular or the plural.
+pub fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

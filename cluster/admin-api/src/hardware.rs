@@ -3,7 +3,7 @@
 //! [`ringfort_ring::capacity`] counts as if each disk and node failed by itself, because placement and quorums know nothing else.
 //! Reports lower its figures here.
 
-use crate::capacity::counted;
+use crate::figures::counted;
 use ringfort_ring::capacity::Capacity;
 use ringfort_ring::id::DiskId;
 use ringfort_ring::layout::{Layout, Member};

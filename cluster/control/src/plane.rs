@@ -32,8 +32,7 @@ use std::time::Duration;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// Gives the transport the `host:port` of a node that may not be in any chosen layout yet.
-pub type Introduce = Arc<dyn Fn(NodeId, &str) + Send + Sync>;
+pub use crate::push::Introduce;
 
 /// How a control plane behaves.
 #[derive(Clone, Copy, Debug)]

@@ -4,7 +4,6 @@
 //! offer as old news. Bounded: offers in flight are limited, and so are retries to a node that has left the layout, because it
 //! can always ask.
 
-use crate::plane::Introduce;
 use futures_util::StreamExt as _;
 use futures_util::stream;
 use ringfort_ring::control::place;
@@ -19,6 +18,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::sleep;
+
+/// Gives the transport the `host:port` of a node that may not be in any chosen layout yet.
+pub type Introduce = Arc<dyn Fn(NodeId, &str) + Send + Sync>;
 
 /// How many offers are in flight at once.
 const AT_ONCE: usize = 16;

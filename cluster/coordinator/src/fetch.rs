@@ -1,7 +1,6 @@
 //! Reads a range of a chunk from any one of its replicas, or from its fragments, and verifies it.
 
 use super::coded::frames::open_parts;
-use super::coded::read::KnownDamage;
 use super::destination::code_of;
 use super::retry_budget::RetryBudget;
 use super::view::Place;
@@ -12,7 +11,7 @@ use ringfort_ring::id::NodeId;
 use ringfort_ring::placement::read_rank;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::Reason;
-use ringfort_ring::slots::Slots;
+use ringfort_ring::slots::{Held, Slots};
 use ringfort_types::damage::{FoundBy, Suspicion};
 use ringfort_types::data_key::DataKey;
 use ringfort_types::fragment::Geometry;
@@ -107,6 +106,22 @@ pub(super) enum Cause {
     Stale,
     TimedOut,
     Other,
+}
+
+/// What the earlier attempts of a read have found out.
+#[derive(Default)]
+pub(crate) struct KnownDamage {
+    /// Whether an attempt's result has failed verification. Later attempts then fetch the bytes over TLS, and the nodes check
+    /// them against the disk's checksums.
+    pub(crate) has_seen_wrong_bytes: bool,
+    pub(crate) pieces: Vec<(Replica, Held)>,
+}
+
+impl KnownDamage {
+    /// Returns how many fragments or whole copies of the chunk are known to be damaged. The read gets one extra attempt for each.
+    pub(crate) fn count(&self) -> usize {
+        self.pieces.len()
+    }
 }
 
 impl Coordinator {

@@ -1,7 +1,6 @@
 //! Tells a value that is damaged on every replica from one that is only unreachable for now, and gives up the former
 //! (docs/internals/design/lost-rows.md).
 
-use crate::read::DAMAGED_TRIES_MAX;
 use crate::view::Place;
 use crate::{
     BodyNeed, BucketRef, Change, Coordinator, InlineBody, OperationContext, ReadError,
@@ -18,6 +17,9 @@ use ringfort_wire::error::{CallError, NodeErrorCode};
 use ringfort_wire::message::ReadReply;
 use ringfort_wire::task::boxed;
 use ringfort_wire::transport::Lane;
+
+/// How often a read tries a value that is damaged on all replicas that answer. Each try may hit a bad sector.
+pub(crate) const DAMAGED_TRIES_MAX: u32 = 3;
 
 /// What no replica of a row can read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use super::{BodyNeed, BucketRef, Coordinator, ReadError, ReadRow, RegisterState}
 use crate::congestion::round_deadline;
 use crate::fanout::Answers;
 use crate::hedge::PATIENCE_MIN;
-use crate::lost::Loss;
+use crate::lost::{DAMAGED_TRIES_MAX, Loss};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use ringfort_ring::ballot::Ballot;
@@ -33,9 +33,6 @@ use tokio::time::{Instant, timeout_at};
 
 /// How long to wait for a straggler once a majority has answered but disagrees.
 const STRAGGLER: Duration = Duration::from_millis(250);
-
-/// How often a read tries a value that is damaged on all replicas that answer. Each try may hit a bad sector.
-pub(crate) const DAMAGED_TRIES_MAX: u32 = 3;
 
 /// Which replicas a round asks for the inline body.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -12,8 +12,7 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-/// The name of the lock file in a folder.
-pub const LOCK_FILE: &str = "lock";
+pub use crate::owner::LOCK_FILE;
 
 /// Exclusive use of a folder by this process, until it is dropped.
 #[derive(Debug)]

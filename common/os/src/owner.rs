@@ -12,13 +12,11 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::Path;
 
+/// The name of the lock file in a folder.
+pub const LOCK_FILE: &str = "lock";
+
 /// The files whose owner is the store's user. Every data folder, disk and index folder has at least one.
-const MARKERS: [&str; 4] = [
-    "identity.json",
-    "server.json",
-    "anchor",
-    crate::lock::LOCK_FILE,
-];
+const MARKERS: [&str; 4] = ["identity.json", "server.json", "anchor", LOCK_FILE];
 const STICKY_BIT: u32 = 0o1000;
 
 /// Creates a file for reading and writing.
@@ -60,7 +58,7 @@ pub fn create_folder(path: &Path, mode: u32) -> io::Result<()> {
 /// # Errors
 /// Any system error.
 pub fn adopt_folder(folder: &Path, disk: &Path) -> io::Result<()> {
-    let lock = crate::lock::LOCK_FILE;
+    let lock = LOCK_FILE;
     let marker = foreign_marker(&disk.join(lock)).filter(|_| marker_in(folder).is_none());
     let Some(marker) = marker else {
         return Ok(());

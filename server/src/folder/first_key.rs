@@ -77,7 +77,7 @@ pub(crate) async fn propose(
                 )));
             }
             Err(error) => {
-                // A cluster that forms says so many times a second.
+                // While a cluster forms, the same error comes many times a second. Log it only when it changes.
                 let why = error.to_string();
                 if why != last {
                     match error {

@@ -148,7 +148,7 @@ impl FirstSecret {
         };
         offer.is_current = unquote(&key.secret) == unquote(secret);
 
-        // Unless the file is current, it has missed secrets, and this may be one of them.
+        // A file that lacks the current secret has missed changes, so the offered secret may be one that was used and replaced.
         let is_file_current = kept.as_ref().is_some_and(|it| it.secret_key == key.secret);
         let offers = std::slice::from_ref(&offer);
         let refused = catalog.refused_secrets(SOURCE, offers, self.was_followed && is_file_current);
@@ -210,7 +210,7 @@ async fn report_refused(catalog: Catalog, refused: OfferedSecret) {
     catalog.report_refused_secrets(&[refused], &remedy).await;
 }
 
-/// Whoever sets a server's environment is its operator, so the key keeps its rights.
+/// Replaces the key's secret. The key keeps its rights, because only an operator can set the server's environment.
 #[boxed]
 async fn replace_secret(catalog: &Catalog, key: &AccessKey, secret: &str) -> Result<(), Failure> {
     let keep = |terms: &mut KeyTerms| terms.is_operator = key.terms.is_operator;

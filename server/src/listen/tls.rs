@@ -173,7 +173,7 @@ struct WatchedFiles {
 pub(crate) struct Tls {
     pub(crate) served: Arc<Served>,
     acceptor: Acceptor,
-    /// What clients have to trust, where it is not known to them anyway.
+    /// The file with the certificate that clients must be told to trust. `None` if they should know the issuer already.
     authority: Option<PathBuf>,
     watched: Vec<WatchedFiles>,
 }

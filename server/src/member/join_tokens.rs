@@ -12,7 +12,7 @@ use ringfort_wire::transport::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Before the cluster has formed the bootstrap node draws tokens, afterwards whoever holds the authority.
+/// The bootstrap node issues join tokens until the cluster has formed. After that, any process that holds the authority does.
 pub(crate) fn join_tokens(
     authority: Option<Arc<Authority>>,
     admission: Arc<Admission>,

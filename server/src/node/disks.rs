@@ -36,8 +36,8 @@ pub(super) fn settle(
     Ok(awaited)
 }
 
-/// Decides it, from the folders named now and what the node's own folder remembers. Returns all folders, and those of them
-/// whose disk is away.
+/// Chooses the disk folders, from those named now and those that the node's own folder remembers. Returns all folders, and those whose
+/// disk is away.
 pub(crate) fn choose(
     data: &Path,
     named: &[PathBuf],
@@ -134,7 +134,7 @@ mod tests {
         remember(&settings).unwrap();
         assert_eq!(settings.disks, [second.join("disk1")]);
         assert_eq!(remembered_disks(&second).unwrap(), settings.disks);
-        // The release before goes by what is written.
+        // The previous release reads the paths as they are stored.
         let kept: NodeArgs = folder::read_json(&remembered_path(&second))
             .unwrap()
             .unwrap();

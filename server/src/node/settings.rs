@@ -180,7 +180,7 @@ impl NodeSettings {
     /// Saves what later starts must reuse.
     pub fn remember(&self) -> Result<(), Failure> {
         let kept = NodeArgs {
-            // Whatever lies inside goes with the folder.
+            // Remember the path, so that paths inside the folder can follow when the folder is moved.
             data: Some(self.data.clone()),
             listen: Some(self.listen),
             admin_listen: Some(self.admin_listen),
@@ -222,7 +222,7 @@ pub(super) fn layers(flags: NodeArgs) -> Result<(NodeArgs, PathBuf), Failure> {
             check_unchanged(&said, &kept)?;
             let mut args = settings::layered(&[&said, &kept])?;
             args.disk = said.disk;
-            // An address that came from --listen follows it.
+            // If the advertised address was derived from `--listen`, it changes when `--listen` does.
             if args.listen != kept.listen && kept.listen.map(|it| it.to_string()) == kept.advertise
             {
                 args.advertise = said.advertise;

@@ -77,7 +77,7 @@ pub(super) fn check_further(further: &[PathBuf]) -> Result<(), Failure> {
 pub(super) fn check_new(folders: &[PathBuf]) -> Result<(), Failure> {
     let first = &folders[0];
     let further = &folders[1..];
-    // Their copies are about to be recovered.
+    // If another folder has a spare copy of the store's files, the start will recover them from it.
     if further.iter().any(|folder| has_copy(folder)) {
         return Ok(());
     }

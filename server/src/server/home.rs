@@ -103,8 +103,8 @@ impl ServerHome {
         &self.folders[0]
     }
 
-    /// Where those files can be read before the folder is open. A first folder that is new, or was away at the last start, gets
-    /// them from the newest copy. Blocks.
+    /// The folder from which to read the store's own files before it is opened. If the first folder is new, or was away at the last
+    /// start, that is the newest copy. Blocks.
     pub(super) fn source(&self) -> &Path {
         let own = LayoutCopy::read(self.path()).ok().flatten();
         let is_ahead = |copy: &LayoutCopy| match &own {

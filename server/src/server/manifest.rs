@@ -127,7 +127,7 @@ pub(super) fn default_replicas(disks: usize) -> u8 {
     if disks < 3 { 1 } else { 3 }
 }
 
-/// Refuses settings that a start would refuse, by what is in the folder or would be made there. Returns whether it is a store.
+/// Checks the settings as a start would, against what the folder holds or a first start would create. Returns whether that is a store.
 pub(super) fn check(folders: &[PathBuf], args: &ServerArgs) -> Result<bool, Failure> {
     match read(folders, args)? {
         FolderState::Whole(made) => Ok(made.is_store),
@@ -396,7 +396,7 @@ mod tests {
             (first.nodes.len(), first.replicas, first.partitions),
             (3, 3, 256)
         );
-        // Until there is a disk, another start may decide otherwise.
+        // Until a disk exists, a later start may choose another shape.
         assert_eq!(check(&folders, &args()), Ok(true));
         std::fs::create_dir_all(folder.path().join("node-1/disk1")).unwrap();
         assert_eq!(
@@ -475,7 +475,7 @@ mod tests {
         layouts.adopt(layout).unwrap();
         let refusal = check(&folders, &wanting(3)).unwrap_err().message;
         assert!(refusal.contains("layout apply --replicas 3"), "{refusal}");
-        // The first number may be in a settings file.
+        // The original number of replicas is accepted too, because a settings file may still hold it.
         let grown = |wanted| same_replicas(folder.path(), Some(wanted), 1, 3);
         assert!(grown(3).is_ok() && grown(1).is_ok());
         let refusal = grown(5).unwrap_err().message;

@@ -81,7 +81,7 @@ pub(super) async fn open(
         address: advertised.to_owned(),
         moved_from: args.moved_from.clone(),
         peers: args.peer.clone(),
-        // The layout names whoever has joined.
+        // No seeds are needed, because the layout lists every node that has joined.
         seeds: Vec::new(),
         connections: Connections::new(data, layouts, &process.plan.environment, MACHINE.client())?,
         bootstrap: None,

@@ -313,7 +313,7 @@ pub(super) mod tests {
         for wrong in [[&new, &a], [&a, &node]] {
             assert!(refusal(&wrong).unwrap_err().contains("first folder"));
         }
-        // A further disk that was lost has a copy before it is a disk again.
+        // The folder of a lost disk gets a spare copy before it becomes a disk again.
         std::fs::remove_file(b.join(ANCHOR)).unwrap();
         std::fs::create_dir(b.join(FOLDER)).unwrap();
         std::fs::write(b.join(FOLDER).join("server.json"), b"").unwrap();

@@ -101,7 +101,7 @@ impl Store {
         self.kept.disk.len().saturating_sub(used)
     }
 
-    /// Where it listens for other processes, and the address that they use; `None`: nobody can join it.
+    /// Where the store listens for other processes, and the address that they use. `None` if no node can join the store.
     pub(super) fn reached_at(&self) -> Option<(SocketAddr, &str)> {
         self.kept.listen.zip(self.kept.advertise.as_deref())
     }
@@ -141,13 +141,13 @@ pub(super) fn check(folders: &[PathBuf], args: &ServerArgs) -> Result<(), Failur
         inside.map(|inside| data.join(inside)).unwrap_or(disk)
     };
     let disks: Vec<PathBuf> = kept.disk.iter().cloned().map(now).collect();
-    // Without looking into disks, only their number is known: the others may have been emptied and removed.
+    // The layout gives only the number of disks. If that many are named again, the others may have been emptied and removed.
     let named_again = disks.iter().filter(|disk| named.contains(disk)).count();
     if counted_disks(&data)?.is_some_and(|counted| counted <= named_again) {
         return Ok(());
     }
     for disk in disks.into_iter().filter(|disk| !named.contains(disk)) {
-        // The disk of an empty folder may be in another one now.
+        // An empty folder may be left out, because its disk may have moved to another folder.
         let names = file::names_in(&disk).map_err(Failure::start)?;
         let is_of_a_disk = |name: &OsString| NOT_OF_A_DISK.iter().all(|other| name != other);
         if names.is_some_and(|names| names.iter().any(is_of_a_disk)) {
@@ -244,7 +244,7 @@ mod tests {
         let none = ServerArgs::default();
         let store = Store::open(&folders[0], &folders, &none, None, NodeId::from_u128(1)).unwrap();
         store.remember(&at("a")).unwrap();
-        // An empty folder is one that a disk may have left.
+        // An empty folder may be left out, because its disk may have moved.
         assert_eq!(check(&folders[..2], &none), Ok(()));
         file::write_durably(&at("c").join("anchor"), b"", Secrecy::Plain).unwrap();
         let refusal = check(&folders[..2], &none).unwrap_err().message;

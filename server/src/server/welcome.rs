@@ -39,7 +39,7 @@ pub(super) fn replicas(layout: &Layout, store: Option<&Store>) -> String {
     let replicas = layout.replicas;
     let standard = layout.rows.iter().zip(0..layout.standard_partitions());
     let held = standard.map(|(row, _)| row.deciders().len());
-    // The copies take longer than the change of the number.
+    // The layout's number of replicas changes at once, but copying takes time. So count the replicas that partitions have now.
     let held = held.min().unwrap_or_default();
     let said = match replicas {
         _ if store.is_none() => {

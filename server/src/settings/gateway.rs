@@ -272,7 +272,7 @@ impl GatewayFlags {
     /// Refuses any flag with one of these beginnings, because it has no effect without the one that it `needs`.
     pub(crate) fn refuse_any(&self, beginnings: &[&str], needs: &str) -> Result<(), Failure> {
         let given = serde_json::to_value(self).map_err(Failure::failed)?;
-        // A switch that is off asks for nothing.
+        // A switch that is off counts as not given.
         let mut given = given
             .as_object()
             .into_iter()

@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-// Whatever the nodes hold can be exported and imported.
+// An exported key file must have room for every entry of the nodes' keyring.
 const _: () = assert!(ringfort_control::keyring::ENTRIES_MAX == KeyFile::EXPORTED_KEYS_MAX);
 
 /// Validates the settings and their files. Vault is not contacted.

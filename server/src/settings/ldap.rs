@@ -213,7 +213,7 @@ mod tests {
 
     #[test]
     fn tls_is_verified_by_default() {
-        // Either the machine has authorities, or the start is refused.
+        // On a machine without trusted certificate authorities, the start is refused. It never skips verification.
         assert!(matches!(
             tls(&GatewayFlags::default(), false),
             Ok(Tls::Verified(_)) | Err(_)

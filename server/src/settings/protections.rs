@@ -55,7 +55,8 @@ impl Remembered {
         }
         let merged = layered(&[given, &kept])?;
 
-        // A list of origins protects only where it replaces an open default. Elsewhere, leaving it out closes them.
+        // A list of CORS origins is a protection only where the default allows other origins. Elsewhere, dropping the list allows
+        // none.
         let has_open_default = !defaults.cors_origin.is_empty();
         let after = GatewayFlags {
             tls_cert: absolute(&merged.tls_cert)?,

@@ -191,7 +191,7 @@ impl StorageSettings {
             Ok::<_, Failure>(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))
         };
         let liveness = &mut settings.liveness;
-        // Shorter than the time within which a node is asked would take a busy one for a dead one.
+        // With a `--down-after` shorter than the time that a check of a node may take, a busy node would count as dead.
         liveness.down_after_ms = ms("--down-after", self.down_after, 3, liveness.down_after_ms)?;
         liveness.out_after_ms = ms("--out-after", self.out_after, 1, liveness.out_after_ms)?;
         liveness.steady_ms = ms("--back-after", self.back_after, 1, liveness.steady_ms)?;

@@ -163,7 +163,7 @@ impl Process {
     pub(super) async fn stop(&self, parts: &mut Parts, s3: Option<S3Server>) {
         self.stop_peers.send_replace(true);
         if let Some(s3) = s3 {
-            // A gateway that has said that it stops is not missed.
+            // Send a last report, so that the cluster knows this gateway stopped on purpose and does not list it as missing.
             tokio::join!(s3.shutdown(), parts.gateway.coordinator().send_report());
         }
         self.flush_audit_log().await;

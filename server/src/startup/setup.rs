@@ -222,7 +222,7 @@ async fn pass(
     Ok(())
 }
 
-/// Nobody confirms the plan of a start, so the log gets what `apply` would mark.
+/// A start applies the set-up file without confirmation, so this logs the changes that `apply` would mark for review.
 fn log_plan(plan: &SetupReport, file: &LoadedSetup) {
     for risk in plan.risks.iter().flatten() {
         tracing::warn!(item = ?risk.path.join("/"), what = ?risk.to_string(), "the set-up file makes a change to review");

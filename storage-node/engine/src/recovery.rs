@@ -31,6 +31,7 @@ mod rebuild;
 mod removals;
 mod reread;
 mod rot;
+mod stored;
 mod survey;
 mod tail;
 

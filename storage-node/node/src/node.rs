@@ -20,7 +20,6 @@ use crate::repair::{
     SweepTotals, read_scrub_state,
 };
 use crate::replica::DiskReplica;
-use crate::service::GatewayReports;
 use disks::{Disks, OnOpen, Slot};
 use ringfort_control::arrival::Arrival;
 use ringfort_control::conductor::ConductorView;
@@ -36,14 +35,20 @@ use ringfort_wire::link::Pulse;
 use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::{
     DiskFault, DiskScrub, DiskStatus, JobStatus, ListHardwareReply, ProcessReport,
-    ReportTrafficRequest, Request, StartScrubReply, StartScrubRequest, TrafficHistory,
+    ReportJobsRequest, ReportTrafficRequest, Request, StartScrubReply, StartScrubRequest,
+    TrafficHistory,
 };
 use ringfort_wire::trace::TraceBoard;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
+
+/// The latest report of each gateway, and when it arrived.
+pub(crate) type GatewayReports =
+    Mutex<BTreeMap<NodeId, (Instant, ReportJobsRequest, Option<ProcessReport>)>>;
 
 /// A node's configuration.
 #[derive(Clone, Debug)]

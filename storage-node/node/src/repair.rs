@@ -17,7 +17,8 @@ pub use garbage::{GarbagePace, GarbageReport, GarbageTotals};
 pub use join::{JoinPace, JoinTotals};
 pub use pools::RebuildTotals;
 pub use scrub::ScrubPace;
-pub use sweep::{SweepPace, SweepReport, SweepTotals};
+pub use sweep::{SweepPace, SweepTotals};
+pub use sweep_board::SweepReport;
 
 pub(crate) use garbage::{Collector, GarbageMemory, collect_disk};
 pub(crate) use join::{BatchOutcome, Joiner};

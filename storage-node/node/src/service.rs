@@ -12,8 +12,6 @@ mod sizes;
 mod stalls;
 mod usage;
 
-pub(crate) use jobs::GatewayReports;
-
 use crate::budget::{percent_of, share_of};
 use crate::node::Node;
 use crate::replica::{DiskReplica, compare_list, list};

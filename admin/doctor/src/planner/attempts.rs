@@ -111,7 +111,7 @@ pub(super) fn all_are_lost(missed: &Missed<'_>) -> String {
     }
 }
 
-/// Returns the whole plan for as long as something is intact but does not serve. Nobody can tell until then what is lost.
+/// Returns the whole plan while some hardware is intact but does not serve. Until it serves, nobody can tell what is lost.
 pub(super) fn while_undecided(
     status: &ClusterStatus,
     attempts: &[Step],

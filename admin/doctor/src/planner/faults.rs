@@ -101,7 +101,7 @@ impl<'a> Faults<'a> {
         }
     }
 
-    /// What has been replaced is missed only if data would be lost without it.
+    /// The nodes and disks to bring back. Replaced ones count only if the cluster may need their data.
     pub(super) fn missed(&'a self, status: &'a ClusterStatus, needs_recovery: bool) -> Missed<'a> {
         let nodes = status.nodes.iter().filter(|node| {
             let is_wanted =

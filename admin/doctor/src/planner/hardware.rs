@@ -40,7 +40,7 @@ impl Trial<'_> {
             return true;
         }
 
-        // A disk beside the one that it relieves keeps the replicas as far apart as they are.
+        // A new disk in the same node as the disk that it relieves leaves the spread of the replicas unchanged.
         let layout = outcome.unwrap_or(&self.layout);
         let is_in = |node: &u16| layout.nodes[usize::from(*node)].standing != NodeStanding::Out;
         let holders = layout

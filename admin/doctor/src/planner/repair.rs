@@ -58,7 +58,7 @@ impl Trial<'_> {
         }
         let loses_data = self.lacks_sources();
         let mut loss = self.loss.clone();
-        // What is lost but still in must go too. Otherwise it would get the partitions that start empty.
+        // Also take out the lost hardware that the layout still uses. Otherwise it would get the partitions that start empty.
         if self.has_control() {
             let is_in = |id| {
                 self.layout

@@ -12,7 +12,7 @@ pub(crate) enum Rule {
     Public,
     /// Anybody with valid credentials.
     SignedIn,
-    /// Nobody else.
+    /// Only an operator with this right.
     Operator(Right),
     /// Also any account's administrator. The handler confines them to that account.
     OwnAccount(Right),

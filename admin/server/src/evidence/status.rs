@@ -134,7 +134,7 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
         }
         None => empty(),
     };
-    // Pings are older than the counts, so they can only speak against readiness.
+    // The readiness check uses pings, which are older than the status. So it may clear `is_ready`, but never sets it.
     if !readiness.is_ready {
         status.is_ready = false;
         status.reason = readiness.reason;

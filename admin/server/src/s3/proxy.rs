@@ -125,7 +125,7 @@ async fn forward(
 ) -> Result<Response, ApiError> {
     let proxied = ProxiedRequest::parse(bucket, &query.unwrap_or_default())?;
     let client = &caller.client;
-    // Whoever has the name already says nothing about whose bucket is meant.
+    // When the request creates a bucket, the owner of an existing bucket of that name must not decide which account acts.
     let existing = bucket.filter(|_| !proxied.creates_bucket(&client.method));
     let key = acting_key(state, caller, proxied.account.as_deref(), existing).await?;
     let mut request = Request::builder()
@@ -144,7 +144,7 @@ async fn forward(
     for name in SIGNATURE_HEADERS {
         headers.remove(*name);
     }
-    // An address never names a bucket.
+    // With an IP address as the host, the gateway never takes the host for the name of a bucket.
     headers.insert(HOST, HeaderValue::from_static("127.0.0.1"));
     sign_request(
         &mut request,

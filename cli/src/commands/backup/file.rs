@@ -111,7 +111,7 @@ impl BackupWriter {
     /// Begins a file. It is not there before [`Self::finish`].
     pub(crate) fn begin(path: &Path, key: Option<SecretKey>) -> Result<Self, Failure> {
         require_free(path)?;
-        // Any fixed name may be an operator's file, or that of another backup in progress.
+        // Use a random temporary name: a fixed one could be an operator's file, or belong to another running backup.
         let mut fresh = path.as_os_str().to_owned();
         let suffix = Environment::os().random_below(1 << 32);
         fresh.push(format!(".{suffix:08x}.new"));
@@ -228,8 +228,7 @@ fn require_free(path: &Path) -> Result<(), Failure> {
     }
 }
 
-/// Reads a file from its beginning to its end, and hands over section by section. What was handed over counts only when
-/// this returns without an error.
+/// Reads a whole backup file, and passes each section to `each`. The caller may trust the sections only if this returns `Ok`.
 pub(crate) fn read(
     path: &Path,
     key: Option<&SecretKey>,
@@ -316,7 +315,7 @@ fn read_from(
 fn check_version(version: u8, has_key: bool) -> Result<(), String> {
     match (version, has_key) {
         (VERSION, false) | (VERSION_SEALED, true) => Ok(()),
-        // Anyone could have put it in the place of a sealed one.
+        // The operator expects a sealed backup, and an attacker could have swapped it for an unsealed one.
         (VERSION, true) => {
             Err("the backup is not sealed: if you trust it, leave out --key-file".to_owned())
         }
@@ -461,12 +460,12 @@ mod tests {
             assert!(read_back(&bytes[..length]).is_err(), "cut at {length}");
         }
         for at in 0..bytes.len() {
-            // Zero bytes of the header and of heads, kept for later, are under the last checksum.
+            // The last checksum also covers the reserved zero bytes in the header and in the heads of sections.
             let mut bent = bytes.clone();
             bent[at] ^= 1;
             assert!(read_back(&bent).is_err(), "byte {at}");
         }
-        // A section taken out whole: its own checksum cannot tell.
+        // The removal of a whole section must be noticed, although no section's own checksum shows it.
         let second = HEADER_BYTES
             + HEAD_BYTES
             + encode(&match sections().remove(0) {

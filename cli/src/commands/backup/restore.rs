@@ -55,7 +55,7 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), Failure> {
         restored: restored?,
         tiered: None,
     };
-    // Without its tier, or at the wrong place, a body would pass for lost.
+    // Skip tiered objects if a tier was not restored: their bodies would not be found, and would be taken for lost.
     let lacks_tier = outcome.problems().any(|it| it.starts_with(&tiers));
     if args.tiered_objects && !lacks_tier {
         outcome.tiered = Some(tiered::load(&client, args.file.clone(), key).await?);

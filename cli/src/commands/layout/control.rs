@@ -37,7 +37,7 @@ pub(crate) fn control_for(
         node.disks.iter().all(|disk| disk.weight_bytes == 0) && !around.used.iter().any(is_used)
     };
     let most = usize::from(replicas).min(control.len() + others.len());
-    // An even number outlives no more than the odd one below it.
+    // Round down to an odd size: a control set of even size survives no more failures than one with a member fewer.
     let size = most.saturating_sub(usize::from(most.is_multiple_of(2)));
     if !layout.control_before.is_empty() {
         return None;
@@ -162,7 +162,7 @@ mod tests {
             ..ControlConstraints::default()
         };
         assert_eq!(chosen(used), ids("id-n1 id-n3 id-n5"));
-        // Two nodes can lose no more than one can.
+        // A control set of two nodes survives no failure, just like a set of one.
         let alone = ControlConstraints {
             silent: vec!["id-n3", "id-n4", "id-n5"],
             ..ControlConstraints::default()

@@ -219,7 +219,7 @@ fn assess(handover: Handover) -> Verdict<Handover> {
     let progress = Progress::new(printable(handover.why.as_deref().unwrap_or_default()));
     match handover.outcome {
         HandoverOutcome::Waiting => Verdict::Waiting(progress),
-        // Another try after a fence could stop the writers again.
+        // Retry only if the writers have not been paused yet: another attempt could pause them again.
         HandoverOutcome::Blocked if handover.paused_ms.is_none() && !handover.is_refused => {
             Verdict::Blocked {
                 progress,

@@ -250,7 +250,7 @@ async fn fetch_all(
         entry.file = entry.change.error.is_none().then_some(name);
     }
     let index = json!({ "bucket": bucket, "changes": entries });
-    // After `--discard`, an earlier list is all that names the keys of its files.
+    // Never overwrite an earlier list: after `--discard`, nothing else says which keys the saved files belong to.
     let (mut path, mut number) = (folder.join("unsent.json"), 1_u32);
     while path.exists() {
         number += 1;

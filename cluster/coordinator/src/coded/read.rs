@@ -5,7 +5,7 @@
 //! next attempt avoids the damaged pieces.
 
 use super::read_plan::{ReadPlan, Source};
-use crate::fetch::{Cause, ChunkRead, FetchFailure};
+use crate::fetch::{Cause, ChunkRead, FetchFailure, KnownDamage};
 use crate::memory::Reservation;
 use crate::view::Place;
 use crate::{Coordinator, metrics};
@@ -22,22 +22,6 @@ use ringfort_wire::message::VerifyChunkRequest;
 use ringfort_wire::transport::Lane;
 use tokio::time::Instant;
 use tracing::warn;
-
-/// What the earlier attempts of a read have found out.
-#[derive(Default)]
-pub(crate) struct KnownDamage {
-    /// Whether an attempt's result has failed verification. Later attempts then fetch the bytes over TLS, and the nodes check
-    /// them against the disk's checksums.
-    has_seen_wrong_bytes: bool,
-    pieces: Vec<(Replica, Held)>,
-}
-
-impl KnownDamage {
-    /// Returns how many fragments or whole copies of the chunk are known to be damaged. The read gets one extra attempt for each.
-    pub(crate) fn count(&self) -> usize {
-        self.pieces.len()
-    }
-}
 
 impl Coordinator {
     /// Makes one attempt to read and verify a range of an erasure-coded chunk. Adds the damaged fragments or whole copies that it

@@ -157,7 +157,7 @@ impl Takeover {
         Ok(())
     }
 
-    /// Deletes the keys that the store has, and spares those that it never had.
+    /// Deletes from MinIO's volume the keys that the store has. Keys that the store never had stay.
     async fn delete_stored(
         &self,
         gateway: &Gateway,

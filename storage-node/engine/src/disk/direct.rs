@@ -6,7 +6,6 @@
 //! The device writes much faster from huge pages than from ordinary memory, so the bytes are first copied into huge pages. That
 //! copy is skipped for a buffer that starts at a huge page boundary in memory, and at a page boundary in the file.
 
-use super::os::write_parts_at;
 use ringfort_wire::buffers::{AlignedBuffer, HUGE_PAGE_BYTES};
 use std::fs::File;
 use std::io::{self, IoSlice};
@@ -128,6 +127,31 @@ fn cut<'a>(parts: &'a [IoSlice<'_>], range: Range<usize>) -> Vec<IoSlice<'a>> {
         (start < end).then(|| IoSlice::new(&part[start..end]))
     });
     within.collect()
+}
+
+pub(super) fn write_parts_at(
+    file: &File,
+    mut offset: u64,
+    parts: &[IoSlice<'_>],
+) -> io::Result<()> {
+    // Linux takes at most 1,024 parts in one call.
+    const PARTS_AT_ONCE: usize = 1024;
+    let mut parts = parts.to_vec();
+    let mut rest = parts.as_mut_slice();
+    IoSlice::advance_slices(&mut rest, 0);
+    while !rest.is_empty() {
+        let some = &rest[..rest.len().min(PARTS_AT_ONCE)];
+        match rustix::io::pwritev(file, some, offset) {
+            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+            Ok(written) => {
+                offset += written as u64;
+                IoSlice::advance_slices(&mut rest, written);
+            }
+            Err(rustix::io::Errno::INTR) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "a disk on the file system")]
 
-use crate::disk::direct::DirectFile;
+use crate::disk::direct::{DirectFile, write_parts_at};
 use crate::disk::removed::RemovalFlags;
 use crate::disk::{Disk, DiskFile};
 use ringfort_os::hardware::Hardware;
@@ -320,31 +320,6 @@ impl DiskFile for OsFile {
     fn set_len(&self, len_bytes: u64) -> io::Result<()> {
         self.file.set_len(len_bytes)
     }
-}
-
-pub(super) fn write_parts_at(
-    file: &File,
-    mut offset: u64,
-    parts: &[IoSlice<'_>],
-) -> io::Result<()> {
-    // Linux takes at most 1,024 parts in one call.
-    const PARTS_AT_ONCE: usize = 1024;
-    let mut parts = parts.to_vec();
-    let mut rest = parts.as_mut_slice();
-    IoSlice::advance_slices(&mut rest, 0);
-    while !rest.is_empty() {
-        let some = &rest[..rest.len().min(PARTS_AT_ONCE)];
-        match rustix::io::pwritev(file, some, offset) {
-            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-            Ok(written) => {
-                offset += written as u64;
-                IoSlice::advance_slices(&mut rest, written);
-            }
-            Err(rustix::io::Errno::INTR) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 use super::holes::rest_of;
 use super::rebuild::{OldIndex, Rebuild};
 use super::removals::{ContestedKeys, Removals};
+use super::stored::StoredState;
 use super::{Recovery, Stop, io_failure, lost};
 use crate::anchor::{ANCHOR_NAME, Anchor, AnchorFacts};
 use crate::checkpoint::Checkpointer;
@@ -13,26 +14,25 @@ use crate::disk::Disk;
 use crate::disk::handle_cache::FileHandleCache;
 use crate::disk::watchdog::Watchdog;
 use crate::hole_list;
-use crate::index::digest::{Digest, Digests};
-use crate::index::facts::{CheckpointFacts, FactEntry, SegmentEntry, Stamp};
+use crate::index::IndexError;
+use crate::index::digest::Digests;
+use crate::index::facts::{SegmentEntry, Stamp};
 use crate::index::place::IndexPlace;
 use crate::index::redb_index::{INDEX_NAME, RENEWED_NAME, RedbIndex};
 use crate::index::table::Memtable;
-use crate::index::{Index, IndexError};
-use crate::inventory::{Inventory, mismatch};
+use crate::inventory::Inventory;
 use crate::pin::remove_if_there;
 use crate::scrub::{CorruptLocation, check_small_index};
 use crate::segment::file::{HEADER_LEN, SegmentFile, segment_name, segment_number};
 use crate::segment::location::Position;
-use crate::segment::record_format::FactKey;
 use crate::segments::Segments;
 use crate::store::{Facts, SegmentState, State, Store};
 use crate::sums::Sums;
 use crate::types::{EngineError, EngineOptions, RecoveryReport};
 use crate::write_gate::WriteGate;
-use ringfort_ring::id::{ClusterId, DiskId, PartitionId};
+use ringfort_ring::id::{ClusterId, DiskId};
 use ringfort_wire::locks::{Mutex, RwLock};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
@@ -262,66 +262,6 @@ fn skip_used_sequences(state: &mut State) {
     let first_sequences = state.segments.values().map(|it| it.file.first_sequence);
     if let Some(begun) = first_sequences.max() {
         state.next_sequence = state.next_sequence.max(begun + 1);
-    }
-}
-
-/// The parts of the last checkpoint that an open engine keeps in memory.
-pub(super) struct StoredState {
-    pub(super) checkpoint: CheckpointFacts,
-    facts: Vec<(FactKey, FactEntry)>,
-    pub(super) segments: BTreeMap<u64, SegmentEntry>,
-    digests: Vec<(PartitionId, Digest)>,
-    sums: Sums,
-}
-
-impl StoredState {
-    /// Reads the last checkpoint. Returns `None` if the index has none.
-    pub(super) fn read(index: &RedbIndex) -> Result<Option<Self>, IndexError> {
-        let snapshot = index.snapshot()?;
-        let Some(checkpoint) = snapshot.checkpoint()? else {
-            return Ok(None);
-        };
-        let (sums, are_current) = snapshot.sums()?;
-        Ok(Some(Self {
-            checkpoint,
-            facts: snapshot.facts()?,
-            segments: snapshot.segments()?,
-            digests: snapshot.digests()?,
-            sums: Sums::load(sums, are_current),
-        }))
-    }
-
-    /// Returns why the index must be rebuilt, or `None` if the disk can use it.
-    pub(super) fn reason_to_distrust(
-        &self,
-        disk_id: DiskId,
-        inventory: Option<&Inventory>,
-    ) -> Option<&'static str> {
-        if let Some(why) = mismatch(&self.checkpoint, disk_id, inventory) {
-            return Some(why);
-        }
-        if self.checkpoint.is_rebuilding {
-            return Some("an earlier rebuild was not finished");
-        }
-        let counts = self.checkpoint.counts;
-        if self.digests.is_empty() && counts.objects + counts.parts + counts.chunks > 0 {
-            return Some("it has no checksums of its contents");
-        }
-        None
-    }
-
-    /// Moves everything but the segments into `state`.
-    fn load_into(self, state: &mut State) {
-        for (partition, digest) in self.digests {
-            state.digests.set(partition, digest);
-        }
-        state.applied = self.checkpoint.position;
-        state.next_sequence = self.checkpoint.next_sequence;
-        state.counts = self.checkpoint.counts;
-        state.sums = self.sums;
-        state.stored_stamp = self.checkpoint.stamp;
-        state.stamp.number = self.checkpoint.stamp.number;
-        state.facts = self.facts.into_iter().collect();
     }
 }
 

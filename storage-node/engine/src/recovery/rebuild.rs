@@ -4,8 +4,8 @@
 //! log or the inventory, and gives up if a trusted index knows more than the log. It writes the new index under a temporary
 //! name, and renames it last.
 
-use super::load::StoredState;
 use super::missing::missing_segments;
+use super::stored::StoredState;
 use super::survey::LogSummary;
 use super::{Recovery, Stop, io_failure};
 use crate::index::facts::Stamp;

@@ -12,7 +12,7 @@ mod rows;
 
 pub(crate) use plan::Plan;
 
-use super::sweep_board::SweepProgress;
+use super::sweep_board::{SweepProgress, SweepReport};
 use crate::replica::{DiskReplica, PoolSlot};
 use plan::{Counts, Neighbour, Pair};
 use ringfort_coordinator::Coordinator;
@@ -88,36 +88,6 @@ impl Scope {
         }
         // Use the absolute difference: a row dated well in the future comes from a wrong clock, not from a write in progress.
         Duration::from_millis(written_ms.abs_diff(now_ms)) >= pace.settled_after
-    }
-}
-
-/// What a sweep found and did.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SweepReport {
-    /// The number of pairs of replicas that were compared. Includes pairs that were skipped because they were equal and have
-    /// not changed.
-    pub compared: u64,
-    /// The number of compared pairs that differed.
-    pub differing: u64,
-    /// Differing rows that were repaired.
-    pub rows_mended: u64,
-    /// Chunks that one replica lacked and was told to fetch.
-    pub chunks_noted: u64,
-    /// Chunks that one replica lacked, but that were not fetched because nothing refers to them.
-    pub chunks_unnamed: u64,
-    /// Comparisons and repairs that failed; the next sweep tries again.
-    pub failed: u64,
-}
-
-impl SweepReport {
-    /// Adds what another disk's sweep found.
-    pub(crate) fn add(&mut self, other: &Self) {
-        self.compared += other.compared;
-        self.differing += other.differing;
-        self.rows_mended += other.rows_mended;
-        self.chunks_noted += other.chunks_noted;
-        self.chunks_unnamed += other.chunks_unnamed;
-        self.failed += other.failed;
     }
 }
 

@@ -1,11 +1,40 @@
 //! The status of sweeps: the current one and its progress, what the last ones found, and whether one is requested.
 
-use super::sweep::SweepReport;
 use ringfort_jobs::report;
 use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::{Compared, RepairStatusReply};
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::Notify;
+
+/// What a sweep found and did.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SweepReport {
+    /// The number of pairs of replicas that were compared. Includes pairs that were skipped because they were equal and have
+    /// not changed.
+    pub compared: u64,
+    /// The number of compared pairs that differed.
+    pub differing: u64,
+    /// Differing rows that were repaired.
+    pub rows_mended: u64,
+    /// Chunks that one replica lacked and was told to fetch.
+    pub chunks_noted: u64,
+    /// Chunks that one replica lacked, but that were not fetched because nothing refers to them.
+    pub chunks_unnamed: u64,
+    /// Comparisons and repairs that failed; the next sweep tries again.
+    pub failed: u64,
+}
+
+impl SweepReport {
+    /// Adds what another disk's sweep found.
+    pub(crate) fn add(&mut self, other: &Self) {
+        self.compared += other.compared;
+        self.differing += other.differing;
+        self.rows_mended += other.rows_mended;
+        self.chunks_noted += other.chunks_noted;
+        self.chunks_unnamed += other.chunks_unnamed;
+        self.failed += other.failed;
+    }
+}
 
 /// The status of a node's sweeps (comparisons with other replicas), and any operator's request for one.
 #[derive(Debug, Default)]

@@ -1,15 +1,12 @@
 //! Lists the background jobs and the health of a node's process, and keeps the reports of gateways in memory.
 
 use crate::node::Node;
-use ringfort_ring::id::NodeId;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
-use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::{
     GatewayJobs, ListJobsReply, ListProcessesReply, ProcessReport, ProcessState, ReportJobsReply,
     ReportJobsRequest,
 };
 use ringfort_wire::transport::Peer;
-use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -17,10 +14,6 @@ use tokio::time::Instant;
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 /// The maximum size of one gateway's report, so that it cannot make the list of all reports too large to send.
 const REPORT_MAX_BYTES: usize = 32 << 10;
-
-/// The latest report of each gateway, and when it arrived.
-pub(crate) type GatewayReports =
-    Mutex<BTreeMap<NodeId, (Instant, ReportJobsRequest, Option<ProcessReport>)>>;
 
 pub(super) fn list(node: &Node) -> ListJobsReply {
     let reports = node.gateway_reports().lock();
