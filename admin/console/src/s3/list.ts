@@ -69,7 +69,7 @@ function describe(element: Element): Described {
 
 /** The first page that has any objects. */
 export async function describeObjects(bucket: string, query: Query) {
-  for (let token: string | undefined; ; ) {
+  for (let token: string | undefined; ;) {
     const root = await requestObjects(bucket, { ...query, "continuation-token": token });
     const objects = all(root, "Contents").map(describe);
     token = text(root, "NextContinuationToken");

@@ -32,7 +32,7 @@ export async function moveFolder(folder: Copy, task: Task) {
   const { source, destination } = folder;
   const mayListCopies = Boolean(await task.send(() => listIfAllowed(destination, undefined, 1)));
   let after: string | undefined;
-  for (let hasMore = true; hasMore; ) {
+  for (let hasMore = true; hasMore;) {
     task.signal.throwIfAborted();
     const page = await task.send(() => listOriginals(source, after, BATCH_OBJECTS_MAX));
     const originals = page.objects.map((object, index) => ({
