@@ -4,7 +4,7 @@
 #   docker build -t ringfort --build-context binary=FOLDER .           from the FOLDER with a release's `ringfort`
 #   docker build -t ringfort:minimal --target minimal .                without a shell, and never root
 
-FROM --platform=$BUILDPLATFORM node:22-bookworm-slim AS console
+FROM --platform=$BUILDPLATFORM node:26-bookworm-slim AS console
 WORKDIR /source/admin/console
 COPY admin/console/package.json admin/console/package-lock.json ./
 RUN npm ci --include=dev --ignore-scripts --no-audit --no-fund
@@ -12,7 +12,10 @@ COPY admin/openapi.json /source/admin/
 COPY admin/console/ ./
 RUN NODE_ENV=production npm run build
 
+FROM python:3.15-slim-bookworm AS python
+
 FROM rust:1.100.1-bookworm AS build
+COPY --from=python /usr/local/ /usr/local/
 WORKDIR /source
 COPY . .
 COPY --from=console /source/admin/console/dist admin/console/dist

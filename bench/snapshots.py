@@ -122,7 +122,7 @@ def chains(asked: argparse.Namespace) -> None:
                     try:
                         s3.put_object(Bucket="chains", Key=f"{chain}/{acknowledged[chain]:08}", Body=b"x")
                         acknowledged[chain] += 1
-                    except (BotoCoreError, ClientError):
+                    except BotoCoreError, ClientError:
                         retries[chain] += 1
 
             return write

@@ -51,7 +51,7 @@ class Load:
         self.stalls: list[str] = []
 
     @contextlib.contextmanager
-    def running(self, scenario: str, *args: object) -> Iterator["subprocess.Popen[str]"]:
+    def running(self, scenario: str, *args: object) -> Iterator[subprocess.Popen[str]]:
         argv = [self.asked.load, "--json", "--keep", "--endpoint", self.server.endpoint, "--scenario", scenario, *args]
         keys = {"RINGFORT_ACCESS_KEY": self.server.keys.access_key, "RINGFORT_SECRET_KEY": self.server.keys.secret_key}
         with subprocess.Popen(list(map(str, argv)), stdout=subprocess.PIPE, text=True, env={**os.environ, **keys}) as process:
@@ -77,7 +77,7 @@ class Load:
             self.rates = dict(zip(SMALL, self.asked.rates, strict=True))
 
     @contextlib.contextmanager
-    def steady(self, seconds: int) -> Iterator[list["subprocess.Popen[str]"]]:
+    def steady(self, seconds: int) -> Iterator[list[subprocess.Popen[str]]]:
         with contextlib.ExitStack() as stack:
             args = ("--prepared", "--concurrency", 32, "--seconds", seconds, "--warmup-seconds", WARMUP_SECONDS)
             yield [stack.enter_context(self.running(scenario, "--rate", rate, *args)) for scenario, rate in self.rates.items()]
@@ -112,7 +112,7 @@ def written_mib() -> float:
     return int(stat.read_text().split()[6]) * 512 / (1 << 20) if stat else 0
 
 
-def report_of(process: "subprocess.Popen[str]") -> Report:
+def report_of(process: subprocess.Popen[str]) -> Report:
     output = process.communicate()[0]
     assert output, "the load generator printed no report"
     report: Report = json.loads(output)[0]

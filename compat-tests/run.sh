@@ -42,18 +42,12 @@ if [ -z "${RINGFORT_ENDPOINTS:-}${is_preparing:-}" ]; then
 fi
 
 venvs="${VENV_DIR:-$here/.venv}"
-environment() { # name, requirements: made once, and again when the pins change
-    local stamp="$venvs/$1/.made-from"
-    if ! cmp -s "$here/$2" "$stamp"; then
-        python3 -m venv --clear "$venvs/$1"
-        "$venvs/$1/bin/pip" install --quiet --disable-pip-version-check -r "$here/$2"
-        cp "$here/$2" "$stamp"
-    fi
-}
+# shellcheck source=tools/toolchain.sh
+. "$here/../tools/toolchain.sh"
 echo "== environments in $venvs"
-environment tests requirements.txt
+need_environment "$venvs/tests" "$here/requirements.txt"
 # The CLI pins another botocore than boto3 does, so it lives apart.
-environment aws-cli requirements-aws-cli.txt
+need_environment "$venvs/aws-cli" "$here/requirements-aws-cli.txt"
 [ -z "${is_preparing:-}" ] || exit 0
 [ -z "${is_soaking:-}" ] || PYTHONPATH=$here exec "$venvs/tests/bin/python" -P -m soak "$@"
 export AWS_CLI="$venvs/aws-cli/bin/aws"

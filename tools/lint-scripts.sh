@@ -6,11 +6,7 @@ cd "$(dirname "$0")/.."
 need_packages git procps python3-venv shellcheck
 
 venv=${VENV_DIR:-$PWD/target/client-environments}/lint
-if ! cmp -s tools/lint-requirements.txt "$venv/.made-from"; then
-  python3 -m venv --clear "$venv"
-  "$venv/bin/pip" install --quiet --disable-pip-version-check -r tools/lint-requirements.txt
-  cp tools/lint-requirements.txt "$venv/.made-from"
-fi
+need_environment "$venv" tools/lint-requirements.txt
 
 # files EXTENSION [INTERPRETER]: the files of a language, by their names or their first lines. Works in a source archive too.
 files() {

@@ -21,10 +21,27 @@ has_package() {
   esac
 } >/dev/null 2>&1
 
+# Debian's Python is too old, so it is not installed here.
+need_python() {
+  python3 -c 'import sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null && return 0
+  echo "Install Python 3.15 or newer as the first python3 on your PATH, and run this again." >&2
+  return 1
+}
+
+# need_environment FOLDER REQUIREMENTS: a Python environment, made once, and again when the pins or Python change.
+need_environment() {
+  local key
+  need_python || return 1
+  key=$(python3 --version && cat "$2") || return 1
+  [ "$key" != "$(cat "$1/.made-from" 2>/dev/null)" ] || return 0
+  python3 -m venv --clear "$1" && "$1/bin/pip" install --quiet --disable-pip-version-check -r "$2" && echo "$key" >"$1/.made-from"
+}
+
 # need_packages PACKAGE...: installs those that are missing. That needs root and apt-get; others are told what to install.
 need_packages() {
   local missing=() package
   for package in "$@"; do
+    [ "$package" != python3-venv ] || need_python || return 1
     has_package "$package" || missing+=("$package")
   done
   [ ${#missing[@]} -eq 0 ] && return 0
@@ -159,10 +176,10 @@ need_brokers() {
   fi
   [ -d "$1/kafka" ] && return 0
   if command -v mvn >/dev/null; then
-    mvn -q -B -f compat-tests/harness/kafka-pom.xml dependency:copy-dependencies "-DoutputDirectory=$1/kafka.part" &&
+    mvn -q -B -f compat-tests/harness/kafka-pom.xml validate dependency:copy-dependencies "-DoutputDirectory=$1/kafka.part" &&
       mv "$1/kafka.part" "$1/kafka"
   else
-    echo "Install Maven and Java 17 to run the tests with Kafka."
+    echo "Install Maven 3.10 and Java 25 to run the tests with Kafka."
   fi
 }
 
@@ -177,16 +194,14 @@ need_rust() {
   curl --proto '=https' --tlsv1.2 -sSf https://sh.rustup.rs | sh -s -- -y -q --no-modify-path --profile minimal --default-toolchain none
 }
 
-# Whether npm is there, and a Node.js that the console's tools support.
+# Whether npm is there, and Node.js 26 or newer.
 has_node() {
-  command -v npm >/dev/null && node -e '
-    const [major, minor] = process.versions.node.split(".").map(Number);
-    process.exit(major >= 24 || minor >= { 20: 19, 22: 13 }[major] ? 0 : 1)' 2>/dev/null
+  command -v npm >/dev/null && node -e 'process.exit(parseInt(process.versions.node) >= 26 ? 0 : 1)' 2>/dev/null
 }
 
 need_node() {
   has_node && return 0
-  local version=v22.20.0 cache=${XDG_CACHE_HOME:-$HOME/.cache}/ringfort name
+  local version=v26.15.1 cache=${XDG_CACHE_HOME:-$HOME/.cache}/ringfort name
   name=node-$version-$(uname -s | tr '[:upper:]' '[:lower:]')-$(uname -m | sed 's/x86_64/x64/; s/aarch64/arm64/')
   if [ ! -d "$cache/$name" ]; then
     command -v curl >/dev/null || need_packages curl ca-certificates || return 1
@@ -195,7 +210,7 @@ need_node() {
   fi
   export PATH="$cache/$name/bin:$PATH"
   has_node && return 0
-  echo "Cannot install Node.js. Install version 22.13 or 24 with npm, or set NODEJS_ORG_MIRROR." >&2
+  echo "Cannot install Node.js. Install version 26 with npm, or set NODEJS_ORG_MIRROR." >&2
   return 1
 }
 

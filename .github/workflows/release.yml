@@ -36,7 +36,7 @@ jobs:
           - { arch: arm64, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 360
-    container: buildpack-deps:bookworm-scm
+    container: python:3.15-bookworm
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -67,7 +67,7 @@ jobs:
     needs: compile
     runs-on: ubuntu-24.04
     timeout-minutes: 60
-    container: buildpack-deps:bookworm-scm
+    container: python:3.15-bookworm
     defaults:
       run:
         shell: bash

@@ -22,8 +22,8 @@ jobs:
     # Later than the deadlines of ./run-tests, 240 and 80, at which it names the step that hangs and prints its log.
     timeout-minutes: ${{ inputs.part && 270 || 120 }}
     container:
-      # Debian, whose packages the tests install, with Git and the Go of compat-tests/sdks/go.
-      image: golang:1.26-bookworm
+      # Debian, whose packages the tests install, with Git and the Python of .python-version.
+      image: python:3.15-bookworm
       # The fault tests need namespaces, mounts and loop devices.
       options: --privileged --init --shm-size 1g --volume /dev:/dev
       # A runner promises only 14 GB of disk. .ci/prepare empties these folders to make room.
@@ -39,6 +39,25 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - run: .ci/prepare tests
+      - uses: actions/setup-go@4a3601121dd01d1626a1e23e37211e3254c1c06c # v6.4.0
+        with:
+          go-version: "1.27"
+          cache: false
+      - uses: actions/setup-java@be666c2fcd27ec809703dec50e508c2fdc7f6654 # v5.2.0
+        with:
+          distribution: temurin
+          java-version: "25"
+      - name: Install Maven 3.10 with Debian's older one
+        if: inputs.part
+        shell: bash
+        env:
+          VERSION: 3.10.3
+        run: |
+          . tools/toolchain.sh
+          need_packages maven
+          mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy "-Dartifact=org.apache.maven:apache-maven:$VERSION:tar.gz:bin" "-DoutputDirectory=$RUNNER_TEMP"
+          tar -xzf "$RUNNER_TEMP/apache-maven-$VERSION-bin.tar.gz" -C "$RUNNER_TEMP"
+          echo "$RUNNER_TEMP/apache-maven-$VERSION/bin" >>"$GITHUB_PATH"
       # For Vault, other S3 stores and cargo-deny.
       - if: inputs.part
         uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0

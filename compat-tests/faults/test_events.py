@@ -62,7 +62,7 @@ class Changes:
             connection.request(method, path, b"body" if method == "PUT" else b"", signed)
             answer = connection.getresponse()
             text = answer.read()
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             connection.close()
             return None
         assert answer.status < 300 or answer.status >= 500, text

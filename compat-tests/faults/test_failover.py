@@ -38,7 +38,7 @@ class Writers:
                 else:
                     answer, digest = self.clients[site].put_object(**where, Body=body), hashlib.sha256(body).digest()
                 self.acknowledged.append(where | {"VersionId": answer["VersionId"], "digest": digest, "site": site, "at": time.time()})
-            except (BotoCoreError, ClientError):
+            except BotoCoreError, ClientError:
                 site = 1 - site
 
     @contextmanager

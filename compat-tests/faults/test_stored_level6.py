@@ -156,7 +156,7 @@ def test_a_person_signs_in_and_keeps_their_key_and_rights(folder: Path, stack: E
         """The stored key pauses until the directory has confirmed its owner again."""
         try:
             return bool(sign_in(endpoint, "member", "secret") and stored_key.head_bucket(Bucket="data"))
-        except (SignInError, stored_key.exceptions.ClientError):
+        except SignInError, stored_key.exceptions.ClientError:
             return False
 
     wait_until(is_confirmed, "the directory's confirmation", 90)

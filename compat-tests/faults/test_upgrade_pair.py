@@ -143,7 +143,9 @@ def test_the_upgrade_deletes_and_unlocks_nothing(sites: list[Store], order: tupl
     # The pair is paused until both sites are upgraded.
     for index in order:
         sites[index].run_with(os.environ["RINGFORT_BIN"])
-    wait_until(lambda: all(it["state"] != "paused" for it in leader.ringfort("replication", "show", codes=(0, 1))["links"]), "the links", 120, 1)
+    wait_until(
+        lambda: all(it["state"] != "paused" for it in leader.ringfort("replication", "show", codes=(0, 1))["links"]), "the links", 120, 1
+    )
     check("upgraded")
     # The schedule keeps two snapshots, so the kept copy would have expired by now.
     for _ in range(4):

@@ -76,7 +76,7 @@ def error(status: int, code: str, message: str = "") -> Response:
 
 class Server(ThreadingHTTPServer):
     request_queue_size = 512
-    cloud: "Aws"
+    cloud: Aws
 
 
 class Handler(BaseHTTPRequestHandler):

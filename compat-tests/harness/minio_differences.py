@@ -88,5 +88,5 @@ def without_further_fields(old: Any, new: Any) -> Any:
         names = (name for name in new if name in old or not name.startswith(FURTHER_FIELDS))
         return {name: without_further_fields(old.get(name), new[name]) for name in names}
     if isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
-        return list(map(without_further_fields, old, new))
+        return list(map(without_further_fields, old, new, strict=True))
     return new

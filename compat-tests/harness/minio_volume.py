@@ -93,7 +93,7 @@ class Volume(Peer):
         assert self.process.is_alive, self.process.log_tail()
         try:
             return http_status(self.endpoint) == 403 and bool(self.s3.list_buckets())
-        except (BotoCoreError, ClientError):
+        except BotoCoreError, ClientError:
             return False
 
     def refusal(self, *program: str, **env: str) -> tuple[int, str]:

@@ -52,7 +52,7 @@ class Workload:
         # The ids that each bucket and key has ever had. Deleted ones must stay deleted.
         self.written: dict[tuple[str, str], list[str]] = {}
 
-    def run(self, steps: int) -> "Workload":
+    def run(self, steps: int) -> Workload:
         for bucket in self.buckets:
             self.s3.create_bucket(Bucket=bucket, **{"ObjectLockEnabledForBucket": True} if bucket == "locked" else {})
         self.add_identities()

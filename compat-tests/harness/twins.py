@@ -69,7 +69,7 @@ class Twin(Peer):
         assert self.process.is_alive, self.process.log_tail()
         try:
             return bool(self.s3.list_buckets())
-        except (BotoCoreError, ClientError):
+        except BotoCoreError, ClientError:
             return False
 
     def connect(self, remote: Peer, webhook: str) -> None:

@@ -15,9 +15,9 @@ HERE = Path(__file__).resolve().parent
 
 # Each folder: what it needs, and how it is built.
 FOLDERS = {
-    "go": ({"go": "Go 1.26 or newer"}, "go build -o checks ."),
-    "javascript": ({"node": "Node.js 20 or newer", "npm": "npm"}, "npm ci --no-audit --no-fund"),
-    "java": ({"javac": "a JDK, 17 or newer", "mvn": "Maven"}, "mvn -q -B dependency:copy-dependencies"),
+    "go": ({"go": "Go 1.27 or newer"}, "go build -o checks ."),
+    "javascript": ({"node": "Node.js 26 or newer", "npm": "npm"}, "npm ci --no-audit --no-fund"),
+    "java": ({"javac": "a JDK, 25 or newer", "mvn": "Maven 3.10 or newer"}, "mvn -q -B validate dependency:copy-dependencies"),
 }
 # Each SDK: its folder, and how its checks are run.
 SDKS = {

@@ -75,7 +75,7 @@ class Doctor:
                 try:
                     if not self.is_hit(process, began):
                         self.ask(process)
-                except (AssertionError, ValueError):
+                except AssertionError, ValueError:
                     if not self.is_hit(process, began):
                         raise
 

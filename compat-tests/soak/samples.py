@@ -54,7 +54,7 @@ class Samples:
                 with self.journal.checking("sampling"):
                     try:
                         values = self.take(since)
-                    except (OSError, KeyError):
+                    except OSError, KeyError:
                         # A fault may begin at any time.
                         if self.journal.disturbances_since(since):
                             continue

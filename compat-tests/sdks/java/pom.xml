@@ -8,7 +8,7 @@
     <license><name>Apache-2.0</name></license>
   </licenses>
   <properties>
-    <awssdk>2.59.7</awssdk>
+    <awssdk>2.61.10</awssdk>
   </properties>
   <dependencies>
     <dependency>
@@ -32,6 +32,21 @@
       <plugin>
         <artifactId>maven-dependency-plugin</artifactId>
         <version>3.11.0</version>
+      </plugin>
+      <plugin>
+        <artifactId>maven-enforcer-plugin</artifactId>
+        <version>3.8.0</version>
+        <executions>
+          <execution>
+            <goals><goal>enforce</goal></goals>
+            <configuration>
+              <rules>
+                <requireJavaVersion><version>25</version></requireJavaVersion>
+                <requireMavenVersion><version>3.10</version></requireMavenVersion>
+              </rules>
+            </configuration>
+          </execution>
+        </executions>
       </plugin>
     </plugins>
   </build>

@@ -41,8 +41,8 @@ SDKS = {
     "python": ("python", [], sys.executable + " {0}/driver.py"),
     "javascript": ("javascript", ["npm ci --no-audit --no-fund"], "node {0}/driver.js"),
     "go": ("go", ["go build -o driver ."], "{0}/driver"),
-    "java8": ("java", ["mvn -q -B -P8 dependency:copy-dependencies", JAVAC], JAVA),
-    "java9": ("java", ["mvn -q -B -P9 dependency:copy-dependencies", JAVAC], JAVA),
+    "java8": ("java", ["mvn -q -B -P8 validate dependency:copy-dependencies", JAVAC], JAVA),
+    "java9": ("java", ["mvn -q -B -P9 validate dependency:copy-dependencies", JAVAC], JAVA),
 }
 
 
