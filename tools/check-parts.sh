@@ -8,7 +8,7 @@ trap 'rm -rf "$dry"' EXIT
 cp -r run-tests tools "$dry"
 : >"$dry/tools/console.sh"
 cat >>"$dry/tools/seeds.sh" <<'STUBS'
-for name in cargo need_rust need_node begin_steps stop_if_failed; do eval "$name() { :; }"; done
+for name in cargo need_python need_rust need_node begin_steps stop_if_failed; do eval "$name() { :; }"; done
 at_idle_priority() { "$@"; }
 finish() { wait; exit; }
 step() { echo "${*//$reports/REPORTS}"; }

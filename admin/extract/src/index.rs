@@ -7,7 +7,10 @@ use crate::error::{ExtractError, Result, cannot_write, index_failure};
 use crate::partitions::Fact;
 use crate::register::{Place, Register, RegisterMerge, RowRecord};
 use crate::report::Damage;
-use redb::{Database, DatabaseError, ReadOnlyTable, ReadableDatabase as _, ReadableTable as _, TableDefinition};
+use redb::{
+    Database, DatabaseError, ReadOnlyTable, ReadableDatabase as _, ReadableTable as _,
+    TableDefinition,
+};
 use ringfort_engine::salvage::{Entry, FactKey, LogRecord};
 use ringfort_engine::segment::location::{Location, Position};
 use ringfort_ring::ballot::Ballot;
@@ -312,8 +315,8 @@ impl IndexWriter {
     }
 
     fn has(&self, key: &[u8]) -> Result<bool> {
-        let found = self.table()?.get(key).map_err(index_failure)?;
-        Ok(found.is_some())
+        let table = self.table()?;
+        Ok(table.get(key).map_err(index_failure)?.is_some())
     }
 
     fn table(&self) -> Result<ReadOnlyTable<&'static [u8], &'static [u8]>> {
@@ -441,7 +444,10 @@ impl Index {
     }
 
     fn entries<T: DeserializeOwned + 'static>(&self, prefix: Vec<u8>) -> Result<Entries<T>> {
-        let range = self.table.range_owned(&prefix[..]..).map_err(index_failure)?;
+        let range = self
+            .table
+            .range_owned(&prefix[..]..)
+            .map_err(index_failure)?;
         Ok(Box::new(range.map_while(move |entry| match entry {
             Ok((key, _)) if !key.value().starts_with(&prefix) => None,
             Ok((_, value)) => Some(postcard::from_bytes(value.value()).map_err(index_failure)),

@@ -175,7 +175,7 @@ mod tests {
             data: vec![data.to_owned(), PathBuf::from("further")],
             json: true,
         };
-        run(args(folder.path())).await.unwrap();
+        assert_eq!(run(args(folder.path())).await.unwrap(), ExitCode::SUCCESS);
         assert!(disk.join("index.redb").is_file());
         // An invalid folder is reported and left unchanged.
         let other = tempfile::tempdir().unwrap();

@@ -23,7 +23,6 @@ const WARN_AFTER: Duration = Duration::from_secs(5);
 
 /// Waits until the layout names the node, and makes it name the node's disks. Ends when that is done, or when `shutdown`
 /// turns true.
-#[must_use]
 pub fn announce_disks(
     plane: ControlPlane,
     layouts: Arc<LayoutStore>,

@@ -232,7 +232,6 @@ impl Conductor {
     }
 
     /// Watches and acts until `shutdown` turns true. Run it once. Boxed, so that it is compiled once here, not in each program.
-    #[must_use]
     pub fn run(self, shutdown: watch::Receiver<bool>) -> BoxFuture<()> {
         Box::pin(self.watch(shutdown))
     }

@@ -115,7 +115,6 @@ pub async fn follow_layout<Ask, Answer>(
 }
 
 /// [`follow_layout`] as a supervised job, at the default pace.
-#[must_use]
 pub fn follow_layout_job(
     jobs: &JobRunner,
     store: Arc<LayoutStore>,

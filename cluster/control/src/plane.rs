@@ -384,7 +384,6 @@ impl ControlPlane {
 
     /// Tells other nodes of what was chosen here, and settles what others left unsettled on this process's acceptors,
     /// until `shutdown` turns true. Run it once. Boxed: it is compiled here, once, and not in each program.
-    #[must_use]
     pub fn run(self, shutdown: watch::Receiver<bool>) -> BoxFuture<()> {
         Box::pin(self.tell_and_settle(shutdown))
     }

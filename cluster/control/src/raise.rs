@@ -24,7 +24,6 @@ const AGAIN_AFTER: Duration = Duration::from_millis(500);
 const LAST_ERROR: &str = " The last try failed: ";
 
 /// Raises the store if its layout is old, and then ends. Meanwhile, `obstacle` says what an operator must do.
-#[must_use]
 pub fn raise_old_store(
     plane: ControlPlane,
     layouts: Arc<LayoutStore>,

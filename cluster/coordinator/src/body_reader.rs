@@ -29,7 +29,6 @@ pub type BodyStream = Pin<Box<dyn Stream<Item = Result<Bytes, ReadError>> + Send
 impl Coordinator {
     /// Streams bytes `range` of the object in `row`. `inline` is the inline body that was read together with `head`. The stream
     /// fails if the body's data key is wrapped (encrypted under another key). Use [`Self::read_body_with_key`] for such bodies.
-    #[must_use]
     pub fn read_body(
         &self,
         bucket: BucketRef,
@@ -43,7 +42,6 @@ impl Coordinator {
 
     /// Like [`Self::read_body`], but also reads a body whose data key is stored encrypted. The caller decrypts that key, and
     /// passes it as `unwrapped`.
-    #[must_use]
     pub fn read_body_with_key(
         &self,
         bucket: BucketRef,

@@ -58,7 +58,6 @@ impl Drop for DownloadGuard {
 
 impl Coordinator {
     /// Keeps a body of `size` bytes from being deleted while `stream` reads it.
-    #[must_use]
     pub fn holding(&self, body: BodyOwner, size: u64, stream: BodyStream) -> BodyStream {
         let download = Download {
             body,

@@ -19,7 +19,6 @@ const PREFIX_BYTES: usize = size_of::<u32>() + DIGEST_BYTES;
 
 /// Encodes sealed chunks for transfer to another cluster, and returns the total length and the stream. `stored` must yield each
 /// chunk's bytes as one item.
-#[must_use]
 pub fn export_chunks(chunks: Vec<ChunkRef>, stored: BodyStream) -> (u64, BodyStream) {
     let lengths = chunks
         .iter()

@@ -147,7 +147,6 @@ impl RateLimiter {
     }
 
     /// Gives way before each chunk's worth of a body that has about `len` bytes. Waiting before a read holds no memory.
-    #[must_use]
     pub fn paced<B: AsRef<[u8]> + Send + 'static, E: Send + 'static>(
         &self,
         len: u64,

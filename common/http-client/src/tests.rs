@@ -112,7 +112,7 @@ async fn a_proxy_gets_its_credentials_and_forwards_or_tunnels() {
         client.proxies = Arc::new(
             Matcher::builder()
                 .all(format!("http://a:b@{address}"))
-                .build(),
+                .build_lossy(),
         );
         let outcome = get(&client, url).await;
         assert!(

@@ -172,7 +172,6 @@ impl Gateway {
     ///
     /// The future is boxed so that the S3 handlers are compiled once, in this crate, and not in each program that calls this
     /// function.
-    #[must_use]
     pub fn serve(
         self: Arc<Self>,
         listener: TcpListener,

@@ -340,7 +340,6 @@ impl Assembly {
 
     /// Fails with a message for the operator if this node would take the place of a node that is still running. Await this
     /// before the node runs any job or serves any request.
-    #[must_use]
     pub fn check_alone(&self, node: NodeId) -> BoxFuture<Result<(), String>> {
         let ask = self
             .options

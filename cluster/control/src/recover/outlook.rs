@@ -73,8 +73,8 @@ impl Recoverer {
             .iter()
             .find(|taken| !wanted.abandons && is_of(&base, &taken.layout, wanted));
         obstacles.extend(unfinished(&base, &begun, resumed, wanted, &survey));
-        let era = next_era(&base, &begun, Some(&standings).filter(|_| !is_by_control));
-        let earliest = Some(earliest_era(self.environment.now_ms())).filter(|_| merges);
+        let era = next_era(&base, &begun, (!is_by_control).then_some(&standings));
+        let earliest = merges.then_some(earliest_era(self.environment.now_ms()));
         let era = era.max(earliest.unwrap_or(era));
         let control = match wanted.control.is_empty() {
             _ if is_by_control => None,

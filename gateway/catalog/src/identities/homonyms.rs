@@ -65,7 +65,10 @@ impl Catalog {
 impl AccessKey {
     /// The name of the user that policies would mistake this key for. `None` if the key belongs to a user.
     pub(crate) fn homonym(&self) -> Option<&str> {
-        Some(without_path(self.user_name())).filter(|_| self.terms.user.is_none())
+        self.terms
+            .user
+            .is_none()
+            .then_some(without_path(self.user_name()))
     }
 }
 

@@ -1,10 +1,9 @@
 //! Users, groups and policies where several change them at once, and where a change is cut short.
 
 #[allow(clippy::unwrap_used, reason = "test code")]
+mod binding;
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod parallel;
-
-mod binding;
 
 use super::*;
 use crate::testing::OneNode;

@@ -11,7 +11,7 @@ async fn probe(flaw: &'static str) -> (String, bool) {
             .map(|it| it.to_str().unwrap());
         let expiry_if = |wanted: &str| {
             let value = "expiry-date=\"Fri, 01 Jan 2100 00:00:00 GMT\", rule-id=\"old\"";
-            let value = Some(value).filter(|_| flaw == wanted);
+            let value = (flaw == wanted).then_some(value);
             ("x-amz-expiration", value.unwrap_or("NotImplemented"))
         };
         let asks_for_rules = request.uri().query() == Some("lifecycle=");

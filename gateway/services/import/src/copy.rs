@@ -286,7 +286,7 @@ impl KeyTask {
         if is_implied_marker(id) || (is_unnamed && !self.source.is_empty()) {
             return Ok(());
         }
-        let object = self.object(Some(id).filter(|_| !is_unnamed));
+        let object = self.object((!is_unnamed).then_some(id));
         match remote.get_object(object, None).await {
             Err(error) if has_code(&error, &["NoSuchKey", "NoSuchVersion"]) => Ok(()),
             // SeaweedFS answers for a folder that has taken the name.

@@ -35,7 +35,7 @@ impl LossBudget {
         let take = |left: u64| left.checked_sub(count);
         let taken = self
             .left
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, take);
         if taken.is_err() {
             self.refused.fetch_add(count, Ordering::Relaxed);
         }

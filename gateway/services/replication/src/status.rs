@@ -129,7 +129,7 @@ impl Replicator {
         let is_paused = record.is_paused(self.era());
         let is_copied =
             record.is_copied(rules_digest(&bucket, &name.destination)) && !tickets.is_copying();
-        let others_ms = Some(delivered_ms).filter(|_| is_copied && !is_paused);
+        let others_ms = (is_copied && !is_paused).then_some(delivered_ms);
         let (state, error) = match progress.error.clone().or(other_error) {
             _ if is_paused => (LinkState::Paused, Some(PAUSED.to_owned())),
             Some(error) if FailureCause::of(&error) == Some(FailureCause::SiteTooOld) => {

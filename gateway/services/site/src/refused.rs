@@ -84,7 +84,7 @@ impl Sites {
             setting.copy(&actual, &mut saved.actual);
             reasons.push(why);
         }
-        let encoded = Some(serde_json::to_vec(&saved)?).filter(|_| !reasons.is_empty());
+        let encoded = (!reasons.is_empty()).then_some(serde_json::to_vec(&saved)?);
         // One bucket whose settings are too large must not hold up the site.
         let stored = self.catalog.set_refused_settings(&bucket, encoded).await;
         reasons.extend(stored.err().map(|it| it.to_string()));

@@ -118,7 +118,7 @@ impl AlignedFile {
         read: impl Fn(u64, &mut [u8]) -> io::Result<()>,
     ) -> io::Result<()> {
         let first = to_usize(offset / BLOCK_LEN as u64)?;
-        for (number, block) in (first..).zip(into.chunks_exact_mut(BLOCK_LEN)) {
+        for (number, block) in (first..).zip(into.as_chunks_mut::<BLOCK_LEN>().0) {
             let (data, trailer) = block.split_at_mut(DATA_LEN);
             read(block_at(number), data)?;
             trailer.fill(0);
@@ -162,7 +162,7 @@ impl DiskFile for AlignedFile {
     /// Writes whole blocks. `parts` must alternate between a block's bytes and its trailer.
     fn write_all_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
         let first = to_usize(offset / BLOCK_LEN as u64)?;
-        for (number, block) in (first..).zip(parts.chunks_exact(2)) {
+        for (number, block) in (first..).zip(parts.as_chunks::<2>().0) {
             self.file.write_all_at(block_at(number), &block[..1])?;
             let mut checksums = self.checksums.lock();
             let sum = checksums.all.get_mut(number);

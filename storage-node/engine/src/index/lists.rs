@@ -447,7 +447,7 @@ impl<'t> ListWriter<'t> {
         let rows = transaction.open_table(of_rows(table))?;
         let mut count = 0;
         let mut last = None;
-        for item in rows.range::<&[u8]>((Bound::Excluded(after), Bound::Unbounded))? {
+        for item in rows.range((Bound::Excluded(after), Bound::Unbounded))? {
             let (key, value) = item?;
             let key = key.value();
             let value = value.value();
@@ -474,7 +474,7 @@ impl<'t> ListWriter<'t> {
         let chunks = transaction.open_table(CHUNKS)?;
         let mut count = 0;
         let mut last = None;
-        for item in chunks.range::<&[u8]>((Bound::Excluded(after), Bound::Unbounded))? {
+        for item in chunks.range((Bound::Excluded(after), Bound::Unbounded))? {
             let (key, value) = item?;
             let key = key.value();
             if let Some(partition) = partition_of(value.value()) {

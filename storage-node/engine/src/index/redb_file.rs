@@ -221,7 +221,7 @@ impl RedbFile {
             self.hold.slow_reads.fetch_add(slow, Ordering::Relaxed);
         }
         let mut bytes = Vec::with_capacity(count * DATA_LEN);
-        for (number, block) in (first..).zip(blocks.chunks_exact(BLOCK_LEN)) {
+        for (number, block) in (first..).zip(blocks.as_chunks::<BLOCK_LEN>().0) {
             if number != 0 && !is_whole(number, block) {
                 return Err(damage(format!(
                     "block {number} of the index does not match its checksum"

@@ -13,6 +13,7 @@ use super::sums::{self, StoredSums};
 use super::tables::{self, CHECKPOINT, Definition};
 use super::{IndexError, RowList, RowRange, Snapshot, doubt, strip_checksum};
 use crate::segment::record_format::FactKey;
+use redb::ReadableTable as _;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
 use ringfort_types::id::ChunkId;
@@ -91,7 +92,7 @@ impl RedbSnapshot {
                 return Ok(found);
             };
             for item in table
-                .range::<&[u8]>(range)
+                .range(range)
                 .map_err(failed("read a range"))?
                 .take(limit)
             {
@@ -120,7 +121,7 @@ impl RedbSnapshot {
             };
 
             let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-            let range = table.range::<&[u8]>((from, Bound::Unbounded));
+            let range = table.range((from, Bound::Unbounded));
             for item in range.map_err(failed("read a range"))? {
                 let (key, value) = item.map_err(failed("read a range"))?;
                 let key = key.value();

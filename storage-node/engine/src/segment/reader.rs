@@ -182,9 +182,9 @@ fn is_intact(
         sums.len() == 4 * to_usize(frame_count(location.payload_len)),
         "the record at {location:?} does not have one checksum per frame"
     );
-    let wanted = sums.chunks_exact(4).skip(first);
+    let wanted = sums.as_chunks::<4>().0.iter().skip(first);
     for (frame, sum) in frames.chunks(FRAME_LEN).zip(wanted) {
-        if frame_sum(frame).to_le_bytes() != sum {
+        if frame_sum(frame).to_le_bytes() != *sum {
             return false;
         }
     }

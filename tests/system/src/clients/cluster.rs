@@ -101,7 +101,7 @@ impl Cluster {
         let last = self
             .stamps
             .last
-            .fetch_update(order, order, |last| Some(later(last)));
+            .try_update(order, order, |last| Some(later(last)));
         later(last.unwrap_or(0))
     }
 

@@ -259,7 +259,10 @@ impl<'a> Mover<'a> {
             path: format!("/{}/{name}", random.pick(&BUCKETS)),
             body: body::of(&body::id(&name, random.pick(&SIZES))).unwrap_or_default(),
             encryption: random.pick(kinds),
-            part_len: Some(random.pick(&PART_SIZES)).filter(|_| random.chance(500)),
+            part_len: {
+                let len = random.pick(&PART_SIZES);
+                random.chance(500).then_some(len)
+            },
         };
         if let Some(source) = source {
             object.body = source.body.clone();

@@ -89,7 +89,7 @@ fn only_the_providers_key_signs_and_only_by_its_own_algorithm() {
     let public = own.jwk.to_string();
     let x = own.jwk["x"].as_str().unwrap();
     for secret in [public.as_bytes(), x.as_bytes()] {
-        let key = EncodingKey::from_secret(secret);
+        let key = EncodingKey::from_secret(secret).unwrap();
         let forged = encode(&Header::new(Algorithm::HS256), &claims(), &key).unwrap();
         assert_eq!(verify(&forged, &own.public()), Err(MALFORMED));
     }

@@ -165,7 +165,7 @@ impl TierScan {
         }
         // A recall reads every body anyway, and scans every few seconds.
         let population = cursor.population.max(progress.bodies);
-        let population = Some(population).filter(|_| !client.definition.is_draining);
+        let population = (!client.definition.is_draining).then_some(population);
         // A store that is down must not hold up every page.
         if progress.failed == 0 || client.last_error().is_none() {
             let compared = self.tiers.compare(client, &needed, population, comparison);

@@ -89,8 +89,8 @@ impl Layouts {
         self.publish(layout, world);
         let after = self.newest();
         self.count(&before, &after);
-        for partition in 0..after.rows.len() {
-            if after.rows[partition].epoch == Epoch(next) {
+        for (partition, row) in after.rows.iter().enumerate() {
+            if row.epoch == Epoch(next) {
                 self.check_row(partition, world, replicas);
             }
         }

@@ -28,8 +28,7 @@ impl Sweeper {
     /// Begins a sweep over all partitions.
     pub(super) fn begin(&mut self, world: &mut World, replica: &Replica) {
         self.asked.clear();
-        for partition in 0..world.settings.partitions {
-            let membership = replica.disk.memberships[partition];
+        for (partition, &membership) in replica.disk.memberships.iter().enumerate() {
             if !membership.may_vote {
                 continue;
             }
