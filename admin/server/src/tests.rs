@@ -104,7 +104,7 @@ impl Process {
                 tls_version: None,
             });
         for (name, value) in headers {
-            request = request.header(*name, *value);
+            request = request.header(*name, value.as_bytes());
         }
         let request = request.body(Body::from(body.to_string())).unwrap();
         let (head, body) = self

@@ -353,7 +353,7 @@ fn contents_of(
             }
             Section::Layout(layout) => {
                 let layout: Layout = postcard::from_bytes(&layout).map_err(|error| {
-                    Failure::failed(format!("the layout is malformed: {error}"))
+                    Failure::failed(format!("the layout is malformed: {error:?}"))
                 })?;
                 contents.nodes = layout.nodes.len() as u64;
                 contents.disks = layout.disks.len() as u64;

@@ -235,7 +235,10 @@ impl AdminClient {
             ))
             // The server limits the age of a connection, so a reused one could end in the middle of a call.
             .header(header::CONNECTION, "close")
-            .header(header::AUTHORIZATION, format!("Bearer {}", self.token))
+            .header(
+                header::AUTHORIZATION,
+                format!("Bearer {}", self.token).into_bytes(),
+            )
             .header(header::CONTENT_TYPE, "application/json")
             .body(Bytes::from(request.body.clone()))
             // A token with a line break in it, for one.

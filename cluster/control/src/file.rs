@@ -311,7 +311,7 @@ pub fn decode<T: DeserializeOwned>(
         let why = format!("this release does not support its format version {version}");
         return Err(damaged(path, why));
     }
-    postcard::from_bytes(body).map_err(|error| damaged(path, error.to_string()))
+    postcard::from_bytes(body).map_err(|error| damaged(path, format!("{error:?}")))
 }
 
 /// A damaged file.

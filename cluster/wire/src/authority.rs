@@ -60,7 +60,7 @@ impl Authority {
     /// # Errors
     /// If making or signing with the key fails.
     pub fn create(cluster: ClusterId) -> Result<Self, IdentityError> {
-        let key = KeyPair::generate().map_err(refused)?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(refused)?;
         let mut params = params(&format!("{cluster}.ringfort"))?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];

@@ -19,7 +19,7 @@ const REUSED_FROM_BYTES: usize = 32 << 10;
 const SPARE_BYTES_MAX: usize = 24 << 20;
 /// Lets a chunk and its record's head fit the same size of buffer as the chunk alone.
 const SLACK_BYTES: usize = 8 << 10;
-/// Up to this size, mimalloc keeps buffers of one size together, and frees their pages only when all of them are gone.
+/// Up to this size, mimalloc may keep buffers of one size together, and free their pages only when all of them are gone.
 const SHARED_PAGES_BYTES_MAX: usize = 512 << 10;
 const TRIM_EVERY: Duration = Duration::from_secs(2);
 

@@ -125,7 +125,7 @@ impl NodeKey {
     /// # Errors
     /// If the system provides no randomness.
     pub fn generate() -> Result<Self, IdentityError> {
-        KeyPair::generate()
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
             .map(Self)
             .map_err(|error| IdentityError::Malformed(format!("making a key: {error}")))
     }

@@ -42,13 +42,13 @@ pub fn self_signed(names: &[String], now_s: u64) -> Result<SelfSigned, Error> {
     let mut authority = params(&[], "Ringfort, for trying it out")?;
     authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     authority.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    let authority_key = KeyPair::generate()?;
+    let authority_key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let authority_pem = authority.self_signed(&authority_key)?.pem();
     let mut own = params(names, "Ringfort")?;
     own.use_authority_key_identifier_extension = true;
     own.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     own.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let certificate = own.signed_by(&key, &Issuer::new(authority, authority_key))?;
     Ok(SelfSigned {
         authority: authority_pem,

@@ -37,7 +37,7 @@ pub enum DecodeError {
     #[error("it holds form {0:#06x}, which came after this release")]
     Form(u16),
     /// The body does not match its version.
-    #[error("malformed: {0}")]
+    #[error("malformed: {0:?}")]
     Malformed(Malformed),
     /// The body names a kind of value that its version does not have.
     #[error("malformed: an unknown variant")]

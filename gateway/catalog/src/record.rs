@@ -168,7 +168,7 @@ pub(super) fn decode<T: Record>(bytes: &[u8]) -> Result<T, RecordError> {
     let (version, body) = bytes.split_first().ok_or(RecordError::Empty)?;
     check_version(*version).map_err(RecordError::Newer)?;
     let record: T =
-        postcard::from_bytes(body).map_err(|error| RecordError::Malformed(error.to_string()))?;
+        postcard::from_bytes(body).map_err(|error| RecordError::Malformed(format!("{error:?}")))?;
     check_forms([record.extensions()], ExtensionTag::ALL).map_err(RecordError::Newer)?;
     Ok(record)
 }

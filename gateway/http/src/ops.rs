@@ -500,7 +500,7 @@ fn bucket_error(code: ErrorCode, bucket: &Bucket) -> S3Error {
 
 /// Sets a header whose value we generated ourselves.
 fn put_header(headers: &mut HeaderMap, name: impl IntoHeaderName, value: &str) {
-    if let Ok(value) = HeaderValue::from_str(value) {
+    if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
         headers.insert(name, value);
     }
 }

@@ -316,7 +316,7 @@ impl Vault {
         token: &str,
         body: Option<Value>,
     ) -> http::Result<Request<Bytes>> {
-        let mut token = HeaderValue::from_str(token)?;
+        let mut token = HeaderValue::from_bytes(token.as_bytes())?;
         token.set_sensitive(true);
         let mut request = Request::builder()
             .method(if body.is_some() {
@@ -329,7 +329,7 @@ impl Vault {
             .header("x-vault-request", "true")
             .header("x-vault-token", token);
         if let Some(namespace) = &self.0.namespace {
-            request = request.header("x-vault-namespace", namespace);
+            request = request.header("x-vault-namespace", namespace.as_bytes());
         }
         request.body(body.map_or_else(Bytes::new, |body| body.to_string().into()))
     }

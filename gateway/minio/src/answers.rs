@@ -30,7 +30,10 @@ pub fn adapt_answer(
         // minio-js looks for the ETag only in the headers.
         Operation::CopyObject | Operation::CompleteMultipartUpload => {
             let root = Element::parse(body).unwrap_or_default();
-            if let Some(Ok(etag)) = root.text_of("ETag").map(HeaderValue::from_str) {
+            if let Some(Ok(etag)) = root
+                .text_of("ETag")
+                .map(|it| HeaderValue::from_bytes(it.as_bytes()))
+            {
                 head.headers.insert(ETAG, etag);
             }
             None

@@ -156,7 +156,7 @@ impl S3Request {
             .uri(&url)
             .header(ACCEPT_ENCODING, encoding);
         for (name, value) in headers.clone() {
-            builder = builder.header(name, value);
+            builder = builder.header(name, value.as_bytes());
         }
         let mut request = builder.body(Bytes::new()).map_err(unsendable)?;
         let body = match &self.admin_body {

@@ -192,7 +192,7 @@ impl CorsRule {
 /// Sets a header, unless the value is empty.
 fn put(answer: &mut HeaderMap, name: HeaderName, value: &str) {
     if !value.is_empty()
-        && let Ok(value) = HeaderValue::from_str(value)
+        && let Ok(value) = HeaderValue::from_bytes(value.as_bytes())
     {
         answer.insert(name, value);
     }

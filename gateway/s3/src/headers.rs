@@ -280,7 +280,7 @@ pub fn write_stored(
 
 fn value_of(text: &str) -> HeaderValue {
     if text.is_ascii()
-        && let Ok(value) = HeaderValue::from_str(text)
+        && let Ok(value) = HeaderValue::from_bytes(text.as_bytes())
     {
         return value;
     }

@@ -139,7 +139,7 @@ pub fn write_headers(lock: &Lock, headers: &mut HeaderMap) {
     if let Some(retention) = &lock.retention {
         headers.insert(MODE, HeaderValue::from_static(mode_name(retention.mode)));
         // This cannot fail, because a date is always a valid header value.
-        if let Ok(until) = HeaderValue::from_str(&iso8601(retention.until_ms)) {
+        if let Ok(until) = HeaderValue::from_bytes(iso8601(retention.until_ms).as_bytes()) {
             headers.insert(UNTIL, until);
         }
     }

@@ -44,7 +44,7 @@ mod tests {
     fn a_class_has_one_of_s3s_names() {
         let chosen = |name: &str| {
             let mut headers = HeaderMap::new();
-            headers.insert(STORAGE_CLASS, name.parse().unwrap());
+            headers.insert(STORAGE_CLASS, name.as_bytes().try_into().unwrap());
             from_headers(&headers).map_err(|error| error.code)
         };
         assert_eq!(from_headers(&HeaderMap::new()).unwrap(), None);

@@ -154,7 +154,7 @@ mod tests {
 
     fn header(value: &str) -> Result<Tags, ErrorCode> {
         let mut headers = HeaderMap::new();
-        headers.insert(TAGGING, value.parse().unwrap());
+        headers.insert(TAGGING, value.as_bytes().try_into().unwrap());
         from_headers(&headers).map_err(|error| error.code)
     }
 

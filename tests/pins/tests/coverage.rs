@@ -49,7 +49,8 @@ fn files_below(folder: &Path) -> Vec<PathBuf> {
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy();
-        if name.starts_with('.') || ["bench", "console", "target", "tests"].contains(&&*name) {
+        if name.starts_with('.') || ["bench", "console", "node_modules", "target"].contains(&&*name)
+        {
             continue;
         }
         if path.is_dir() {
@@ -61,7 +62,7 @@ fn files_below(folder: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// The path and the text of each Rust file of the product.
+/// The path and the text of each Rust file.
 fn sources() -> Vec<(String, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let files = files_below(&root).into_iter();
@@ -78,7 +79,7 @@ fn sources() -> Vec<(String, String)> {
 fn product() -> impl Iterator<Item = (String, String)> {
     let files = sources().into_iter();
     files
-        .filter(|(path, _)| !path.ends_with("tests.rs"))
+        .filter(|(path, _)| !path.ends_with("tests.rs") && !path.contains("tests/"))
         .map(|(path, mut text)| {
             text.truncate(text.find("\nmod tests {").unwrap_or(text.len()));
             (path, text)

@@ -345,7 +345,7 @@ fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    postcard::from_bytes(bytes).map_err(|error| format!("malformed: {error}"))
+    postcard::from_bytes(bytes).map_err(|error| format!("malformed: {error:?}"))
 }
 
 fn cannot(what: &str, path: &Path, error: &std::io::Error) -> Failure {

@@ -41,7 +41,7 @@ impl Term {
         let path = folder.join(FILE_NAME);
         let decode = |bytes: &[u8]| match file::unframe(Kind::Term, bytes) {
             Ok((FORMAT_VERSION, body)) => {
-                postcard::from_bytes(body).map_err(|why| file::damaged(&path, why.to_string()))
+                postcard::from_bytes(body).map_err(|why| file::damaged(&path, format!("{why:?}")))
             }
             Ok(_) => Err(file::damaged(
                 &path,

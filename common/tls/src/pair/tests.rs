@@ -54,7 +54,10 @@ fn keys_are_taken_in_every_form_that_tools_write() {
     let rsa = KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, RsaKeySize::_2048).unwrap();
     for (key, label) in [
         (rsa, "RSA PRIVATE KEY"),
-        (KeyPair::generate().unwrap(), "EC PRIVATE KEY"),
+        (
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+            "EC PRIVATE KEY",
+        ),
     ] {
         let params = CertificateParams::new(["a.test".to_owned()]).unwrap();
         let certificate = params.self_signed(&key).unwrap().pem();

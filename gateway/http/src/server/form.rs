@@ -180,7 +180,7 @@ fn form_response(
     };
 
     *stored.status_mut() = status;
-    if let Ok(location) = HeaderValue::from_str(&location) {
+    if let Ok(location) = HeaderValue::from_bytes(location.as_bytes()) {
         stored.headers_mut().insert(LOCATION, location);
     }
     stored

@@ -431,7 +431,7 @@ fn finish(
         Err(error) => {
             let mut answer = error_response(&error, is_head, audit, gateway.host_id());
             if let Some(region) = region_hint(&error, audit, gateway.catalog().region())
-                && let Ok(region) = HeaderValue::from_str(region)
+                && let Ok(region) = HeaderValue::from_bytes(region.as_bytes())
             {
                 answer.headers_mut().insert("x-amz-bucket-region", region);
             }
@@ -444,7 +444,7 @@ fn finish(
         (REQUEST_ID, audit.request_id.as_str()),
         (HOST_ID, gateway.host_id()),
     ] {
-        if let Ok(value) = HeaderValue::from_str(value) {
+        if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
             headers.insert(name, value);
         }
     }
@@ -475,7 +475,7 @@ fn error_response(error: &S3Error, is_head: bool, audit: &RequestLog, host_id: &
     *answer.status_mut() =
         StatusCode::from_u16(error.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     for (name, value) in &error.headers {
-        if let Ok(value) = HeaderValue::from_str(value) {
+        if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
             answer.headers_mut().insert(name.clone(), value);
         }
     }

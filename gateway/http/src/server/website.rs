@@ -230,7 +230,7 @@ fn own_redirect(answer: &Response) -> Option<Response> {
 fn redirect_to(to: &Redirect) -> Response {
     let status = StatusCode::from_u16(to.status).unwrap_or(StatusCode::FOUND);
     let mut answer = empty(status);
-    if let Ok(location) = HeaderValue::from_str(&to.location) {
+    if let Ok(location) = HeaderValue::from_bytes(to.location.as_bytes()) {
         answer.headers_mut().insert(LOCATION, location);
     }
     answer
@@ -255,7 +255,7 @@ fn page(error: &S3Error, is_head: bool) -> Response {
     );
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     for (name, value) in &error.headers {
-        if let Ok(value) = HeaderValue::from_str(value) {
+        if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
             headers.insert(name.clone(), value);
         }
     }

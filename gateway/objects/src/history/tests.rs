@@ -236,9 +236,12 @@ async fn a_first_version_costs_one_proposal_and_other_buckets_look_for_no_alias(
     );
     tokio::spawn(async move { catalog.watch_keys(stopped).await });
     tokio::time::sleep(Duration::from_millis(10)).await;
-    // The first append also loads the quotas and the protections, which takes extra messages. So count only those of the second append.
-    store.append("a", None).await.unwrap();
-    tokio::time::sleep(Duration::from_millis(10)).await;
+    // The first appends wake the idle cache, and load the quotas and the protections. So count only the messages of a later one.
+    for key in ["first", "second"] {
+        store.key = ObjectKey::parse(key).unwrap();
+        store.append("a", None).await.unwrap();
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
     store.key = ObjectKey::parse("other").unwrap();
     let [prepares, accepts, reads] = counts(&store);
     store.append("a", None).await.unwrap();

@@ -253,7 +253,7 @@ impl TierClient {
             let invalid = |_| RemoteError::Config("its storage class is not valid".to_owned());
             headers.insert(
                 STORAGE_CLASS,
-                HeaderValue::from_str(class).map_err(invalid)?,
+                HeaderValue::from_bytes(class.as_bytes()).map_err(invalid)?,
             );
         }
         let length = payload.length;

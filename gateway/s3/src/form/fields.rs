@@ -155,7 +155,8 @@ impl PostForm {
                 }
                 "acl" => "x-amz-acl",
                 "tagging" => {
-                    let tags = HeaderValue::from_str(&tagging(value)?).map_err(|_| malformed())?;
+                    let tags = HeaderValue::from_bytes(tagging(value)?.as_bytes())
+                        .map_err(|_| malformed())?;
                     headers.insert(TAGGING, tags);
                     continue;
                 }

@@ -63,7 +63,7 @@ fn fuzz_websites() {
         };
         let _ = site.begin(visit);
         if let Some(redirect) = site.instead_of(visit, 404) {
-            http::HeaderValue::from_str(&redirect.location).unwrap();
+            http::HeaderValue::from_bytes(redirect.location.as_bytes()).unwrap();
         }
         website::write_website(site)
     });

@@ -10,7 +10,7 @@ fn of(peer: &str, is_tls: bool, headers: &[(&str, &str)]) -> Result<Origin, S3Er
     let mut map = HeaderMap::new();
     for (name, value) in headers {
         let name: HeaderName = name.parse().unwrap();
-        map.append(name, HeaderValue::from_str(value).unwrap());
+        map.append(name, HeaderValue::from_bytes(value.as_bytes()).unwrap());
     }
     let trusted = ["10.0.0.0/8", "fd00::/16"].map(|text| text.parse().unwrap());
     let address = Some(SocketAddr::new(peer.parse().unwrap(), 4711));

@@ -70,7 +70,7 @@ impl Client {
     pub(crate) fn unsigned(&self) -> Parts {
         let mut builder = http::Request::builder().method(self.method).uri(&self.uri);
         for (name, value) in &self.headers {
-            builder = builder.header(*name, value);
+            builder = builder.header(*name, value.as_bytes());
         }
         builder.body(()).unwrap().into_parts().0
     }

@@ -6,8 +6,10 @@
 
 use super::malformed::{malformed, repeated};
 use crate::error::{ErrorCode, S3Error};
-use quick_xml::Reader;
-use quick_xml::events::{BytesStart, Event};
+use quick_xml::escape::EscapeError::InvalidCharRef;
+use quick_xml::escape::ParseCharRefError::IllegalCharacter;
+use quick_xml::events::{BytesRef, BytesStart, Event};
+use quick_xml::{Error, Reader};
 
 /// The maximum nesting depth, including the root.
 pub const DEPTH_MAX: usize = 16;
@@ -101,13 +103,7 @@ fn read_events(
             Event::Text(text) => walk.text(&text.xml10_content())?,
             Event::CData(text) => walk.cdata(&text.xml10_content())?,
             Event::GeneralRef(reference) => {
-                let c = match reference.resolve_char_ref() {
-                    // Accept references to control characters other than NUL. XML 1.0 forbids them, but keys may contain such
-                    // characters, and SDKs send them this way.
-                    Ok(Some('\0')) | Err(_) => None,
-                    Ok(Some(c)) => Some(c),
-                    Ok(None) => predefined_entity(&reference.xml10_content()),
-                };
+                let c = referenced_char(&reference);
                 let c = c.ok_or_else(|| malformed("a reference with & names no character"))?;
                 walk.cdata(c.encode_utf8(&mut [0; 4]))?;
             }
@@ -138,6 +134,17 @@ fn is_root(name: &str, root: &str) -> bool {
 
 fn stray_text() -> S3Error {
     malformed("there is text where only elements are allowed")
+}
+
+/// The character that a reference such as `&amp;` or `&#1;` names. XML 1.0 forbids control characters, U+FFFE and U+FFFF, but keys may
+/// contain them, and SDKs send them this way. Only NUL is refused.
+pub(super) fn referenced_char(reference: &BytesRef<'_>) -> Option<char> {
+    match reference.resolve_char_ref() {
+        Ok(Some(c)) => Some(c),
+        Ok(None) => predefined_entity(&reference.xml10_content()),
+        Err(Error::Escape(InvalidCharRef(IllegalCharacter(code @ 1..)))) => char::from_u32(code),
+        Err(_) => None,
+    }
 }
 
 fn predefined_entity(name: &str) -> Option<char> {

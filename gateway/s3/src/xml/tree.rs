@@ -6,8 +6,8 @@
 
 use super::escape::push_text;
 use super::read::DEPTH_MAX;
+use super::read::referenced_char;
 use quick_xml::Reader;
-use quick_xml::escape::resolve_xml_entity;
 use quick_xml::events::Event;
 
 const ELEMENTS_MAX: usize = 1 << 20;
@@ -59,12 +59,7 @@ impl Element {
                 }
                 Event::Text(text) => current.text.push_str(&text.xml10_content()),
                 Event::CData(text) => current.text.push_str(&text.xml10_content()),
-                Event::GeneralRef(reference) => match reference.resolve_char_ref().ok()? {
-                    Some(character) => current.text.push(character),
-                    None => current
-                        .text
-                        .push_str(resolve_xml_entity(&reference.xml10_content())?),
-                },
+                Event::GeneralRef(reference) => current.text.push(referenced_char(&reference)?),
                 Event::Eof => break,
                 _ => {}
             }

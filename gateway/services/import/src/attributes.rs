@@ -55,7 +55,7 @@ pub(crate) fn fingerprint(key: &str, versions: &[ListedVersion]) -> u64 {
 pub(crate) fn listed_headers(details: &ListedDetails) -> HeaderMap {
     let headers = details.metadata.iter();
     headers
-        .filter_map(|(name, value)| Some((name.parse().ok()?, value.parse().ok()?)))
+        .filter_map(|(name, value)| Some((name.parse().ok()?, value.as_bytes().try_into().ok()?)))
         .collect()
 }
 

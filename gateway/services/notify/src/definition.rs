@@ -230,7 +230,10 @@ fn webhook(definition: &TargetDefinition, login: Option<Login>) -> Result<Webhoo
             true => token.clone(),
             false => format!("Bearer {token}"),
         });
-    let authorization = basic.or(bearer).map(HeaderValue::try_from).transpose();
+    let authorization = basic
+        .or(bearer)
+        .map(|it| HeaderValue::from_bytes(it.as_bytes()))
+        .transpose();
     Ok(WebhookConfig {
         url: (definition.url.parse()).map_err(|_| "the URL has characters that must be escaped")?,
         signing_key: SigningKey::parse(definition.signing_secret.as_deref().unwrap_or_default())?,

@@ -28,7 +28,9 @@ impl DefinitionKind for Tiers {
         let mut headers = HeaderMap::new();
         if let Some(class) = &tier.storage_class {
             let is_readable = !matches!(class.as_str(), "" | "GLACIER" | "DEEP_ARCHIVE");
-            let value = HeaderValue::from_str(class).ok().filter(|_| is_readable);
+            let value = HeaderValue::from_bytes(class.as_bytes())
+                .ok()
+                .filter(|_| is_readable);
             let why = "the remote storage class must be one that can be read at once, such as STANDARD_IA or GLACIER_IR";
             let value = value.ok_or_else(|| DefinitionError::Invalid(why.to_owned()))?;
             headers.insert(STORAGE_CLASS, value);

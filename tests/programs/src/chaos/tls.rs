@@ -27,7 +27,7 @@ impl Authority {
     pub(super) fn new() -> Result<Self, String> {
         let (mut params, key) = (
             CertificateParams::default(),
-            KeyPair::generate().map_err(text)?,
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(text)?,
         );
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name.push(DnType::CommonName, "chaos");
@@ -43,7 +43,7 @@ impl Authority {
         let mut params = CertificateParams::new([to.address.to_string()]).map_err(text)?;
         let (now, key) = (
             OffsetDateTime::now_utc(),
-            KeyPair::generate().map_err(text)?,
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(text)?,
         );
         (params.not_before, params.not_after) = (now - YEAR / 12, now + lasts);
         let certificate = params.signed_by(&key, &self.issuer).map_err(text)?;

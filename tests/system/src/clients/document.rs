@@ -1,7 +1,9 @@
 //! The XML of answers, as a tree: enough for what S3 says, without attributes and namespaces.
 
-use quick_xml::Reader;
+use quick_xml::escape::EscapeError::InvalidCharRef;
+use quick_xml::escape::ParseCharRefError::IllegalCharacter;
 use quick_xml::events::Event;
+use quick_xml::{Error, Reader};
 
 /// An element.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
@@ -54,8 +56,13 @@ impl Element {
                 Event::End(_) => close(&mut open)?,
                 Event::Text(text) => inner.text.push_str(&text.xml10_content()),
                 Event::GeneralRef(reference) => {
-                    let c = reference.resolve_char_ref();
-                    let c = c.map_err(|error| error.to_string())?;
+                    let c = match reference.resolve_char_ref() {
+                        // Keys may contain U+FFFE and U+FFFF, which XML forbids.
+                        Err(Error::Escape(InvalidCharRef(IllegalCharacter(code @ 1..)))) => {
+                            char::from_u32(code)
+                        }
+                        other => other.map_err(|error| error.to_string())?,
+                    };
                     let name = reference.xml10_content();
                     inner.text.push(match (c, &*name) {
                         (Some(c), _) => c,

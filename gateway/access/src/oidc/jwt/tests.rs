@@ -14,7 +14,7 @@ struct Signer {
 
 /// A provider's key pair, and the public one as its document shows it.
 fn signer(id: &str) -> Signer {
-    let pair = KeyPair::generate().unwrap();
+    let pair = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let key = EncodingKey::from_ec_der(&pair.serialize_der());
     let jwk = Jwk::from_encoding_key(&key, Algorithm::ES256).unwrap();
     let mut jwk = serde_json::to_value(jwk).unwrap();

@@ -97,7 +97,7 @@ pub(crate) fn condition(etag: Option<&str>) -> HeaderMap {
         Some(etag) => (IF_MATCH, format!("\"{etag}\"")),
         None => (IF_NONE_MATCH, "*".to_owned()),
     };
-    HeaderValue::from_str(&value)
+    HeaderValue::from_bytes(value.as_bytes())
         .into_iter()
         .map(|it| (name.clone(), it))
         .collect()

@@ -379,7 +379,7 @@ fn headers_of(
         ),
     ] {
         if let Some(value) = value {
-            let value = HeaderValue::from_str(value)
+            let value = HeaderValue::from_bytes(value.as_bytes())
                 .map_err(|_| ReplicationError::Invalid(format!("{name} cannot be sent")))?;
             headers.insert(name, value);
         }

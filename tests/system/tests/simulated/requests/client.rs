@@ -350,7 +350,7 @@ impl Client {
             .uri(uri.trim_end_matches('?'))
             .header("content-length", request.body.len());
         for (name, value) in &request.headers {
-            sent = sent.header(name, value);
+            sent = sent.header(name, value.as_bytes());
         }
         let sent = sent.body(Full::new(Bytes::from(request.body.clone())));
         let stream = TokioIo::new(self.cluster.gateways.connect(self.gateway).await.unwrap());
