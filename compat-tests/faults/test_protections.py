@@ -127,7 +127,8 @@ def test_gateways_follow_the_record_and_doctor_names_one_that_disagrees(tmp_path
             cluster.restart(gateway)
 
         restart(0, "--default-encryption", "AES256")
-        assert encryption(first) == encryption(second) == "AES256"
+        assert encryption(first) == "AES256"
+        wait_until(lambda: encryption(second) == "AES256", "the other gateway to follow", 60, 0.1)
 
         restart(1, "--default-encryption", "none")
         assert (encryption(second), encryption(first)) == (None, "AES256")
