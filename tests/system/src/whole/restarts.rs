@@ -157,7 +157,8 @@ impl Restarts {
 
     async fn keep_restarting(&self, run: Run<'_>) -> Result<(), String> {
         let mut random = Random::new(mix(run.cluster.world.seed ^ RESTARTS));
-        let mut encryptions = vec![None, None, None, Some("AES256"), Some("aws:kms")];
+        // Not `aws:kms`: its ETags are no MD5s, and the other clients know their writes by those.
+        let mut encryptions = vec![None, None, None, Some("AES256"), Some("AES256")];
         encryptions.extend(random.chance(300).then_some(Some(Protections::OFF)));
         loop {
             let pause_ms = random.pick(&[0, 30, 300, 1_500, 3_000]);
