@@ -143,6 +143,8 @@ def test_the_upgrade_deletes_and_unlocks_nothing(sites: list[Store], order: tupl
     # The pair is paused until both sites are upgraded.
     for index in order:
         sites[index].run_with(os.environ["RINGFORT_BIN"])
+    # The follower refuses the leader until it has asked for that site's level again.
+    wait_until(lambda: leader.run("site", "sync").stdout, "the follower to accept the leader", 120, 1)
     wait_until(
         lambda: all(it["state"] != "paused" for it in leader.ringfort("replication", "show", codes=(0, 1))["links"]), "the links", 120, 1
     )
