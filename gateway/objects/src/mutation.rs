@@ -248,31 +248,16 @@ impl CommitRound<'_, KeyState> {
         if !exists && self.bucket.versioning == Versioning::Unversioned {
             return Ok(None);
         }
-        // A delete marker takes space, and frees none unless it replaces a null version. So full disks refuse it.
-        let version = self.new_version();
-        let before = self.seen.state.map(KeyState::versions).unwrap_or_default();
-        let has_null =
-            before.null.is_some() || (exists && before.newest.is_some_and(|it| it.is_null));
-        let needs_room =
-            keeps_versions(self.bucket, self.seen.state) && !(version.is_null && has_null);
-        let provenance = Provenance {
-            original_id: None,
-            origin,
-        };
-        let change = self.push_version(state, version, provenance, InlineBody::None, Vec::new());
-        Ok(Some(match change {
-            change if !needs_room => change,
-            Change::WriteBehind { rows, then, .. } => Change::WriteBehind {
-                rows,
-                needs_room,
-                then,
+        Ok(Some(self.push_version(
+            state,
+            self.new_version(),
+            Provenance {
+                original_id: None,
+                origin,
             },
-            write => Change::WriteBehind {
-                rows: Vec::new(),
-                needs_room,
-                then: Box::new(write),
-            },
-        }))
+            InlineBody::None,
+            Vec::new(),
+        )))
     }
 
     fn open_upload<R>(

@@ -1,4 +1,5 @@
-//! The refusals of `cluster restore`. Their advice always leads to the default mode, after which the merge refuses mixed pins.
+//! The refusals of `cluster restore`. Their advice always leads to `--auto`, after which the merge refuses mixed pins. Advice to
+//! leave out a flag on one node would lose objects.
 
 use super::{RestoreRequest, failed_at};
 use crate::failure::Failure;
@@ -9,7 +10,7 @@ use ringfort_ring::id::DiskId;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// Refuses to go on without a disk, unless the operator has named the folders. The disk may just not be mounted, and a service that
+/// Refuses `--auto` without a disk, unless the operator has named the folders. The disk may just not be mounted, and a service that
 /// starts after the restore would erase the other disks' pins.
 pub(super) fn check_missing(
     request: &RestoreRequest,
@@ -117,7 +118,7 @@ fn keep_everything(request: &RestoreRequest) -> Step {
     Step::new(StepAction::Restore, text)
 }
 
-/// In the default mode, only a flag or a folder can be wrong.
+/// With `--auto`, only a flag or a folder can be wrong.
 fn refuse(request: &RestoreRequest, folder: &Path, why: &str) -> Failure {
     let message = format!("{}: {why}. Nothing was changed", folder.display());
     match request.kind {
@@ -126,11 +127,11 @@ fn refuse(request: &RestoreRequest, folder: &Path, why: &str) -> Failure {
     }
 }
 
-/// Returns the command that restores the same folders in the default mode, with `flags`.
+/// Returns the command that restores the same folders with `--auto` and `flags`.
 fn command(request: &RestoreRequest, flags: &str) -> String {
     let word = |path: &Path| quoted(&path.to_string_lossy());
     let mut command = format!(
-        "ringfort cluster restore{flags} --data {}",
+        "ringfort cluster restore --auto{flags} --data {}",
         word(&request.data)
     );
     command.extend(

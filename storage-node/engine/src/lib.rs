@@ -10,7 +10,6 @@
 pub mod anchor;
 mod availability;
 pub mod budget;
-mod catalog_copy;
 mod checkpoint;
 pub mod compare;
 mod dead_runs;
@@ -30,7 +29,6 @@ mod queue;
 mod read;
 mod reclaim;
 mod recovery;
-mod reserve;
 pub mod restore;
 pub mod salvage;
 pub mod scrub;
@@ -39,7 +37,6 @@ mod segments;
 #[cfg(test)]
 mod size;
 mod store;
-mod strays;
 mod sums;
 mod sync_times;
 pub mod testing;
@@ -75,7 +72,6 @@ use tokio::time::Instant;
 pub use index::lists::is_bare;
 pub use lookup::{FoundRow, RowLookup};
 pub use read::ListedRow;
-pub use reserve::DeleteRoom;
 pub use segment::location::BodyLocation;
 pub use sync_times::SyncTimes;
 pub use time_slice::TimeSlice;
@@ -358,7 +354,7 @@ impl Engine {
 
     /// Returns the disk's free bytes, as last measured by the writer, compaction or the probe.
     ///
-    /// They include those of the reserve file. The file system may also report more free space. The engine counts a chunk that shares another chunk's bytes at full size,
+    /// The file system may report more free space. The engine counts a chunk that shares another chunk's bytes at full size,
     /// because compaction may later give it a copy of its own.
     #[must_use]
     pub fn free_bytes(&self) -> u64 {
@@ -473,12 +469,6 @@ impl Engine {
             inner.reclaimer.free_unlinked();
             let is_pinned = || inner.store.pin.held().is_some();
             if is_pinned() {
-                // Deletes must not wait for a compaction that does not run.
-                inner
-                    .store
-                    .counters
-                    .is_reclaiming
-                    .store(false, Ordering::Relaxed);
                 return Ok(CompactReport::default());
             }
             match inner
@@ -518,7 +508,7 @@ impl Engine {
     /// Durably notes in the anchor file how far the log is synced. The writer thread does this whenever it is idle; an engine
     /// without threads needs this call instead.
     pub fn quiet(&self) {
-        wait_in_place(|| self.inner.writer.lock().as_mut().map(Writer::on_quiet));
+        wait_in_place(|| self.inner.writer.lock().as_ref().map(Writer::on_quiet));
     }
 }
 

@@ -121,12 +121,12 @@ pub struct SurveyPreparationRequest {
 /// How `cluster restore` has prepared a disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Preparation {
-    /// With `--atomic` or `--to-pin`, or not at all.
+    /// Without `--auto`, or not at all.
     #[default]
     Manual,
-    /// In the default mode. Any damaged record still names its row or chunk.
+    /// With `--auto`. Any damaged record still names its row or chunk.
     Auto,
-    /// In the default mode, and the copy has lost records that nothing names.
+    /// With `--auto`, and the copy has lost records that nothing names.
     AutoWithHoles,
 }
 

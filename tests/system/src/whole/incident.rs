@@ -62,7 +62,6 @@ impl<'a> Incident<'a> {
             | Theme::Clocks
             | Theme::WrongDate
             | Theme::Feed
-            | Theme::OneDisk
             | Theme::Advice
             | Theme::Pair
             | Theme::Restarts
