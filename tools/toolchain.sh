@@ -9,6 +9,7 @@ has_package() {
   local PATH=$PATH:/usr/sbin:/sbin
   dpkg-query -W -f '${db:Status-Status}\n' "$1" | grep -qx installed && return 0
   case $1 in
+    btrfs-progs) command -v mkfs.btrfs ;;
     ca-certificates) [ -s /etc/ssl/cert.pem ] || [ -s /etc/ssl/certs/ca-certificates.crt ] || [ -s /etc/pki/tls/cert.pem ] ;;
     e2fsprogs) command -v mkfs.ext4 ;;
     iproute2) command -v ip ;;
@@ -17,6 +18,7 @@ has_package() {
     procps) command -v pgrep ;;
     python3-venv) python3 -c 'import ensurepip, venv' ;;
     util-linux) command -v unshare ;;
+    xfsprogs) command -v mkfs.xfs ;;
     *) command -v "$1" ;;
   esac
 } >/dev/null 2>&1

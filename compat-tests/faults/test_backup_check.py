@@ -68,7 +68,8 @@ def test_a_server_is_checked_and_comes_back_with_its_kit(tmp_path: Path, disks: 
         assert "holds no copy" in ringfort("backup", "check", tmp_path / "links", code=2)
         before = change_times(tmp_path)
         assert check(*store.disks, "--kit", kit)["versions"]["intact"] == 5
-        assert check(*store.disks, "--pin", "none", code=4)["versions"]["intact"] == 4
+        # Only a single disk is sure to be from one moment.
+        assert check(*store.disks, "--pin", "none", code=0 if len(disks) == 1 and not flags else 4)["versions"]["intact"] == 4
         assert check(*store.disks, "--kit", tmp_path / "stale", code=4)["is_kit_stale"]
         assert "Give --pin 2" in ringfort("backup", "check", *store.disks, "--pin", "2026-01-01T00:00:00Z", code=2)
         assert change_times(tmp_path) == before
@@ -80,8 +81,13 @@ def test_a_server_is_checked_and_comes_back_with_its_kit(tmp_path: Path, disks: 
 
         for lost in [*tmp_path.rglob("keyring*"), *(it for it in store.data.iterdir() if it.is_file() and not flags)]:
             lost.unlink(missing_ok=True)
-        keyless = check(*store.disks)
-        assert keyless["lacks_keys"] and keyless["versions"]["intact"] == 5
+        keyless = check(*store.disks, code=4)
+        assert keyless["lacks_keys"] and (keyless["versions"]["intact"], keyless["versions"]["lost"]) == (1, 4)
+        # The objects have the older generation, but the access keys will need the newer one.
+        outdated = check(*store.disks, "--kit", tmp_path / "stale", code=4)
+        assert outdated["lacks_keys"] and outdated["versions"]["intact"] == 5
+        for flag in ("--kit", "--kms-key-file"):
+            assert not check(*store.disks, flag, kit)["lacks_keys"]
         ringfort("cluster", "restore", "--auto", "--kit", kit, *(f"--data={it}" for it in store.disks))
         store.start()
         read_back(s3)

@@ -134,6 +134,7 @@ def test_a_lost_catalog_record_stops_no_other_bucket(store, keeps_index):
     store.s3.list_objects_v2(Bucket="data", MaxKeys=1)
     with store.stopped(keeps_index):
         store.damage("n1", "bucket/other|epoch/.*|secret/list-tokens|damage/.*")
+        (store.cluster.folder / "n1" / "disk1" / "catalog").unlink()
     assert store.s3.list_objects_v2(Bucket="data", MaxKeys=1)["IsTruncated"]
     assert [it["Name"] for it in store.s3.list_buckets()["Buckets"]] == ["data"]
     store.await_losses("bucket/other")
@@ -141,6 +142,16 @@ def test_a_lost_catalog_record_stops_no_other_bucket(store, keeps_index):
     assert error_of(store.s3.create_bucket, Bucket="other") == LOST
     store.accept_as_printed()
     store.s3.create_bucket(Bucket="other")
+
+
+@pytest.mark.parametrize("keeps_index", [False, True])
+def test_with_one_replica_every_catalog_record_has_a_second_copy(store, keeps_index):
+    store.put("a", ServerSideEncryption="AES256")
+    with store.stopped(keeps_index):
+        store.damage("n1", "(bucket|key|kms|secret|epoch|store)/.*")
+    assert store.get("a") == b"new"
+    store.cluster.admin("scrub", "--wait")
+    assert store.cluster.admin("damage", "list")["versions"] == []
 
 
 def test_a_scrub_records_the_loss_of_a_row_without_a_header(store):

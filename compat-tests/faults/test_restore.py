@@ -130,8 +130,8 @@ def test_a_server_returns_to_its_pin_with_one_command(store_in: Callable[..., St
 
     if len(store.disks) > 1:
         assert "of its original" in ringfort("cluster", "restore", "--data", restored.data, code=2)
-    for flag in ("--auto", "--to-pin", "--auto"):
-        report = json.loads(restore(restored, flag, "--json"))
+    for flags in ((), ("--to-pin",), ("--auto",)):
+        report = json.loads(restore(restored, *flags, "--json"))
         assert (report["is_whole"], report["pinned_at_ms"]) == (True, pin["at_ms"])
     check(restored.start().s3())
     restored.stop()
@@ -139,7 +139,7 @@ def test_a_server_returns_to_its_pin_with_one_command(store_in: Callable[..., St
     check(restored.start().s3(), {"after": b"x"})
 
 
-def test_a_copy_without_a_pin_serves_and_never_claims_to_be_whole(store_in: Callable[..., Store]) -> None:
+def test_a_copy_without_a_pin_serves_and_is_whole_only_if_its_inventory_says_so(store_in: Callable[..., Store]) -> None:
     store, restored = store_in("live").start(), store_in("copy")
     fill(store.s3())
     copy(store.data / "disk1", restored.data / "disk1")
@@ -148,8 +148,11 @@ def test_a_copy_without_a_pin_serves_and_never_claims_to_be_whole(store_in: Call
     store.start().stop()
     shutil.copytree(store.data, restored.data, ignore=shutil.ignore_patterns("disk1"), dirs_exist_ok=True)
     assert "no pin" in restore(restored, "--to-pin", code=1)
+    for inventory in restored.data.glob("disk1/inventory*"):
+        inventory.unlink()
     for _ in range(2):
-        assert "INCOMPLETE" in restore(restored, code=INCOMPLETE)
+        said = restore(restored, code=INCOMPLETE)
+        assert "INCOMPLETE" in said and "no readable inventory" in said
     check(restored.start().s3())
 
 
@@ -173,7 +176,7 @@ def test_only_a_copy_of_a_running_server_asks_for_its_restore(store_in: Callable
         report = live.start().run("doctor")
         assert report.returncode == 1
         live.stop()
-    ringfort(*advice(report.stdout, "cluster restore --auto"), "--data", live.data, code=INCOMPLETE)
+    ringfort(*advice(report.stdout, "cluster restore"), "--data", live.data, code=INCOMPLETE)
     check(live.start().s3())
     assert "copy-not-restored" not in findings(live)
 
@@ -207,9 +210,9 @@ def test_a_booted_snapshot_keeps_its_pin_and_later_writes_need_a_choice(store_in
     store.start().s3().put_object(Bucket="data", Key="old/0", Body=b"late")
     store.stop()
     copy(store.data, pinned.data)
-    ringfort(*advice(restore(pinned, "--auto", code=2), r"cluster restore --auto --pin \d"))
+    ringfort(*advice(restore(pinned, "--auto", code=2), r"cluster restore --pin \d"))
     check(pinned.start().s3())
-    ringfort(*advice(restore(store, "--auto", code=2), "cluster restore"), code=INCOMPLETE)
+    ringfort(*advice(restore(store, "--auto", code=2), "cluster restore"))
     check(store.start().s3(), OLD | {"old/0": b"late"})
 
 
@@ -334,13 +337,13 @@ def filled_cluster(folder: Path, nodes: int, disks: int = 1, replicas: int = 3, 
         cluster.stop()
 
 
-def put_back(cluster: Cluster, flag: str) -> None:
+def put_back(cluster: Cluster, *flags: str) -> None:
     for process in cluster.processes:
         process.kill()
     for node in cluster.nodes:
         shutil.rmtree(cluster.folder / node.name)
         (cluster.folder / "backup" / node.name).rename(cluster.folder / node.name)
-        ringfort("cluster", "restore", "--data", cluster.folder / node.name, flag)
+        ringfort("cluster", "restore", "--data", cluster.folder / node.name, *flags)
 
 
 def recover_as_doctor_says(cluster: Cluster, keys: Path | None = None) -> None:
@@ -364,8 +367,27 @@ def test_nodes_that_were_stopped_and_copied_in_turn_come_back(tmp_path: Path) ->
             node.terminate()
             copy(tmp_path / node.name, tmp_path / "backup" / node.name)
             cluster.restart(node)
-        put_back(cluster, "--atomic")
+        put_back(cluster)
         recover_as_doctor_says(cluster)
+        check(s3)
+
+
+@pytest.mark.long
+def test_one_node_from_a_pinned_snapshot_drops_its_pin(tmp_path: Path) -> None:
+    with filled_cluster(tmp_path, 3) as (cluster, s3):
+        node = cluster.nodes[2]
+        cluster.admin("backup", "pin", "--for", "1h")
+        node.terminate()
+        copy(tmp_path / node.name, tmp_path / "snapshot")
+        cluster.restart(node)
+        wait_until(cluster.is_whole, "all replicas", 60)
+        assert cluster.admin("backup", "unpin")["problems"] == []
+        node.kill()
+        shutil.rmtree(tmp_path / node.name)
+        (tmp_path / "snapshot").rename(tmp_path / node.name)
+        cluster.restart(node)
+        wait_until(cluster.is_whole, "all replicas", 60)
+        wait_until(lambda: "backup" not in json.dumps(cluster.admin("doctor", codes=(0, 1))["findings"]), "the pin's end", 60)
         check(s3)
 
 
@@ -424,7 +446,7 @@ def test_root_restores_a_coded_cluster_from_restic_with_flipped_bits_in_each_cop
             data = top / node.name
             flip_bit(data / "disk1", needle)
             flip_bit(data / "disk1", b"RFPIN", "pin")
-            words = advice(ringfort("cluster", "restore", "--to-pin", "--data", data, code=1), "cluster restore --auto")
+            words = advice(ringfort("cluster", "restore", "--to-pin", "--data", data, code=1), "cluster restore")
             for _ in range(2):
                 assert "is damaged" in ringfort(*words, code=INCOMPLETE)
             assert {it.stat().st_uid for it in data.rglob("*")} == {NOBODY}

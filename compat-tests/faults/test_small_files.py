@@ -1,15 +1,10 @@
-"""Damage in any small file of a real server's folder costs no object, and at most the one command that the server prints."""
+"""Damage in any small file of a real server's folder costs no object, and needs no command."""
 
 import os
-import re
-import shlex
-import subprocess
 
 import pytest
 from harness.clients import s3_client
-from harness.cluster import http_status
 from harness.ports import free_ports
-from harness.process import wait_until
 from harness.store import Store
 
 pytestmark = [
@@ -29,20 +24,6 @@ DAMAGE = [
 ]
 
 
-def start(store):
-    """Starts the server, and returns whether that needed the command that it printed."""
-    store.process.start()
-    ready = f"http://{store.admin}/health/ready"
-    wait_until(lambda: not store.process.is_alive or http_status(ready) == 200, "a start or a refusal", 60)
-    if store.process.is_alive:
-        return False
-    printed = re.findall("`ringfort ([^`]*)`", store.process.log_tail().strip().splitlines()[-1])
-    assert printed, store.process.log_tail()
-    subprocess.run([store.binary, *shlex.split(printed[0])], check=True, capture_output=True)
-    store.start()
-    return True
-
-
 def test_no_small_file_costs_the_store(tmp_path):
     store = Store(tmp_path, more=("--node-listen", f"127.0.0.1:{free_ports(1)[0]}")).start()
     try:
@@ -57,19 +38,17 @@ def test_no_small_file_costs_the_store(tmp_path):
         if os.environ.get("RINGFORT_LONG") == "1":
             groups = [[it] for it in files]
 
-        commands = 0
         for group in groups:
             for damage in DAMAGE:
                 for path in group:
                     if path.exists() and (content := path.read_bytes()):
                         path.write_bytes(damage(content))
-                if start(store):
-                    assert store.data / "admin-token" in group
-                    commands += 1
+                store.start()
+                store.ringfort("bucket", "list")
                 s3 = s3_client(f"http://{store.endpoint}", keys)
                 assert s3.get_object(Bucket="kept", Key="k")["Body"].read() == b"body", group
                 s3.put_object(Bucket="kept", Key="other", Body=b"")
                 store.stop()
-        print(f"{len(files)} files, {len(groups) * len(DAMAGE)} cases, {commands} needed a command")
+        print(f"{len(files)} files, {len(groups) * len(DAMAGE)} cases")
     finally:
         store.process.terminate()

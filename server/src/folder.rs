@@ -366,6 +366,17 @@ pub fn write_admin_token(folder: &Path, token: &str) -> Result<(), Failure> {
         .map_err(Failure::failed)
 }
 
+/// Whether a bad sector or a failed disk can cause this error.
+pub(crate) fn is_medium_error(error: &file::FileError) -> bool {
+    matches!(error, file::FileError::Io { source, .. } if ringfort_os::may_be_medium_error(source))
+}
+
+/// Whether the disk fails to read the files in which a command finds a process and its token.
+pub(crate) fn is_on_failed_disk(folder: &Path) -> bool {
+    let paths = [admin_token_path(folder), remembered_path(folder)];
+    (paths.iter()).any(|path| file::read(path).is_err_and(|error| is_medium_error(&error)))
+}
+
 /// The folder's remembered settings.
 pub(crate) fn remembered_path(data: &Path) -> PathBuf {
     data.join("settings.json")

@@ -201,14 +201,21 @@ impl Plan {
             holes.extend(gaps(&layout, &marks));
         }
 
+        let mut warnings = risks(&marks);
+        let unlisted = disks.iter().filter(|it| it.copy.selection().lacks_list());
+        warnings.extend(unlisted.map(|it| format!(
+            "{} has no readable inventory, so every segment file counts. Files of earlier copies may bring deleted objects and keys back",
+            it.folder.display()
+        )));
+
         let report = RestoreReport {
-            is_whole: holes.is_empty() && disks.iter().all(|it| it.copy.is_whole()),
+            is_whole: holes.is_empty() && disks.iter().all(|it| it.is_whole),
             pinned_at_ms: disks[0].copy.pinned_at_ms(),
             holes,
             is_rebuilt: false,
             is_alone,
             returns_to_ms,
-            warnings: risks(&marks),
+            warnings,
             disks: folders.disks.clone(),
         };
         Ok(Self {
@@ -303,9 +310,11 @@ fn describe_absent_disks(
     missing: &BTreeSet<DiskId>,
 ) -> Vec<String> {
     let left = &disks_in_use(copy.pinned_layout().unwrap_or(now)) - &disks_in_use(now);
+    // The merge needs every lost disk in one command.
+    let flags = String::from_iter(missing.iter().map(|id| format!(" --give-up {id}")));
     let missing = missing.iter().map(|id| format!(
-        "disk {id} is missing: put it back and repeat this command. If it is lost, start, and run `ringfort unsafe-recover \
-         --restored --give-up {id}`"
+        "disk {id} is missing: put it back and repeat this command. If no missing disk can come back, start, and run \
+         `ringfort unsafe-recover --restored{flags}`"
     ));
     let has_left = |id| format!("disk {id} left the cluster after the pin");
     missing.chain(left.into_iter().map(has_left)).collect()

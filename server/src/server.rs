@@ -55,7 +55,6 @@ use manifest::ServerManifest;
 use ringfort_control::file::FolderLock;
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_gateway::Gateway;
-use ringfort_storage_node::node::Node;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::task::{boxed, spawn_boxed};
 use scratch::Scratch;
@@ -412,7 +411,7 @@ impl ProcessKind for ServerProcess {
             region: gateway.catalog().region(),
             key: unless_deleted(gateway, self.key.as_ref()).await.as_ref(),
             has_key_file: folder::root_key_path(data).exists(),
-            full_below: full_below(&parts.nodes),
+            full_below: full_below(parts),
             why_unready: damage_notice(parts).or(master_key_wait(gateway).await),
             replicas: gateway
                 .coordinator()
@@ -558,8 +557,11 @@ async fn master_key_wait(gateway: &Gateway) -> Option<String> {
 }
 
 /// The free bytes that a disk needs for uploads, if so many disks are full that uploads fail.
-fn full_below(nodes: &[Arc<Node>]) -> Option<u64> {
-    let engines: Vec<_> = nodes.iter().flat_map(|node| node.engines()).collect();
+fn full_below(parts: &Parts) -> Option<u64> {
+    let layout = parts.gateway.coordinator().layout()?;
+    let is_drained = |id| layout.disk(id).is_some_and(|it| it.1.capacity_bytes == 0);
+    let mut engines: Vec<_> = parts.nodes.iter().flat_map(|it| it.engines()).collect();
+    engines.retain(|engine| !is_drained(engine.disk_id()));
     let full = engines.iter().filter(|engine| engine.is_full()).count();
     let reserve = engines.first().map(|engine| engine.reserve_bytes());
     reserve.filter(|_| full * 2 >= engines.len())

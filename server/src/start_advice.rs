@@ -116,7 +116,7 @@ pub fn damaged_disk(data: &Path, folder: &Path, has_other_replicas: bool) -> Vec
         "Stop every node.",
     );
     let restore = format!(
-        "Run `ringfort cluster restore --data {}`, and the like on every other node; for a backup, add --auto. Then do what it prints. That keeps all that the disks can still read.",
+        "Run `ringfort cluster restore --pin none --data {}`, and the like on every other node; for a backup, leave out --pin. Then do what it prints. That keeps all that the disks can still read.",
         word(data)
     );
     steps.push(stop.only_if("no other replica has the data, or the store comes from a backup"));

@@ -7,11 +7,18 @@ use ringfort_admin_api::finding::FindingCode;
 use ringfort_admin_api::health::Finding;
 use ringfort_admin_api::message::ClusterStatus;
 use ringfort_admin_api::step::{Step, StepAction};
-use ringfort_wire::message::{DiskFault, PinState};
+use ringfort_wire::message::{DiskFault, DiskNote, PinState};
 
 /// This comes before any advice to unpin, which would take the pin from a backup that has booted.
 const RESTORE_FIRST: &str = "If this store has started from a backup or a snapshot, do not unpin it: stop every node, and run \
-                             `ringfort cluster restore --auto` on each.";
+                             `ringfort cluster restore` on each.";
+const RESTORE_COPY: &str = "This store is a copy, so do not unpin it: stop every node, and run `ringfort cluster restore` on each. \
+                            It asks before it undoes what clients have written here.";
+
+/// Whether a disk may have started with its pin. That holds deletions, so without a hold this is the original store.
+fn may_be_backup(status: &ClusterStatus) -> bool {
+    status.deletion_hold.is_some()
+}
 
 /// Puts the restore before any recovery of a pinned store, which may be a backup that has booted.
 pub(super) fn advise_restore_first(status: &ClusterStatus, findings: &mut [Finding]) {
@@ -19,7 +26,7 @@ pub(super) fn advise_restore_first(status: &ClusterStatus, findings: &mut [Findi
         .pins
         .iter()
         .any(|it| matches!(it.state, PinState::Held | PinState::Broken));
-    if !is_pinned
+    if !(is_pinned && may_be_backup(status))
         || status
             .disks()
             .any(|(_, it)| it.fault == Some(DiskFault::Restored))
@@ -43,11 +50,14 @@ pub(super) fn advise_restore_first(status: &ClusterStatus, findings: &mut [Findi
 
 pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     let find = |state| status.pins.iter().find(|it| it.state == state);
-    let steps = |unpin: &str| {
-        [
+    let is_copy = (status.disks()).any(|it| DiskNote::CopyNotRestored.is_in(&it.1.recovery));
+    let steps = |unpin: &str| match (may_be_backup(status), is_copy) {
+        (false, _) => vec![run(unpin)],
+        (true, true) => vec![manual(RESTORE_COPY)],
+        (true, false) => vec![
             manual(RESTORE_FIRST),
             run(unpin).only_if("it is the original store"),
-        ]
+        ],
     };
     if let Some(pin) = find(PinState::Held) {
         let until = moment(pin.until_ms);

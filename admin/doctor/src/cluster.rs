@@ -9,7 +9,7 @@ use ringfort_admin_api::figures::quoted;
 use ringfort_admin_api::finding::FindingCode;
 use ringfort_admin_api::health::Finding;
 use ringfort_admin_api::message::{ClusterStatus, DiskState, NodeState};
-use ringfort_wire::message::DiskFault;
+use ringfort_wire::message::{DiskFault, DiskNote};
 use std::collections::BTreeMap;
 
 /// A node of the control set that has run for so long should have looked at the replicas.
@@ -155,6 +155,13 @@ fn quorum(status: &ClusterStatus) -> Option<Finding> {
 
 fn room(status: &ClusterStatus) -> Option<Finding> {
     let (count, total) = (status.partitions.without_room, status.partitions.total);
+    let risk = if super::disks::is_noted(status, DiskNote::NoRoomToDelete) {
+        "Writes get 503, and so can deletes. Reads still work."
+    } else if super::disks::is_noted(status, DiskNote::DeletesWait) {
+        "Writes get 503, and so can deletes until compaction has freed space. Reads still work."
+    } else {
+        "Writes and new delete markers get 503. Reads and other deletes still work."
+    };
     (count > 0).then(|| {
         problem(
             FindingCode::WritesRefused,
@@ -162,7 +169,7 @@ fn room(status: &ClusterStatus) -> Option<Finding> {
             format!("{count} of {total} partitions take no new objects: too many of their disks are full."),
             super::disks::make_room(status),
         )
-        .risking("Writes get 503. Reads and deletes still work.")
+        .risking(risk)
     })
 }
 

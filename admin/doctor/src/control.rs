@@ -211,7 +211,7 @@ pub(super) fn restored(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     let disk_with = |note: DiskNote| status.disks().find(|it| note.is_in(&it.1.recovery));
     if let Some((node, disk)) = disk_with(DiskNote::CopyNotRestored) {
         let what = super::disks::name(node, disk) + " was copied while it ran, or after a crash.";
-        let remedy = "If the store comes from a backup, stop every node, and run `ringfort cluster restore --auto` on each. \
+        let remedy = "If the store comes from a backup, stop every node, and run `ringfort cluster restore` on each. \
                       If you only moved disks that were not in use, delete their files `member/running`, and restart.";
         let finding = problem(CopyNotRestored, "", what, remedy);
         findings.push(finding.risking("Objects of any age may be missing or unreadable."));

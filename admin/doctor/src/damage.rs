@@ -73,7 +73,7 @@ fn loss(status: &ClusterStatus, group: &DamageGroup) -> Finding {
                 "No replica can read {} of the catalog's records.",
                 group.versions
             ),
-            "Requests and jobs that need them fail, and lists of buckets and keys omit them.",
+            "Requests and jobs that need them fail, and lists of buckets and keys omit them. Loading a metadata backup replaces those that it holds.",
         ),
         DamageCause::BodyLost | DamageCause::Suspected => (
             FindingCode::VersionsLost,

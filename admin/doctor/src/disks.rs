@@ -15,7 +15,7 @@ use ringfort_admin_api::health::Finding;
 use ringfort_admin_api::message::{ClusterStatus, DiskState, NodeState};
 use ringfort_admin_api::step::Step;
 use ringfort_ring::id::DiskId;
-use ringfort_wire::message::{DiskFault, ProcessState};
+use ringfort_wire::message::{DiskFault, DiskNote, ProcessState};
 use ringfort_wire::scrub_trouble::is_beyond_repair;
 
 const FEWER_COPIES: &str = "Its data has one replica or fragment less until it is back or rebuilt.";
@@ -182,12 +182,25 @@ fn gone(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Finding {
     note(FindingCode::DiskGone, &disk.id, what, change(remedy))
 }
 
-/// What helps against full disks.
+/// Whether any disk that holds data has this note.
+pub(super) fn is_noted(status: &ClusterStatus, note: DiskNote) -> bool {
+    let mut disks = status.disks();
+    disks.any(|(_, disk)| disk.partitions > 0 && note.is_in(&disk.recovery))
+}
+
+/// What helps against full disks. Deleting, restarting with a further disk and draining all need some room themselves.
 pub(super) fn make_room(status: &ClusterStatus) -> Vec<Step> {
-    before_plan(
-        manual("Free space on each full file system (see `df`), or delete objects."),
-        status,
-    )
+    const FREE: &str = "Free space on each full file system (see `df`)";
+    const DELETE: &str = "or delete objects. In a bucket with versioning, delete versions by their ids: a delete marker frees nothing.";
+    if is_noted(status, DiskNote::NoRoomToDelete) {
+        return vec![manual(format!("{FREE}. {OR_ENLARGE}"))];
+    }
+    if super::processes::running(status)
+        .any(|it| it.report.folder_error.is_some() && !it.report.nodes.is_empty())
+    {
+        return vec![manual(format!("{FREE}, {DELETE} {OR_ENLARGE}"))];
+    }
+    before_plan(manual(format!("{FREE}, {DELETE}")), status)
 }
 
 /// A replacement inherits the weight of the old disk, however large it is.
@@ -228,9 +241,14 @@ fn room(node: &NodeState, disk: &DiskState, remedy: Vec<Step>) -> Option<Finding
     let reserve = bytes(health.reserve_bytes);
     let place = folder_of(disk).map_or(String::new(), |it| format!(" in {it}"));
     Some(if health.is_full {
-        let what = format!(
-            "{name} is full: {free} are free{place}, but {reserve} are reserved for repairs and deletes."
-        );
+        let what = match DiskNote::NoRoomToDelete.is_in(&disk.recovery) {
+            true => format!(
+                "{name} is full: {free} are free{place}, which is too little even for deletes."
+            ),
+            false => format!(
+                "{name} is full: {free} are free{place}, but {reserve} are reserved for repairs and deletes."
+            ),
+        };
         problem(FindingCode::DiskFull, &disk.id, what, remedy)
             .risking("New objects lack its replica or fragment. Writes continue while enough other disks have space.")
     } else {

@@ -60,7 +60,7 @@ pub fn plan(status: &ClusterStatus) -> Vec<Step> {
     let mut rest = match trial.heal() {
         Some(()) => trial.steps,
         None if faults.working.is_empty() => vec![Step::new(StepAction::Restore,
-            "Create a new store, because no disk is left. Or put a backup in place, and run `ringfort cluster restore --auto` with the \
+            "Create a new store, because no disk is left. Or put a backup in place, and run `ringfort cluster restore` with the \
              --data of each node.").giving_up_data()],
         None => vec![manual(
             "Keep all disks, and give up nothing: Ringfort has found no steps that end in health. Add nodes or disks, and look \

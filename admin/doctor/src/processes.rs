@@ -73,7 +73,7 @@ fn certificate(name: &str, report: &ProcessReport) -> Option<Finding> {
 fn folder(status: &ClusterStatus, name: &str, report: &ProcessReport) -> Option<Finding> {
     let why = report.folder_error.as_ref()?;
     let what = format!("Process {name} cannot create files: {why}.");
-    let remedy = "Make room there (see `df` and `df -i`), or mount it for writing. Restart no node until then.";
+    let remedy = "Make room there (see `df` and `df -i`), or mount it for writing. Until then, restart no node that uses it.";
     // The folder may lie on a disk that has failed, and the plan for that disk needs a restart.
     let has_failed_disk = status.disks().any(|(node, disk)| {
         node.name == name

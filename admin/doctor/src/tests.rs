@@ -338,6 +338,30 @@ fn what_lacks_replicas_comes_first() {
 }
 
 #[test]
+fn deletes_are_promised_and_advised_only_while_they_work() {
+    use ringfort_wire::message::DiskNote::{DeletesWait, NoRoomToDelete};
+    for (note, risk, is_advised) in [
+        (None, "other deletes still work", true),
+        (Some(DeletesWait), "so can deletes until compaction", true),
+        (Some(NoRoomToDelete), "so can deletes.", false),
+    ] {
+        let (_, findings) = found(|status| {
+            status.partitions.without_room = 1;
+            let disk = &mut status.nodes[0].disks[0];
+            disk.health.get_or_insert_default().is_full = true;
+            disk.recovery.extend(note.map(|it| it.line().to_owned()));
+        });
+        let finding = findings
+            .iter()
+            .find(|it| it.code == "writes-refused")
+            .unwrap();
+        assert!(format!("{:?}", finding.risk).contains(risk), "{finding:?}");
+        assert_eq!(finding.remedy.contains("delete versions"), is_advised);
+        assert!(is_advised || finding.steps.len() == 1, "{finding:?}");
+    }
+}
+
+#[test]
 fn a_drained_disk_is_reported_as_full_only_if_it_cannot_empty_itself() {
     for (missing_chunks, free_bytes, is_reported) in
         [(12, 1, true), (0, 1, false), (12, 900, false)]

@@ -1,4 +1,5 @@
-//! Predicts which versions a restore would bring back. Needs no encryption keys, because digests cover the stored bytes.
+//! Predicts which versions a restore would bring back. It decrypts no body, because digests cover the stored bytes,
+//! but it unwraps the key of each.
 //!
 //! The check is stricter than an extraction, which takes bytes from wherever they survive. A restored store serves only a row's
 //! newest value, only from chunks that were not deleted, and only in a bucket that has its record.
@@ -13,10 +14,15 @@ use crate::report::{Line, Object, Status, Summary};
 use crate::walk::{Subject, UNDECIDED, counted_rows, doubt_of, resolve};
 use crate::{Event, Source, scan};
 use ringfort_engine::restore::PinChoice;
+use ringfort_kms::{Envelope, NamedKey, OfflineKeys};
 use ringfort_ring::layout::Layout;
+use ringfort_types::data_key::StoredKey;
 use ringfort_types::id::BucketId;
+use ringfort_types::manifest::ObjectHead;
 use std::path::PathBuf;
 
+/// The catalog's record of the master key. A version byte and the [`NamedKey`] come first in it.
+const MASTER_KEY: &str = "kms/master";
 const NO_BUCKET: &str = "its bucket was deleted, or has lost its record";
 
 /// How to check a backup.
@@ -30,13 +36,16 @@ pub struct CheckOptions {
     pub layouts: Vec<Layout>,
 }
 
-/// Reports every version in these copies to `observe`, and whether it would come back. Blocks.
+/// Reports every version in these copies to `observe`, and whether it would come back. It blocks its thread, and awaits only Vault.
+///
+/// `keys` are those that the restored store would have. With `None`, it is taken to have all that it needs.
 ///
 /// # Errors
 /// If the check cannot begin or go on. Damage is no error.
-pub fn check(
+pub async fn check(
     sources: &[Source],
     options: &CheckOptions,
+    keys: Option<OfflineKeys>,
     observe: &mut dyn FnMut(Event<'_>),
 ) -> Result<Summary> {
     let logs = scan::open(sources, Some(options.pin))?;
@@ -53,6 +62,7 @@ pub fn check(
     };
     let mut check = Check {
         disks: &disks,
+        keys,
         observe,
         summary,
         read_bytes: 0,
@@ -63,9 +73,10 @@ pub fn check(
     check.catalog()?;
     // If no record can be missing, a bucket without one was deleted, and its objects merely await collection.
     let has_all_records = check.summary.is_complete;
+    check.master_key().await?;
     for bucket in buckets::select(&disks, &[])? {
         if bucket.has_name || !has_all_records {
-            check.bucket(&bucket)?;
+            check.bucket(&bucket).await?;
         }
     }
     check.report_damage();
@@ -74,6 +85,7 @@ pub fn check(
 
 struct Check<'a> {
     disks: &'a Disks,
+    keys: Option<OfflineKeys>,
     observe: &'a mut dyn FnMut(Event<'_>),
     summary: Summary,
     read_bytes: u64,
@@ -92,14 +104,44 @@ impl Check<'_> {
         Ok(())
     }
 
-    fn bucket(&mut self, bucket: &Bucket) -> Result<()> {
+    /// Reports the master key if it is missing. The restored store could then open no access key.
+    async fn master_key(&mut self) -> Result<()> {
+        for register in self.disks.index.registers(BucketId::SYSTEM, MASTER_KEY)? {
+            let register = register?;
+            let name = register.row.key.as_str().to_owned();
+            if name == MASTER_KEY
+                && let Some(keys) = &mut self.keys
+                && let Some(value) = self.disks.newest(&register)
+                && let Some(record) = value.inline.get(1..)
+                && let Ok((key, _)) = postcard::take_from_bytes::<NamedKey>(record)
+                && let Err(error) = keys.generation(&key.current.key).await
+            {
+                let reason = error.to_string();
+                self.report(&Line::LockedRecord { name, reason });
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails unless the restored store could unwrap a body's key. For SSE-C, that is up to the client.
+    async fn unlock(&mut self, head: &ObjectHead) -> Result<(), BodyError> {
+        let is_of_client = matches!(head.body.key(), Some(StoredKey::Wrapped(envelope))
+            if Envelope::decode(envelope).is_ok_and(|it| it.key().is_none()));
+        match &mut self.keys {
+            Some(keys) if !is_of_client => body::unlock(keys, head).await.map(drop),
+            _ => Ok(()),
+        }
+    }
+
+    async fn bucket(&mut self, bucket: &Bucket) -> Result<()> {
         let mut last_key = String::new();
         for register in self.disks.index.registers(bucket.id, "")? {
             let register = register?;
             let (key, version) = register.row.key.split();
             if key != last_key {
                 key.clone_into(&mut last_key);
-                self.key(bucket, key, version.is_none().then_some(&register))?;
+                self.key(bucket, key, version.is_none().then_some(&register))
+                    .await?;
                 self.report_damage();
             }
         }
@@ -107,12 +149,12 @@ impl Check<'_> {
     }
 
     /// `own` is the key's register. Without it, the disks hold only rows of its older versions.
-    fn key(&mut self, bucket: &Bucket, key: &str, own: Option<&Register>) -> Result<()> {
+    async fn key(&mut self, bucket: &Bucket, key: &str, own: Option<&Register>) -> Result<()> {
         let disks = self.disks;
         let mut subject = Subject::latest(bucket, key, own.and_then(|it| doubt_of(disks, it)));
         let newest = own.and_then(|it| disks.newest(it));
         match &newest {
-            Some(value) => self.version(subject, value)?,
+            Some(value) => self.version(subject, value).await?,
             None if own.is_some() => self.report_object(subject.without_record()),
             None => {}
         }
@@ -125,7 +167,7 @@ impl Check<'_> {
             subject.doubt = doubt.or(doubt_of(disks, &register));
             subject.hidden_at = of_key.filter(|it| it.hides(id)).map(|_| id);
             match disks.newest(&register).map(|it| resolve(of_key, id, it)) {
-                Some(Some(value)) => self.version(subject, &value)?,
+                Some(Some(value)) => self.version(subject, &value).await?,
                 Some(None) => {}
                 None => self.report_object(subject.without_record()),
             }
@@ -133,7 +175,7 @@ impl Check<'_> {
         Ok(())
     }
 
-    fn version(&mut self, subject: Subject<'_>, value: &Value) -> Result<()> {
+    async fn version(&mut self, subject: Subject<'_>, value: &Value) -> Result<()> {
         let mut object = subject.describe(&value.state);
         let Some(head) = &value.state.head else {
             if value.state.is_marked() {
@@ -142,12 +184,15 @@ impl Check<'_> {
             return Ok(());
         };
 
+        let unlocked = self.unlock(head).await;
         let count = |bytes: u64| {
             self.read_bytes += bytes;
             (self.observe)(Event::Copying(self.read_bytes));
         };
         let verified = if !subject.bucket.is_served {
             Err(body::lost(NO_BUCKET))
+        } else if let Err(error) = unlocked {
+            Err(error)
         } else if head.only_tiered().is_some() {
             Ok(Status::Tiered)
         } else {

@@ -53,7 +53,7 @@ pub struct Source {
 pub struct ExtractOptions {
     /// An empty folder, a new one, or that of an earlier run on the same disks.
     pub to: PathBuf,
-    /// Reads only the segments that `cluster restore --auto` would keep with this choice. `None` reads all.
+    /// Reads only the segments that `cluster restore` would keep with this choice. `None` reads all.
     pub pin: Option<PinChoice>,
     /// Names or ids of buckets. None means all.
     pub buckets: Vec<String>,

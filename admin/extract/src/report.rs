@@ -23,6 +23,8 @@ pub enum Line {
     Bucket { id: String, name: Option<String> },
     /// A record of the catalog, such as a bucket or an access key, without an intact copy. Only a check looks for these.
     LostRecord { name: String },
+    /// The record of the master key, which seals all access keys, if that key is not at hand. Only a check looks for this.
+    LockedRecord { name: String, reason: String },
     /// A version.
     Object(Box<Object>),
     /// The last line.
@@ -162,6 +164,7 @@ impl Summary {
             Line::Partitions { missing, .. } => (&mut self.missing_partitions, *missing),
             Line::Minority { partitions, .. } => (&mut self.minority_partitions, *partitions),
             Line::LostRecord { .. } => (&mut self.lost, 1),
+            Line::LockedRecord { .. } => (&mut self.locked, 1),
             Line::Damage(_) => (&mut self.damaged_places, 1),
             Line::Bucket { name: None, .. } => (&mut self.unnamed_buckets, 1),
             Line::Bucket { .. } | Line::Summary(_) => return,

@@ -46,7 +46,7 @@ pub(crate) enum BackupCommand {
     Pin(pin::PinArgs),
     /// End the pin after the copy. Exits with 1 if it has not held on every disk
     Unpin(AdminArgs),
-    /// Read a copy of the folders without changing it, and say what `cluster restore --auto` would bring back. Exits with 4 if
+    /// Read a copy of the folders without changing it, and say what `cluster restore` would bring back. Exits with 4 if
     /// something is missing or damaged
     Check(check::CheckArgs),
 }
@@ -157,7 +157,7 @@ pub(crate) async fn run(command: BackupCommand) -> Result<ExitCode, Failure> {
         BackupCommand::Create(args) => metadata(&args).await?,
         BackupCommand::Show(args) => show(&args)?,
         BackupCommand::Restore(args) => restore::run(&args).await?,
-        BackupCommand::Check(args) => return check::run(&args),
+        BackupCommand::Check(args) => return check::run(&args).await,
         BackupCommand::Pin(args) => return pin::pin(&args).await,
         BackupCommand::Unpin(admin) => return pin::unpin(&admin).await,
     }

@@ -17,16 +17,16 @@ pub(crate) struct RestoreArgs {
     /// A disk's folder (repeatable) [default: those that --data remembers]
     #[arg(long, env = "RINGFORT_DISK", value_delimiter = ',')]
     disk: Vec<PathBuf>,
-    /// Restore a backup: return to its pin if it has one, save what is intact, and list what is missing
-    #[arg(long, conflicts_with_all = ["to_pin", "atomic"])]
-    auto: bool,
-    /// With --auto: the time of the pin to return to, or `none` to keep later writes [default: a pin that is held]
-    #[arg(long, value_name = "TIME|none", requires = "auto", conflicts_with_all = ["to_pin", "atomic"], value_parser = parse_pin)]
+    /// Has no effect: this is the default
+    #[arg(long = "auto", conflicts_with_all = ["to_pin", "atomic"])]
+    _auto: bool,
+    /// The time of the pin to return to, or `none` to keep later writes [default: a pin that is held]
+    #[arg(long, value_name = "TIME|none", conflicts_with_all = ["to_pin", "atomic"], value_parser = parse_pin)]
     pin: Option<PinChoice>,
-    /// Return to the copy's pin, but refuse a damaged copy
+    /// Refuse a copy that has no pin, or is damaged
     #[arg(long)]
     to_pin: bool,
-    /// The disks are the originals, a snapshot, or a copy made while the process was stopped
+    /// The disks are the originals: keep every write, and do not read their records
     #[arg(long, conflicts_with = "to_pin")]
     atomic: bool,
     /// Has no effect: a restore always raises a store from below feature level 6
@@ -60,8 +60,7 @@ pub(crate) fn run(args: &RestoreArgs) -> Result<ExitCode, Failure> {
     let kind = match (args.to_pin, args.atomic) {
         (true, _) => CopyKind::Pinned,
         (_, true) => CopyKind::Atomic,
-        _ if args.auto => CopyKind::Auto(args.pin.unwrap_or_default()),
-        _ => CopyKind::Live,
+        _ => CopyKind::Auto(args.pin.unwrap_or_default()),
     };
     let report = restore(&RestoreRequest {
         data,
@@ -112,12 +111,10 @@ fn outcome(report: &RestoreReport, kind: CopyKind) -> String {
              delete those once you have checked the store.\n{state}"
         );
     }
-    match (kind, report.pinned_at_ms.map(moment)) {
+    match (kind, report.is_whole) {
         (CopyKind::Atomic, _) => "Marked the disks as restored. With --atomic, their records are not checked.".to_owned(),
-        (CopyKind::Live, Some(at)) => format!(
-            "This copy may be INCOMPLETE. To return to its pin of {at}, put it back afresh, and repeat this command with --auto."
-        ),
-        _ => "Saved what this copy has. With no pin, it may be INCOMPLETE: if its files were copied while the store ran, objects of \
+        (_, true) => "Checked the disks, and kept every write. The copy is whole.".to_owned(),
+        _ => "Saved what this copy has. It may be INCOMPLETE: if its files were copied while the store ran, objects of \
               any age may be missing without a trace, and deleted ones may be back.".to_owned(),
     }
 }

@@ -1,7 +1,7 @@
 //! `ringfort extract`: objects as plain files, from disks that no cluster serves.
 
 pub(super) mod folders;
-mod keys;
+pub(super) mod keys;
 
 use crate::commands::cluster_restore::parse_pin;
 use crate::commands::output::{bytes, moment, print_json, printable, success_if};
@@ -46,6 +46,9 @@ pub(crate) struct ExtractArgs {
     list: bool,
     #[command(flatten)]
     keys: keys::KeyArgs,
+    /// A file with customers' keys for SSE-C, one per line, in base64 or hexadecimal (repeatable)
+    #[arg(long, value_name = "FILE")]
+    sse_c_key_file: Vec<PathBuf>,
     /// Print only the summary, as JSON
     #[arg(long)]
     json: bool,
@@ -53,7 +56,9 @@ pub(crate) struct ExtractArgs {
 
 pub(crate) async fn run(args: ExtractArgs) -> Result<ExitCode, Failure> {
     let found = folders::search(&whole_folders(&args.disk), &args.to)?;
-    let keys = args.keys.load(&found.folders)?;
+    let keys = args
+        .keys
+        .load(&found.folders, Vec::new(), &args.sse_c_key_file)?;
     let pin = args.to_pin.then(|| args.pin.unwrap_or_default());
     check_pins(&found.disks, pin)?;
     let options = ExtractOptions {
@@ -190,6 +195,7 @@ impl Screen {
             Line::Partitions { .. }
             | Line::Minority { .. }
             | Line::LostRecord { .. }
+            | Line::LockedRecord { .. }
             | Line::Bucket { .. }
             | Line::Summary(_) => None,
         };

@@ -134,7 +134,7 @@ findings! {
     /// Some versions can be read, but would not survive the loss of a disk.
     ParityWrong = "parity-wrong", Readable, [], "`ringfort damage list` names them, and says how to write them again.";
     /// A disk's files were copied while it ran, and the copy has started without a restore.
-    CopyNotRestored = "copy-not-restored", Readable, [], "Stop every node, and run `ringfort cluster restore --auto` on each.";
+    CopyNotRestored = "copy-not-restored", Readable, [], "Stop every node, and run `ringfort cluster restore` on each.";
     /// Some versions may be damaged, and their check has not finished.
     DamageSuspected = "damage-suspected", Readable, [Named(&[TierFailing])], "Bring back what the check waits for, and run `ringfort damage check`.";
     /// The damage log cannot be read.

@@ -16,7 +16,7 @@
 
 pub use ringfort_os::lock::FolderLock;
 
-use ringfort_os::owner;
+use ringfort_os::{owner, reserve};
 use ringfort_wire::disk_waits::note_wait;
 use serde::de::DeserializeOwned;
 use std::ffi::OsString;
@@ -91,6 +91,15 @@ pub enum FileError {
     },
 }
 
+impl FileError {
+    /// Whether the file system, or the user's quota on it, is full.
+    #[must_use]
+    pub fn lacks_space(&self) -> bool {
+        use io::ErrorKind::{QuotaExceeded, StorageFull};
+        matches!(self, Self::Io { source, .. } if matches!(source.kind(), StorageFull | QuotaExceeded))
+    }
+}
+
 fn io_error<'a>(what: &'static str, path: &'a Path) -> impl FnOnce(io::Error) -> FileError + 'a {
     move |source| FileError::Io {
         what,
@@ -140,7 +149,25 @@ pub fn beside(path: &Path, ending: &str) -> PathBuf {
 }
 
 /// Creates a fresh file. Its content is durable; its name is not yet.
+///
+/// On a full file system, spends the reserve of a disk there: starts and changes of the layout depend on these files. Horizons are
+/// the exception. They are written every few seconds, and would feed the whole reserve to a program that takes each free block.
 fn write_fresh(fresh: &Path, bytes: &[u8], secrecy: Secrecy) -> Result<(), FileError> {
+    let may_spend =
+        |error: &FileError| error.lacks_space() && unframe(Kind::Horizons, bytes).is_err();
+    reserve::retry_spending(
+        || try_write_fresh(fresh, bytes, secrecy),
+        may_spend,
+        |wanted| {
+            reserve::release_near(parent(fresh), wanted).unwrap_or_else(|error| {
+                tracing::warn!(%error, "cannot spend a disk's reserve file");
+                false
+            })
+        },
+    )
+}
+
+fn try_write_fresh(fresh: &Path, bytes: &[u8], secrecy: Secrecy) -> Result<(), FileError> {
     note_wait();
     let mode = match secrecy {
         Secrecy::Secret => 0o600,

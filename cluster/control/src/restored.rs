@@ -34,7 +34,7 @@ pub fn short_partitions(layout: &Layout, marks: &[&RestoreMark]) -> u64 {
     short.count() as u64
 }
 
-/// Whether `cluster restore --auto` has prepared any of these copies.
+/// Whether `cluster restore` has prepared any of these copies without `--atomic` or `--to-pin`.
 pub(crate) fn is_auto(marks: &[&RestoreMark]) -> bool {
     marks.iter().any(|it| it.preparation != Preparation::Manual)
 }

@@ -236,6 +236,8 @@ struct Proposal<'a, S> {
     clocks: ClockBounds,
     /// The next ballot must exceed this, as well as every ballot from this process's clock.
     past: Ballot,
+    /// If set, the next ballot lies just above this one, whatever this process's clock says. See [`Proposal::borrow_time`].
+    borrowed: Option<Ballot>,
     /// The replicas that reported a full disk in this attempt's promises.
     full: Vec<Replica>,
     /// Whether the new value needs free space. If not, it may use the space that full disks reserve for deletions.
@@ -302,6 +304,7 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
             best_copy: None,
             clocks: ClockBounds::UNKNOWN,
             past: Ballot::ZERO,
+            borrowed: None,
             full: Vec::new(),
             needs_room: false,
             late: None,
@@ -354,7 +357,7 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
     ) -> Result<Result<Proposed<S, ()>, WriteError>, AttemptError> {
         self.remember_sent_value();
         self.refresh_place();
-        let ballot = self.coordinator.environment().ballot_past(self.past);
+        let ballot = self.next_ballot();
         // The ballot cannot rise if `self.past` is already at `Timestamp::MAX`. A damaged replica can cause that.
         invariant!(
             self.proposer.first_accept().is_none()

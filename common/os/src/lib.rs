@@ -15,6 +15,7 @@ pub mod owner;
     allow(unreachable_pub, reason = "only tested here")
 )]
 mod portable;
+pub mod reserve;
 #[cfg(test)]
 mod tests;
 

@@ -18,6 +18,16 @@ pub fn preallocate(file: &File, len_bytes: u64) -> io::Result<()> {
     }
 }
 
+/// Reserves the blocks of a range, without changing the file's length.
+pub fn allocate(file: &File, offset: u64, len_bytes: u64) -> io::Result<()> {
+    Ok(rustix::fs::fallocate(
+        file,
+        FallocateFlags::KEEP_SIZE,
+        offset,
+        len_bytes,
+    )?)
+}
+
 /// Fills `into` from the page cache. `false` if that would wait for the disk, or fails.
 pub fn read_cached_at(file: &File, offset: u64, into: &mut [u8]) -> bool {
     let len = into.len();

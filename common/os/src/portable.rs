@@ -12,6 +12,11 @@ pub fn preallocate(file: &File, len_bytes: u64) -> io::Result<()> {
     file.set_len(len_bytes)
 }
 
+/// Always fails: no blocks can be reserved.
+pub fn allocate(_file: &File, _offset: u64, _len_bytes: u64) -> io::Result<()> {
+    Err(Unsupported.into())
+}
+
 /// Always `false`: any read may wait for the disk.
 pub fn read_cached_at(_file: &File, _offset: u64, _into: &mut [u8]) -> bool {
     false

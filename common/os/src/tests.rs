@@ -20,6 +20,7 @@ macro_rules! contract {
             drop(prefetch(file, 4096, 1 << 20));
             assert!(!is_rotational(named.path(), 0));
             drop(open_direct(named.path()));
+            drop(allocate(file, 8192, 8192));
             assert_eq!(file.metadata().unwrap().len(), 8192);
 
             let mut read = [1; 6];

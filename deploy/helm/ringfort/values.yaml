@@ -80,7 +80,7 @@ setupSecret: ""
 # own, with which they read the cluster's keys. Empty: they get none.
 serviceAccountAudience: ""
 
-# A new name, such as today's date, stops all pods and runs `ringfort cluster restore --auto` on each node's volume. Empty: the store runs.
+# A new name, such as today's date, stops all pods and runs `ringfort cluster restore` on each node's volume. Empty: the store runs.
 # See "Restore under systemd or Kubernetes" in the guide.
 restore: ""
 # Further flags for that command, such as [--pin, none].

@@ -219,7 +219,8 @@ fn write_refusal(error: &WriteError) -> S3Error {
         WriteError::OutcomeUnknown(_) => unavailable(" The write may have been applied."),
         WriteError::Full => {
             Obstacle::DisksFull.record();
-            let message = "The storage nodes' disks are full. Nothing was written.";
+            let message = "The storage nodes' disks are full. Nothing was written. Delete objects to free space. In a bucket with \
+                           versioning, delete versions by their ids: a delete marker frees nothing, and is refused.";
             S3Error::with_message(ErrorCode::SlowDown, message)
         }
         WriteError::Conflict | WriteError::BucketChanged | WriteError::TooOld => {

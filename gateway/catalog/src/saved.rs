@@ -1,5 +1,6 @@
 //! The system bucket's registers as stored in a backup, and what another cluster can load from them.
 
+use super::bucket_register;
 use super::buckets::to_bucket;
 use super::definitions::{DEFINITIONS_PREFIX, DefinitionBackup};
 use super::identities::{Entity, Identity, IdentityKind, ManagedPolicy};
@@ -8,7 +9,8 @@ use super::quota;
 use super::record::{self, BucketRecord, KeyRecord, SecretRecord, Stored};
 use super::{Catalog, CatalogError, CreateOutcome, NewKey, Protections, RateLimit};
 use crate::model::key::KeyTerms;
-use crate::registers::READS_AT_ONCE;
+use crate::registers::{READS_AT_ONCE, decode};
+use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_ring::ballot::Ballot;
@@ -55,7 +57,7 @@ impl BackupEntry {
     /// # Errors
     /// A message that says why it cannot be loaded.
     pub fn read(name: &str, value: &[u8]) -> Result<Self, String> {
-        if let Some(bucket) = super::bucket_register::bucket_name(name) {
+        if let Some(bucket) = bucket_register::bucket_name(name) {
             let record: BucketRecord = record::decode(value).map_err(|why| why.to_string())?;
             // The bucket is loaded empty, and no import would open it. It holds no term either: its destination tells it the current one.
             let mut record = record
@@ -144,6 +146,41 @@ impl Catalog {
             self.add_schedule_job(&saved.name).await?;
         }
         Ok(outcome)
+    }
+
+    /// Replaces a record that no replica can read with its `saved` value, which [`BackupEntry::read`] has accepted. Returns whether
+    /// it was lost. A record with a secret is only removed, because loading it seals the secret again.
+    ///
+    /// # Errors
+    /// If the register could not be read or changed, or the saved record of a bucket is not known to be the right one.
+    #[boxed]
+    pub async fn replace_lost_record(
+        &self,
+        name: &str,
+        saved: &[u8],
+    ) -> Result<bool, CatalogError> {
+        if self.registers.find_loss(name).await?.is_none() {
+            return Ok(false);
+        }
+        if bucket_register::bucket_name(name).is_some() {
+            // Under another id, garbage collection would delete the real bucket's objects. An older generation may lack a lock or a
+            // denial. Replicas refuse such a generation, and have no objects under a wrong id.
+            let record: BucketRecord = decode(name, saved)?;
+            let holds_objects = match self.holds_objects(&record).await {
+                Err(error) if bucket_register::is_changed(&error) => false,
+                holds => holds?,
+            };
+            if !holds_objects {
+                return Err(CatalogError::Invalid(
+                    "its record is lost, and the saved one cannot replace it: the bucket has changed since this backup, or is empty. \
+                     Try a newer backup, or follow `ringfort doctor`"
+                        .to_owned(),
+                ));
+            }
+        }
+        let is_sealed = name.starts_with("key/") || name.starts_with(DEFINITIONS_PREFIX);
+        let record = (!is_sealed).then(|| Bytes::copy_from_slice(saved));
+        self.registers.replace_lost(name, record).await
     }
 
     /// Refuses a new bucket whose settings need a higher feature level than the cluster has.

@@ -45,12 +45,20 @@ impl OfflineKeys {
             let why = "it needs its customer's key (SSE-C): add that to --sse-c-key-file";
             return opened.ok_or_else(|| KmsError::KeyMissing(why.to_owned()));
         };
+        envelope.open_managed(&self.generation(key).await?)
+    }
+
+    /// The material of one generation.
+    ///
+    /// # Errors
+    /// Why it is not at hand.
+    pub async fn generation(&mut self, key: &KeyVersion) -> Result<SecretKey, KmsError> {
         let material = match self.generations.get(&key.fingerprint) {
             Some(known) => known.clone(),
             None => self.load(key).await,
         };
         self.generations.insert(key.fingerprint, material.clone());
-        envelope.open_managed(&material?)
+        material
     }
 
     async fn load(&self, key: &KeyVersion) -> Result<SecretKey, KmsError> {

@@ -248,16 +248,31 @@ impl CommitRound<'_, KeyState> {
         if !exists && self.bucket.versioning == Versioning::Unversioned {
             return Ok(None);
         }
-        Ok(Some(self.push_version(
-            state,
-            self.new_version(),
-            Provenance {
-                original_id: None,
-                origin,
+        // A delete marker takes space, and frees none unless it replaces a null version. So full disks refuse it.
+        let version = self.new_version();
+        let before = self.seen.state.map(KeyState::versions).unwrap_or_default();
+        let has_null =
+            before.null.is_some() || (exists && before.newest.is_some_and(|it| it.is_null));
+        let needs_room =
+            keeps_versions(self.bucket, self.seen.state) && !(version.is_null && has_null);
+        let provenance = Provenance {
+            original_id: None,
+            origin,
+        };
+        let change = self.push_version(state, version, provenance, InlineBody::None, Vec::new());
+        Ok(Some(match change {
+            change if !needs_room => change,
+            Change::WriteBehind { rows, then, .. } => Change::WriteBehind {
+                rows,
+                needs_room,
+                then,
             },
-            InlineBody::None,
-            Vec::new(),
-        )))
+            write => Change::WriteBehind {
+                rows: Vec::new(),
+                needs_room,
+                then: Box::new(write),
+            },
+        }))
     }
 
     fn open_upload<R>(

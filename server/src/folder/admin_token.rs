@@ -8,7 +8,7 @@ use crate::input::text::unquote;
 use crate::member;
 use crate::secrets;
 use ringfort_admin_server::{AdminAccess, hash_token};
-use ringfort_control::file::Secrecy;
+use ringfort_control::file::{self, Secrecy};
 use ringfort_control::layout_store::look_at_layout;
 use ringfort_gateway::Gateway;
 use ringfort_jobs::report::{self, STALE_SECRET_JOB};
@@ -94,6 +94,7 @@ pub(crate) fn of_server(
     let mut last = [0; 32];
     let has_last =
         history.is_only_record && hex::decode_to_slice(&history.current, &mut last).is_ok();
+    replace_if_rotten(data, environment)?;
     let kept = match given {
         Some(given) if is_external => hash_token(&given),
         Some(given) => folder::write_admin_token(data, &given).map(|()| hash_token(&given))?,
@@ -101,6 +102,25 @@ pub(crate) fn of_server(
         None => hash_token(&folder::admin_token(data, environment)?),
     };
     settle(data, kept)
+}
+
+/// Gives a server a new token if its file has a bad sector, is wiped, or is no longer text by one byte. Clients' objects must not wait
+/// for an operator to do that. The last start's hash is no substitute, because a command may have replaced that token since.
+fn replace_if_rotten(data: &Path, environment: &Environment) -> Result<(), Failure> {
+    let path = folder::admin_token_path(data);
+    let is_rotten = match file::read(&path) {
+        Ok(Some(bytes)) if !bytes.is_empty() => {
+            let odd = bytes.iter().filter(|it| !it.is_ascii() || **it == 0);
+            (odd.count() == 1 && secrets::read_line(&path).is_err())
+                || bytes.iter().all(|it| *it == 0)
+        }
+        read => read.is_err_and(|error| folder::is_medium_error(&error)),
+    };
+    if is_rotten {
+        tracing::error!(path = %path.display(), "the admin token is damaged, so this file gets a new one: give it to whoever used the old one");
+        folder::write_admin_token(data, &folder::draw_token(environment))?;
+    }
+    Ok(())
 }
 
 /// Returns the hash of the token that this start uses: the environment's if that is a new one, and otherwise `kept`.
@@ -232,6 +252,18 @@ pub(crate) fn access(token_hash: [u8; 32], identity: Option<&Identity>) -> Admin
 
 /// The token for a command that is given a folder: the admin token, or one that the authority in the folder signs.
 pub fn of_folder(data: &Path) -> Result<String, Failure> {
+    read_or_sign(data).map_err(|failure| match folder::is_on_failed_disk(data) {
+        true => Failure::failed(format!(
+            "the disk of {} has probably failed ({failure}). The store may still run from its other disks or nodes: repeat this \
+             command with one of their folders as --data, or with --admin-endpoint and --admin-token-file. If it has no other, \
+             check the disk's cable and mount, and restart the store, or else restore a backup",
+            data.display()
+        )),
+        false => failure,
+    })
+}
+
+fn read_or_sign(data: &Path) -> Result<String, Failure> {
     let path = folder::admin_token_path(data);
     if path.exists() {
         return secrets::read_line(&path);

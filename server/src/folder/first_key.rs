@@ -5,7 +5,7 @@ use crate::failure::Failure;
 use crate::folder::{self, RootKey, leading_slash};
 use ringfort_catalog::audit::AuditEvent;
 use ringfort_catalog::{Catalog, CatalogError, NewKey, Role};
-use ringfort_control::file::{self, Secrecy};
+use ringfort_control::file::{self, FileError, Secrecy};
 use ringfort_coordinator::WriteError;
 use ringfort_kms::KmsError;
 use ringfort_wire::blocking::wait_in_place;
@@ -37,7 +37,15 @@ pub(crate) fn id(folder: &Path) -> Result<Option<String>, Failure> {
 }
 
 fn read_mark(folder: &Path) -> Result<Option<Vec<u8>>, Failure> {
-    wait_in_place(|| file::read(&folder.join(MARK))).map_err(Failure::start)
+    match wait_in_place(|| file::read(&folder.join(MARK))) {
+        // A marker with a bad sector is still there. Only the key's id is lost.
+        Err(FileError::Io {
+            what: "read",
+            source,
+            ..
+        }) if ringfort_os::may_be_medium_error(&source) => Ok(Some(Vec::new())),
+        read => read.map_err(Failure::start),
+    }
 }
 
 /// Notes that the key with this id is in the catalog.

@@ -93,9 +93,16 @@ impl Kit {
 
     fn parse(text: &str) -> Option<Self> {
         let (keys, rest) = text.split_once(MARKER)?;
-        let (stated, json) = rest.trim_end().split_once(' ')?;
-        let is_intact = stated == checksum(keys, json);
-        let keys = match keys {
+        let (stated, json) = rest.trim_ascii().split_once(' ')?;
+        let json = json.trim_ascii();
+        // A vault or an editor may have changed the white space, so lay the lines out again as `KeyFile::to_text` does.
+        let lines = keys.lines().filter(|it| !it.trim_ascii().is_empty());
+        let keys = String::from_iter(lines.map(|line| {
+            let words = Vec::from_iter(line.split_ascii_whitespace());
+            words.join(" ").replace(" #", "  #") + "\n"
+        }));
+        let is_intact = stated == checksum(&keys, json);
+        let keys = match keys.as_str() {
             "" => KeyFile(Vec::new()),
             lines => KeyFile::parse(lines).ok()?,
         };
@@ -227,6 +234,8 @@ mod tests {
         for kit in [kit(0, "token"), kit(2, "token")] {
             let text = kit.to_text().unwrap();
             assert_eq!(Kit::parse(&text).unwrap().keys, kit.keys);
+            let pasted = format!("\n{}", text.replace("  ", "\t").replace('\n', " \r\n\n  "));
+            assert_eq!(Kit::parse(&pasted).unwrap().keys, kit.keys);
             for at in 0..text.len() - 1 {
                 let mut bytes = text.clone().into_bytes();
                 bytes[at] ^= 1;

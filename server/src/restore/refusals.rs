@@ -1,5 +1,4 @@
-//! The refusals of `cluster restore`. Their advice always leads to `--auto`, after which the merge refuses mixed pins. Advice to
-//! leave out a flag on one node would lose objects.
+//! The refusals of `cluster restore`. Their advice always leads to the default mode, after which the merge refuses mixed pins.
 
 use super::{RestoreRequest, failed_at};
 use crate::failure::Failure;
@@ -10,7 +9,7 @@ use ringfort_ring::id::DiskId;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// Refuses `--auto` without a disk, unless the operator has named the folders. The disk may just not be mounted, and a service that
+/// Refuses to go on without a disk, unless the operator has named the folders. The disk may just not be mounted, and a service that
 /// starts after the restore would erase the other disks' pins.
 pub(super) fn check_missing(
     request: &RestoreRequest,
@@ -118,7 +117,7 @@ fn keep_everything(request: &RestoreRequest) -> Step {
     Step::new(StepAction::Restore, text)
 }
 
-/// With `--auto`, only a flag or a folder can be wrong.
+/// In the default mode, only a flag or a folder can be wrong.
 fn refuse(request: &RestoreRequest, folder: &Path, why: &str) -> Failure {
     let message = format!("{}: {why}. Nothing was changed", folder.display());
     match request.kind {
@@ -127,11 +126,11 @@ fn refuse(request: &RestoreRequest, folder: &Path, why: &str) -> Failure {
     }
 }
 
-/// Returns the command that restores the same folders with `--auto` and `flags`.
+/// Returns the command that restores the same folders in the default mode, with `flags`.
 fn command(request: &RestoreRequest, flags: &str) -> String {
     let word = |path: &Path| quoted(&path.to_string_lossy());
     let mut command = format!(
-        "ringfort cluster restore --auto{flags} --data {}",
+        "ringfort cluster restore{flags} --data {}",
         word(&request.data)
     );
     command.extend(

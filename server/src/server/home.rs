@@ -227,7 +227,8 @@ impl ServerHome {
 pub fn for_commands(named: &[PathBuf]) -> Option<PathBuf> {
     let own_or_copy = |folder: &Path| {
         let stores = [folder.to_owned(), folder.join(NESTED)].into_iter();
-        let mut places = stores.flat_map(|it| [it.clone(), it.join(FOLDER)]);
+        let places = stores.flat_map(|it| [it.clone(), it.join(FOLDER)]);
+        let mut places = places.filter(|it| !folder::is_on_failed_disk(it));
         places.find(|it| remembered_path(it).is_file() || folder::admin_token_path(it).is_file())
     };
     let find = |folders: &[PathBuf]| {

@@ -16,6 +16,7 @@ use ringfort_control::disk_layout;
 use ringfort_control::file::{self, FileError, Secrecy};
 use ringfort_control::layout_store::look_at_layout;
 use ringfort_engine::disk::os::NOT_OF_A_DISK;
+use ringfort_os::reserve::RESERVE_FILE;
 use ringfort_ring::layout::Layout;
 use ringfort_storage_node::folders::{Held, look_into};
 use std::ffi::OsString;
@@ -95,7 +96,7 @@ fn move_disk(first: &Path) -> Result<(), FileError> {
     let staging = first.join(STAGING);
     file::create_folder(&staging)?;
     let mut names = file::names_in(first)?.unwrap_or_default();
-    names.retain(|name| NOT_OF_A_DISK.iter().all(|it| name != it));
+    names.retain(|name| name == RESERVE_FILE || NOT_OF_A_DISK.iter().all(|it| name != it));
     names.retain(|name| name == disk_layout::FOLDER || !first.join(name).is_dir());
     // The anchor leaves first, so that no release can open half a disk after a crash.
     let (anchor, rest): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| name == ANCHOR);

@@ -140,6 +140,7 @@ impl StorageSettings {
     /// The options for each of so many disks.
     pub(crate) fn engine(&self, disks: usize) -> EngineOptions {
         let mut engine = MACHINE.engine(disks);
+        engine.keeps_reserve_file = true;
         match self.disk_reserve_mib {
             Some(mib) => engine.reserve_bytes = mib.saturating_mul(1 << 20),
             None => engine.fits_reserve = true,

@@ -7,6 +7,7 @@ use crate::machine::MACHINE;
 use ringfort_coordinator::JOB_REPORT_EVERY;
 use ringfort_gateway::probe::{PortCheck, ask};
 use ringfort_jobs::report;
+use ringfort_os::reserve;
 use ringfort_tls::{Lifetime, Pair, Served};
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::link::Pulse;
@@ -105,13 +106,16 @@ async fn watch_machine(folders: Vec<PathBuf>, found: watch::Sender<MachineState>
 /// The first folder is the process's own. The others are disks, which report everything but their inodes themselves.
 fn folder_error(folders: &[PathBuf]) -> Option<String> {
     folders.iter().enumerate().find_map(|(at, folder)| {
+        let reserved_bytes = || reserve::near(folder).map_or(0, |(_, bytes)| bytes);
         let why = match statvfs(folder) {
             // Some file systems count no inodes, or no blocks.
             Ok(it) if it.f_files > 0 && it.f_favail < FREE_INODES_MIN => "has no free inodes",
             _ if at > 0 => return None,
             Ok(it) if it.f_flag.contains(StatVfsMountFlags::RDONLY) => "is read-only",
             Ok(it)
-                if it.f_blocks > 0 && it.f_bavail.saturating_mul(it.f_frsize) < FREE_BYTES_MIN =>
+                if it.f_blocks > 0
+                    && it.f_bavail.saturating_mul(it.f_frsize)
+                        < FREE_BYTES_MIN.saturating_sub(reserved_bytes()) =>
             {
                 "is full"
             }

@@ -107,12 +107,12 @@ impl Engine {
         }
     }
 
-    /// Refreshes the free space, and checks that the disk's files are there. If `writes` is set, also writes a block, which shows
+    /// Refills the reserve, refreshes the free space, and checks that the disk's files are there. If `writes` is set, also writes a block, which shows
     /// whether an idle disk hangs.
     pub async fn probe(&self, writes: bool) -> Result<(), EngineError> {
         self.on_a_thread(move |inner| {
             let store = &inner.store;
-            store.ask_free_bytes();
+            store.refill_reserve();
             // Do not probe in a simulation: an extra call could use up a fault that the test has injected for another call.
             if store.options.is_driven_by_caller {
                 return Ok(());

@@ -28,6 +28,9 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 const OVERRUN: usize = 4;
 /// A disk that has been almost idle for this long writes a checkpoint, which shortens the replay after a power loss.
 const IDLE_AFTER: Duration = Duration::from_secs(30);
+/// Replaces [`IDLE_AFTER`] if the data has no other replica, and applies to any number of changes. After a crash, a bad sector in
+/// the part of the log that no checkpoint covers would stop such a store until an operator accepts the hole.
+const ALONE_IDLE_AFTER: Duration = Duration::from_secs(3);
 /// A disk counts as idle if fewer than this many index entries change within `IDLE_AFTER`. A few entries change even without
 /// clients, because background jobs keep renewing their leases.
 const FEW_CHANGES: usize = 32;
@@ -40,6 +43,11 @@ const SEEKING_CHANGES_MAX: usize = 10_000;
 /// once the log has grown by 200 MiB since the last one. Without a minimum, this interval would shrink towards zero as the disk
 /// fills.
 const LOG_BYTES_MIN: u64 = 64 << 20;
+
+/// The room that a full disk wants for each change that awaits a checkpoint, which rewrites a few pages for it at worst.
+const ROOM_PER_CHANGE_BYTES: u64 = 32 << 10;
+/// So many changes may await a checkpoint however little room there is, because each checkpoint has a fixed cost too.
+const CRAMPED_CHANGES_MIN: u64 = 256;
 
 /// The snapshot of changes that a checkpoint writes.
 pub(super) struct CheckpointSnapshot {
@@ -148,6 +156,16 @@ impl Checkpointer {
         self.holds_tables(OVERRUN)
     }
 
+    /// Whether the writer should wait for a checkpoint. Besides memory, that protects a full disk: with more changes, the checkpoint
+    /// might not fit, and no segment could be deleted any more.
+    pub(crate) fn is_overdue(&self) -> bool {
+        let free = self.store.counters.free_bytes.load(Ordering::Relaxed);
+        let fitting = (free / ROOM_PER_CHANGE_BYTES).max(CRAMPED_CHANGES_MIN);
+        let is_cramped = free < self.store.options.reserve_bytes
+            && self.store.state.read().active.len() as u64 >= fitting;
+        is_cramped || self.is_overrun()
+    }
+
     /// Whether the index changes in memory have reached `count` times the threshold that triggers a checkpoint.
     pub(crate) fn holds_tables(&self, count: usize) -> bool {
         let options = &self.store.options;
@@ -164,7 +182,7 @@ impl Checkpointer {
             return;
         }
         let mut orders = self.orders.lock();
-        while self.is_overrun() && !orders.is_stuck && !orders.is_stopping {
+        while self.is_overdue() && !orders.is_stuck && !orders.is_stopping {
             orders.is_due = true;
             self.wake.notify_one();
             self.finished.wait_for(&mut orders, RETRY_AFTER);
@@ -176,6 +194,21 @@ impl Checkpointer {
         *self.reached.lock()
     }
 
+    /// Returns how long the disk must be idle before a checkpoint, and how many changes are worth one.
+    fn idle_rule(&self) -> (Duration, usize) {
+        let store = &self.store;
+        let has_room = store.unclaimed_bytes() >= store.options.reserve_bytes;
+        match store.is_alone.load(Ordering::Relaxed) && has_room {
+            true => (ALONE_IDLE_AFTER, 1),
+            false => (IDLE_AFTER, FEW_CHANGES),
+        }
+    }
+
+    /// Has the checkpoint thread look at [`Self::idle_rule`] again.
+    pub(crate) fn wake_up(&self) {
+        self.wake.notify_one();
+    }
+
     /// The main loop of the checkpoint thread.
     pub fn run(&self) {
         loop {
@@ -184,10 +217,11 @@ impl Checkpointer {
                 while !orders.is_due && orders.waiters.is_empty() && !orders.is_stopping {
                     let changes = || self.store.state.read().active.len();
                     let before = changes();
-                    if self.wake.wait_for(&mut orders, IDLE_AFTER).timed_out() {
+                    let (idle_after, least) = self.idle_rule();
+                    if self.wake.wait_for(&mut orders, idle_after).timed_out() {
                         let after = changes();
                         let is_idle = after < before + FEW_CHANGES;
-                        orders.is_due |= is_idle && after >= FEW_CHANGES;
+                        orders.is_due |= is_idle && after >= least;
                     }
                 }
                 if orders.is_stopping {
@@ -225,6 +259,10 @@ impl Checkpointer {
         let store = &self.store;
         store.gate.check()?;
         self.orders.lock().is_due = false;
+        if store.counters.is_postponed.load(Ordering::Acquire) {
+            // The inventory does not name this run yet, and the log's last segments are still open.
+            return Err(EngineError::Full);
+        }
 
         let mut frozen = self.freeze(is_rebuilding);
         // Abort the checkpoint only if the prefetch finds corruption. Other errors can be ignored here, because the write below

@@ -15,6 +15,7 @@ pub(crate) mod handle_cache;
 pub mod os;
 pub mod read_only;
 mod removed;
+pub(crate) mod reserve;
 pub mod sectors;
 pub mod simulated;
 mod uncached;
@@ -168,6 +169,22 @@ pub trait DiskFile: Send + Sync + Debug {
     /// # Errors
     /// Any system error.
     fn set_len(&self, len_bytes: u64) -> io::Result<()>;
+
+    /// The space that the file takes, which may be more or less than its length.
+    ///
+    /// # Errors
+    /// Any system error.
+    fn allocated_bytes(&self) -> io::Result<u64> {
+        self.len()
+    }
+
+    /// Reserves space for a range that follows what is allocated. A real file keeps its length.
+    ///
+    /// # Errors
+    /// `StorageFull`, `Unsupported`, or any other system error.
+    fn allocate(&self, offset: u64, len_bytes: u64) -> io::Result<()> {
+        self.set_len(offset + len_bytes)
+    }
 
     /// Keeps this handle readable from now on, even after the file is unlinked.
     ///

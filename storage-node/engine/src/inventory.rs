@@ -2,15 +2,17 @@
 //! information even if the index is lost. A disk has an inventory once its index is upgraded.
 //!
 //! ```text
-//! inventory := "RFINVEN1", oldest stamp 24, run 16, moved 1, count 4, segment 8 each, crc32c 4 ‖ zeros to a whole page
+//! inventory := "RFINVEN1", oldest stamp 24, run 16, moved 1, count 4, segment 8 each, crc32c 4 ‖ notes ‖ zeros to a whole page
+//! notes     := length 4, postcard of `Notes`, crc32c 4 of all bytes before
 //! ```
 //!
-//! The inventory is written at each start, and before a segment is deleted. It has two copies, which are overwritten in place,
+//! The inventory is written at each start and clean stop, and before a segment is deleted. It has two copies, which are overwritten in place,
 //! one after the other. An update therefore needs no free space.
 //!
 //! A crash between the two writes leaves one copy old and one new. A reader may use either, because the engine acts on an update,
 //! for example by deleting a segment, only after both copies are written.
 
+use crate::Engine;
 use crate::disk::sectors::read_unless_damaged;
 use crate::disk::{Disk, PAGE_BYTES, is_full};
 use crate::index::facts::{CheckpointFacts, Stamp};
@@ -19,6 +21,8 @@ use crate::segment::record_format::FieldReader;
 use crate::store::Store;
 use crate::types::EngineError;
 use ringfort_ring::id::DiskId;
+use ringfort_types::extensions::encode;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::io::{self, IoSlice};
 
@@ -43,6 +47,33 @@ pub(crate) struct Inventory {
     ///
     /// A restore from a backup empties the list if it drops the index. The next start fills the list again.
     pub(crate) segments: Vec<u64>,
+    /// `None` if release 0.6.0 or an earlier one wrote the inventory. Those ignore the notes, and erase them at their start.
+    pub(crate) notes: Option<Notes>,
+}
+
+/// What the inventory tells a reader of a copy of the disk.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Notes {
+    /// The segment and the offset up to which the log was synced. The list of segments holds only for a log that gets this far.
+    /// Zeros if that is unknown.
+    pub(crate) synced: (u64, u64),
+    /// Whether the disk has stopped cleanly, and has not started since.
+    pub(crate) is_stopped: bool,
+    /// The segments that are part of the log, but are not needed.
+    pub(crate) idle: Vec<u64>,
+    pub(crate) start: Option<RecordedStart>,
+}
+
+#[cfg(test)]
+ringfort_pins::pin!("file-inventory-notes", types: [Notes]);
+
+/// The disk's last start, or the first of several starts with the same backup pin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RecordedStart {
+    /// All that was written since is in this segment or a later one.
+    pub(crate) segment: u64,
+    /// The time of the pin that the disk had then.
+    pub(crate) pin_at_ms: Option<u64>,
 }
 
 /// Returns the reason why an index must not be used, or `None` if the index is usable. A usable index belongs to `disk` and is
@@ -76,6 +107,9 @@ impl Inventory {
     /// Reads the inventory from either of its two identical files. Returns `None` if both are missing or damaged.
     pub(crate) fn read(disk: &dyn Disk) -> Result<Option<Self>, EngineError> {
         match INVENTORY_NAMES.map(|name| Self::read_copy(disk, name)) {
+            [Ok(Some(first)), Ok(Some(it))] if first.notes.is_none() && it.notes.is_some() => {
+                Ok(Some(it))
+            }
             [Ok(Some(it)), _] | [_, Ok(Some(it))] => Ok(Some(it)),
             [first, second] => first.and(second).map_err(io_failure("read the inventory")),
         }
@@ -90,7 +124,7 @@ impl Inventory {
         let mut bytes = self.encode();
         bytes.resize(bytes.len().next_multiple_of(PAGE_BYTES), 0);
         // If only one copy is intact, overwrite it last, so that a crash cannot destroy both.
-        names.sort_by_key(|name| matches!(Self::read_copy(disk, name), Ok(Some(_))));
+        names.sort_by_key(|name| Some(Self::read_copy(disk, name).ok()??.notes.is_some()));
         let write_copy = |name| {
             let file = match disk.open(name) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => disk.create(name, 0)?,
@@ -115,6 +149,10 @@ impl Inventory {
         needed.filter(|it| !there.contains(it)).collect()
     }
 
+    pub(crate) fn start(&self) -> Option<RecordedStart> {
+        self.notes.as_ref()?.start
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut to = [&MAGIC[..], &self.oldest.encode(), &self.run].concat();
         let count = u32::try_from(self.segments.len()).unwrap_or(u32::MAX);
@@ -122,6 +160,11 @@ impl Inventory {
         to.extend(count.to_le_bytes());
         to.extend(self.segments.iter().flat_map(|it| it.to_le_bytes()));
         to.extend(crc32c::crc32c(&to).to_le_bytes());
+        if let Some(notes) = self.notes.as_ref().map(encode) {
+            to.extend(u32::try_from(notes.len()).unwrap_or(u32::MAX).to_le_bytes());
+            to.extend(notes);
+            to.extend(crc32c::crc32c(&to).to_le_bytes());
+        }
         to
     }
 
@@ -134,8 +177,18 @@ impl Inventory {
             segments: (0..from.u32()?)
                 .map(|_| from.u64())
                 .collect::<Option<_>>()?,
+            notes: None,
         };
-        bytes.starts_with(&read.encode()).then_some(read)
+        let rest = bytes.strip_prefix(&read.encode()[..])?;
+        let notes = rest.split_first_chunk().and_then(|(len, rest)| {
+            postcard::from_bytes(rest.get(..u32::from_le_bytes(*len) as usize)?).ok()
+        });
+        let with_notes = Self {
+            notes,
+            ..read.clone()
+        };
+        let are_notes_intact = bytes.starts_with(&with_notes.encode());
+        Some(if are_notes_intact { with_notes } else { read })
     }
 }
 
@@ -145,6 +198,11 @@ impl Store {
     ///
     /// A later start uses this to detect an outdated index or a lost segment.
     pub(crate) fn update_inventory(&self) -> Result<(), EngineError> {
+        self.update_inventory_without(None)
+    }
+
+    /// Does the same, and omits the emptied segment that compaction is about to delete.
+    pub(crate) fn update_inventory_without(&self, emptied: Option<u64>) -> Result<(), EngineError> {
         let mut inventory = self.inventory.lock();
         let Some(inventory) = &mut *inventory else {
             return Ok(());
@@ -157,8 +215,32 @@ impl Store {
         let needed = all.filter(|(number, it)| it.live_bytes > 0 || Some(*number) == newest);
         let mut numbers = state.lost_removals.clone();
         numbers.extend(needed.map(|(number, _)| *number));
+        let notes = inventory.notes.get_or_insert_default();
+        let is_idle = |it: &u64| !numbers.contains(it) && Some(*it) != emptied;
+        notes.idle = state.segments.keys().copied().filter(is_idle).collect();
         inventory.segments = Vec::from_iter(numbers);
+        let applied = state.applied;
         drop(state);
+        let synced = applied.max(*self.synced.lock());
+        notes.synced = (synced.segment, synced.offset);
         inventory.write(&*self.disk)
+    }
+}
+
+impl Engine {
+    /// Records that the disk is stopping cleanly, and where its log ends. A restore can then tell that a copy is whole, as it can
+    /// with a backup pin.
+    ///
+    /// # Errors
+    /// `Full`, `WritesClosed`, `Io`.
+    pub async fn note_stop(&self) -> Result<(), EngineError> {
+        self.on_a_thread(|inner| {
+            inner.store.gate.check()?;
+            if let Some(inventory) = &mut *inner.store.inventory.lock() {
+                inventory.notes.get_or_insert_default().is_stopped = true;
+            }
+            inner.store.update_inventory()
+        })
+        .await
     }
 }

@@ -10,6 +10,7 @@
 pub mod anchor;
 mod availability;
 pub mod budget;
+mod catalog_copy;
 mod checkpoint;
 pub mod compare;
 mod dead_runs;
@@ -29,6 +30,7 @@ mod queue;
 mod read;
 mod reclaim;
 mod recovery;
+mod reserve;
 pub mod restore;
 pub mod salvage;
 pub mod scrub;
@@ -37,6 +39,7 @@ mod segments;
 #[cfg(test)]
 mod size;
 mod store;
+mod strays;
 mod sums;
 mod sync_times;
 pub mod testing;
@@ -72,6 +75,7 @@ use tokio::time::Instant;
 pub use index::lists::is_bare;
 pub use lookup::{FoundRow, RowLookup};
 pub use read::ListedRow;
+pub use reserve::DeleteRoom;
 pub use segment::location::BodyLocation;
 pub use sync_times::SyncTimes;
 pub use time_slice::TimeSlice;
@@ -354,7 +358,7 @@ impl Engine {
 
     /// Returns the disk's free bytes, as last measured by the writer, compaction or the probe.
     ///
-    /// The file system may report more free space. The engine counts a chunk that shares another chunk's bytes at full size,
+    /// They include those of the reserve file. The file system may also report more free space. The engine counts a chunk that shares another chunk's bytes at full size,
     /// because compaction may later give it a copy of its own.
     #[must_use]
     pub fn free_bytes(&self) -> u64 {
@@ -469,6 +473,12 @@ impl Engine {
             inner.reclaimer.free_unlinked();
             let is_pinned = || inner.store.pin.held().is_some();
             if is_pinned() {
+                // Deletes must not wait for a compaction that does not run.
+                inner
+                    .store
+                    .counters
+                    .is_reclaiming
+                    .store(false, Ordering::Relaxed);
                 return Ok(CompactReport::default());
             }
             match inner
@@ -508,7 +518,7 @@ impl Engine {
     /// Durably notes in the anchor file how far the log is synced. The writer thread does this whenever it is idle; an engine
     /// without threads needs this call instead.
     pub fn quiet(&self) {
-        wait_in_place(|| self.inner.writer.lock().as_ref().map(Writer::on_quiet));
+        wait_in_place(|| self.inner.writer.lock().as_mut().map(Writer::on_quiet));
     }
 }
 

@@ -221,6 +221,7 @@ impl Engine {
         );
         // Request a checkpoint if replaying the log has already put enough changes in memory.
         checkpointer.note_appended(0);
+        store.refill_reserve();
 
         let inner = Inner {
             queue,

@@ -11,7 +11,7 @@
 
 use crate::Engine;
 use crate::disk::Disk;
-use crate::inventory::read_file;
+use crate::inventory::{RecordedStart, read_file};
 use crate::recovery::io_failure;
 use crate::restore::RECORDED_HOLES_NAME;
 use crate::restore::lost_rows::LOST_ROWS_NAME;
@@ -23,6 +23,7 @@ use ringfort_types::extensions::encode;
 use ringfort_wire::locks::{Mutex, MutexGuard};
 use ringfort_wire::message::{PinState, PinStatus};
 use std::io::{self, IoSlice};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 const PIN_NAME: &str = "pin";
 const COPY_NAME: &str = "pin.copy";
@@ -55,6 +56,36 @@ impl PinFile {
             }
         }
         Ok(None)
+    }
+
+    /// Whether the disk has started without this pin after it was taken. The file is then left over from an earlier copy.
+    pub(crate) fn is_stale(&self, start: Option<RecordedStart>) -> bool {
+        // The pin itself has begun the segment after its last one.
+        start
+            .zip(self.segments.last())
+            .is_some_and(|(start, last)| {
+                start.pin_at_ms != Some(self.status.at_ms) && start.segment > last + 1
+            })
+    }
+
+    /// Returns the segments of the disk's pin, if that is held.
+    pub(crate) fn held_segments(
+        disk: &dyn Disk,
+        start: Option<RecordedStart>,
+    ) -> io::Result<Vec<u64>> {
+        let is_held = |it: &Self| it.status.state == PinState::Held && !it.is_stale(start);
+        let held = Self::read(disk)?.filter(is_held);
+        Ok(held.map(|it| it.segments).unwrap_or_default())
+    }
+
+    /// A pin that no restore can return to.
+    fn ended(status: PinStatus) -> Self {
+        Self {
+            status,
+            horizon: Timestamp::ZERO,
+            segments: Vec::new(),
+            layout: None,
+        }
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
@@ -110,22 +141,38 @@ pub(crate) struct PinSlot {
     status: Mutex<Option<PinStatus>>,
     /// The time of the pin that the disk started with, if that was held or broken.
     booted_with_ms: Option<u64>,
+    /// Whether the disk has had room for uploads since it was pinned or opened.
+    has_had_room: AtomicBool,
 }
 
 impl PinSlot {
-    pub(crate) fn load(disk: &dyn Disk, names: &[String]) -> Result<Self, EngineError> {
+    pub(crate) fn load(
+        disk: &dyn Disk,
+        names: &[String],
+        start: Option<RecordedStart>,
+    ) -> Result<Self, EngineError> {
         let has_file = PinFile::is_among(names);
         let pin = has_file.then(|| PinFile::read(disk)).transpose();
         let pin = pin.map_err(io_failure("read a pin"))?;
-        let status = pin.flatten().map(|it| it.status);
-        // If the disk was just restored from a backup, delete the backup's pin file. Otherwise an operator could restore to that
+        let status = pin
+            .flatten()
+            .filter(|it| !it.is_stale(start))
+            .map(|it| it.status);
+        // If the disk was just restored from a backup, end the backup's pin. Otherwise an operator could restore to that
         // pin a second time, which would undo all writes made from now on.
         let status = status.filter(|it| it.state != PinState::Restored);
         // Without the record of a restore's holes, any pin would pass for whole.
         let has_holes = names.iter().any(|it| it == RECORDED_HOLES_NAME);
         let status = status.filter(|_| !has_holes);
         if has_file && status.is_none() {
-            PinFile::remove(disk).map_err(io_failure("remove a pin"))?;
+            let ended = PinFile::ended(PinStatus {
+                at_ms: 0,
+                until_ms: 0,
+                disks: 0,
+                state: PinState::Dismissed,
+            });
+            let written = ended.write(disk).or_else(|_| PinFile::remove(disk));
+            written.map_err(io_failure("end a pin"))?;
         }
         let is_of_restore =
             |it: &&String| [LOST_ROWS_NAME, RECORDED_HOLES_NAME].contains(&it.as_str());
@@ -135,9 +182,14 @@ impl PinSlot {
         }
         Ok(Self {
             booted_with_ms: status.filter(awaits_unpin).map(|it| it.at_ms),
+            has_had_room: AtomicBool::new(false),
             changing: Mutex::new(()),
             status: Mutex::new(status),
         })
+    }
+
+    pub(crate) fn at_ms(&self) -> Option<u64> {
+        self.status.lock().map(|it| it.at_ms)
     }
 
     pub(crate) fn held(&self) -> Option<PinStatus> {
@@ -158,7 +210,7 @@ impl PinSlot {
     }
 }
 
-/// Whether a pin that a disk has started with still waits for the operator. It cannot expire, but a full disk breaks it.
+/// Whether a pin that a disk has started with still waits for the operator. It cannot expire, but a lack of space breaks it.
 fn awaits_unpin(pin: &PinStatus) -> bool {
     matches!(pin.state, PinState::Held | PinState::Broken)
 }
@@ -176,12 +228,7 @@ impl Store {
             && let Some(state) = next(status)
         {
             status.state = state;
-            let mut ended = PinFile {
-                status,
-                horizon: Timestamp::ZERO,
-                segments: Vec::new(),
-                layout: None,
-            };
+            let mut ended = PinFile::ended(status);
             if matches!(state, PinState::Expired | PinState::Broken)
                 && let Some(held) = PinFile::read(&*self.disk).map_err(io_failure("read a pin"))?
             {
@@ -212,7 +259,7 @@ impl Engine {
         until_ms: u64,
         layout: Option<Layout>,
     ) -> Result<PinStatus, EngineError> {
-        if self.is_full() {
+        if self.free_bytes() < self.inner.store.left_for_deletes() {
             return Err(EngineError::Full);
         }
         self.on_a_thread(move |inner| {
@@ -256,6 +303,8 @@ impl Engine {
                 layout,
             };
             pin.write(&*store.disk).map_err(io_failure("write a pin"))?;
+            let has_room = store.unclaimed_bytes() >= store.options.reserve_bytes;
+            store.pin.has_had_room.store(has_room, Ordering::Relaxed);
             *store.pin.status.lock() = Some(status);
             Ok(status)
         })
@@ -270,13 +319,30 @@ impl Engine {
         status.filter(|it| awaits_unpin(it) && Some(it.at_ms) == slot.booted_with_ms)
     }
 
-    /// Ends the backup pin (which pauses compaction) if it has expired or the disk is full. Returns the status of the most recent
-    /// pin, even if it has ended.
+    /// Ends the pin that the disk has started with, because the rest of its cluster has gone on without that pin.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub async fn dismiss_pin(&self, at_ms: u64) -> Result<(), EngineError> {
+        let next = move |pin: PinStatus| (pin.at_ms == at_ms).then_some(PinState::Dismissed);
+        self.on_a_thread(move |inner| inner.store.end_pin(next).map(drop))
+            .await
+    }
+
+    /// Ends the backup pin (which pauses compaction) if it has expired or the disk has become full. Returns the status of the most
+    /// recent pin, even if it has ended.
+    ///
+    /// A disk that was full already loses no upload to its pin. It keeps the pin until deletes need the room.
     ///
     /// # Errors
     /// `Io`.
     pub async fn check_pin(&self, now_ms: u64) -> Result<Option<PinStatus>, EngineError> {
-        let is_full = self.is_full();
+        let store = &self.inner.store;
+        let had_room = store
+            .pin
+            .has_had_room
+            .fetch_or(!self.is_full(), Ordering::Relaxed);
+        let is_full = (had_room && self.is_full()) || self.free_bytes() < store.left_for_deletes();
         let may_expire = self.booted_pin().is_none();
         let next = move |pin: PinStatus| match pin.state {
             PinState::Held if now_ms >= pin.until_ms && may_expire => Some(PinState::Expired),

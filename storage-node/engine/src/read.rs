@@ -41,7 +41,7 @@ impl Engine {
         Ok(found.map(|(row, segment)| stored(row, segment)))
     }
 
-    /// Reads a row's inline body, and verifies its checksums.
+    /// Reads a row's inline body, and verifies its checksums. A damaged record of the catalog comes from its second copy.
     ///
     /// # Errors
     /// `Corrupt` if it does not read back.
@@ -54,18 +54,20 @@ impl Engine {
         {
             return Ok(body);
         }
-        self.blocking(move |_| {
+        let row = row.clone();
+        self.blocking(move |inner| {
             let what = "a row's body";
-            let Some(segment) = at.segment else {
-                return Err(corrupt(what, &at.record));
+            let body = at.skip..at.record.payload_len;
+            let read = match &at.segment {
+                Some(it) => read_payload(&*it.file, &it.salt, &at.record, body, what),
+                None => Err(corrupt(what, &at.record)),
             };
-            read_payload(
-                &*segment.file,
-                &segment.salt,
-                &at.record,
-                at.skip..at.record.payload_len,
-                what,
-            )
+            match read {
+                Err(error @ EngineError::Corrupt { .. }) => {
+                    inner.copied_body(&row, &at.record).ok_or(error)
+                }
+                read => read,
+            }
         })
         .await
     }

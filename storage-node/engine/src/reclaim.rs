@@ -198,6 +198,10 @@ impl Compactor {
             self.aside.lock().postpone(at);
         }
         self.free_unlinked();
+        if done.as_ref().is_ok_and(|report| report.bytes_freed > 0) {
+            // Be quicker than the program that has filled the disk.
+            self.store.refill_reserve();
+        }
         // Charge the copying to compaction's share of disk time. This does not happen automatically, because the writer thread
         // does the writing, and that thread has no account.
         let copied = done.as_ref().map_or(0, |report| report.bytes_copied);
@@ -366,7 +370,7 @@ impl Compactor {
     fn choose(&self) -> Option<Cursor> {
         let options = &self.store.options;
         let free = self.store.ask_free_bytes();
-        let room = free.saturating_sub(options.left_by_compaction());
+        let room = free.saturating_sub(self.store.left_by_compaction());
         let may_erase_holes = !self.store.must_keep_holes();
         let state = self.store.state.read();
         let emptied = self.emptied.lock();
@@ -530,7 +534,7 @@ impl Compactor {
             self.checkpointer.run_one()?;
         }
         self.store.anchor_past(segment.number)?;
-        self.store.update_inventory()?;
+        self.store.update_inventory_without(Some(segment.number))?;
         invariant!(
             self.is_stored_as_empty(segment.number),
             "segment {} is deleted before a checkpoint has stored it as empty",

@@ -24,9 +24,11 @@
 //! segment. At its end, it corrects for removal records that compaction has reordered (`removals.rs`), and replaces the old
 //! index (`rebuild.rs`).
 
+mod alone;
 mod holes;
 mod load;
 pub(crate) mod missing;
+pub(crate) mod postponed;
 mod rebuild;
 mod removals;
 mod reread;
@@ -45,8 +47,8 @@ use super::segment::scan::Record;
 use super::segment::writer::{Writer, write_end_marker};
 use super::store::{ApplyOutcome, DOUBT_NAME, DurableRecord, Store};
 use super::types::{EngineError, EngineOptions, PartitionFacts, RecoveryReport};
-use crate::disk::Disk;
 use crate::disk::watchdog::Watchdog;
+use crate::disk::{Disk, is_full};
 use crate::index::redb_index::RENEWED_NAME;
 use crate::pin::remove_if_there;
 use crate::scrub::CorruptLocation;
@@ -80,11 +82,20 @@ pub(crate) fn io_failure(what: &str) -> impl Fn(io::Error) -> EngineError {
     }
 }
 
+/// Like [`io_failure`], but tells a lack of space apart.
+fn write_failure(what: &str) -> impl Fn(io::Error) -> EngineError {
+    let other = io_failure(what);
+    move |error| match is_full(&error) {
+        true => EngineError::Full,
+        false => other(error),
+    }
+}
+
 fn lost(what: String, place: String) -> EngineError {
     EngineError::Corrupt {
         what: format!("{what}: the identity of this disk is lost"),
         place: format!(
-            "{place}. Put the file back if you can. If no other replica has the data, stop every node, and run `ringfort cluster restore` on each"
+            "{place}. Put the file back if you can. If no other replica has the data, stop every node, and run `ringfort cluster restore --pin none` on each; for a backup, leave out --pin"
         ),
     }
 }
@@ -109,6 +120,13 @@ pub(crate) fn open(
             Ok(mut opened) => {
                 opened.report.is_index_kept = is_index_kept && rebuild.is_none();
                 return Ok(opened);
+            }
+            Err(Stop::Failed(EngineError::Full)) if rebuild.is_none() => {
+                return match Recovery::begin(disk, watchdog, options, None) {
+                    Ok(recovery) => recovery.postpone(),
+                    Err(Stop::Failed(error)) => Err(error),
+                    Err(Stop::Doubt(_) | Stop::KeepIndex) => Err(EngineError::Full),
+                };
             }
             Err(Stop::Failed(error)) => return Err(error),
             Err(Stop::KeepIndex) => {
@@ -199,25 +217,31 @@ impl Recovery {
         }
     }
 
-    fn run(&mut self) -> Result<Writer, Stop> {
-        let segments: Vec<Arc<SegmentFile>> = {
-            let state = self.store.state.read();
-            let above = state.segments.range(self.from.segment..);
-            above
-                .map(|(_, segment)| Arc::clone(&segment.file))
-                .collect()
-        };
+    fn segments_to_replay(&self) -> Vec<Arc<SegmentFile>> {
+        let state = self.store.state.read();
+        let above = state.segments.range(self.from.segment..);
+        above.map(|(_, it)| Arc::clone(&it.file)).collect()
+    }
 
+    fn has_found_damage(&self, survey: &LogSummary) -> bool {
+        !survey.bad_payloads.is_empty() || !self.missing.is_empty() || self.gives_up_all
+    }
+
+    fn run(&mut self) -> Result<Writer, Stop> {
+        let segments = self.segments_to_replay();
         let mut survey = self.survey(&segments)?;
+        if self.mend_headers(&survey)? {
+            survey = self.survey(&segments)?;
+        }
         let cut = self.judge(&segments, &mut survey)?;
         self.report_new_holes(&survey);
         if self.must_keep_index(&survey) {
             return Err(Stop::KeepIndex);
         }
+        survey.copied = self.copies_of_damage(&survey, cut);
         self.warn_of_losses(cut);
         *self.store.synced.lock() = survey.known;
-        self.has_unrecorded_damage =
-            !survey.bad_payloads.is_empty() || !self.missing.is_empty() || self.gives_up_all;
+        self.has_unrecorded_damage = self.has_found_damage(&survey);
 
         // An ordinary replay may write checkpoints, which rely on the run id and on closed segments. A rebuild changes neither
         // until it has replayed the log, so that an interruption leaves the disk as it was.
@@ -236,6 +260,7 @@ impl Recovery {
         }
 
         let mut facts = self.name_missing()?;
+        facts.extend(self.rescue_catalog(&survey)?);
         if self.gives_up_all {
             facts.extend(self.end_all_identities(&survey));
         }
@@ -291,10 +316,15 @@ impl Recovery {
         {
             self.store.update_inventory()?;
         }
+        self.note_losses();
+        Ok(())
+    }
+
+    /// Tells compaction and the report what this start and earlier ones have found lost. Writes nothing.
+    fn note_losses(&mut self) {
         self.store.state.write().schedule_lost_removals(0);
         self.protect_holes();
         self.report.lost_partitions = lost_partitions(&self.store);
-        Ok(())
     }
 
     /// Durably truncates and closes the segments that a crash left open, before anything new is appended.
@@ -348,7 +378,7 @@ impl Recovery {
                     segment.file.sync()?;
                     write_end_marker(&segment, offset, sequence, survey.known)
                 };
-                end = close_segment().map_err(io_failure("close a segment"))?;
+                end = close_segment().map_err(write_failure("close a segment"))?;
             }
 
             let mut state = self.store.state.write();
@@ -369,7 +399,8 @@ impl Recovery {
         cut: Option<Position>,
     ) -> Result<Vec<TailRecord>, EngineError> {
         let log = Log::new(segments, survey, cut);
-        self.removals = Removals::of(&survey.bad_payloads);
+        let copied = survey.copied.values().map(|it| &it.record);
+        self.removals = Removals::of(survey.bad_payloads.iter().chain(copied));
 
         let mut tail = Vec::new();
         for (done, segment) in segments.iter().enumerate() {

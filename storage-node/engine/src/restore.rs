@@ -25,7 +25,7 @@ use crate::disk::Disk;
 use crate::hole_list::HOLES_NAME;
 use crate::index::place::forget_index;
 use crate::index::redb_index::INDEX_NAME;
-use crate::inventory::read_file;
+use crate::inventory::{Notes, read_file};
 use crate::pin::{remove_if_there, replace_file};
 use crate::recovery::wiped_after;
 use crate::salvage::LogItem;
@@ -36,6 +36,7 @@ use crate::segment::record_format::{
 };
 use crate::segment::scan::{Record, ScanItem, Scanner};
 use crate::segment::writer::write_end_marker;
+use crate::strays::{self, STRAY_PREFIX};
 use lost_rows::LostRows;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{ClusterId, DiskId, PartitionId};
@@ -56,13 +57,11 @@ const SET_ASIDE_PREFIX: &str = "unpinned-";
 /// How the backup copy of a disk was made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CopyKind {
-    /// The files were copied one by one while the disk was in use. Anything may be missing.
-    Live,
-    /// The files were copied while a backup pin kept the segments unchanged. The disk returns to the moment of the pin.
+    /// The disk returns to the moment of its backup pin, as with `Auto`. A copy without a pin or with damage is refused.
     Pinned,
-    /// All files were copied at one instant, or while the disk was stopped. Such a copy needs no repair.
+    /// The operator vouches that these are the original files, so they are neither read nor repaired.
     Atomic,
-    /// The copy itself tells: it counts as `Pinned` if it has a pin, and otherwise as `Live`. Damage is listed, but never refused.
+    /// The copy itself tells: the disk returns to its pin if it has one, and otherwise keeps its whole log. Damage is listed, but never refused.
     Auto(PinChoice),
 }
 
@@ -178,7 +177,21 @@ impl DiskCopy {
     #[must_use]
     pub fn is_whole(&self) -> bool {
         let is_atomic = self.selection.kind == CopyKind::Atomic;
-        self.holes.is_empty() && (is_atomic || self.selection.used_pin().is_some())
+        let is_stopped = self.selection.is_stopped && self.is_gapless();
+        self.holes.is_empty() && (is_atomic || is_stopped || self.selection.used_pin().is_some())
+    }
+
+    /// Whether the copy is known to have the disk's whole log up to some moment, as after a crash. Other disks may have been
+    /// copied at other moments.
+    #[must_use]
+    pub fn is_gapless(&self) -> bool {
+        self.holes.is_empty() && self.selection.has_every_segment()
+    }
+
+    /// Corrects what the inventory says about a clean stop. `is_stopped` gets the inventory's answer, or `None` if an earlier
+    /// release has written it.
+    pub fn review_stop(&mut self, is_stopped: impl FnOnce(Option<bool>) -> bool) {
+        self.selection.is_stopped = is_stopped(self.selection.notes().map(|it| it.is_stopped));
     }
 
     /// Returns what the merge needs to know about this restore.
@@ -187,7 +200,7 @@ impl DiskCopy {
         match self.selection.kind {
             CopyKind::Auto(_) if self.hides_records => Preparation::AutoWithHoles,
             CopyKind::Auto(_) => Preparation::Auto,
-            CopyKind::Live | CopyKind::Pinned | CopyKind::Atomic => Preparation::Manual,
+            CopyKind::Pinned | CopyKind::Atomic => Preparation::Manual,
         }
     }
 
@@ -398,7 +411,7 @@ impl DiskCopy {
             // If the backup has no index file, force a rebuild. An index on another device was not copied at the same instant as
             // the log, so the two may not match.
             if !disk.list()?.iter().any(|name| name == INDEX_NAME) {
-                forget_index(disk)?;
+                self.drop_index()?;
             }
             return Ok(self.holes);
         }
@@ -414,7 +427,7 @@ impl DiskCopy {
         remove_if_there(disk, HOLES_NAME)?;
         disk.sync_directory()?;
         self.record_findings()?;
-        forget_index(disk)?;
+        self.drop_index()?;
 
         if let Some(pin) = self.selection.used_pin() {
             horizon = pin.horizon;
@@ -471,11 +484,30 @@ impl DiskCopy {
         Anchor::create(disk, facts).map(|()| self.holes)
     }
 
+    /// Makes the next start rebuild the index. That empties the inventory's list, so its strays are set aside first. The inventory
+    /// keeps what a repeated restore must know.
+    fn drop_index(&self) -> io::Result<()> {
+        let Selection {
+            disk, log, kept, ..
+        } = &self.selection;
+        let strays = log.strays.iter().copied();
+        let strays = strays.filter(|it| kept.binary_search(it).is_err());
+        strays::set_aside(&**disk, STRAY_PREFIX, strays)?;
+
+        let synced = log.synced().filter(|_| self.is_gapless());
+        let notes = Notes {
+            synced: synced.map_or((0, 0), |it| (it.segment, it.offset)),
+            is_stopped: self.selection.is_stopped,
+            idle: Vec::new(),
+            start: self.selection.notes().and_then(|it| it.start),
+        };
+        forget_index(&**disk, Some(notes))
+    }
+
     /// Stores what a repeated restore must know, because the repair makes a damaged segment look intact.
     fn record_findings(&self) -> io::Result<()> {
         let disk = &*self.selection.disk;
-        let preparation = self.preparation();
-        if preparation == Preparation::AutoWithHoles {
+        if self.preparation() == Preparation::AutoWithHoles {
             replace_file(disk, RECORDED_HOLES_NAME, self.holes.join("\n").as_bytes())?;
             self.lost.save(disk)?;
         }
@@ -483,32 +515,17 @@ impl DiskCopy {
             return Ok(());
         };
 
-        // Any other restore keeps no such file, so a repeat could not tell what was lost. It gives up a pin that it has to repair.
-        let gaps = self.gaps.iter().map(|it| it.0);
-        let mut mended = gaps.chain(self.open_ends.iter().map(|it| it.0));
-        if preparation == Preparation::Manual && mended.any(|it| pin.segments.contains(&it)) {
-            pin.status.state = PinState::Dismissed;
-        } else if self.selection.valid_pin().is_some() {
+        if self.selection.valid_pin().is_some() {
             pin.status.state = PinState::Restored;
         }
         pin.write(disk)
     }
 
     /// Renames every segment that is not `pinned`, instead of deleting it: it may hold the only copy of writes made after the pin.
-    ///
-    /// Such a segment may also be older than the pin. For example, rsync without `--delete` keeps files that compaction has deleted.
     fn set_aside_others(&self, pinned: &[u64]) -> io::Result<()> {
-        let names = self.selection.disk.list()?;
         let is_other = |it: &u64| pinned.binary_search(it).is_err();
-        for number in self.selection.log.segments().into_iter().filter(is_other) {
-            let name = segment_name(number);
-            let mut aside = format!("{SET_ASIDE_PREFIX}{name}");
-            while names.contains(&aside) {
-                aside.push('+');
-            }
-            self.selection.disk.rename(&name, &aside)?;
-        }
-        Ok(())
+        let others = self.selection.log.segments().into_iter().filter(is_other);
+        strays::set_aside(&*self.selection.disk, SET_ASIDE_PREFIX, others)
     }
 }
 

@@ -4,12 +4,13 @@
 //! superseded and removed records: its caller decides which ones count.
 
 use crate::anchor::Anchor;
+use crate::catalog_copy;
 use crate::disk::Disk;
 use crate::disk::handle_cache::FileHandleCache;
 use crate::disk::sectors::confirming;
 use crate::index::rows::{RowTable, row_key};
 use crate::index::{self, IndexError, Snapshot};
-use crate::inventory::Inventory;
+use crate::inventory::{Inventory, mismatch};
 use crate::recovery::missing::missing_segments;
 use crate::restore::lost_rows::LostRows;
 use crate::segment::file::{SegmentFile, ids_in_header, segment_name, segment_number};
@@ -18,10 +19,11 @@ use crate::segment::reader::{corrupt, read_meta, read_payload};
 use crate::segment::record_format::COMMIT_ALIGN;
 pub use crate::segment::record_format::entry::{Entry, FactKey};
 use crate::segment::scan::{ScanItem, Scanner};
+use crate::strays;
 use crate::types::EngineError;
 use bytes::Bytes;
 use ringfort_ring::id::{ClusterId, DiskId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::{Bound, Range};
 use std::sync::Arc;
@@ -34,7 +36,11 @@ const ROWS_AT_ONCE: usize = 1_000;
 pub struct LogReader {
     disk: Arc<dyn Disk>,
     ids: (DiskId, ClusterId),
+    /// All segment files, strays included.
     segments: BTreeMap<u64, SegmentFile>,
+    /// The segment files that are not part of the log.
+    pub(crate) strays: BTreeSet<u64>,
+    pub(crate) inventory: Option<Inventory>,
     has_anchor: bool,
     /// The position up to which the log is known to be synced. Bad bytes before it are damage. Bad bytes after it are a write
     /// that a crash interrupted, and that was never acknowledged.
@@ -91,11 +97,24 @@ impl LogReader {
         let segments: BTreeMap<u64, SegmentFile> = numbers()
             .map(|it| (it, SegmentFile::listed(&files, disk_id, cluster, it, 0)))
             .collect();
-        let proven = segments.values().rev().find_map(last_synced);
+        let inventory = Inventory::read(&*disk).ok().flatten();
+        // A file that cannot be read must not hide the others. The scan reports it.
+        let strays = strays::find(&*disk, (disk_id, cluster), inventory.as_ref(), &numbers().collect())
+            .inspect_err(|error| tracing::warn!(%error, "cannot tell which segments are left over from earlier copies"))
+            .unwrap_or_default();
+        let own = segments.values().filter(|it| !strays.contains(&it.number));
+        let noted = inventory.as_ref().and_then(|it| it.notes.as_ref());
+        let noted = noted.map(|it| Position {
+            segment: it.synced.0,
+            offset: it.synced.1,
+        });
+        let proven = own.rev().find_map(last_synced).max(noted);
         Ok(Some(Self {
             disk,
             ids: (disk_id, cluster),
             segments,
+            strays,
+            inventory,
             has_anchor: anchor.is_some(),
             synced: proven.max(anchor.map(|it| it.synced)).unwrap_or_default(),
         }))
@@ -114,10 +133,11 @@ impl LogReader {
         self.has_anchor.then_some(self.synced)
     }
 
-    /// Returns the numbers of the log's segments, in order.
+    /// Returns the numbers of the log's segments, in order. Omits files that are left over from earlier copies.
     #[must_use]
     pub fn segments(&self) -> Vec<u64> {
-        self.segments.keys().copied().collect()
+        let all = self.segments.keys().copied();
+        all.filter(|it| !self.strays.contains(it)).collect()
     }
 
     /// The name of a segment's file.
@@ -171,11 +191,19 @@ impl LogReader {
         Ok(())
     }
 
-    /// A record and its payload, checked against their checksums.
+    /// A record and its payload, checked against their checksums. A damaged record of the catalog comes from its second copy.
     ///
     /// # Errors
     /// `Corrupt`, `Io`.
     pub fn read(&self, at: &Location) -> Result<(Entry, Bytes), EngineError> {
+        self.read_original(at).or_else(|error| {
+            let found = catalog_copy::find(&*self.disk, self.ids, &|_, _, it| it.location == *at);
+            let copied = found.into_values().next().ok_or(error)?;
+            Ok((copied.record.entry, copied.payload))
+        })
+    }
+
+    fn read_original(&self, at: &Location) -> Result<(Entry, Bytes), EngineError> {
         let what = "a record";
         let segment = self
             .segments
@@ -192,15 +220,17 @@ impl LogReader {
     /// # Errors
     /// Why the index cannot be read.
     pub fn missing_segments(&self) -> Result<Vec<u64>, String> {
-        let there = self.segments.keys().copied().collect();
-        let newest = self.segments.keys().next_back().copied().unwrap_or(0);
-        let inventory = Inventory::read(&*self.disk).ok().flatten();
+        let newest = self.segments().last().copied().unwrap_or(0);
+        let there = self.segments.range(..=newest).map(|it| *it.0).collect();
+        let inventory = self.inventory.as_ref();
         let by_index = self.index().and_then(|index| {
             let listed = index.segments().map_err(describe)?;
             Ok(match index.checkpoint().map_err(describe)? {
-                Some(checkpoint) => {
-                    missing_segments(listed, &checkpoint, inventory.as_ref(), &there)
-                }
+                Some(checkpoint) => match mismatch(&checkpoint, self.ids.0, inventory) {
+                    // The file is left over from an earlier copy, or was copied at another time.
+                    Some(why) => return Err(why.to_owned()),
+                    None => missing_segments(listed, &checkpoint, inventory, &there),
+                },
                 // The index has no checkpoint yet. Compaction deletes nothing before the first one, so every gap in the numbers
                 // is a missing segment.
                 None => (1..newest).filter(|it| !there.contains(it)).collect(),

@@ -127,6 +127,10 @@ pub(crate) struct Counters {
     pub(crate) has_all_segments: AtomicBool,
     /// Whether the last probe could reach the disk, but not its index on another device.
     pub(crate) is_index_away: AtomicBool,
+    /// Whether the disk has opened without the room to finish its recovery, and has written no record since.
+    pub(crate) is_postponed: AtomicBool,
+    /// How many bytes the reserve file should hold.
+    pub(crate) reserve_file_bytes: AtomicU64,
     pub commits: AtomicU64,
     pub records: AtomicU64,
     pub(crate) bytes_appended: AtomicU64,
@@ -160,6 +164,9 @@ pub struct Store {
     pub(crate) compacting: Mutex<Option<u64>>,
     /// Whether the cluster expects nothing of this disk. See [`crate::Engine::set_spare`].
     pub(crate) is_spare: AtomicBool,
+    /// Whether this disk's data has no other replica. See [`crate::Engine::set_alone`].
+    pub(crate) is_alone: AtomicBool,
+    pub(crate) catalog_copy: crate::catalog_copy::CatalogCopy,
     pub synced: Mutex<Position>,
     pub anchor: Mutex<Anchor>,
     /// The disk's record of which segments it needs and which index it trusts. Is `None` until the index is upgraded. Lock it before
@@ -300,10 +307,11 @@ impl Store {
         self.state.read().segments.totals().unclaimed(free)
     }
 
-    /// Queries the disk for its free bytes.
+    /// Queries the disk for its free bytes, including those of the reserve file.
     pub(crate) fn ask_free_bytes(&self) -> u64 {
         // If the query fails, assume there is space: the write itself will fail if not.
         let free = self.disk.free_bytes().unwrap_or(u64::MAX);
+        let free = free.saturating_add(self.reserved_bytes());
         self.counters.free_bytes.store(free, Ordering::Relaxed);
         // A file system can grow. If the query fails, keep the old size.
         if let Ok(total) = self.disk.total_bytes() {

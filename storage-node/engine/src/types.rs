@@ -221,6 +221,8 @@ pub struct KnownLayout {
     pub version: u64,
     /// The number of partitions.
     pub partitions: u32,
+    /// Whether the layout keeps only one replica, so that no other disk can repair this one.
+    pub is_alone: bool,
 }
 
 impl From<&Layout> for KnownLayout {
@@ -228,6 +230,7 @@ impl From<&Layout> for KnownLayout {
         Self {
             version: layout.version,
             partitions: layout.partition_count(),
+            is_alone: layout.replicas == 1,
         }
     }
 }
@@ -257,6 +260,8 @@ pub struct EngineOptions {
     pub reserve_bytes: u64,
     /// Whether [`EngineOptions::fitted_to`] lowers the reserve of a small disk (default false).
     pub fits_reserve: bool,
+    /// Whether the last part of the reserve is an allocated file, which other programs cannot take (default false; true in a node).
+    pub keeps_reserve_file: bool,
     /// Cache of the index file, in bytes (default 8 MiB).
     pub index_cache_bytes: usize,
     /// A separate folder for this disk's index, usually on an SSD. [`Engine::upgrade_index`](crate::Engine::upgrade_index) moves
@@ -296,10 +301,6 @@ pub struct EngineOptions {
     pub driven_read_takes: Duration,
 }
 
-/// The `left_by_*` methods return how many bytes each kind of write must leave free.
-///
-/// Deletes and compaction have to write before they can free any space. If other writes could use the last free bytes, a full
-/// disk would stay full forever.
 impl EngineOptions {
     /// Adapts the options to a disk of `total_bytes`. If `fits_reserve` is set, the reserve shrinks to an eighth of the disk, but
     /// not below 64 MiB, which leaves room for compacting a whole chunk.
@@ -316,31 +317,6 @@ impl EngineOptions {
     /// This limit is meant for repair. Clients are already refused when less than the whole reserve is free.
     pub(crate) fn left_by_bodies(&self) -> u64 {
         self.reserve_bytes / 2
-    }
-
-    /// Returns how many bytes must stay free when a small row, such as a delete, is written.
-    ///
-    /// `is_reclaiming` says whether compaction has garbage to reclaim. If so, small rows must leave room for compaction, which
-    /// copies up to a whole segment before it frees any space.
-    ///
-    /// If not, only further deletes can create garbage and so free space. Small rows may then use compaction's room.
-    pub(crate) fn left_by_small_rows(&self, is_reclaiming: bool) -> u64 {
-        match is_reclaiming {
-            true => self.reserve_bytes / 8 * 3,
-            false => self.left_by_compaction(),
-        }
-    }
-
-    /// Returns how many bytes compaction must leave free. They are needed for the checkpoint that must be written before an
-    /// emptied segment can be deleted.
-    pub(crate) fn left_by_compaction(&self) -> u64 {
-        self.reserve_bytes / 8
-    }
-
-    /// Returns the free bytes at which compaction abandons a segment that no longer fits. The disk needs them to record a new
-    /// layout, without which it cannot hand over its partitions and delete them.
-    pub(crate) fn left_by_copies(&self) -> u64 {
-        self.left_by_compaction() / 2
     }
 
     /// Returns the maximum size of a new segment on a disk with `free` bytes left. Segments are kept small enough that a full
@@ -381,6 +357,7 @@ impl Default for EngineOptions {
             checkpoint_table_bytes: 24 << 20,
             reserve_bytes: 1024 * MIB,
             fits_reserve: false,
+            keeps_reserve_file: false,
             index_cache_bytes: 8 << 20,
             index_folder: None,
             boot: [0; 16],

@@ -9,13 +9,16 @@
 
 use crate::node::Node;
 use crate::replica::DiskReplica;
+use futures_util::future::join_all;
 use ringfort_ring::control::place;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, Era, NodeId};
-use ringfort_ring::layout::Layout;
+use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_types::id::Payload;
 use ringfort_wire::blocking::spawn_blocking;
-use ringfort_wire::message::{ClaimAnswer, ClaimDisksRequest, DiskFault};
+use ringfort_wire::message::{
+    ClaimAnswer, ClaimDisksRequest, DiskFault, PinRequest, PinState, PinStatus,
+};
 use ringfort_wire::transport::{Lane, Transport, call};
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +45,8 @@ pub(crate) async fn claim_disk(
     let mut turn = 0_usize;
     let mut was_told = false;
 
-    loop {
+    // A resumed start is confirmed from the beginning.
+    while !disk.start().is_resumed() {
         let named = layouts.wait_for(|layout| {
             let layout = layout.as_ref();
             layout.is_some_and(|layout| layout.disk(disk.id()).is_some())
@@ -110,6 +114,58 @@ pub(crate) async fn claim_disk(
                 tokio::time::sleep(PAUSE).await;
             }
         }
+    }
+}
+
+/// Ends the backup pin that `disk` has started with, if the rest of its cluster has gone on without it.
+///
+/// Such a pin says that the whole cluster may be a backup that has booted, so it holds all deletions. That is wrong if only this
+/// disk comes from a snapshot, or has missed the pin's end. In a booted backup, the other disks have started with the pin too.
+pub(crate) async fn end_outdated_pin(
+    disk: &DiskReplica,
+    transport: &dyn Transport,
+    layout: Option<&Layout>,
+) {
+    let Some((own, layout)) = disk.engine().booted_pin().zip(layout) else {
+        return;
+    };
+    // An old copy is refilled, so its pin is of no use even if the others still hold theirs.
+    let request = match disk.start().was_old_copy() {
+        true => PinRequest::ShowBooted,
+        false => PinRequest::Show,
+    };
+    let is_past = |pin: Option<PinStatus>| match pin {
+        Some(pin) if pin.at_ms == own.at_ms => {
+            matches!(pin.state, PinState::Released | PinState::Dismissed)
+        }
+        Some(pin) => pin.at_ms > own.at_ms,
+        None => request == PinRequest::ShowBooted,
+    };
+    let ask = |node| {
+        call(
+            transport,
+            node,
+            Lane::Metadata,
+            request,
+            Payload::new(),
+            DECIDE_WITHIN,
+        )
+    };
+    let replies = join_all(layout.nodes.iter().map(|it| ask(it.id))).await;
+    let pins = replies.into_iter().flatten().flat_map(|it| it.0.disks);
+    let past = Vec::from_iter(pins.filter_map(|(id, pin)| is_past(pin.ok()?).then_some(id)));
+
+    let used = layout
+        .disks
+        .iter()
+        .filter(|it| it.standing != DiskStanding::Out);
+    let others = Vec::from_iter(used.filter(|it| it.id != disk.id()));
+    let witnesses = others.iter().filter(|it| past.contains(&it.id)).count();
+    if witnesses > 0
+        && witnesses * 2 >= others.len()
+        && let Err(error) = disk.engine().dismiss_pin(own.at_ms).await
+    {
+        tracing::warn!(%error, disk = %disk.id(), "cannot end a pin that the other disks no longer have");
     }
 }
 
@@ -200,7 +256,7 @@ async fn reset_old_copy(
 fn refuse_old_copy(disk: &DiskReplica) {
     const WHY: &str = "this is an old copy of a disk that has run since the copy was made, and too few others hold \
                        its partitions to restore them: bring back its newer copy, or the other disks. If you \
-                       restored a backup, stop every node and run `ringfort cluster restore --auto` on each";
+                       restored a backup, stop every node and run `ringfort cluster restore` on each";
     if disk.why_out_of_service().is_none() {
         tracing::error!(disk = %disk.id(), "{WHY}");
         disk.start().refuse(DiskFault::OldCopy, WHY.to_owned());

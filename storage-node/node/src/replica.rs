@@ -21,7 +21,7 @@ mod learner;
 mod lines;
 mod links;
 pub(crate) mod list;
-mod live_copy;
+pub(crate) mod live_copy;
 mod members;
 mod missing;
 mod parts;
@@ -42,7 +42,7 @@ use lines::PrepareQueues;
 use members::Members;
 use rebuild_queue::RebuildQueue;
 use ringfort_engine::{
-    CompactReport, CorruptContent, Engine, EngineError, Mutation, RecoveryReport,
+    CompactReport, CorruptContent, DeleteRoom, Engine, EngineError, Mutation, RecoveryReport,
 };
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::control::place;
@@ -395,6 +395,11 @@ impl DiskReplica {
         let mut words = Vec::new();
         if self.engine().is_resting() {
             words.push(DiskNote::Resting.line().to_owned());
+        }
+        match self.engine().delete_room() {
+            DeleteRoom::Enough => {}
+            DeleteRoom::AfterCompaction => words.push(DiskNote::DeletesWait.line().to_owned()),
+            DeleteRoom::Spent => words.push(DiskNote::NoRoomToDelete.line().to_owned()),
         }
         if self.inner.start.was_old_copy() {
             words.push(

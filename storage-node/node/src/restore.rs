@@ -1,8 +1,9 @@
 //! Prepares the copy of one disk for the merge: repairs its files, and marks it as restored. Everything here blocks.
 
+use crate::replica::live_copy::{has_stopped, is_live_copy};
 use ringfort_control::{disk_layout, file};
 use ringfort_engine::restore::DiskCopy;
-use ringfort_ring::layout::Layout;
+use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_wire::message::{Preparation, RestoreMark};
 use std::path::{Path, PathBuf};
 
@@ -12,13 +13,31 @@ pub struct PreparedDisk {
     pub folder: PathBuf,
     pub copy: DiskCopy,
     pub mark: RestoreMark,
+    /// Whether the copy is known to have all that the disk had at its pin, at its stop, or at one moment of its run.
+    pub is_whole: bool,
 }
 
 impl PreparedDisk {
     /// Works out the mark, without writing. `newest` is the newest layout in the node's backup. It also stands in for a layout
     /// that the disk has lost.
     #[must_use]
-    pub fn plan(folder: &Path, copy: DiskCopy, newest: &Layout) -> Self {
+    pub fn plan(folder: &Path, mut copy: DiskCopy, newest: &Layout) -> Self {
+        // A file copy that has run without a restore no longer knows what it lacked.
+        let mut has_run_as_copy = false;
+        copy.review_stop(|noted| {
+            has_run_as_copy = noted == Some(true) && is_live_copy(folder);
+            noted.unwrap_or_else(|| has_stopped(folder))
+        });
+        // Running disks are not copied at the same moment, so a row on one may lack its body on another.
+        let used = newest
+            .disks
+            .iter()
+            .filter(|it| it.standing != DiskStanding::Out);
+        let is_whole = match copy.selection().returns_to_ms() {
+            None if has_run_as_copy => false,
+            _ => copy.is_whole() || (used.count() == 1 && copy.is_gapless()),
+        };
+
         let own = disk_layout::read(folder).unwrap_or_default();
         let layout = copy.selection().pinned_layout().or(own.as_ref());
         let mut mark = disk_layout::new_mark(copy.ids().0, layout.unwrap_or(newest), newest);
@@ -35,7 +54,12 @@ impl PreparedDisk {
             }
         }
         let folder = folder.to_owned();
-        Self { folder, copy, mark }
+        Self {
+            folder,
+            copy,
+            mark,
+            is_whole,
+        }
     }
 
     /// Repairs and marks the disk. Safe to repeat.
@@ -43,7 +67,9 @@ impl PreparedDisk {
     /// # Errors
     /// What the system has refused.
     pub fn apply(self, newest: &Layout) -> Result<(), String> {
-        let Self { folder, copy, mark } = self;
+        let Self {
+            folder, copy, mark, ..
+        } = self;
         file::create_folder(&folder.join(disk_layout::FOLDER)).map_err(|it| it.to_string())?;
         if let Some(pinned) = copy.selection().pinned_layout() {
             disk_layout::write(&folder, pinned).map_err(|it| it.to_string())?;

@@ -31,6 +31,7 @@
 //! - [`relocation`]: new addresses, and lost system disks; [`restore`]: backups of all machines;
 //! - [`hold`]: the release of deletions after a restore or a recovery;
 //! - [`obedient`]: an operator who does only what is printed; [`double_fault`]: the test of that advice;
+//! - `one_disk`: one process on one disk, its backups, its full disk and its bad sector;
 //! - [`operator`]: how people change the layout; `upgrade`: how they raise the feature level;
 //! - [`mutation`]: lies that the checkers must see;
 //! - [`calm`]: a cluster on which nothing goes wrong but what a test does to it;
@@ -74,6 +75,7 @@ pub mod network;
 pub mod node;
 pub mod obedient;
 pub mod objects;
+mod one_disk;
 pub mod operator;
 pub mod pairs;
 pub mod part;

@@ -242,7 +242,7 @@ fn last_resort(status: &ClusterStatus, lacks_sources: bool) -> Option<Step> {
         || (lacks_sources && reasons.any(|it| it.contains(IDENTITY_LOST)))
     {
         let text = "Keep the disk. Unless you have a newer, complete copy of it, stop every node, run `ringfort cluster restore` \
-                    with the --data of each, and do what it prints.";
+                    with the --data of each, and do what it prints. On the original disks, add --pin none.";
         Some(Step::new(StepAction::Restore, text).giving_up_data())
     } else {
         None

@@ -4,6 +4,7 @@ use super::faults::{is_given_up, is_rebuild_confirmed, is_replaced};
 use super::trial::{Trial, applied, disk_name};
 use crate::COMES_BACK_IN;
 use crate::advice::{OR_ENLARGE, manual, wait};
+use crate::disks::is_noted;
 use crate::redundancy::moves_stalled_s;
 use ringfort_admin_api::change::WantedChange;
 use ringfort_admin_api::figures::quoted;
@@ -13,6 +14,7 @@ use ringfort_ring::capacity::Access;
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding, Row};
 use ringfort_ring::recover::{self, Deciders};
 use ringfort_ring::salvage::stranded;
+use ringfort_wire::message::DiskNote;
 
 impl Trial<'_> {
     /// Adds the steps that lead to health. Returns `None` if there are none.
@@ -210,7 +212,11 @@ impl Trial<'_> {
                 may_stall |= disk.partitions > 0;
             }
         }
-        if without.lacks_sources() || (may_stall && moves_stalled_s(self.status).is_some()) {
+        // A sole replica needs no repairs, only the room to record the move.
+        let is_stuck = self.layout.replicas > 1 || is_noted(self.status, DiskNote::NoRoomToDelete);
+        if (is_stuck && without.lacks_sources())
+            || (may_stall && moves_stalled_s(self.status).is_some())
+        {
             self.push(manual(format!("Free space on each full file system (see `df`): the data cannot be copied until then. {OR_ENLARGE}")));
         }
     }

@@ -555,10 +555,13 @@ fn a_pinned_store_with_holes_is_restored_before_any_recovery() {
         finding: crate::problem(PartitionsWithoutQuorum, "", String::new(), step),
         missing: std::collections::BTreeSet::new(),
     });
-    for (state, first) in [
-        (PinState::Released, "unsafe-recover"),
-        (PinState::Held, "restore --auto"),
+    for (state, has_booted, first) in [
+        (PinState::Released, false, "unsafe-recover"),
+        (PinState::Held, false, "unsafe-recover"),
+        (PinState::Held, true, "cluster restore"),
     ] {
+        status.deletion_hold =
+            has_booted.then_some(ringfort_admin_api::hold::HoldEvidence::BootedPin);
         status.pins = vec![pin(state)];
         let report = report(&status);
         let finding = find(&report, PartitionsWithoutQuorum);

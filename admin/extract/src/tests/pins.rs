@@ -29,11 +29,13 @@ fn predict(disks: &[&TestDisk]) -> Result<Vec<String>, ExtractError> {
     let writes = || disks.iter().map(|it| it.files.operations()).sum::<u64>();
     let before = writes();
     let mut lines = Vec::new();
-    crate::check(&sources, &options, &mut |event| match event {
+    crate::check(&sources, &options, None, &mut |event| match event {
         Event::Reported(Line::Object(it)) => lines.push(format!("{} {:?}", it.key, it.status)),
         Event::Reported(Line::LostRecord { name }) => lines.push(name.clone()),
         _ => {}
-    })?;
+    })
+    .now_or_never()
+    .unwrap()?;
     assert_eq!(writes(), before, "a disk was written to");
     assert_eq!(fs::read_dir(scratch.path()).unwrap().count(), 0);
     Ok(lines)

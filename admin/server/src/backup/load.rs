@@ -18,7 +18,15 @@ pub(crate) async fn restore(
     let (mut restored, mut known) = (Restored::default(), KnownIds::default());
     for register in request.registers {
         let record = hex::decode(&register.record).unwrap_or_default();
-        let problem = match BackupEntry::read(&register.name, &record) {
+        let mut entry = BackupEntry::read(&register.name, &record);
+        if entry.is_ok() {
+            match catalog.replace_lost_record(&register.name, &record).await {
+                Ok(true) => caller.changed(ROOT_ACCOUNT, "ReplaceLostRecord", &register.name, ""),
+                Ok(false) => {}
+                Err(error) => entry = Err(error.to_string()),
+            }
+        }
+        let problem = match entry {
             Err(why) => Some(why),
             Ok(BackupEntry::Bucket(bucket)) => {
                 load_saved_bucket(catalog, &caller, *bucket, &mut restored).await

@@ -4,6 +4,7 @@ mod report;
 
 use crate::commands::cluster_restore::parse_pin;
 use crate::commands::extract::folders::{self, Found};
+use crate::commands::extract::keys::KeyArgs;
 use crate::commands::extract::{pin_of, to_failure};
 use crate::commands::output::{bytes, print_json};
 use crate::commands::wait::Progress;
@@ -13,6 +14,7 @@ use report::{CheckReport, NodeReport, Versions};
 use ringfort_control::keyring;
 use ringfort_engine::restore::{CopyKind, PinChoice};
 use ringfort_extract::{CheckOptions, Event, check};
+use ringfort_kms::OfflineKeys;
 use ringfort_ring::level::Level;
 use ringfort_server::restore::backup::{Backup, NodeCopy};
 use ringfort_server::restore::kit::Kit;
@@ -38,6 +40,8 @@ pub(crate) struct CheckArgs {
     /// The recovery kit that the restore would get. It is checked too
     #[arg(long, value_name = "FILE")]
     kit: Option<PathBuf>,
+    #[command(flatten)]
+    keys: KeyArgs,
     /// A folder for a temporary index, outside the copies
     #[arg(long, value_name = "FOLDER", default_value = "/var/tmp")]
     scratch: PathBuf,
@@ -46,7 +50,7 @@ pub(crate) struct CheckArgs {
     json: bool,
 }
 
-pub(super) fn run(args: &CheckArgs) -> Result<ExitCode, Failure> {
+pub(super) async fn run(args: &CheckArgs) -> Result<ExitCode, Failure> {
     let kit = args.kit.as_deref().map(Kit::read).transpose()?;
     let found = folders::search_backup(&args.folders, &args.scratch)?;
     let disks = found
@@ -54,6 +58,8 @@ pub(super) fn run(args: &CheckArgs) -> Result<ExitCode, Failure> {
         .iter()
         .map(|it| (PathBuf::from(&it.name), Arc::clone(&it.disk)));
     let backup = Backup::sort(disks.collect(), &found.folders, &found.layouts)?;
+    let of_kit = kit.iter().flat_map(|it| &it.keys.0).map(|it| it.1.clone());
+    let keys = (args.keys.clone()).load(&found.folders, of_kit.collect(), &[])?;
     let mut display = ProgressDisplay::new(args.json)?;
 
     let has_keys = |folder: &PathBuf| {
@@ -63,7 +69,6 @@ pub(super) fn run(args: &CheckArgs) -> Result<ExitCode, Failure> {
         )
     };
     let mut report = CheckReport {
-        lacks_keys: kit.is_none() && !found.folders.iter().any(has_keys),
         missing_nodes: backup.missing_nodes,
         needs_raise_level: backup.level < Level::OLDEST,
         ..CheckReport::default()
@@ -77,9 +82,15 @@ pub(super) fn run(args: &CheckArgs) -> Result<ExitCode, Failure> {
         }
     }
     // One node of several cannot tell which versions exist, and holds only some of their fragments.
-    if !report.is_of_one_node() {
-        match check_versions(args, &found, &mut display) {
-            Ok(versions) => report.versions = Some(versions),
+    if report.is_of_one_node() {
+        let is_given = kit.is_some() || args.keys.is_given();
+        report.lacks_keys = !is_given && !found.folders.iter().any(has_keys);
+    } else {
+        match check_versions(args, &found, keys, &mut display).await {
+            Ok(versions) => {
+                report.lacks_keys = versions.lacks_keys;
+                report.versions = Some(versions);
+            }
             Err(failure) if failure.code == USAGE => report.refusal = Some(failure.message),
             Err(failure) => return Err(failure),
         }
@@ -136,9 +147,10 @@ fn check_node(
     NodeReport::new(copy.node.clone(), outcome)
 }
 
-fn check_versions(
+async fn check_versions(
     args: &CheckArgs,
     found: &Found,
+    keys: OfflineKeys,
     display: &mut ProgressDisplay,
 ) -> Result<Versions, Failure> {
     let options = CheckOptions {
@@ -158,6 +170,7 @@ fn check_versions(
         };
         display.show(&Progress::new(summary), true);
     };
-    check(&found.disks, &options, &mut observe).map_err(to_failure)?;
+    let checked = check(&found.disks, &options, Some(keys), &mut observe).await;
+    versions.lacks_keys = checked.map_err(to_failure)?.locked > 0;
     Ok(versions)
 }

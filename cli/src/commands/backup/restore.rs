@@ -106,6 +106,7 @@ impl Outcome {
             None if has_left_tiers => {
                 outln!("the buckets are empty: add --tiered-objects for the objects in tiers")
             }
+            None if restored.buckets_made == 0 => outln!("objects are not restored"),
             None => outln!("the buckets are empty: objects are not restored"),
         }
         if has_named_keys || self.tiered.is_some() {

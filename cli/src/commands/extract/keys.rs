@@ -1,4 +1,4 @@
-//! Gathers the encryption keys that `extract` may use.
+//! Gathers the encryption keys that `extract` and `backup check` may use.
 
 use crate::failure::Failure;
 use crate::settings::gateway::GatewayFlags;
@@ -7,17 +7,14 @@ use ringfort_control::keyring;
 use ringfort_kms::{OfflineKeys, SecretKey};
 use std::path::PathBuf;
 
-#[derive(clap::Args)]
-pub(super) struct KeyArgs {
+#[derive(Clone, clap::Args)]
+pub(crate) struct KeyArgs {
     /// The store's key file, or one from `ringfort kms export` (repeatable). MINIO_KMS_SECRET_KEY is read too
     #[arg(long, env = "RINGFORT_KMS_KEY_FILE", value_name = "FILE")]
     kms_key_file: Vec<PathBuf>,
-    /// The file `keyring` from a node's --data folder (repeatable). Those inside a --disk are found without it
+    /// The file `keyring` from a node's --data folder (repeatable). Those inside the given folders are found without it
     #[arg(long, value_name = "FILE")]
     keyring: Vec<PathBuf>,
-    /// A file with customers' keys for SSE-C, one per line, in base64 or hexadecimal (repeatable)
-    #[arg(long, value_name = "FILE")]
-    sse_c_key_file: Vec<PathBuf>,
     /// The URL of the store's Vault or OpenBao
     #[arg(long, env = "RINGFORT_VAULT_ADDRESS")]
     vault_address: Option<String>,
@@ -36,8 +33,18 @@ pub(super) struct KeyArgs {
 }
 
 impl KeyArgs {
-    /// Also takes the keyrings in `folders`.
-    pub(super) fn load(self, folders: &[PathBuf]) -> Result<OfflineKeys, Failure> {
+    /// Whether a flag names a source of keys.
+    pub(crate) fn is_given(&self) -> bool {
+        !(self.kms_key_file.is_empty() && self.keyring.is_empty() && self.vault_address.is_none())
+    }
+
+    /// Also takes the keyrings in `folders`, the keys of a kit, and the files with customers' keys.
+    pub(crate) fn load(
+        self,
+        folders: &[PathBuf],
+        of_kit: Vec<SecretKey>,
+        sse_c_key_files: &[PathBuf],
+    ) -> Result<OfflineKeys, Failure> {
         let mut entries = Vec::new();
         for path in &self.keyring {
             let absent = || Failure::usage(format!("--keyring {} does not exist", path.display()));
@@ -57,6 +64,7 @@ impl KeyArgs {
         }
         let mut generations = keys_in(&self.kms_key_file).map_err(advise_old_key)?;
         generations.extend(entries.iter().map(|it| SecretKey::new(it.material)));
+        generations.extend(of_kit);
         let of_minio = ringfort_server::server::minio_keys()?.unwrap_or_default();
         generations.extend(of_minio.0.into_iter().map(|(_, key)| key));
         let vault = vault(&GatewayFlags {
@@ -69,7 +77,7 @@ impl KeyArgs {
         })?;
         Ok(OfflineKeys::new(
             generations,
-            keys_in(&self.sse_c_key_file)?,
+            keys_in(sse_c_key_files)?,
             vault,
         ))
     }

@@ -1,4 +1,4 @@
-//! After `cluster restore --auto`, all copies must come from one pin, or all from none. Otherwise one node's later rows would win
+//! After `cluster restore`, all copies must come from one pin, or all from none. Otherwise one node's later rows would win
 //! the merge, although the other nodes have set their bodies aside.
 
 use super::copies::{Copies, pending_marks};
@@ -47,7 +47,7 @@ fn mixed_pins(base: &Layout, marks: &[(&str, &RestoreMark)]) -> Option<String> {
             odd.join(" --give-up ")
         ),
         short => format!(
-            "put back every node's copy afresh, and run `ringfort cluster restore --auto --pin none` on each. Giving up {names} \
+            "put back every node's copy afresh, and run `ringfort cluster restore --pin none` on each. Giving up {names} \
              instead would leave {short} partitions without a quorum"
         ),
     };

@@ -4,10 +4,12 @@
 
 use super::super::{BucketRef, Change, Coordinator, RegisterState, Seen, WriteError};
 use super::Proposal;
+use super::outcome::AttemptError;
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::ballots::Failed;
 use ringfort_ring::hlc::Timestamp;
+use ringfort_ring::register::acceptor::Reason;
 use ringfort_ring::register::proposer::Decision;
 use ringfort_types::id::RowKey;
 use ringfort_wire::task::boxed;
@@ -123,6 +125,32 @@ impl Coordinator {
 }
 
 impl<S: RegisterState> Proposal<'_, S> {
+    /// Lets a read's repair take its ballots from the replicas' clocks, once they have refused ours as too far ahead. Returns whether
+    /// that begins now.
+    ///
+    /// Such a round only decides a value that is stored already, so the wrong clock dates nothing. Other writes stay refused.
+    pub(super) fn borrow_time(&mut self, failure: &AttemptError) -> bool {
+        let refusal = failure.why.filter(|it| it.reason == Reason::ClockAhead);
+        let theirs = refusal.map(|it| Ballot::last_at(Timestamp::from_ms(it.clock_ms)));
+        let before = self.borrowed;
+        if matches!(self.identity, Some(Decision::Settle)) && before.or(theirs).is_some() {
+            self.borrowed = before.max(theirs).max(failure.asked);
+        }
+        before.is_none() && self.borrowed.is_some()
+    }
+
+    /// Returns an unused ballot for the next attempt.
+    pub(super) fn next_ballot(&mut self) -> Ballot {
+        let environment = self.coordinator.environment();
+        let Some(borrowed) = self.borrowed else {
+            return environment.ballot_past(self.past);
+        };
+        let [_, _, _, _, _, _, random @ ..] = environment.random_id();
+        *self
+            .borrowed
+            .insert(Ballot::asked_past(borrowed.max(self.past), random))
+    }
+
     /// Continues with the next older value, if only a minority has the newest.
     ///
     /// This is for a value that a replica with a fast clock has accepted before an object lock ended. The other replicas refuse

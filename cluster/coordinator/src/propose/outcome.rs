@@ -185,8 +185,8 @@ impl<S: RegisterState> Proposal<'_, S> {
             });
         }
 
-        if must_jump_ahead {
-            // The replicas demand a ballot far ahead of our clock. No other writer is in the way, so retry at once.
+        if self.borrow_time(&failure) || must_jump_ahead {
+            // The replicas demand a ballot far from our clock. No other writer is in the way, so retry at once.
             return None;
         }
 

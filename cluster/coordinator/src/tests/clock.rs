@@ -125,6 +125,30 @@ fn gateway_at(rig: &Rig, now_ms: u64) -> Coordinator {
     )
 }
 
+/// Node 1 has missed a write and node 2 is gone, so a read must repair the key. The replicas refuse ballots from a fast clock.
+#[tokio::test(start_paused = true)]
+async fn a_fast_gateway_repairs_what_it_reads_at_once() {
+    for ahead_ms in [1_000, 600_000, DAY_MS] {
+        let (rig, _clock) = rig();
+        rig.put_on_all("one").await;
+        rig.cluster
+            .script(|node, request| (node == 1 && is_accept(request)).then(|| Err(full())));
+        rig.put("k", "two").await.unwrap();
+        rig.cluster.script(|node, _| {
+            (node == 2).then(|| Err(CallError::Unreachable("it is gone".to_owned())))
+        });
+
+        let fast = gateway_at(&rig, NOW_MS + ahead_ms);
+        let began = Instant::now();
+        let read = fast.read::<KeyState>(BUCKET, &row("k"), true).await;
+        let read = read.unwrap();
+        assert_eq!(read.body, "two");
+        assert!(began.elapsed() < Duration::from_secs(1));
+        // The fast clock has left no trace.
+        assert_eq!(read.ballot.time.ms(), NOW_MS);
+    }
+}
+
 /// A gateway whose clock is behind must take a write's date from the replicas' clocks. Default retention and expiry count from
 /// that date, so an early date would shorten both.
 #[tokio::test(start_paused = true)]

@@ -76,6 +76,10 @@ pub enum DiskNote {
     CopyNotRestored,
     /// A restore has listed keys that were perhaps deleted, since the disk started.
     PerhapsDeleted,
+    /// It refuses deletes until compaction has freed space.
+    DeletesWait,
+    /// It refuses deletes until somebody frees space on its file system.
+    NoRoomToDelete,
 }
 
 impl DiskNote {
@@ -86,6 +90,8 @@ impl DiskNote {
             Self::Resting => "it is unused, and left alone so that it can spin down",
             Self::CopyNotRestored => "its files were copied without a clean stop, and not restored",
             Self::PerhapsDeleted => "the restore found keys that were perhaps deleted",
+            Self::DeletesWait => "deletes wait for compaction",
+            Self::NoRoomToDelete => "it has no room even for deletes",
         }
     }
 

@@ -121,12 +121,12 @@ pub struct SurveyPreparationRequest {
 /// How `cluster restore` has prepared a disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Preparation {
-    /// Without `--auto`, or not at all.
+    /// With `--atomic` or `--to-pin`, or not at all.
     #[default]
     Manual,
-    /// With `--auto`. Any damaged record still names its row or chunk.
+    /// In the default mode. Any damaged record still names its row or chunk.
     Auto,
-    /// With `--auto`, and the copy has lost records that nothing names.
+    /// In the default mode, and the copy has lost records that nothing names.
     AutoWithHoles,
 }
 

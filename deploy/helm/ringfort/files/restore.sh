@@ -15,4 +15,4 @@ fi
 busybox mkdir -p "$RINGFORT_DATA"
 : >"$RINGFORT_DATA/restoring-$name"
 # 4: the restore has finished, but something is missing from this copy. Other nodes may have it.
-ringfort cluster restore --auto "$@" || [ $? -eq 4 ]
+ringfort cluster restore "$@" || [ $? -eq 4 ]

@@ -121,6 +121,16 @@ impl Registers {
     /// Removes a record if no replica can read it.
     #[boxed]
     pub async fn discard_lost(&self, name: &str) -> Result<(), CatalogError> {
+        self.replace_lost(name, replacement(name)).await.map(drop)
+    }
+
+    /// Puts `record` in the place of one that no replica can read. Returns whether there was such a one.
+    #[boxed]
+    pub(crate) async fn replace_lost(
+        &self,
+        name: &str,
+        record: Option<Bytes>,
+    ) -> Result<bool, CatalogError> {
         let row = self.row(name)?;
         for _ in 0..super::ATTEMPTS_MAX {
             let before = self
@@ -133,17 +143,17 @@ impl Registers {
                 .await?
                 .is_none()
             {
-                return Ok(());
+                return Ok(false);
             }
             let is_unchanged = |seen: &Seen<'_, KeyState>| seen.accepted == before.ballot;
             let operation = self.coordinator.replacing_operation();
             if self
-                .write_if(name, &operation, &is_unchanged, replacement(name))
+                .write_if(name, &operation, &is_unchanged, record.clone())
                 .await?
                 .is_some()
             {
                 tracing::warn!(name, "discarded a catalog record that no replica can read");
-                return Ok(());
+                return Ok(true);
             }
         }
         Err(CatalogError::Busy)

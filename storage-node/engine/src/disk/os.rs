@@ -12,6 +12,7 @@
 
 use crate::disk::direct::{DirectFile, write_parts_at};
 use crate::disk::removed::RemovalFlags;
+use crate::disk::reserve::RESERVE_FILE;
 use crate::disk::{Disk, DiskFile};
 use ringfort_os::hardware::Hardware;
 use ringfort_os::lock::{FolderLock, LOCK_FILE};
@@ -32,7 +33,7 @@ pub const NEW_DISK: &str = "new-disk";
 /// The file that is written to see whether an idle disk responds.
 pub(crate) const PROBE_FILE: &str = "probe";
 /// Names that may appear in a data folder but hold none of the engine's data. Most file systems have `lost+found` in their root.
-pub const NOT_OF_A_DISK: [&str; 4] = [LOCK_FILE, NEW_DISK, PROBE_FILE, "lost+found"];
+pub const NOT_OF_A_DISK: [&str; 5] = [LOCK_FILE, NEW_DISK, PROBE_FILE, RESERVE_FILE, "lost+found"];
 
 /// A deleted file's space is freed by truncating it in steps of this size, which is one huge page.
 ///
@@ -319,6 +320,14 @@ impl DiskFile for OsFile {
 
     fn set_len(&self, len_bytes: u64) -> io::Result<()> {
         self.file.set_len(len_bytes)
+    }
+
+    fn allocated_bytes(&self) -> io::Result<u64> {
+        Ok(self.file.metadata()?.blocks() * 512)
+    }
+
+    fn allocate(&self, offset: u64, len_bytes: u64) -> io::Result<()> {
+        ringfort_os::allocate(&self.file, offset, len_bytes)
     }
 }
 

@@ -1,5 +1,6 @@
-//! Wraps a disk so that its [`Watchdog`] sees every call.
+//! Wraps a disk so that its [`Watchdog`] sees every call, and so that a write that finds no space spends the [reserve](super::reserve).
 
+use super::reserve::spending;
 use super::watchdog::{IoKind, Watchdog, is_in_task};
 use super::{Disk, DiskFile};
 use crate::budget::{Account, note_queued};
@@ -76,7 +77,8 @@ impl WatchedDisk {
 
 impl Disk for WatchedDisk {
     fn create(&self, name: &str, len_bytes: u64) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(self.file(name, self.watch(|| self.disk.create(name, len_bytes))?))
+        let create = || self.disk.create(name, len_bytes);
+        Ok(self.file(name, self.watch(|| spending(&*self.disk, create))?))
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
@@ -135,6 +137,13 @@ impl WatchedFile {
         self.watchdog.watch(IoKind::Other, call)
     }
 
+    fn write_with(&self, write: impl Fn() -> io::Result<()>) -> io::Result<()> {
+        self.watch(|| match self.disk.upgrade() {
+            Some(disk) => spending(&*disk, write),
+            None => write(),
+        })
+    }
+
     fn read_with(
         &self,
         offset: u64,
@@ -184,11 +193,11 @@ impl DiskFile for WatchedFile {
 
     fn write_all_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
         note_queued(0);
-        self.watch(|| self.file.write_all_at(offset, parts))
+        self.write_with(|| self.file.write_all_at(offset, parts))
     }
 
     fn write_uncached_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
-        self.watch(|| self.file.write_uncached_at(offset, parts))
+        self.write_with(|| self.file.write_uncached_at(offset, parts))
     }
 
     fn sync(&self) -> io::Result<()> {
@@ -204,7 +213,15 @@ impl DiskFile for WatchedFile {
     }
 
     fn set_len(&self, len_bytes: u64) -> io::Result<()> {
-        self.watch(|| self.file.set_len(len_bytes))
+        self.write_with(|| self.file.set_len(len_bytes))
+    }
+
+    fn allocated_bytes(&self) -> io::Result<u64> {
+        self.watch(|| self.file.allocated_bytes())
+    }
+
+    fn allocate(&self, offset: u64, len_bytes: u64) -> io::Result<()> {
+        self.watch(|| self.file.allocate(offset, len_bytes))
     }
 
     fn stay_open(&self) -> io::Result<()> {

@@ -5,7 +5,7 @@
 
 use super::redb_index::INDEX_NAME;
 use crate::disk::Disk;
-use crate::inventory::{INVENTORY_NAMES, Inventory};
+use crate::inventory::{INVENTORY_NAMES, Inventory, Notes};
 use crate::pin::remove_if_there;
 use crate::recovery::io_failure;
 use crate::store::{DOUBT_NAME, Store};
@@ -54,17 +54,21 @@ fn has_index(folder: &dyn Disk) -> Result<bool, EngineError> {
     Ok(names.iter().any(|name| name == INDEX_NAME))
 }
 
-/// Makes the next start build an index from whatever segments it finds.
-pub(crate) fn forget_index(disk: &dyn Disk) -> io::Result<()> {
-    let had_inventory = INVENTORY_NAMES.iter().any(|name| disk.open(name).is_ok());
-    for name in [INDEX_NAME, DOUBT_NAME].into_iter().chain(INVENTORY_NAMES) {
+/// Makes the next start build an index from whatever segments it finds. The inventory keeps only `notes`.
+pub(crate) fn forget_index(disk: &dyn Disk, notes: Option<Notes>) -> io::Result<()> {
+    for name in [INDEX_NAME, DOUBT_NAME] {
         remove_if_there(disk, name)?;
     }
     disk.create(DOUBT_NAME, 0)?;
-    if had_inventory {
-        // Write an empty inventory file in place of the deleted one. A disk without that file ignores the separate index folder.
-        // The next start would then build the index on the data disk, which may have no room for it.
-        Inventory::default().write(disk).map_err(io::Error::other)?;
+    disk.sync_directory()?;
+    if INVENTORY_NAMES.iter().any(|name| disk.open(name).is_ok()) {
+        // Empty the inventory instead of deleting it. A disk without that file ignores the separate index folder. The next start
+        // would then build the index on the data disk, which may have no room for it.
+        let empty = Inventory {
+            notes,
+            ..Inventory::default()
+        };
+        empty.write(disk).map_err(io::Error::other)?;
     }
     disk.sync_directory()
 }
@@ -102,7 +106,7 @@ impl Store {
         let (len, is_aligned) = self.reading(|| self.index.file_facts())?;
         let is_there = is_aligned && self.index.place().is_moved == wanted.is_moved;
         let needed = match is_there || wanted.is_moved {
-            true => self.options.left_by_compaction(),
+            true => self.left_by_compaction(),
             false => self.options.reserve_bytes.saturating_add(len),
         };
         if (is_there && self.inventory.lock().is_some()) || self.ask_free_bytes() < needed {
@@ -143,7 +147,7 @@ mod tests {
         let mut options = engine.inner.store.options.clone();
         drop(engine);
         for has_folder in [true, true, false] {
-            forget_index(&disk).unwrap();
+            forget_index(&disk, None).unwrap();
             options.index_folder = has_folder.then(|| Arc::new(ssd.clone()) as Arc<dyn Disk>);
             let (engine, report) = Engine::open(Arc::new(disk.clone()), options.clone()).unwrap();
             assert!(report.index_rebuilt.is_some());

@@ -228,6 +228,11 @@ impl DatabaseHandle {
         self.hold.access() == AccessMode::Nothing
     }
 
+    /// Whether this instance's writes stay in memory.
+    pub(super) fn is_overlay(&self) -> bool {
+        self.leaves_no_trace
+    }
+
     pub(super) fn has_failed(&self) -> bool {
         self.hold.has_failed()
     }

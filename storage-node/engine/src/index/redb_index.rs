@@ -71,8 +71,27 @@ impl RedbIndex {
         Ok(index)
     }
 
-    /// The handle, reopening the file if necessary. The caller must hold `writing`.
+    /// Like [`Self::any_handle`], but never one whose writes stay in memory.
     pub(super) fn handle_to_write(&self) -> Result<Arc<DatabaseHandle>, IndexError> {
+        let overlay = self.handle.write().take_if(|it| it.is_overlay());
+        if let Some(overlay) = overlay {
+            overlay.end();
+        }
+        self.any_handle()
+    }
+
+    /// Opens the file for reading alone. redb writes when it opens a file, which a full copy-on-write file system refuses. The
+    /// caller must hold `writing`.
+    fn open_overlay(&self) -> Result<(), IndexError> {
+        let file = self.place().folder.open(*self.name.lock());
+        let file = file.map_err(failed("open its file"))?;
+        let handle = DatabaseHandle::open_in_overlay(&file, self.cache_bytes)?;
+        *self.handle.write() = Some(Arc::new(handle));
+        Ok(())
+    }
+
+    /// The handle, reopening the file if necessary. The caller must hold `writing`.
+    fn any_handle(&self) -> Result<Arc<DatabaseHandle>, IndexError> {
         if let Some(handle) = &*self.handle.read() {
             return Ok(Arc::clone(handle));
         }
@@ -203,17 +222,18 @@ impl Index for RedbIndex {
         if let Some(handle) = failed {
             self.give_up(&handle);
         }
-        match self.handle_to_write() {
-            Err(IndexError::Full) => Err(IndexError::Transient(
-                "the disk is full: free some space".to_owned(),
-            )),
+        match self.any_handle() {
+            // The overlay may be misled by a write that was cut short, so its failure proves no damage.
+            Err(IndexError::Full) => self.open_overlay().map_err(|error| {
+                IndexError::Transient(format!("the disk is full: free some space ({error:?})"))
+            }),
             opened => opened.map(drop),
         }
     }
 
     fn reread(&self) -> Result<Box<dyn Snapshot>, IndexError> {
         let _writing = self.writing.lock();
-        let handle = self.handle_to_write()?;
+        let handle = self.any_handle()?;
         let held = handle.snapshot();
         let reread = Arc::new(handle.reread(self.cache_bytes)?);
         Ok(Box::new(reread.snapshot().holding(held)))

@@ -20,13 +20,14 @@ use crate::index::facts::{SegmentEntry, Stamp};
 use crate::index::place::IndexPlace;
 use crate::index::redb_index::{INDEX_NAME, RENEWED_NAME, RedbIndex};
 use crate::index::table::Memtable;
-use crate::inventory::Inventory;
-use crate::pin::remove_if_there;
+use crate::inventory::{Inventory, RecordedStart};
+use crate::pin::{PinFile, PinSlot, remove_if_there};
 use crate::scrub::{CorruptLocation, check_small_index};
 use crate::segment::file::{HEADER_LEN, SegmentFile, segment_name, segment_number};
 use crate::segment::location::Position;
 use crate::segments::Segments;
 use crate::store::{Facts, SegmentState, State, Store};
+use crate::strays;
 use crate::sums::Sums;
 use crate::types::{EngineError, EngineOptions, RecoveryReport};
 use crate::write_gate::WriteGate;
@@ -49,8 +50,13 @@ impl Recovery {
         let AnchorFacts {
             disk_id, cluster, ..
         } = anchor.facts;
-        let numbers: BTreeSet<u64> = names.iter().filter_map(|it| segment_number(it)).collect();
+        let mut numbers = BTreeSet::from_iter(names.iter().filter_map(|it| segment_number(it)));
         let inventory = Inventory::read(&**disk)?;
+        let start = inventory.as_ref().and_then(Inventory::start);
+        let mut strays = strays::find(&**disk, (disk_id, cluster), inventory.as_ref(), &numbers)
+            .map_err(io_failure("find the segments of the log"))?;
+        let newest = numbers.difference(&strays).max().copied();
+        numbers.retain(|it| Some(*it) <= newest);
         let mut listed_holes =
             hole_list::read(&**disk).map_err(io_failure("read the list of holes"))?;
 
@@ -68,6 +74,22 @@ impl Recovery {
         let name = rebuild.map_or(INDEX_NAME, |_| RENEWED_NAME);
         let index = RedbIndex::open_as(name, place, options.index_cache_bytes)?;
         let stored = StoredState::read(&index)?;
+
+        if !strays.is_empty() {
+            // The inventory may omit a segment that is garbage now, although the last checkpoint or a backup's pin still needs it.
+            let pinned =
+                PinFile::held_segments(&**disk, start).map_err(io_failure("read a pin"))?;
+            let listed = stored.iter().flat_map(|it| it.segments.keys());
+            let needed = BTreeSet::from_iter(listed.chain(&old_index.listed).chain(&pinned));
+            // A replay takes any gap for a hole. Compaction deletes nothing that the anchor and the checkpoint have not passed.
+            let checkpointed = stored.iter().map(|it| it.checkpoint.position.segment);
+            let replayed_from = checkpointed.fold(anchor.facts.synced.segment, u64::min);
+            let is_needed = |number: &u64| needed.contains(number) || *number >= replayed_from;
+            strays.retain(|it| !(is_needed(it) && numbers.contains(it)));
+            numbers.retain(|it| !strays.contains(it));
+            strays::set_aside_at_start(&**disk, &strays, newest.as_ref())
+                .map_err(io_failure("set aside a segment"))?;
+        }
 
         let mut report = RecoveryReport {
             is_anchor_slot_bad: anchor.is_slot_bad,
@@ -127,12 +149,14 @@ impl Recovery {
             apply_gate: Mutex::new(()),
             compacting: Mutex::new(None),
             is_spare: false.into(),
+            is_alone: options.layout.is_alone.into(),
+            catalog_copy: Default::default(),
             synced: Mutex::new(known),
             anchor: Mutex::new(anchor),
             inventory: Mutex::new(inventory),
             tombstone_runs: Mutex::default(),
             gate: WriteGate::new(),
-            pin: crate::pin::PinSlot::load(&**disk, names)?,
+            pin: PinSlot::load(&**disk, names, start)?,
             counters: Default::default(),
             syncs: Default::default(),
             gone,
@@ -148,7 +172,7 @@ impl Recovery {
         })
     }
 
-    /// Stores the current run id in the disk's inventory file.
+    /// Stores the current run id in the disk's inventory file, and records this start there for a later restore.
     ///
     /// The run id changes each time the disk is opened, and every checkpoint of the index carries it. The next start compares the
     /// two, to detect an index that belongs to a clone of this disk.
@@ -163,7 +187,21 @@ impl Recovery {
         let state = self.store.state.read();
         inventory.oldest = self.old_index.stamp.unwrap_or(state.stored_stamp);
         inventory.run = state.stamp.run;
+        let newest = state.segments.keys().next_back().copied().unwrap_or(0);
         drop(state);
+
+        let synced = *self.store.synced.lock();
+        let pin_at_ms = self.store.pin.at_ms();
+        let segment = match inventory.start() {
+            Some(first) if pin_at_ms.is_some() && first.pin_at_ms == pin_at_ms => first.segment,
+            // An earlier release may have started with this pin already.
+            _ if pin_at_ms.is_some() && inventory.notes.is_none() => 0,
+            _ => newest.max(synced.segment) + 1,
+        };
+        let notes = inventory.notes.get_or_insert_default();
+        notes.start = Some(RecordedStart { segment, pin_at_ms });
+        notes.synced = notes.synced.max((synced.segment, synced.offset));
+        notes.is_stopped = false;
         inventory.is_index_moved = self.store.index.place().is_moved;
         inventory.write(&*self.store.disk)
     }

@@ -59,6 +59,8 @@ pub(super) struct OldIndex {
     pub(super) stamp: Option<Stamp>,
     /// The segments that it needs, but that have no file.
     pub(super) missing: Vec<u64>,
+    /// All segments that it lists.
+    pub(super) listed: BTreeSet<u64>,
     /// Whether a segment has returned after it was missing. Only this index knows which of its rows were deleted.
     pub(super) has_returned: bool,
 }
@@ -78,6 +80,7 @@ impl OldIndex {
         Ok(own.map_or_else(Self::default, |stored| Self {
             trusted: (stored.reason_to_distrust(disk_id, inventory).is_none()).then_some(index),
             stamp: Some(stored.checkpoint.stamp),
+            listed: stored.segments.keys().copied().collect(),
             has_returned: (stored.segments.iter())
                 .any(|(number, it)| it.end == 0 && there.contains(number)),
             missing: missing_segments(stored.segments, &stored.checkpoint, inventory, there),

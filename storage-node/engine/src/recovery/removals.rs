@@ -32,7 +32,7 @@ pub(super) struct Removals {
 
 impl Removals {
     /// Tracks these records, with no removals known yet.
-    pub(super) fn of(records: &[Record]) -> Self {
+    pub(super) fn of<'r>(records: impl Iterator<Item = &'r Record>) -> Self {
         let mut removals = Self::default();
         for record in records {
             match &record.entry {

@@ -11,9 +11,11 @@ use super::super::segment::scan::{Record, ScanItem, Scanner};
 use super::super::types::EngineError;
 use super::holes::rest_of;
 use super::{Recovery, io_failure};
+use crate::catalog_copy::CopiedRow;
 use crate::disk::Disk;
 use crate::disk::sectors::read_unless_damaged;
 use crate::scrub::CorruptLocation;
+use ringfort_types::id::RowKey;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -34,6 +36,8 @@ pub(super) struct LogSummary {
     pub(super) holes: Vec<CorruptLocation>,
     /// The holes of earlier starts that have become readable again.
     pub(super) healed: Vec<CorruptLocation>,
+    /// The second copies of the catalog's rows that this damage has hit.
+    pub(super) copied: BTreeMap<RowKey, CopiedRow>,
 }
 
 impl Recovery {

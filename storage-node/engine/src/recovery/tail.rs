@@ -19,7 +19,7 @@ use super::super::segment::scan::Record;
 use super::super::segment::writer::Writer;
 use super::super::store::DurableRecord;
 use super::super::types::{CachePolicy, EngineError};
-use super::{Recovery, io_failure};
+use super::{Recovery, io_failure, write_failure};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -102,10 +102,10 @@ impl Recovery {
     ///
     /// Appending copies of the records is not enough either. A power loss could still destroy the originals. The next start could
     /// not tell what that hole in the log had held, and would treat it as lost data.
-    fn rewrite_in_place(&self, tail: &[TailRecord]) -> Result<(), EngineError> {
+    pub(super) fn rewrite_in_place(&self, tail: &[TailRecord]) -> Result<(), EngineError> {
         let mut written = BTreeMap::new();
         for record in tail {
-            let cannot = || io_failure("rewrite the log's tail");
+            let cannot = || write_failure("rewrite the log's tail");
             let number = record.at.position.segment;
             let segment = match written.entry(number) {
                 Entry::Occupied(open) => open.into_mut(),
@@ -125,7 +125,7 @@ impl Recovery {
         Ok(())
     }
 
-    fn apply_in_place(&self, tail: &[TailRecord]) -> Result<(), EngineError> {
+    pub(super) fn apply_in_place(&self, tail: &[TailRecord]) -> Result<(), EngineError> {
         for record in tail {
             self.store.apply(&DurableRecord {
                 entry: &record.entry,

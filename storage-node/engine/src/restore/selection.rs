@@ -1,18 +1,25 @@
-//! Chooses the segments that a restore keeps: those of the copy's pin, or all. `backup check` and `extract --to-pin` make the same
+//! Chooses the segments that a restore keeps: those of the copy's pin, or its whole log. `backup check` and `extract --to-pin` make the same
 //! choice. Nothing here writes, or reads a pinned segment.
 
 use super::{CopyKind, SET_ASIDE_PREFIX};
 use crate::disk::Disk;
 use crate::disk::sectors::confirming;
+use crate::inventory::{Inventory, Notes};
 use crate::pin::PinFile;
 use crate::salvage::{Entry, LogItem, LogReader};
 use crate::segment::file::segment_number;
 use crate::segment::location::Position;
 use ringfort_ring::id::{ClusterId, DiskId};
 use ringfort_ring::layout::Layout;
+use ringfort_types::catalog::{BUCKET_PREFIX, KEY_PREFIX};
+use ringfort_types::id::{BucketId, RowKey};
 use ringfort_wire::message::PinState;
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
+
+/// How many keys the preview of a restore names.
+const PREVIEWED_MAX: usize = 10;
 
 /// The operator's `--pin`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -41,7 +48,7 @@ pub enum Refusal {
     #[error("{why}")]
     NeedsChoice {
         at_ms: u64,
-        why: &'static str,
+        why: String,
         /// How many of the pin's segments no longer exist.
         missing: usize,
     },
@@ -73,6 +80,8 @@ pub struct Selection {
     /// The pin that a restore could return to, even if this one does not.
     pub(super) pin: Option<PinFile>,
     uses_pin: bool,
+    /// Whether the disk had stopped cleanly when it was copied.
+    pub(super) is_stopped: bool,
 }
 
 impl Selection {
@@ -87,14 +96,15 @@ impl Selection {
         let names = disk.list()?;
         let pin = PinFile::read(&*disk)?;
         let is_pin_damaged = pin.is_none() && PinFile::is_among(&names);
-        let pin = pin.filter(|it| is_held(it) || has_lapsed(it));
+        let start = log.inventory.as_ref().and_then(Inventory::start);
+        let pin = pin.filter(|it| (is_held(it) || has_lapsed(it)) && !it.is_stale(start));
 
         let uses_pin = match (kind, &pin) {
             (CopyKind::Atomic, _) if log.synced().is_none() => return Err(Refusal::NoAnchor),
             (CopyKind::Auto(PinChoice::None), Some(pin)) if has_set_aside(pin, &names) => {
                 return Err(Refusal::SetAside);
             }
-            (CopyKind::Live | CopyKind::Atomic | CopyKind::Auto(PinChoice::None), _) => false,
+            (CopyKind::Atomic | CopyKind::Auto(PinChoice::None), _) => false,
             (_, None) if is_pin_damaged => return Err(Refusal::DamagedPin),
             (CopyKind::Auto(PinChoice::Held), None) => false,
             (CopyKind::Pinned | CopyKind::Auto(PinChoice::At(_)), None) => {
@@ -119,7 +129,9 @@ impl Selection {
             // is checked again when the disk starts, and any other copy without a pin is never reported as whole.
             None => (log.segments(), log.missing_segments().unwrap_or_default()),
         };
+        let notes = log.inventory.as_ref().and_then(|it| it.notes.as_ref());
         Ok(Self {
+            is_stopped: notes.is_some_and(|it| it.is_stopped),
             kept,
             missing,
             disk,
@@ -167,6 +179,27 @@ impl Selection {
         }
     }
 
+    /// Whether the restore keeps every segment file, because neither a pin nor an inventory says which belong to the log.
+    #[must_use]
+    pub fn lacks_list(&self) -> bool {
+        !self.uses_pin && self.log.inventory.is_none()
+    }
+
+    pub(super) fn notes(&self) -> Option<&Notes> {
+        self.log.inventory.as_ref()?.notes.as_ref()
+    }
+
+    /// Whether the inventory vouches that the kept segments are the whole log. They may still be damaged.
+    pub(super) fn has_every_segment(&self) -> bool {
+        let has_position = self.notes().is_some_and(|it| it.synced.0 > 0);
+        let kept = BTreeSet::from_iter(self.kept.iter().copied());
+        let is_listed = |it: &Inventory| {
+            let is_usable = has_position || (self.is_stopped && !it.segments.is_empty());
+            is_usable && it.missing(&kept).is_empty()
+        };
+        self.log.synced().is_some() && self.log.inventory.as_ref().is_some_and(is_listed)
+    }
+
     pub(super) fn used_pin(&self) -> Option<&PinFile> {
         self.pin.as_ref().filter(|_| self.uses_pin)
     }
@@ -197,15 +230,15 @@ fn existing_and_missing(pin: &PinFile, log: &LogReader) -> (Vec<u64>, Vec<u64>) 
     let there = log.segments();
     pin.segments
         .iter()
-        .partition(|it| there.binary_search(it).is_ok())
+        .partition(|it| there.binary_search(it).is_ok() || log.strays.contains(it))
 }
 
-/// Refuses a pin that may be much older than the copy.
+/// Refuses a pin that may be much older than the copy, or that would undo what clients wrote to the copy itself.
 fn check_is_current(pin: &PinFile, log: &LogReader) -> Result<(), Refusal> {
     let why = if !is_held(pin) {
-        "its pin had ended when it was copied"
-    } else if has_late_writes(pin, log)? {
-        "clients wrote to it after its pin's deadline"
+        "its pin had ended when it was copied".to_owned()
+    } else if let Some(preview) = preview_own_writes(pin, log)? {
+        preview
     } else {
         return Ok(());
     };
@@ -217,23 +250,56 @@ fn check_is_current(pin: &PinFile, log: &LogReader) -> Result<(), Refusal> {
     })
 }
 
-/// Whether an object was written after the pin's deadline. The system's own rows do not count, because every start writes some.
-fn has_late_writes(pin: &PinFile, log: &LogReader) -> io::Result<bool> {
-    let newest_first = log.segments().into_iter().rev();
-    for segment in newest_first.take_while(|it| Some(it) > pin.segments.last()) {
-        let mut is_late = false;
+/// Describes what clients have written since the disk started with this pin, if anything.
+///
+/// Such a disk is a copy that has booted, or an original that has restarted: nothing tells them apart. What the original wrote
+/// between the pin and that start does not count.
+fn preview_own_writes(pin: &PinFile, log: &LogReader) -> io::Result<Option<String>> {
+    let (first, after_ms) = match log.inventory.as_ref().and_then(Inventory::start) {
+        Some(start) if start.pin_at_ms == Some(pin.status.at_ms) => (start.segment, None),
+        Some(_) => return Ok(None),
+        // Earlier releases record no start. But only a start keeps a pin held beyond its deadline.
+        None => (0, Some(pin.status.until_ms)),
+    };
+    let (mut count, mut names, mut sequence_before) = (0_u64, BTreeSet::new(), 0);
+    let later = log.segments().into_iter();
+    for segment in later.filter(|it| Some(it) > pin.segments.last()) {
         log.scan(segment, &mut |item| {
-            if let LogItem::Record(record) = item
-                && let Entry::Row { key, ballot, .. } = &*record.entry
+            let LogItem::Record(record) = item else {
+                return true;
+            };
+            if segment < first {
+                // A start copies the last records before it to its own segment, with their sequence numbers.
+                if matches!(*record.entry, Entry::Row { .. }) {
+                    sequence_before = sequence_before.max(record.sequence);
+                }
+            } else if let Entry::Row { key, ballot, .. } = &*record.entry
+                && record.sequence > sequence_before
+                && Some(ballot.time.ms()) > after_ms
+                && is_of_clients(key)
             {
-                let is_internal = key.bucket.may_use_reserve();
-                is_late = !is_internal && ballot.time.ms() > pin.status.until_ms;
+                sequence_before = record.sequence;
+                count += 1;
+                if names.len() < PREVIEWED_MAX {
+                    names.insert(format!("{:?}", key.key.split().0));
+                }
             }
-            !is_late
+            true
         })?;
-        if is_late {
-            return Ok(true);
-        }
     }
-    Ok(false)
+    let names = Vec::from_iter(names).join(", ");
+    Ok((count > 0).then(|| format!(
+        "it has started since its pin, and clients have written to it. The pin would undo those changes ({count} records), such as to {names}"
+    )))
+}
+
+/// Whether a row holds an object, a bucket, an access key or an identity. Every start writes some of the system's other rows.
+fn is_of_clients(row: &RowKey) -> bool {
+    let is_named = |prefix: &&str| row.key.as_str().starts_with(prefix);
+    match row.bucket == BucketId::SYSTEM {
+        true => [BUCKET_PREFIX, KEY_PREFIX, "identity/", "account/"]
+            .iter()
+            .any(is_named),
+        false => !row.bucket.may_use_reserve(),
+    }
 }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 mod auto;
+mod mirrors;
 mod superseded;
 
 use super::*;
@@ -15,6 +16,13 @@ use ringfort_ring::topology::{DiskSpec, NodeSpec, Topology};
 
 const ROWS: u32 = 200;
 const UNTIL_MS: u64 = 100;
+const AUTO: CopyKind = CopyKind::Auto(PinChoice::Held);
+const TO_THE_PIN: CopyKind = CopyKind::Auto(PinChoice::At(0));
+const KEEP_ALL: CopyKind = CopyKind::Auto(PinChoice::None);
+
+fn select(disk: &SimulatedDisk, kind: CopyKind) -> Result<Selection, Refusal> {
+    Selection::read(Arc::new(disk.clone()), kind)
+}
 
 fn now<T>(future: impl Future<Output = Result<T, EngineError>>) -> T {
     future.now_or_never().unwrap().unwrap()
@@ -136,7 +144,7 @@ fn what_was_written_after_the_pin_can_be_brought_back() {
             copy.rename(&aside, name).unwrap();
         }
     }
-    restore(&copy, CopyKind::Live).unwrap();
+    restore(&copy, KEEP_ALL).unwrap();
     assert_eq!(first_values(&open(&copy).unwrap()), ROWS / 4);
 }
 
@@ -146,7 +154,7 @@ fn a_copy_without_a_pin_loses_old_rows_but_opens() {
     now(engine.unpin(2));
     let copy = copy_live(&disk, &engine);
     assert!(restore(&copy, CopyKind::Atomic).is_err());
-    assert!(restore(&copy, CopyKind::Live).unwrap()[0].contains("is missing"));
+    assert!(restore(&copy, KEEP_ALL).unwrap()[0].contains("is missing"));
     assert!(first_values(&open(&copy).unwrap()) < ROWS / 4);
 }
 
@@ -198,7 +206,7 @@ fn damage_is_listed_and_never_passes_for_the_pin() {
         let writes = copy.operations();
         assert!(restore(&copy, CopyKind::Pinned).is_err());
         assert_eq!(copy.operations(), writes);
-        assert!(restore(&copy, CopyKind::Live).unwrap()[0].contains(name));
+        assert!(restore(&copy, KEEP_ALL).unwrap()[0].contains(name));
         assert!(restore(&copy, CopyKind::Pinned).is_err());
         let (restored, report) = Engine::open(Arc::new(copy), options()).unwrap();
         assert_eq!(report.holes, []);
@@ -254,7 +262,7 @@ fn a_damaged_row_is_restored_as_lost_and_hides_its_older_value() {
     assert!(copy.flip_bit(&segment_name(at.position.segment), payload_at, 0));
 
     for _ in 0..2 {
-        assert_eq!(restore(&copy, CopyKind::Live).unwrap().len(), 1);
+        assert_eq!(restore(&copy, KEEP_ALL).unwrap().len(), 1);
     }
     let lost = open(&copy).unwrap().row(&key(0)).unwrap().unwrap();
     assert_eq!((lost.ballot.time, lost.state.len()), (Timestamp(2), 0));

@@ -26,11 +26,13 @@ use crate::checkpoint::Checkpointer;
 use crate::disk::{PAGE_BYTES, is_transient, sync_failed};
 use crate::index::rows::index_key;
 use crate::queue::{QueuedRecord, RecordSource, StreamWait, Wakeup, WriteQueue};
+use crate::recovery::postponed::PostponedRecovery;
 use crate::store::{DurableRecord, Store};
 use crate::types::{CachePolicy, EngineError};
 use bytes::Bytes;
 use link::LinkAdmission;
 use ringfort_ring::invariant;
+use ringfort_types::id::BucketId;
 use ringfort_wire::buffers::IN_PLACE_BYTES_MIN;
 use ringfort_wire::glance::{mentions_rewrites, mentions_uploads, overrides_rows};
 use ringfort_wire::message::AcceptRequest;
@@ -49,6 +51,8 @@ const QUIET_AFTER: Duration = Duration::from_millis(50);
 /// This replaces [`QUIET_AFTER`] after a commit that held only large chunks. With that shorter time, a slow upload would trigger
 /// an update after each chunk, and each update costs a seek.
 const STREAM_QUIET_AFTER: Duration = Duration::from_millis(500);
+/// How long the writer waits before it tries the anchor file again, if a full copy-on-write file system has refused it.
+const FULL_QUIET_AFTER: Duration = Duration::from_secs(10);
 /// The interval between commits while uploads stream to a spinning disk. Each commit's sync costs about three seeks, so the
 /// writer waits to collect several chunks for one commit.
 const STREAM_INTERVAL: Duration = Duration::from_millis(150);
@@ -69,6 +73,7 @@ pub struct Writer {
     zeros: Preallocation,
     next_sequence: u64,
     is_recovering: bool,
+    postponed: Option<Box<PostponedRecovery>>,
     /// The lowest sequence number among the records that crash recovery is appending again. This is `None` outside recovery.
     lowest_recovered: Option<u64>,
     free_asked_at: u64,
@@ -104,6 +109,7 @@ impl Writer {
             zeros: Preallocation::default(),
             next_sequence,
             is_recovering: true,
+            postponed: None,
             lowest_recovered: None,
             free_asked_at: 0,
             has_deferred_chunk: false,
@@ -139,7 +145,7 @@ impl Writer {
     ///
     /// If another thread is writing the anchor, the update is left to the next idle period. Waiting for that thread could delay
     /// the next commit.
-    pub(crate) fn on_quiet(&self) {
+    pub(crate) fn on_quiet(&mut self) {
         if !self.store.anchor.is_locked() {
             self.write_anchor();
         }
@@ -147,12 +153,15 @@ impl Writer {
 
     /// Writes the last synced position to the anchor. Errors are only logged. After a transient error or on a full disk, the next
     /// idle period tries again. Any other error has already closed the disk for writes.
-    fn write_anchor(&self) {
+    fn write_anchor(&mut self) {
         let horizon = self.store.anchor.lock().facts.horizon;
         if let Err(error) = self.store.write_anchor(horizon)
             && self.store.gate.why().is_none()
         {
             tracing::warn!(%error, "cannot write the anchor yet; trying again later");
+            if error == EngineError::Full {
+                self.quiet_after = FULL_QUIET_AFTER;
+            }
         }
     }
 
@@ -161,7 +170,7 @@ impl Writer {
         let Some(first) = self.queue.pop_if(|_| true) else {
             return false;
         };
-        if let Err(error) = self.store.gate.check() {
+        if let Err(error) = self.store.gate.check().and_then(|()| self.catch_up()) {
             first.finish(Err(error));
             return true;
         }
@@ -177,7 +186,7 @@ impl Writer {
         // Do not wait during crash recovery, because a checkpoint is unsafe until recovery has appended all its records. After
         // another crash, the next start would replay only the log after that checkpoint. It would miss the records that were not
         // yet appended again, and any damage that was not yet recorded.
-        if !self.is_recovering && self.checkpointer.is_overrun() {
+        if !self.is_recovering && self.checkpointer.is_overdue() {
             self.checkpointer.wait_or_give_up();
         }
         let needed = self.item_len(&first);
@@ -198,13 +207,19 @@ impl Writer {
 
     /// Starts a segment for `item`, unless compaction would take the disk's last bytes with it. Compaction checks the space before
     /// it begins, but the index and other programs can grow afterwards.
+    ///
+    /// An item that will be refused gets no segment either, because that could spend the reserve file.
     fn roll_for(&mut self, item: &QueuedRecord, needed: u64) -> Result<(), EngineError> {
-        let floor = self.store.options.left_by_copies();
+        let free = self.store.ask_free_bytes();
         let is_copy = matches!(item.origin, RecordSource::Copied { .. });
-        if is_copy && self.store.ask_free_bytes().saturating_sub(needed) < floor {
+        if is_copy && free.saturating_sub(needed) < self.store.left_by_copies() {
             return Err(EngineError::Full);
         }
-        self.roll(needed)
+        if item.origin == RecordSource::Submitted {
+            self.check_room(item)?;
+        }
+        // The reserve file must keep pace with the log.
+        self.roll(needed).map(|()| self.store.refill_reserve())
     }
 
     /// Returns the size limit of one commit. It doubles while uploads stream to a spinning disk, where each sync costs seeks.
@@ -325,6 +340,7 @@ impl Writer {
             (RecordSource::Recovered { .. }, _) => Ok(true),
             (RecordSource::Copied { from, .. }, entry) => self.still_counts(entry, from),
             (RecordSource::Submitted, Entry::DropRow { key, ballot }) => {
+                self.check_room(item)?;
                 let row = self.store.row_of(key)?;
                 Ok(row.is_some_and(|row| row.ballot == *ballot))
             }
@@ -332,24 +348,7 @@ impl Writer {
                 Ok(self.store.fact(*key) < *value)
             }
             (RecordSource::Submitted, Entry::Chunk { .. } | Entry::Row { .. }) => {
-                let free = self.store.counters.free_bytes.load(Ordering::Relaxed);
-                let wants_room = matches!(item.entry, Entry::Chunk { .. })
-                    || !item.second.is_empty()
-                    || item.first.len() > AcceptRequest::SMALL_STATE_BYTES;
-                let options = &self.store.options;
-                let is_reclaiming = self.store.counters.is_reclaiming.load(Ordering::Relaxed);
-                // Large writes may use only the free space that links have not claimed. A link is a chunk that shares another
-                // chunk's bytes, and it claims space for a later copy of them.
-                //
-                // Small rows, such as deletes, may use the claimed space too. Otherwise a disk full of links could never be
-                // emptied.
-                let has_room = match wants_room {
-                    true => self.store.unclaimed_bytes() >= options.left_by_bodies(),
-                    false => free >= options.left_by_small_rows(is_reclaiming),
-                };
-                if !has_room && !self.is_deletion_with_room(item, free)? {
-                    return Err(EngineError::Full);
-                }
+                self.check_room(item)?;
                 if self.checkpointer.is_overrun() {
                     return Err(EngineError::Full);
                 }
@@ -360,6 +359,36 @@ impl Writer {
             }
             (RecordSource::Submitted, Entry::EndMarker) => Ok(false),
         }
+    }
+
+    /// Refuses a new record that would take space which is kept for more urgent ones.
+    fn check_room(&self, item: &QueuedRecord) -> Result<(), EngineError> {
+        let store = &self.store;
+        let free = store.counters.free_bytes.load(Ordering::Relaxed);
+        let is_reclaiming = store.counters.is_reclaiming.load(Ordering::Relaxed);
+        let is_small =
+            item.second.is_empty() && item.first.len() <= AcceptRequest::SMALL_STATE_BYTES;
+        // Large writes may use only the free space that links have not claimed. A link is a chunk that shares another chunk's
+        // bytes, and it claims space for a later copy of them.
+        //
+        // Small rows, such as deletes, may use the claimed space too. Otherwise a disk full of links could never be emptied.
+        let fits_small = free >= store.left_by_small_rows(is_reclaiming);
+        let has_room = match &item.entry {
+            Entry::Row { .. } if is_small => fits_small,
+            // A revocation or a changed policy is a record with a body.
+            Entry::Row { key, .. } if key.bucket == BucketId::SYSTEM => {
+                fits_small && free >= store.left_for_deletes()
+            }
+            Entry::Row { .. } | Entry::Chunk { .. } => {
+                store.unclaimed_bytes() >= store.options.left_by_bodies()
+                    || self.is_deletion_with_room(item, free)?
+            }
+            // A drained disk drops all its rows, whose removals may not fit at once. They take turns with compaction.
+            Entry::DropRow { .. } if is_reclaiming => fits_small,
+            Entry::DropRow { .. } => free >= store.left_by_copies(),
+            _ => true,
+        };
+        has_room.then_some(()).ok_or(EngineError::Full)
     }
 
     /// Whether a nearly full disk should accept the large row in `item`, because the row may be a deletion.
@@ -382,10 +411,7 @@ impl Writer {
         let is_reclaiming = self.store.counters.is_reclaiming.load(Ordering::Relaxed);
         Ok(old.is_some_and(|old| {
             let grows = item.second.len() > old.location.payload_len as usize;
-            free >= self
-                .store
-                .options
-                .left_by_small_rows(is_reclaiming || grows)
+            free >= self.store.left_by_small_rows(is_reclaiming || grows)
         }))
     }
 
@@ -520,6 +546,14 @@ impl Writer {
             .records
             .fetch_add(commit.len() as u64, Ordering::Relaxed);
 
+        let mut copies = Vec::new();
+        for it in &commit {
+            let (item, at) = (&it.item, it.location.position);
+            let payload = [&item.first[..], &item.second[..]];
+            self.store
+                .encode_copy(&mut copies, &item.entry, it.sequence, at, payload);
+        }
+
         let applying = self.store.apply_gate.lock();
         let applied: Vec<_> = commit
             .into_iter()
@@ -538,6 +572,7 @@ impl Writer {
             ..synced
         });
         drop(applying);
+        self.store.append_copies(&copies);
 
         self.checkpointer.note_appended(end - start);
         if seeks {

@@ -200,8 +200,7 @@ fn a_full_disk_refuses_and_goes_on() {
 /// Recovery on a full disk must lose no acknowledged row.
 ///
 /// After a crash, recovery appends the last commit again, in case that commit was not synced. This test leaves too little room
-/// for the copy. The engine should still open if it can create a segment at all. If it cannot, the rows must be there once space
-/// is available.
+/// for the copy. The engine must still open.
 #[test]
 fn a_start_without_room_loses_nothing() {
     let names = ["large", "tombstone", "small"];
@@ -240,14 +239,13 @@ fn a_start_without_room_loses_nothing() {
                 assert_eq!(now(engine.body(&row)).unwrap(), pattern(time + 1, len));
             }
         };
-        if let Ok((engine, _)) = Engine::open(shared(&disk), options()) {
-            all_there(&engine);
-            opened += 1;
-            in_place += u32::from(find(&disk, &pattern(11, 5_000)).len() == 1);
-            engine.quiet();
-            drop(engine);
-            disk.crash();
-        }
+        let (engine, _) = open(&disk, options());
+        all_there(&engine);
+        opened += 1;
+        in_place += u32::from(find(&disk, &pattern(11, 5_000)).len() == 1);
+        engine.quiet();
+        drop(engine);
+        disk.crash();
 
         disk.set_capacity(None);
         let (engine, report) = open(&disk, options());

@@ -18,6 +18,7 @@ pub(crate) fn in_layout(version: u64) -> EngineOptions {
     let layout = KnownLayout {
         version,
         partitions: PARTITIONS,
+        is_alone: false,
     };
     EngineOptions {
         layout,

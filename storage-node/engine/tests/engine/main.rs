@@ -2,9 +2,11 @@
 //! a real folder.
 #![allow(clippy::unwrap_used, reason = "test code")]
 
+mod catalog;
 mod cold_index;
 mod faults;
 mod folder;
+mod full;
 mod holes;
 mod index;
 mod index_folder;

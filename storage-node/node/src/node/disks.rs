@@ -13,11 +13,11 @@ use crate::folders::{Held, forget_new_disk, look_into, says_new};
 use crate::replica::DiskReplica;
 use crate::replica::start::Start;
 use ringfort_control::disk_layout::{self, is_pending};
-use ringfort_control::file::{self, Secrecy};
+use ringfort_control::file::{self, FileError, Secrecy};
 use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::os::NEW_DISK;
 use ringfort_engine::disk::watchdog::{DiskCondition, IoKind, Watchdog};
-use ringfort_engine::{Engine, EngineError, RecoveryReport};
+use ringfort_engine::{DeleteRoom, Engine, EngineError, RecoveryReport};
 use ringfort_ring::id::{BootId, DiskId};
 use ringfort_ring::layout::Layout;
 use ringfort_ring::level::Level;
@@ -500,6 +500,25 @@ impl Opener {
         file::write_durably(&note, own, Secrecy::Plain).map_err(|error| error.to_string())
     }
 
+    /// Records a start in the disk's folder. A store's sole disk resumes its last start instead if it has no room for that, or for
+    /// the layout that would confirm it.
+    fn note_start(&self, folder: &Path, engine: &Engine, boot: BootId) -> Result<Start, FileError> {
+        let last = match self.layouts.borrow().as_ref().map(|it| &it.disks[..]) {
+            Some([only]) if only.id == engine.disk_id() => only.boot,
+            _ => None,
+        };
+        let resume = || last.map_or(Ok(None), |last| Start::resume(folder, boot, last));
+        if engine.delete_room() == DeleteRoom::Spent
+            && let Some(start) = resume()?
+        {
+            return Ok(start);
+        }
+        match Start::note(folder, boot) {
+            Err(error) if error.lacks_space() => resume()?.ok_or(error),
+            noted => noted,
+        }
+    }
+
     /// Returns `None` if the disk must stay closed until the store is raised. Nothing is written to it then.
     fn open(&self, slot: &Slot) -> Result<Option<DiskReplica>, NodeStartError> {
         let folder = &slot.folder;
@@ -576,7 +595,7 @@ impl Opener {
         // Write this start's id to the folder last. A successful open shows that no other process is using the folder.
         let start = slot
             .watchdog
-            .watch(IoKind::Other, || Start::note(folder, boot));
+            .watch(IoKind::Other, || self.note_start(folder, &engine, boot));
         let start = start.map_err(|error| in_folder(folder, error))?;
 
         let disk = DiskReplica::new(

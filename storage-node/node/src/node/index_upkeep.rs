@@ -1,5 +1,6 @@
 //! The background job that maintains a disk's index. It recounts outdated usage totals, converts or moves the index file, and
 //! rebuilds the index's secondary lists if they are outdated. Those lists save background jobs from scanning the whole index.
+//! With one replica, it also keeps the second copy of the catalog complete.
 
 use crate::replica::DiskReplica;
 use ringfort_engine::EngineError;
@@ -23,6 +24,7 @@ pub(super) async fn keep_index(disk: &DiskReplica, has_index_dir: bool) {
     };
 
     loop {
+        note("copy the catalog", disk.engine().keep_catalog_copy().await);
         note("count usage", disk.engine().count_sums().await);
         note(upgrade, disk.engine().upgrade_index(None).await);
         note("rebuild the index's lists", build_lists(disk).await);

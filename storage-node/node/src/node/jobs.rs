@@ -10,7 +10,7 @@ use super::late_writes::LateWrites;
 use super::rounds::Rounds;
 use super::tasks::{TaskPerCall, in_own_task};
 use crate::budget::routine;
-use crate::claim::claim_disk;
+use crate::claim::{claim_disk, end_outdated_pin};
 use crate::repair::{
     BatchOutcome, Collector, GarbageMemory, GarbageReport, Joiner, LEAVE_GRACE, Leaver, Rebuilder,
     Scrubber, SweepPlan, SweepReport, SweepScope, Sweeper, collect_disk, judge_unfetchable,
@@ -165,6 +165,8 @@ impl Node {
             jobs.supervise("claim-disk", || async {
                 claim_disk(self, disk, transport, self.inner.layout.clone()).await;
                 taken.notify_one();
+                let layout = self.layout();
+                end_outdated_pin(disk, transport, layout.as_deref()).await;
             }),
             jobs.supervise("apply-layout", || self.follow_layout(disk, &taken)),
             jobs.supervise("delete-chunks", || run_deletions(disk, self.inner.pulse)),
@@ -233,6 +235,10 @@ impl Node {
             let own = DiskReplica::clone(disk);
             let noted = spawn_blocking(move || own.start().note_running(false));
             drop(tokio::time::timeout(LAST_NOTE, disk.engine().while_available(noted)).await);
+            let noted = disk.engine().while_available(disk.engine().note_stop()).await;
+            if let Err(error) = noted.and_then(|it| it.map_err(|error| error.to_string())) {
+                tracing::warn!(%error, disk = %disk.id(), "cannot record the stop, so a copy of this disk looks like one after a crash");
+            }
         });
         tokio::select! {
             biased;

@@ -26,10 +26,17 @@ fn birth_time(file: &Path) -> Option<Vec<u8>> {
     Some(since_1970.as_nanos().to_string().into_bytes())
 }
 
-pub(super) fn is_live_copy(disk: &Path) -> bool {
+pub(crate) fn is_live_copy(disk: &Path) -> bool {
     let is_own =
         |noted: Vec<u8>| noted.is_empty() || Some(noted) == birth_time(&disk.join(WITNESS));
     !file::read(&disk.join(NOTE)).is_ok_and(|noted| noted.is_none_or(is_own))
+}
+
+/// Whether these files say that the disk has stopped cleanly. Earlier releases keep no other record of that.
+pub(crate) fn has_stopped(disk: &Path) -> bool {
+    // Without birth times, there is no witness, and the note is always empty.
+    let is_empty = |name| file::read(&disk.join(name)).is_ok_and(|it| it == Some(Vec::new()));
+    is_empty(WITNESS) && is_empty(NOTE)
 }
 
 /// Records in the file `NOTE` whether the disk is running.

@@ -2,7 +2,9 @@
 
 use super::slots::AcceptOutcome;
 use super::{DiskReplica, node_error};
-use ringfort_engine::{Commit, EngineError, FoundRow, Mutation, Permit, RowLookup, StoredRow};
+use ringfort_engine::{
+    Commit, DeleteRoom, EngineError, FoundRow, Mutation, Permit, RowLookup, StoredRow,
+};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::invariant;
 use ringfort_ring::level::Level;
@@ -13,6 +15,7 @@ use ringfort_types::id::{Payload, RowKey};
 use ringfort_types::lost::is_lost;
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
+use ringfort_wire::glance::overrides_rows;
 use ringfort_wire::message::{
     AcceptReply, AcceptRequest, PrepareReply, PrepareRequest, ReadReply, ReadRequest,
 };
@@ -122,7 +125,36 @@ impl DiskReplica {
     }
 
     /// Accepts a value, and acknowledges it once it is fsynced.
+    ///
+    /// On a full disk, a deletion waits a little for compaction to free its room. Clients do not retry single keys of a bulk delete.
     pub(crate) async fn accept(
+        &self,
+        request: AcceptRequest,
+        body: Payload,
+    ) -> Result<AcceptReply, NodeError> {
+        const PAUSE: Duration = Duration::from_millis(50);
+        const PAUSES_MAX: u32 = 40;
+        if self.is_full() && (body.is_empty() || overrides_rows(&request.state)) {
+            let mut had_room = false;
+            for _ in 0..PAUSES_MAX {
+                let reply = self.accept_now(request.clone(), body.clone()).await;
+                let is_refused = matches!(&reply, Err(error) if error.code == NodeErrorCode::Full);
+                let room = self.engine().delete_room();
+                // Compaction may have ended just after the refusal. A second refusal in spite of room has another cause.
+                let has_room = room == DeleteRoom::Enough;
+                if !is_refused || room == DeleteRoom::Spent || (has_room && had_room) {
+                    return reply;
+                }
+                had_room = has_room;
+                if !has_room {
+                    tokio::time::sleep(PAUSE).await;
+                }
+            }
+        }
+        self.accept_now(request, body).await
+    }
+
+    async fn accept_now(
         &self,
         request: AcceptRequest,
         body: Payload,

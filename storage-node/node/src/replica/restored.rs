@@ -21,6 +21,7 @@ impl DiskReplica {
         if self.start().mark.lock().is_pending {
             self.change_mark(|mark| mark.is_pending = false).await?;
         }
+        self.engine().set_alone(layout.replicas == 1);
         let own = layout.disk(self.id()).map(|(at, _)| at);
         let joins = (0..).map(PartitionId).zip(&layout.rows).any(|(id, row)| {
             let mut members = row.wanted().iter();

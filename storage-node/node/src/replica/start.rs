@@ -33,6 +33,8 @@ pub(crate) struct Start {
     own: BootId,
     /// The ids of the disk's earlier start-ups, as read from its `boot` file.
     known: Vec<BootId>,
+    /// The confirmed start that this one continues, if it had no room to record its own id.
+    resumed: Option<BootId>,
     standing: Mutex<StartStanding>,
     /// The era and version of the layout that confirmed this start.
     ///
@@ -94,15 +96,51 @@ impl Start {
         write(&path, &noted)?;
 
         file::create_folder(&folder.join(disk_layout::FOLDER))?;
+        Self::asking(folder, own, known)
+    }
+
+    /// Continues the start `last`, which the layout names, without having to write. Returns `None` if the disk does not know that
+    /// start, or awaits a restore. Blocks.
+    ///
+    /// This is only for a store's sole disk, when it has no room to record a start. To the store, the two runs are then one. With
+    /// further disks, this node's layout could be as outdated as the disk, and only the cluster could tell.
+    ///
+    /// # Errors
+    /// If the disk's files cannot be read.
+    pub(crate) fn resume(
+        folder: &Path,
+        own: BootId,
+        last: BootId,
+    ) -> Result<Option<Self>, FileError> {
+        let path = folder.join(FILE_NAME);
+        let noted = checksummed::look(&path, |bytes| decode(&path, bytes))?.unwrap_or_default();
+        let known = noted.unfinished.into_iter().chain(noted.taken).collect();
+        let mut start = Self::asking(folder, own, known)?;
+        if !start.known.contains(&last) || start.was_restored {
+            return Ok(None);
+        }
+        start.resumed = Some(last);
+        start.standing = Mutex::new(StartStanding::Confirmed);
+        start.note_running(true);
+        Ok(Some(start))
+    }
+
+    /// Whether this start continues an earlier one, and so needs no confirmation.
+    pub(crate) const fn is_resumed(&self) -> bool {
+        self.resumed.is_some()
+    }
+
+    fn asking(folder: &Path, own: BootId, known: Vec<BootId>) -> Result<Self, FileError> {
         let mark = disk_layout::read_mark(folder)?;
         Ok(Self {
             was_restored: mark.is_pending,
             has_doubts: AtomicBool::new(false),
             was_live_copy: !mark.is_pending && is_live_copy(folder),
             mark: Mutex::new(mark),
-            path,
+            path: folder.join(FILE_NAME),
             own,
             known,
+            resumed: None,
             standing: Mutex::new(StartStanding::Asking),
             confirmed_at: Mutex::default(),
             was_old_copy: AtomicBool::new(false),
@@ -120,6 +158,7 @@ impl Start {
             was_live_copy: false,
             own: BootId::default(),
             known: Vec::new(),
+            resumed: None,
             standing: Mutex::new(StartStanding::Confirmed),
             confirmed_at: Mutex::default(),
             was_old_copy: AtomicBool::new(false),
@@ -145,7 +184,8 @@ impl Start {
     ///
     /// `place` is the layout's era and version. `named` is the start id that the layout lists for this disk.
     pub(crate) fn agrees_with(&self, place: (Era, u64), named: Option<BootId>) -> bool {
-        place < *self.confirmed_at.lock() || named.is_none_or(|named| named == self.own)
+        place < *self.confirmed_at.lock()
+            || named.is_none_or(|named| named == self.resumed.unwrap_or(self.own))
     }
 
     /// Durably records that the cluster has confirmed this start. Afterwards the disk may vote. Blocks.
@@ -241,6 +281,22 @@ mod tests {
 
     fn boot(number: u128) -> BootId {
         BootId::from_u128(number)
+    }
+
+    #[test]
+    fn only_a_start_that_the_disk_knows_is_resumed() {
+        let folder = tempfile::tempdir().unwrap();
+        let first = Start::note(folder.path(), boot(1)).unwrap();
+        first.finish((Era(0), 1)).unwrap();
+        let resume = |last| Start::resume(folder.path(), boot(3), boot(last)).unwrap();
+        assert!(resume(2).is_none(), "this is an old copy");
+
+        let resumed = resume(1).unwrap();
+        assert_eq!(resumed.standing(), StartStanding::Confirmed);
+        assert!(resumed.agrees_with((Era(0), 1), Some(boot(1))));
+        assert!(!resumed.agrees_with((Era(0), 2), Some(boot(2))));
+        let next = Start::note(folder.path(), boot(4)).unwrap();
+        assert_eq!(next.known(), [boot(1)]);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use super::document::Element;
 use crate::whole::stores::volume::minio_has_served;
 use bytes::Bytes;
 use http::Method;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A kind of listing: its query parameter, and the parameter and element of its second marker.
@@ -71,6 +71,17 @@ impl Inventory {
             bodies.insert((path, id.to_owned()), read.body);
         }
         Ok(bodies)
+    }
+
+    /// The path and the id of each entry of one kind: `Version` or `DeleteMarker`.
+    ///
+    /// # Errors
+    /// A request failed.
+    pub async fn names(&mut self, kind: &str) -> Result<BTreeSet<(String, String)>, String> {
+        let entries = self.list(VERSIONS, kind).await?.into_iter();
+        Ok(entries
+            .map(|(path, entry)| (path, entry.text_of("VersionId").to_owned()))
+            .collect())
     }
 
     /// Aborts all uploads and deletes all objects. Versioned keys keep a delete marker. Retentions must have ended.

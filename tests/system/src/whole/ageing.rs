@@ -83,13 +83,13 @@ mod tests {
     use crate::whole::theme::Theme;
 
     #[test]
-    fn any_fifty_consecutive_seeds_have_each_disk_fault_five_times() {
-        let certain = |seed| {
-            let mut settings = Settings::of(seed, &Bias::default());
+    fn any_fifty_consecutive_clusters_have_each_disk_fault_five_times() {
+        let certain = |mut settings: Settings| {
             settings.faults.retain(|it| it.strikes_at_rest());
             [settings.scheduled, settings.faults].concat()
         };
-        let seeds = Vec::from_iter((0..1_000).map(certain));
+        let all = (0..1_500).map(|it| Settings::of(it, &Bias::default()));
+        let seeds = Vec::from_iter(all.filter(|it| it.nodes > 1).map(certain));
         let others = vec![AllDisksFull, Fault::LostChunk, ScatteredDamage];
         let kinds = [STRAINS.concat(), LOSSES.concat(), others].concat();
         for run in seeds.windows(50) {

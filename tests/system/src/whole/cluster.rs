@@ -12,6 +12,7 @@ use super::node::{Machine, World, address};
 use super::operator::Operator;
 use super::settings::{self, Settings};
 use super::stores::Outside;
+use super::theme::Theme;
 use super::trace::Trace;
 use crate::clients;
 use crate::clients::cluster::AccessKey;
@@ -73,6 +74,8 @@ pub struct Cluster {
     level: Level,
     code: Option<Code>,
     has_zones: bool,
+    /// Whether the only node and the only gateway are one process.
+    is_one_process: bool,
 }
 
 impl Cluster {
@@ -136,6 +139,7 @@ impl Cluster {
             level: settings.level,
             code: settings.code,
             has_zones: settings.has_zones,
+            is_one_process: settings.theme == Theme::OneDisk,
             world,
         }
     }
@@ -181,6 +185,11 @@ impl Cluster {
             let running = machine.running.as_ref().ok_or("a node does not run")?;
             let adopted = running.process.layouts.adopt(layout.clone());
             adopted.map_err(|error| error.to_string())?;
+        }
+        if self.is_one_process {
+            let mut machine = self.machines[0].lock();
+            self.gateways.0[0].lock().clock = machine.clock.clone();
+            machine.gateways = Some(Arc::clone(&self.gateways));
         }
         for gateway in &self.gateways.0 {
             gateway.lock().start();

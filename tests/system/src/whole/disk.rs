@@ -88,6 +88,18 @@ impl MachineDisk {
             .set_capacity(Some(self.platter.used_bytes() + bytes));
     }
 
+    /// The same for an engine, to which the bytes of its reserve file are free too.
+    pub(super) fn leave_room(&self, bytes: u64) {
+        let held = self.platter.open(RESERVE_FILE).and_then(|it| it.len());
+        self.leave_free(bytes.saturating_sub(held.unwrap_or(0)));
+    }
+
+    pub(super) fn empty_reserve_file(&self) -> io::Result<()> {
+        let file = self.platter.open(RESERVE_FILE)?;
+        file.set_len(0)?;
+        file.sync()
+    }
+
     /// A power cut can undo a truncation. That cannot overfill a real disk, which reuses the blocks only once it is durable.
     pub(super) fn cut_power(&self) {
         let free_bytes = self.platter.free_bytes().unwrap_or(0);
@@ -160,6 +172,7 @@ impl MachineDisk {
     }
 }
 
+const RESERVE_FILE: &str = "reserve";
 const QUICK_MS: u64 = 3;
 const SEEK_TIME: Duration = Duration::from_millis(8);
 

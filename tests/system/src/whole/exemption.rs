@@ -34,12 +34,15 @@ macro_rules! exemptions {
 
 exemptions! {
     // The cluster
-    DamagedCopyNotRestored: Restores, Design, "without `--auto`, a restore may refuse the copy of a disk that has lost synced bytes";
+    DamagedCopyNotRestored: Restores, Design, "with `--atomic` or `--to-pin`, a restore may refuse the copy of a disk that has lost synced bytes";
     NoRoomToStart: DisksReopen, Design, "a node on a full file system may ask for room before it starts";
     SingleReplica: SurvivesClocks, Design, "with fewer than three replicas, writes need every node";
     FirstWriteAfterJump: SurvivesClocks | AdviceHeals, Design, "after clocks were ahead, a gateway's first write to a partition may get SlowDown";
     SkewedRequests: ValidAnswers, Design, "a gateway whose clock is far off refuses signatures";
     FutureGarbage: Heals, Design, "replicas differ in garbage that is dated far ahead, so their chunks are not compared";
+
+    // One disk
+    FullBeforeUpgrade: FullDiskHeals, Design, "a disk that another program has filled before it had a reserve file cannot record a delete";
 
     // Incidents
     CatalogWithoutQuorum: OutageStaysPartial, Design, "every request needs the catalog, and the stopped nodes are its majority";

@@ -117,6 +117,26 @@ faults! {
     DirectoryDown,
     /// Its answers are truncated, or the filter for users or groups is wrong.
     DirectoryWrong,
+    /// The only disk fills with objects.
+    FilledByObjects,
+    /// It fills with versions, and then gets delete markers.
+    FilledByMarkers,
+    /// Another program takes all of its free space.
+    FilledByOthers,
+    /// One of its sectors fails, with the record of a bucket, an access key or an encryption key in it.
+    CatalogSector,
+    /// Any one of its sectors fails.
+    AnySector,
+    /// A server comes back from a copy that was made while it was stopped.
+    StoppedCopy,
+    /// The same, but earlier copies went to the same place, and their files were never deleted.
+    MirrorCopy,
+    /// A server comes back from a snapshot of its file system, with or without a pin.
+    SnapshotCopy,
+    /// A server comes back from files that were copied under a pin, while a client wrote.
+    PinnedCopy,
+    /// Somebody starts that copy before its restore, and may write to it.
+    StartedCopy,
 }
 
 /// The features that use another store.
@@ -159,6 +179,28 @@ impl Fault {
         Self::WrongIndex,
     ];
 
+    /// The ways in which the only disk of a store fills.
+    pub(super) const FILLS: [Self; 3] = [
+        Self::FilledByObjects,
+        Self::FilledByMarkers,
+        Self::FilledByOthers,
+    ];
+    /// The ways in which it loses a sector.
+    pub(super) const SECTORS: [Self; 2] = [Self::CatalogSector, Self::AnySector];
+    /// The ways in which it is backed up.
+    pub(super) const COPIES: [Self; 4] = [
+        Self::StoppedCopy,
+        Self::MirrorCopy,
+        Self::SnapshotCopy,
+        Self::PinnedCopy,
+    ];
+
+    /// Whether only one process on one disk meets it.
+    pub(super) fn is_of_one_disk(self) -> bool {
+        let kinds = [&Self::FILLS[..], &Self::SECTORS, &Self::COPIES];
+        self == Self::StartedCopy || kinds.iter().any(|it| it.contains(&self))
+    }
+
     /// The fault of that name.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
@@ -188,7 +230,9 @@ impl Fault {
 
     /// Whether it waits until the clients have finished and the cluster is at rest.
     pub(super) fn strikes_at_rest(self) -> bool {
-        self.is_staged() || matches!(self, Self::ScatteredDamage | Self::DoubleFault)
+        self.is_staged()
+            || self.is_of_one_disk()
+            || matches!(self, Self::ScatteredDamage | Self::DoubleFault)
     }
 
     /// Whether it strikes the company's directory, which the part of the people does by itself.
@@ -216,7 +260,11 @@ impl Fault {
         self.needs_scrub()
             || matches!(
                 self,
-                Self::FlippedBit | Self::LostChunk | Self::ScatteredDamage
+                Self::FlippedBit
+                    | Self::LostChunk
+                    | Self::ScatteredDamage
+                    | Self::CatalogSector
+                    | Self::AnySector
             )
     }
 

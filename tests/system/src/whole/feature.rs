@@ -9,8 +9,9 @@ use std::collections::BTreeSet;
 
 /// Sets the draws about features apart from the others of a seed.
 const FEATURES: u64 = 0x6665_6174;
-/// Fresh seeds are times in microseconds. Those before this one never draw a takeover or people, so recorded seeds replay as they did.
-const FIRST_TAKEOVER_AND_PEOPLE_SEED: u64 = 1_798_970_400_000_000;
+/// Fresh seeds are times in microseconds, and a cluster draws from two thirds of its seed. Numbers below this one never draw a takeover
+/// or people, so fixed seeds keep their features.
+const FIRST_TAKEOVER_AND_PEOPLE_SEED: u64 = 1_798_970_400_000_000 / 3 * 2;
 
 /// A feature that the objects of a seed use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -95,8 +96,14 @@ impl Feature {
     /// Why a seed with these settings cannot have the feature. This is the only table of exclusions.
     #[must_use]
     pub fn exclusion(self, settings: &Settings) -> Option<&'static str> {
-        use Feature::{Codes, TwoSites};
+        use Feature::{Codes, Import, People, Replication, Takeover, Tiers, TwoSites};
         match self {
+            Codes if settings.theme == Theme::OneDisk => Some("a code needs several disks"),
+            Tiers | Replication | Import | TwoSites | Takeover | People
+                if settings.theme == Theme::OneDisk =>
+            {
+                Some("another store would change the contents that a restore is compared with")
+            }
             Codes if settings.theme == Theme::Recovery => {
                 Some("too few nodes remain for a code; the theme Codes recovers wider clusters")
             }

@@ -87,9 +87,10 @@ mod tests {
     use crate::whole::settings::Bias;
 
     #[test]
-    fn any_thirteen_consecutive_seeds_have_what_the_rare_checks_need() {
+    fn any_thirteen_consecutive_clusters_have_what_the_rare_checks_need() {
         use Feature::{Copies, Import, Lifecycle, Locks, Replication, Snapshots, Tiers, TwoSites};
-        let seeds = Vec::from_iter((0..500).map(|it| Settings::of(it, &Bias::default())));
+        let mut seeds = Vec::from_iter((0..750).map(|it| Settings::of(it, &Bias::default())));
+        seeds.retain(|it| it.nodes > 1);
         for run in seeds.windows(13) {
             for feature in [
                 Copies,

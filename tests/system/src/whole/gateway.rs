@@ -18,6 +18,7 @@ use ringfort_gateway::Gateway;
 use ringfort_gateway::config::GatewayConfig;
 use ringfort_gateway::probe::{self, PortCheck};
 use ringfort_ring::id::NodeId;
+use ringfort_ring::layout::Layout;
 use ringfort_s3::names::BucketName;
 use ringfort_server::input::setup_file::LoadedSetup;
 use ringfort_wire::transport::Transport;
@@ -137,6 +138,18 @@ impl GatewayMachine {
         process.spawn(Coordinator::clone(gateway.coordinator()).report_jobs(self.id, name));
         gateway.start_probe(own_port(&gateway, &stops), &stops);
         self.running = Some((process, gateway));
+    }
+
+    /// Starts it in the process of a node. It knows only that node's layout, also after the node has come back from a backup.
+    pub(super) fn start_in_node(&mut self, layout: Option<Arc<Layout>>) -> Result<(), String> {
+        self.crash();
+        self.starts += 1;
+        self.start();
+        if let Some(((process, _), layout)) = self.running.as_ref().zip(layout) {
+            let adopted = process.layouts.adopt(Layout::clone(&layout));
+            adopted.map_err(|error| error.to_string())?;
+        }
+        Ok(())
     }
 
     /// The process dies, and its connections with it.

@@ -62,6 +62,7 @@ impl<'a> Incident<'a> {
             | Theme::Clocks
             | Theme::WrongDate
             | Theme::Feed
+            | Theme::OneDisk
             | Theme::Advice
             | Theme::Pair
             | Theme::Restarts

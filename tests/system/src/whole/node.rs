@@ -9,6 +9,7 @@ pub use disks::disk_name;
 
 use super::clock::SimulatedClock;
 use super::disk::{MachineDisk, drive, hold_up};
+use super::gateway::Gateways;
 use super::limits::Limits;
 use super::network::{Life, Network, short};
 use super::relocation::Joining;
@@ -138,6 +139,8 @@ pub struct Machine {
     pub(super) zone: String,
     /// The steps that its last start has printed.
     pub(super) start_advice: Vec<Step>,
+    /// The gateways that run in the node's process, and so start and die with it.
+    pub(super) gateways: Option<Arc<Gateways>>,
     joining: Option<Joining>,
     world: World,
     starts: u64,
@@ -239,6 +242,7 @@ impl Machine {
             is_dead: false,
             start_advice: Vec::new(),
             zone: String::new(),
+            gateways: None,
             joining: None,
             world: world.clone(),
             starts: 0,
@@ -378,6 +382,9 @@ impl Machine {
                 tokio::task::JoinSet::from_iter(jobs).join_all().await;
             });
         }
+        for gateway in self.gateways.iter().flat_map(|it| &it.0) {
+            gateway.lock().start_in_node(process.layouts.current())?;
+        }
         self.running = Some(Running {
             process,
             node,
@@ -394,8 +401,23 @@ impl Machine {
         Ok(())
     }
 
+    /// Ends the requests and the jobs, as a signal does. The caller shuts the returned node down, and then ends the process.
+    pub(super) fn begin_to_stop(&mut self) -> Option<Arc<Node>> {
+        self.end_gateways();
+        let running = self.running.as_ref()?;
+        running.process.stop.send_replace(true);
+        Some(Arc::clone(&running.node))
+    }
+
+    fn end_gateways(&self) {
+        for gateway in self.gateways.iter().flat_map(|it| &it.0) {
+            gateway.lock().crash();
+        }
+    }
+
     /// The process dies; with the power, what its disks have not synced goes too.
     pub fn crash(&mut self, with_power: bool) {
+        self.end_gateways();
         if let Some(running) = self.running.take() {
             running.process.kill();
         }

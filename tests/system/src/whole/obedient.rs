@@ -299,9 +299,11 @@ impl<'a> Obedient<'a> {
     }
 }
 
-/// Without `codes`, only causes count, because `doctor` prints no steps for their consequences.
+/// Without `codes`, only causes count, because `doctor` prints no steps for their consequences. A key without an export does
+/// not count either: any store has one as soon as it encrypts an object, and the health checker follows that advice.
 fn is_among(finding: &Finding, codes: &[FindingCode]) -> bool {
     match codes {
+        [] if finding.code == FindingCode::KmsKeyNotExported => false,
         [] => finding.caused_by.is_none() && finding.claim.is_none_or(|it| CLAIMS.contains(&it)),
         _ => codes.iter().any(|it| finding.code == *it),
     }

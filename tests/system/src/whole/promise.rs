@@ -51,6 +51,15 @@ promises! {
     Recovers: "a recovery restores service, and keeps what is left",
     Restores: "a restore brings back whatever was acknowledged before the copies, and stayed unchanged; `backup check` predicts that, and nothing expires before the release",
 
+    // One disk
+    FullDiskServes: "a server starts and serves reads without a free byte",
+    FullDiskHeals: "the owner of a full disk can delete, and that or the printed steps lead back to health, with nothing lost",
+    DeletesAsPrinted: "what `doctor` says about deletes on a full disk is true",
+    SectorCostsItsObjects: "a bad sector costs only the objects in it",
+    CopyRestoresExactly: "a stopped copy, a mirror, a snapshot or a pinned copy restores exactly",
+    RestoreAsksFirst: "a restore asks if, and only if, it would undo what clients wrote to the copy",
+    CheckIsTheRestore: "`backup check` predicts what a restore brings back readable",
+
     // Advice
     AdviceHeals: "the printed steps lead from two faults back to health",
     AdviceSaves: "after the printed steps, every version that `extract` could save is served",

@@ -1,6 +1,6 @@
 //! All machines come back from copies, or from their data disks alone, and an operator follows the guide.
 
-mod aged;
+pub(super) mod aged;
 mod rot;
 
 use super::cluster::Cluster;
@@ -21,7 +21,7 @@ use ringfort_control::recover::{Recoverer, RecoveryOptions};
 use ringfort_control::{disk_layout, keyring, restored};
 use ringfort_engine::disk::Disk as _;
 use ringfort_engine::disk::simulated::SimulatedDisk;
-use ringfort_engine::restore::{CopyKind, DiskCopy};
+use ringfort_engine::restore::{CopyKind, DiskCopy, PinChoice};
 use ringfort_ring::change::LayoutChange;
 use ringfort_storage_node::restore::PreparedDisk;
 use std::error::Error;
@@ -66,13 +66,36 @@ impl Backup {
         let disks = Vec::from_iter(cluster.machines[machine].lock().disks().cloned());
         let mut platters = Vec::new();
         for disk in disks {
-            platters.push(copy_files(&disk.platter).await?);
+            let copy = SimulatedDisk::new(1);
+            copy_files(&disk.platter, &copy).await?;
+            platters.push(copy);
         }
         Ok(Self {
             platters,
             kind: CopyKind::Pinned,
             ..Self::snapshot(cluster, machine)?
         })
+    }
+
+    /// A place for copies of a machine with one disk.
+    pub(super) fn empty(cluster: &Cluster, machine: usize) -> Outcome<Self> {
+        Ok(Self {
+            machine,
+            platters: vec![SimulatedDisk::new(1)],
+            folder: tempfile::tempdir_in(&cluster.world.folder)?,
+            kind: CopyKind::Auto(PinChoice::Held),
+        })
+    }
+
+    /// Copies the machine's files over the earlier copy, as `rsync` does. Only with `deletes`, files that are gone leave the copy too.
+    pub(super) async fn update(&mut self, cluster: &Cluster, deletes: bool) -> Outcome {
+        if deletes {
+            *self = Self::empty(cluster, self.machine)?;
+        }
+        let machine = &cluster.machines[self.machine];
+        let disk = machine.lock().disk.platter.clone();
+        copy_files(&disk, &self.platters[0]).await?;
+        Ok(copy_folder(&machine.lock().folder(), self.folder.path())?)
     }
 
     /// Stops the machine, and puts the copy back without preparing it.
@@ -115,7 +138,7 @@ impl Backup {
         Ok(machine.put_back(platters.collect(), self.folder.path())?)
     }
 
-    fn prepare(&self, cluster: &Cluster, kind: CopyKind) -> Outcome {
+    pub(super) fn prepare(&self, cluster: &Cluster, kind: CopyKind) -> Outcome {
         let mut machine = cluster.machines[self.machine].lock();
         let folder = machine.folder();
         let layout = LayoutStore::open(&folder, cluster.world.cluster)?.current();
@@ -130,19 +153,20 @@ impl Backup {
     }
 }
 
-async fn copy_files(from: &SimulatedDisk) -> Outcome<SimulatedDisk> {
-    let to = SimulatedDisk::new(1);
+async fn copy_files(from: &SimulatedDisk, to: &SimulatedDisk) -> Outcome {
     let names = from.list()?;
     for name in &names {
         sleep(Duration::from_secs(1) / u32::try_from(names.len())?).await;
         if let Some(bytes) = from.bytes(name) {
+            if to.open(name).is_ok() {
+                to.remove(name)?;
+            }
             let file = to.create(name, 0)?;
             file.write_all_at(0, &[IoSlice::new(&bytes)])?;
             file.sync()?;
         }
     }
-    to.sync_directory()?;
-    Ok(to)
+    Ok(to.sync_directory()?)
 }
 
 /// `unsafe-recover --restored`.

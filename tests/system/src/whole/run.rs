@@ -222,6 +222,9 @@ async fn use_it(cluster: &Cluster, settings: &Settings, report: &mut Report) -> 
     if cluster.lie.is_some() || !report.violations.is_empty() {
         return Ok(());
     }
+    if settings.theme == Theme::OneDisk {
+        return super::one_disk::check(run, report).await;
+    }
     trace.begin("disruptions");
     let closes = match settings.ending {
         Ending::Health => false,

@@ -10,6 +10,7 @@ use super::health;
 use super::length::{Ending, draw_length};
 use super::limits::Limits;
 use super::mutation::Mutation;
+use super::one_disk;
 use super::restore::Source;
 use super::theme::Theme;
 use super::upgrade::draw_levels;
@@ -100,9 +101,8 @@ impl Bias {
         self.lie.is_some() || self.theme.is_some() || !self.faults.is_empty()
     }
 
-    /// The theme with which a seed runs.
-    #[must_use]
-    pub fn theme_of(&self, seed: u64) -> Theme {
+    /// The theme of a cluster, by its number among the seeds that run one.
+    fn theme_of(&self, seed: u64) -> Theme {
         let is_mixed = self.lie.is_some() || !self.faults.is_empty();
         self.theme
             .or(is_mixed.then_some(Theme::Mixed))
@@ -240,6 +240,10 @@ impl Settings {
         if bias.theme == Some(Theme::Pair) {
             return super::stores::differential::settings();
         }
+        if one_disk::is_drawn(seed, bias) {
+            return Self::of_one_disk(seed, bias).with_only_faults(bias);
+        }
+        let seed = one_disk::number_among_clusters(seed, bias);
         let mut settings = Self::draw(seed, bias.theme_of(seed)).biased(bias);
         settings.features = feature::allowed(&bias.features_of(seed), &settings);
         draw_levels(&mut settings, seed, bias);
@@ -264,11 +268,32 @@ impl Settings {
             ageing::complete(&mut settings);
             double_fault::draw(&mut settings);
         }
-        if let Some(only) = &bias.only_faults {
-            settings.faults.retain(|fault| only.contains(fault));
-            settings.scheduled.retain(|fault| only.contains(fault));
+        settings.with_only_faults(bias)
+    }
+
+    /// `--theme OneDisk` changes nothing in a seed that has this theme anyway.
+    fn of_one_disk(seed: u64, bias: &Bias) -> Self {
+        let mut settings = Self::draw(seed, Theme::OneDisk).biased(bias);
+        let wanted = match &bias.features {
+            None if bias.faults.is_empty() => feature::draw(seed),
+            _ => bias.features_of(seed),
+        };
+        settings.features = feature::allowed(&wanted, &settings);
+        draw_levels(&mut settings, seed, bias);
+        if !settings.features.is_empty() {
+            settings.fit_features(seed, bias);
         }
+        settings.operations = bias.operations.unwrap_or(0);
+        settings.limits.garbage.orphan_age = SHORT_ORPHAN_AGE;
         settings
+    }
+
+    fn with_only_faults(mut self, bias: &Bias) -> Self {
+        if let Some(only) = &bias.only_faults {
+            self.faults.retain(|fault| only.contains(fault));
+            self.scheduled.retain(|fault| only.contains(fault));
+        }
+        self
     }
 
     /// The feature level once the clients have stopped.
@@ -457,6 +482,7 @@ impl Settings {
             checkpoint_bytes: u64::from(self.scale()) * (256 << 10),
             checkpoint_rows: usize::from(self.scale()) * 150,
             reserve_bytes: self.reserve_bytes,
+            keeps_reserve_file: self.theme == Theme::OneDisk,
             index_cache_bytes: usize::from(self.scale()) * (256 << 10),
             rests_after: self.limits.rests_after,
             is_driven_by_caller: true,

@@ -1,6 +1,7 @@
-//! Swarm testing: each seed has one theme, and leaves out what would hide it. Any twelve consecutive seeds cover all themes.
+//! Swarm testing: each seed has one theme, and leaves out what would hide it. Any eighteen consecutive seeds cover all themes.
 
 use super::fault::Fault;
+use super::length::Ending;
 use super::limits::Limits;
 use super::settings::Settings;
 use crate::random::Random;
@@ -33,6 +34,8 @@ pub enum Theme {
     Codes,
     /// Every bucket has a change feed, and a consumer that often fails follows one of them, while processes crash and partitions move.
     Feed,
+    /// One process on one disk meets faults, is backed up and restored, fills up, and loses a sector. Every third seed has this theme.
+    OneDisk,
     /// A small store meets two faults, and an operator follows the printed steps. Nothing else runs. Only a flag chooses this theme.
     Advice,
     /// Two small sites get requests for every route, and switch. Nothing else runs. Only a flag chooses this theme.
@@ -57,7 +60,7 @@ impl Theme {
         Self::Rewrites,
     ];
 
-    /// The theme of a seed.
+    /// The theme of a cluster, by its number among the seeds that run one.
     #[must_use]
     pub fn of(seed: u64) -> Self {
         Self::CYCLE[usize::try_from(seed % Self::CYCLE.len() as u64).unwrap_or(0)]
@@ -68,7 +71,7 @@ impl Theme {
     pub fn parse(name: &str) -> Option<Self> {
         Self::CYCLE
             .into_iter()
-            .chain([Self::Advice, Self::Pair, Self::Restarts])
+            .chain([Self::OneDisk, Self::Advice, Self::Pair, Self::Restarts])
             .find(|it| format!("{it:?}") == name)
     }
 
@@ -202,6 +205,15 @@ impl Theme {
                 faults: [&mixed.faults[..], &[Fault::GatewayKilled]].concat(),
                 calm_ms: random.pick(&[1_500, 5_000]),
                 lasts: Duration::from_secs(30),
+                ..light
+            },
+            Self::OneDisk => Settings {
+                nodes: 1,
+                gateways: 1,
+                faults: super::one_disk::draw_faults(random),
+                ending: Ending::Closing,
+                // Its reserve file then holds several segments, as a real one does.
+                reserve_bytes: 2 << 20,
                 ..light
             },
             Self::Codes => with_code(light, random),

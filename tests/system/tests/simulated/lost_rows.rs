@@ -5,7 +5,9 @@
 use crate::verify::{CHUNKED, INLINE, Store, verify};
 use bytes::Bytes;
 use http::Method;
-use ringfort_admin_api::backup::{PageRequest, PostBackupObjects};
+use ringfort_admin_api::backup::{
+    PageRequest, PostBackupObjects, PostBackupRegisters, SavedRegister,
+};
 use ringfort_admin_api::damage::{CATALOG, DamageQuery, PostDamageAccept, PostDamageList};
 use ringfort_admin_api::verify::VerifyRequest;
 use ringfort_coordinator::{AfterVersion, BucketRef, Owned, VersionQuery};
@@ -181,6 +183,47 @@ fn a_lost_catalog_record_is_discarded_only_by_name() {
         };
         assert_eq!(accept(&cluster, named).await, 1);
         assert_eq!(status(&mut store, Method::PUT, "/plain").await, 200);
+    });
+}
+
+/// Loads the saved records with these names, and returns the problems.
+async fn load(cluster: &Cluster, saved: &[SavedRegister], names: &[&str]) -> Vec<String> {
+    let mut saved = saved.to_vec();
+    saved.retain(|it| names.contains(&it.name.as_str()));
+    assert_eq!(saved.len(), names.len());
+    cluster.admin(0).load_backup(&saved).await.unwrap().problems
+}
+
+#[test]
+fn a_backup_replaces_a_lost_record_unless_the_bucket_has_changed() {
+    on_cluster(1, async |cluster| {
+        let mut store = Store::new(&cluster).await;
+        let catalog = store.gateway.catalog().clone();
+        let save = async || {
+            let body = PageRequest::default();
+            let page = cluster.admin(0).call(PostBackupRegisters { body }).await;
+            page.unwrap().registers
+        };
+        let former = save().await;
+        assert_eq!(status(&mut store, Method::DELETE, "/plain").await, 204);
+        assert_eq!(status(&mut store, Method::PUT, "/plain").await, 200);
+        store.put("/plain/a", INLINE).await;
+        let id = bucket(&store, "plain").await.id;
+        let current = save().await;
+
+        let names = ["bucket/plain", "key/RFSIMULATION"];
+        for name in names {
+            lose(&cluster, 3, &row(BucketRef::SYSTEM, name)).await;
+        }
+        let problems = load(&cluster, &former, &names[..1]).await;
+        assert!(problems.concat().contains("has changed"), "{problems:?}");
+        store.gateway.coordinator().bucket_ids().await.unwrap_err();
+
+        assert_eq!(load(&cluster, &current, &names).await, [""; 0]);
+        assert!(catalog.stored_key("RFSIMULATION").await.unwrap().is_some());
+        let mut buckets = catalog.list_recorded_buckets().await.unwrap().into_iter();
+        assert!(buckets.any(|it| it.reference.id == id));
+        assert_eq!(status(&mut store, Method::GET, "/plain/a").await, 200);
     });
 }
 

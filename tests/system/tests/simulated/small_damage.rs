@@ -4,6 +4,8 @@
 //! after the one command that `doctor` prints. No answer may be wrong before that consent. After it, only the keys of damaged
 //! records may have rolled back. With three replicas, each disk has different damage.
 //!
+//! With one replica, a damaged record of the catalog excuses nothing, and a flipped bit never needs the command.
+//!
 //! A sample runs by default, and every case with `RINGFORT_LONG=1`. `RINGFORT_CASES=FIRST,STEP` chooses other cases.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "test code")]
@@ -27,7 +29,8 @@ use ringfort_tests::whole::node::{Machine, copy_folder};
 use ringfort_tests::whole::restore::Outcome;
 use ringfort_tests::whole::settings::{DISK_BYTES, Settings};
 use ringfort_tests::whole::trace::Trace;
-use ringfort_types::id::RowKey;
+use ringfort_types::id::{BucketId, RowKey};
+use std::collections::BTreeMap;
 use std::io::IoSlice;
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,11 +56,16 @@ const EVENTS: [Event; 4] = [
     Event::LostIndex,
 ];
 
+/// Marks the failure of a case that has cost more than its damaged objects.
+const COSTS_MORE: &str = "it costs more";
+
 /// What happens to one machine.
 struct Fault<'a> {
     image: &'a Image,
     damage: &'a Damage,
     event: Event,
+    /// Whether the store has no other replica.
+    is_alone: bool,
 }
 
 impl Fault<'_> {
@@ -115,7 +123,8 @@ impl Fault<'_> {
                 || self.damage.field.starts_with("EndMarker")
                 || self.damage.field.ends_with("padding"));
         let mut records = self.image.records.iter();
-        !is_indexed && (hides_end || records.any(|it| self.hits(it.location, 0)))
+        let is_corrected = self.is_alone && !self.damage.is_sector;
+        !is_indexed && !is_corrected && (hides_end || records.any(|it| self.hits(it.location, 0)))
     }
 
     /// Whether the damage has hit a record that the object or bucket at `path` depends on.
@@ -129,6 +138,9 @@ impl Fault<'_> {
                 }
                 _ => return false,
             };
+            if self.is_alone && row.bucket == BucketId::SYSTEM {
+                return false;
+            }
             let shares = matches!(*record.entry, Entry::Link { target, .. } if is_hit(target));
             (shares || is_hit(record.location)) && path.starts_with(subject(&row).as_str())
         })
@@ -150,7 +162,7 @@ async fn unserved(
             Ok(it) if it.status() == StatusCode::OK => it.body,
             Ok(it) if it.status() == StatusCode::NOT_FOUND => content(0),
             Ok(it) if it.status().is_client_error() && !may_roll_back => {
-                return Err(format!("{path} gets {}", it.code()).into());
+                return Err(format!("{COSTS_MORE}: {path} gets {}", it.code()).into());
             }
             other => {
                 let code = other.map(|it| it.code());
@@ -160,7 +172,8 @@ async fn unserved(
         };
         let is_older = body.is_empty() || lengths.iter().any(|len| body == content(*len));
         if body != content(lengths[lengths.len() - 1]) && !(may_roll_back && is_older) {
-            return Err(format!("{path} has a wrong value of {} bytes", body.len()).into());
+            let len = body.len();
+            return Err(format!("{COSTS_MORE}: {path} has a wrong value of {len} bytes").into());
         }
     }
 
@@ -179,7 +192,7 @@ async fn unserved(
             // A lost row is listed even if it was a deletion, because nobody knows that.
             let is_excused = is_touched(path) && (has_consent || is_listed);
             if is_listed == lengths.ends_with(&[0]) && !is_excused {
-                return Err(format!("the listing is wrong about {path}").into());
+                return Err(format!("{COSTS_MORE}: the listing is wrong about {path}").into());
             }
         }
     }
@@ -267,7 +280,7 @@ async fn await_served(
             return Ok(effort);
         }
     }
-    Err(format!("not served: {missing:?}").into())
+    Err(format!("{COSTS_MORE}: not served: {missing:?}").into())
 }
 
 /// Runs `work` on machines that have not started yet. Returns `None` if it panics.
@@ -314,7 +327,8 @@ fn sweep(nodes: u8) {
         (Box::pin(store::build(cluster)).await, began.elapsed())
     });
     let (images, age) = built.unwrap();
-    let damage = Vec::from_iter(images.iter().map(all_damage));
+    let is_alone = nodes == 1;
+    let damage = Vec::from_iter(images.iter().map(|it| all_damage(it, is_alone)));
     // The index has no bearing on the files of the node's folder, so one event is enough for those.
     let all_cases = Vec::from_iter(damage[0].iter().enumerate().flat_map(|(at, it)| {
         let is_on_disk = images[0].disk.open(&it.file).is_ok();
@@ -326,7 +340,8 @@ fn sweep(nodes: u8) {
     let count = all_cases.len();
 
     let cases = chosen(count);
-    let mut commands = 0;
+    let mut commands = BTreeMap::<String, usize>::new();
+    let mut costly = 0;
     let mut keys = 0;
     let mut failures = 0;
     for case in &cases {
@@ -338,6 +353,7 @@ fn sweep(nodes: u8) {
                 image,
                 damage,
                 event,
+                is_alone,
             }
         }));
         let outcome = on_machines(nodes, async |cluster: &Cluster| {
@@ -352,20 +368,34 @@ fn sweep(nodes: u8) {
         });
         match outcome.unwrap_or_else(|| Err("it panicked".to_owned())) {
             Ok(effort) => {
-                commands += usize::from(effort > Effort::Nothing);
+                if effort > Effort::Nothing {
+                    let what = if faults[0].damage.is_sector {
+                        "sector"
+                    } else {
+                        "bit"
+                    };
+                    *commands.entry(format!("{what} and {event:?}")).or_default() += 1;
+                }
                 keys += usize::from(effort == Effort::CommandAndKey);
             }
             Err(why) => {
                 failures += 1;
+                costly += usize::from(why.contains(COSTS_MORE));
                 let damage = Vec::from_iter(faults.iter().map(|it| it.damage));
                 println!("case {case}, {event:?}, {damage:?}: {why}");
             }
         }
     }
     let ran = cases.len();
+    let needed: usize = commands.values().sum();
     println!(
-        "replicas: {nodes}; {ran} of {count} cases, {commands} needed the command ({keys} also a confirmed key), {failures} failed"
+        "replicas: {nodes}; {ran} of {count} cases, {costly} cost more than the damaged objects, {needed} needed the command \
+         ({commands:?}; {keys} also a confirmed key), {failures} failed"
     );
+    assert_eq!(costly, 0);
+    // A sector alone needs no command either. It takes a second fault, which keeps the index from naming what the sector held.
+    let unavoidable = ["sector and Crash", "sector and LostIndex"];
+    assert!(!is_alone || commands.keys().all(|it| unavoidable.contains(&it.as_str())));
     assert_eq!(failures, 0);
 }
 

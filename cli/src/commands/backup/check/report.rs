@@ -16,7 +16,7 @@ pub(super) struct CheckReport {
     pub(super) missing_nodes: Vec<String>,
     pub(super) needs_raise_level: bool,
     pub(super) is_kit_stale: bool,
-    /// Whether neither a keyring nor a kit was given.
+    /// Whether the store needs an encryption key that was not given.
     pub(super) lacks_keys: bool,
     /// Why the copies cannot be merged.
     pub(super) refusal: Option<String>,
@@ -24,13 +24,14 @@ pub(super) struct CheckReport {
     pub(super) versions: Option<Versions>,
 }
 
-/// What `cluster restore --auto` would say on one node.
+/// What `cluster restore` would say on one node.
 #[derive(Default, Serialize)]
 pub(super) struct NodeReport {
     name: String,
     restore_exit_code: u8,
     returns_to_ms: Option<u64>,
     holes: Vec<String>,
+    warnings: Vec<String>,
     refusal: Option<String>,
 }
 
@@ -47,6 +48,8 @@ pub(super) struct Versions {
     uncertain_partitions: u64,
     /// The first of the lost and uncertain ones.
     named: Vec<Line>,
+    #[serde(skip)]
+    pub(super) lacks_keys: bool,
 }
 
 impl CheckReport {
@@ -61,7 +64,8 @@ impl CheckReport {
         });
         let codes = self.nodes.iter().map(|it| it.restore_exit_code);
         let codes = codes.chain(self.refusal.as_ref().map(|_| USAGE));
-        let codes = codes.chain((has_gaps || self.is_kit_stale).then_some(INCOMPLETE));
+        let codes =
+            codes.chain((has_gaps || self.is_kit_stale || self.lacks_keys).then_some(INCOMPLETE));
         codes.filter(|it| *it != 0).min().unwrap_or(0)
     }
 
@@ -87,9 +91,8 @@ impl CheckReport {
             (!self.missing_nodes.is_empty(), missing.as_str()),
             (has_holes, "A copy is damaged or incomplete. Scrub the store, and then take a new backup."),
             (self.needs_raise_level, "The restore raises this store to feature level 6, which releases before 0.6.0 cannot run."),
-            (self.lacks_keys, "These copies hold NO ENCRYPTION KEYS. After a restore, access keys and encrypted objects work only if you \
-                               also have a recovery kit, an export of the keys, or the store's key file or Vault. Add --kit FILE to \
-                               verify that a kit is intact and belongs to this store."),
+            (self.lacks_keys, "ENCRYPTION KEYS ARE MISSING. Without them, access keys or encrypted objects do not work after a restore. \
+                               Add a current --kit, or the store's --kms-key-file or --vault-address."),
             (self.is_kit_stale, "The kit is STALE: save a new one with `ringfort kms export --kit --output FILE`."),
         ];
         lines.extend(notes.iter().filter(|it| it.0).map(|it| it.1.to_owned()));
@@ -110,6 +113,7 @@ impl NodeReport {
                 node.restore_exit_code = report.exit_code();
                 node.returns_to_ms = report.returns_to_ms;
                 node.holes = report.holes;
+                node.warnings = report.warnings;
             }
             Err(failure) => {
                 node.restore_exit_code = failure.code;
@@ -125,7 +129,8 @@ impl NodeReport {
         let outcome = match (&self.refusal, self.returns_to_ms) {
             (Some(_), _) => "REFUSE this copy".to_owned(),
             (None, Some(at_ms)) => format!("return to the pin of {}", moment(at_ms)),
-            (None, None) => "use NO PIN, so objects may be missing without a trace".to_owned(),
+            (None, None) if self.restore_exit_code == 0 => "keep every write".to_owned(),
+            (None, None) => "keep what is there, but objects may be MISSING".to_owned(),
         };
         let code = self.restore_exit_code;
         let first = format!(
@@ -136,6 +141,7 @@ impl NodeReport {
             .refusal
             .iter()
             .chain(&self.holes)
+            .chain(&self.warnings)
             .map(|it| format!("  {it}"));
         std::iter::once(first).chain(details).collect()
     }
@@ -146,7 +152,7 @@ impl Versions {
         match line {
             Line::Partitions { missing, .. } => self.missing_partitions = *missing,
             Line::Minority { partitions, .. } => self.uncertain_partitions = *partitions,
-            Line::LostRecord { .. } => self.lost_records += 1,
+            Line::LostRecord { .. } | Line::LockedRecord { .. } => self.lost_records += 1,
             Line::Object(object) => match object.status {
                 Status::Intact => {
                     self.intact += 1;
@@ -193,7 +199,10 @@ impl Versions {
 fn describe_loss(line: &Line) -> Option<String> {
     match line {
         Line::LostRecord { name } => Some(format!("lost: the record {name}")),
-        Line::Object(it) if matches!(it.status, Status::Lost | Status::Uncertain) => {
+        Line::LockedRecord { reason, .. } => Some(format!("locked: every access key: {reason}")),
+        Line::Object(it)
+            if matches!(it.status, Status::Lost | Status::Locked | Status::Uncertain) =>
+        {
             let status = <&str>::from(it.status);
             let id = it.version_id.as_deref().unwrap_or("unknown");
             let why = it.reason.as_deref().unwrap_or_default();

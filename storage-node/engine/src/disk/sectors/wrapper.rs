@@ -195,6 +195,14 @@ impl DiskFile for ConfirmingFile {
         Ok(())
     }
 
+    fn allocated_bytes(&self) -> io::Result<u64> {
+        self.file.allocated_bytes()
+    }
+
+    fn allocate(&self, offset: u64, len_bytes: u64) -> io::Result<()> {
+        self.file.allocate(offset, len_bytes)
+    }
+
     fn stay_open(&self) -> io::Result<()> {
         self.file.stay_open()
     }

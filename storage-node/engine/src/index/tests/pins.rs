@@ -28,6 +28,7 @@ fn the_bytes_are_pinned() {
         },
     );
     let inventory = Inventory {
+        notes: None,
         oldest: stamp,
         run: [3; 16],
         is_index_moved: true,

@@ -1,14 +1,6 @@
-//! Tests `cluster restore --auto`, and pins that outlast a boot, their expiry and damage.
+//! Tests `cluster restore`, and pins that outlast a boot, their expiry and damage.
 
 use super::*;
-
-const AUTO: CopyKind = CopyKind::Auto(PinChoice::Held);
-const TO_THE_PIN: CopyKind = CopyKind::Auto(PinChoice::At(0));
-const KEEP_ALL: CopyKind = CopyKind::Auto(PinChoice::None);
-
-fn select(disk: &SimulatedDisk, kind: CopyKind) -> Result<Selection, Refusal> {
-    Selection::read(Arc::new(disk.clone()), kind)
-}
 
 /// Restores a fresh copy, and counts the rows that have their first value.
 fn first_values_after(disk: &SimulatedDisk, kind: CopyKind) -> u32 {

@@ -162,7 +162,7 @@ fn check_serves(copy: &SimulatedDisk, expected: &Contents, steps: &[Step]) {
 #[track_caller]
 fn accepts(steps: &[Step]) {
     let (copy, expected) = back_up(steps);
-    for kind in [CopyKind::Pinned, CopyKind::Live, CopyKind::Pinned] {
+    for kind in [CopyKind::Pinned, AUTO, CopyKind::Pinned] {
         assert!(restore(&copy, kind).unwrap().is_empty());
     }
     check_serves(&copy, &expected, steps);
@@ -173,7 +173,7 @@ fn refuses(steps: &[Step]) {
     let (copy, _) = back_up(steps);
     let error = restore(&copy, CopyKind::Pinned).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::InvalidData);
-    restore(&copy, CopyKind::Live).unwrap();
+    restore(&copy, KEEP_ALL).unwrap();
     assert!(restore(&copy, CopyKind::Pinned).is_err());
     open(&copy).unwrap();
 }

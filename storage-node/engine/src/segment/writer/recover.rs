@@ -5,12 +5,40 @@
 
 use super::Writer;
 use crate::queue::{QueuedRecord, RecordSource};
+use crate::recovery::postponed::PostponedRecovery;
 use crate::segment::location::Position;
 use crate::segment::record_format::COMMIT_ALIGN;
 use crate::types::EngineError;
+use std::sync::atomic::Ordering;
 use tokio::sync::oneshot;
 
 impl Writer {
+    /// Ends recovery for now, on a disk that has no room to finish it. Each write first tries the rest.
+    pub(crate) fn postpone(&mut self, rest: PostponedRecovery) {
+        self.is_recovering = false;
+        self.postponed = Some(Box::new(rest));
+    }
+
+    /// Finishes a postponed recovery, if there is one.
+    pub(super) fn catch_up(&mut self) -> Result<(), EngineError> {
+        let Some(rest) = &self.postponed else {
+            return Ok(());
+        };
+        rest.close_log().map_err(|error| match error {
+            EngineError::Full => error,
+            // A sync may have failed, and only a new start can tell what the log holds then.
+            _ => self.store.gate.close_until_restart(&error.to_string()),
+        })?;
+        self.roll(0)?;
+        self.postponed = None;
+        self.store
+            .counters
+            .is_postponed
+            .store(false, Ordering::Release);
+        tracing::info!(disk = %self.store.disk_id, "a disk has room to write again");
+        Ok(())
+    }
+
     /// Starts a segment large enough for everything that recovery will append. On `Full`, nothing was written.
     pub fn begin<'i>(
         &mut self,

@@ -164,7 +164,7 @@ impl Merge<'_> {
         CopyState::of(learning.own.joined).map(|_| learning.old.as_slice())
     }
 
-    /// Whether `cluster restore --auto` found that the disk's copy has lost records that nothing names.
+    /// Whether `cluster restore` found that the disk's copy has lost records that nothing names.
     async fn has_holes(&self, disk: DiskId) -> MergeResult<bool> {
         let (preparation, _) = self.ask(disk, SurveyPreparationRequest { disk }).await?;
         Ok(preparation == Preparation::AutoWithHoles)

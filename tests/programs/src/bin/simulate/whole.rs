@@ -38,7 +38,8 @@ simulate --whole [FLAGS]
   --only-backups       skip the workloads and faults, and only restore a damaged backup a month later
   --fault NAME         replace the faults that seeds draw; can be repeated
   --theme NAME         give every seed this theme; with `Advice`, seeds only meet two faults and follow the printed steps;
-                       with `Pair`, two small sites only get requests for every route, and switch
+                       with `Pair`, two small sites only get requests for every route, and switch;
+                       with `OneDisk`, every seed runs one process on one disk, as every third does anyway
   --disks N            give each machine this many disks, from 1 to 4
   --level N            start at this feature level
   --no-exemptions      fail on the product's known faults too
@@ -48,6 +49,7 @@ simulate --whole [FLAGS]
   --hash-messages      make the hash of a trace cover the contents of messages, as in seeds that run twice
   --mutation NAME      tell one lie that the checks must notice; --mutations tries each
 With --fault, --theme or --mutation, seeds have only the features that --features names, and one disk in each machine.
+Only --theme OneDisk leaves them their own features.
 A run of 5 minutes or more that no flag narrows also fails if it has never checked some promise.
 The promises that only --theme Pair or --theme Restarts checks are required of such a run with that flag instead.";
 

@@ -206,6 +206,16 @@ impl Faults<'_> {
             | Fault::Drain
             | Fault::Reshaped
             | Fault::ScatteredDamage
+            | Fault::FilledByObjects
+            | Fault::FilledByMarkers
+            | Fault::FilledByOthers
+            | Fault::CatalogSector
+            | Fault::AnySector
+            | Fault::StoppedCopy
+            | Fault::MirrorCopy
+            | Fault::SnapshotCopy
+            | Fault::PinnedCopy
+            | Fault::StartedCopy
             | Fault::DoubleFault => unreachable!("these strike a cluster at rest"),
             Fault::DirectoryDown | Fault::DirectoryWrong => unreachable!("the people cause these"),
             Fault::Reclassed => self.redefine_class(node),

@@ -55,8 +55,10 @@ impl Faults<'_> {
     }
 
     pub(super) fn fill_all(&mut self, lasts_ms: u64) {
-        self.cluster.leave_free(self.settings.reserve_bytes);
         for bay in self.cluster.bays() {
+            self.cluster
+                .disk_in(bay)
+                .leave_room(self.settings.reserve_bytes);
             self.later(lasts_ms, End::Disk(bay));
         }
     }

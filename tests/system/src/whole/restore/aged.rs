@@ -1,4 +1,4 @@
-//! A pinned backup lies around for a month, may be booted by mistake, and rots. The operator then restores it with `--auto`, and does
+//! A pinned backup lies around for a month, may be booted by mistake, and rots. The operator then restores it, and does
 //! what is printed.
 //!
 //! Every version with enough intact copies must come back, `backup check` must have said which ones do, and no rule may delete
@@ -13,6 +13,7 @@ use crate::random::{Random, mix};
 use crate::whole::cluster::Cluster;
 use crate::whole::obedient::Obedient;
 use crate::whole::rest::{await_rest, look};
+use futures_util::FutureExt as _;
 use http::Method;
 use ringfort_admin_api::claim::ClaimKind;
 use ringfort_admin_api::finding::FindingCode;
@@ -21,6 +22,7 @@ use ringfort_admin_api::step::{StepAction, commands_in};
 use ringfort_engine::restore::{CopyKind, DiskCopy, PinChoice, Refusal, Selection};
 use ringfort_extract::report::{Line, Status};
 use ringfort_extract::{CheckOptions, Event};
+use ringfort_kms::OfflineKeys;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,11 +46,11 @@ const RULES_ACT_WITHIN: Duration = Duration::from_secs(4);
 
 /// What `backup check` has said.
 #[derive(Default)]
-struct Prediction {
+pub(in crate::whole) struct Prediction {
     /// The paths and ids of the versions that come back.
-    back: BTreeSet<(String, String)>,
+    pub(in crate::whole) back: BTreeSet<(String, String)>,
     /// The paths of the others.
-    lost: BTreeSet<String>,
+    pub(in crate::whole) lost: BTreeSet<String>,
 }
 
 struct Drill<'a> {
@@ -92,7 +94,7 @@ pub(super) async fn check(
     let pin = choose_pin(cluster, source)?;
     let doomed = rot::strike(cluster, pin, &mut drill.random)?;
     let doomed = BTreeSet::from_iter(doomed.iter().map(|key| format!("/{DOOMED}/{key}")));
-    let prediction = predict(cluster, pin)?;
+    let prediction = predict(cluster, pin, None)?;
     drill.restore(&backups, pin).await?;
 
     sleep(RULES_ACT_WITHIN).await;
@@ -205,7 +207,7 @@ impl Drill<'_> {
         Ok(())
     }
 
-    /// Runs `cluster restore --auto` on each machine, on some of them twice, and then the merge.
+    /// Runs `cluster restore` on each machine, on some of them twice, and then the merge.
     async fn restore(&mut self, backups: &[Backup], pin: PinChoice) -> Outcome {
         let cluster = self.cluster;
         let kind = CopyKind::Auto(pin);
@@ -349,7 +351,11 @@ fn choose_pin(cluster: &Cluster, source: Source) -> Outcome<PinChoice> {
 }
 
 /// Runs `backup check` on the disks of the stopped machines.
-fn predict(cluster: &Cluster, pin: PinChoice) -> Outcome<Prediction> {
+pub(in crate::whole) fn predict(
+    cluster: &Cluster,
+    pin: PinChoice,
+    keys: Option<OfflineKeys>,
+) -> Outcome<Prediction> {
     let sources = cluster
         .bays()
         .into_iter()
@@ -369,7 +375,7 @@ fn predict(cluster: &Cluster, pin: PinChoice) -> Outcome<Prediction> {
             .world
             .trace
             .note("backup check", &[], || format!("{line:?}"));
-        if let Line::LostRecord { name } = line {
+        if let Line::LostRecord { name } | Line::LockedRecord { name, .. } = line {
             prediction.lost.insert(name.clone());
         }
         let Line::Object(object) = line else { return };
@@ -382,6 +388,8 @@ fn predict(cluster: &Cluster, pin: PinChoice) -> Outcome<Prediction> {
             _ => prediction.lost.extend([path]),
         }
     };
-    ringfort_extract::check(&Vec::from_iter(sources), &options, &mut observe)?;
+    let sources = Vec::from_iter(sources);
+    let checked = ringfort_extract::check(&sources, &options, keys, &mut observe).now_or_never();
+    checked.ok_or("the check has waited")??;
     Ok(prediction)
 }

@@ -12,7 +12,7 @@ const FORMATS: &str = include_str!("../../../../../docs/internals/formats.md");
 pub(super) const HEAD_LEN: u64 = 64;
 pub(super) const SECTOR_LEN: u64 = 4_096;
 /// The files of a disk that are empty, are never read by a node, or belong to a real server.
-const UNSWEPT: [&str; 10] = [
+const UNSWEPT: [&str; 11] = [
     "restore-holes",
     "restore-lost-rows",
     "member/running",
@@ -20,6 +20,7 @@ const UNSWEPT: [&str; 10] = [
     "index-renewed",
     "unpinned-segment-…",
     "probe",
+    "reserve",
     "new-disk",
     "lock",
     "store/",
@@ -188,7 +189,7 @@ fn in_small_files(image: &Image) -> Vec<Damage> {
                 all.extend(damage_to(&name, "anchor", SECTOR_LEN, drawn("RFANCHOR")));
                 drawn("RFANCHOR")
             }
-            "index.redb" => {
+            "index.redb" | "catalog" => {
                 let pages = (0..bytes.len()).step_by(to_usize(SECTOR_LEN));
                 at_offsets(&bytes, pages.filter(|at| bytes[*at] != 0))
             }
@@ -214,8 +215,8 @@ fn in_folder(root: &Path, folder: &Path, all: &mut Vec<Damage>) {
     }
 }
 
-/// Returns all the damage that the sweep does to one machine.
-pub(super) fn all_damage(image: &Image) -> Vec<Damage> {
+/// Returns all the damage that the sweep does to one machine. `is_alone` says whether the store has no other.
+pub(super) fn all_damage(image: &Image, is_alone: bool) -> Vec<Damage> {
     let mut all = in_log(image);
     all.extend(in_small_files(image));
     in_folder(image.folder.path(), image.folder.path(), &mut all);
@@ -224,7 +225,11 @@ pub(super) fn all_damage(image: &Image) -> Vec<Damage> {
     for line in lines.skip(1).take_while(|it| it.starts_with("    ")) {
         let name = line.trim().split([' ', ',', '<']).next().unwrap();
         let is_swept = all.iter().any(|it| it.file.contains(name));
-        assert!(is_swept || UNSWEPT.contains(&name), "no file {name}");
+        let is_absent = name == "catalog" && !is_alone;
+        assert!(
+            is_swept || is_absent || UNSWEPT.contains(&name),
+            "no file {name}"
+        );
     }
     all
 }

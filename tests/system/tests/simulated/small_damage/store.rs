@@ -98,7 +98,10 @@ async fn recover_once(cluster: &Cluster) {
         let mut records = records_of(disk).into_iter();
         let fact = records.find(|it| matches!(*it.entry, Entry::Fact { .. }));
         let at = fact.unwrap().location.position;
-        assert!(disk.flip_bit(&LogReader::file_name(at.segment), at.offset, 0));
+        // With one replica, a start would correct a single bit.
+        for bit in 0..2 {
+            assert!(disk.flip_bit(&LogReader::file_name(at.segment), at.offset, bit));
+        }
         disk.remove("index.redb").unwrap();
         disk_layout::write_mark(&machine.folder().join("disk"), &Default::default()).unwrap();
     }

@@ -1,0 +1,88 @@
+//! The file `reserve` keeps the last part of a disk's reserve from other programs (docs/internals/design/disks.md).
+//!
+//! Only its allocated blocks count, never its length or contents. They lie beyond its end, so a backup copies an empty file. The
+//! file has a length only while it is partly spent, because truncating is the one way to free some of its blocks everywhere.
+
+use super::{Disk, DiskFile, is_full};
+pub(crate) use ringfort_os::reserve::RESERVE_FILE;
+use ringfort_os::reserve::{STEP_BYTES, retry_spending};
+use std::io;
+use std::sync::Arc;
+
+fn open(disk: &dyn Disk) -> io::Result<Option<Arc<dyn DiskFile>>> {
+    match disk.open(RESERVE_FILE) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        opened => opened.map(Some),
+    }
+}
+
+/// Rounds down, because the file system also counts its own blocks for the file.
+fn held_by(file: &dyn DiskFile) -> io::Result<u64> {
+    Ok(file.allocated_bytes()? / STEP_BYTES * STEP_BYTES)
+}
+
+/// Returns how many bytes the file can give back.
+pub(crate) fn held_bytes(disk: &dyn Disk) -> io::Result<u64> {
+    open(disk)?.map_or(Ok(0), |file| held_by(&*file))
+}
+
+/// Gives up to `bytes` back to the file system. Returns whether the file had any.
+fn release(disk: &dyn Disk, bytes: u64) -> io::Result<bool> {
+    let Some(file) = open(disk)? else {
+        return Ok(false);
+    };
+    let held = held_by(&*file)?;
+    if held > 0 {
+        file.set_len(held)?;
+        file.set_len(held.saturating_sub(bytes))?;
+        file.sync()?;
+    }
+    Ok(held > 0)
+}
+
+/// Runs `write`, which must be safe to repeat. While it finds no space, spends the file and repeats it.
+pub(crate) fn spending<T>(disk: &dyn Disk, write: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    retry_spending(write, is_full, |bytes| {
+        release(disk, bytes).unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot spend a disk's reserve file");
+            false
+        })
+    })
+}
+
+/// Makes the file hold about `wanted` bytes. If there is no room for all, it keeps what it got, and the error says so.
+pub(crate) fn fill(disk: &dyn Disk, wanted: u64) -> io::Result<()> {
+    let file = match open(disk)? {
+        Some(file) => file,
+        None => disk.create(RESERVE_FILE, 0)?,
+    };
+    let mut held = held_by(&*file)?;
+    // Start over to shrink the file. Do so too if it was spent, to rid it of its length, but only if there is so much room that no
+    // other program is likely to take it meanwhile. A simulated file always has the length of what it holds.
+    let len = file.len()?;
+    let is_spent = len > 0 && (len != held || held + STEP_BYTES <= wanted);
+    if held / 2 > wanted || (is_spent && disk.free_bytes()? >= wanted) {
+        file.set_len(held)?;
+        file.set_len(0)?;
+        held = 0;
+    }
+    let grown = grow(&*file, held, wanted);
+    if held_by(&*file)? > held {
+        file.sync()?;
+    }
+    grown
+}
+
+fn grow(file: &dyn DiskFile, mut held: u64, wanted: u64) -> io::Result<()> {
+    // Do not ask for the free space first: root may get blocks of ext4 that it does not show.
+    while held + STEP_BYTES <= wanted {
+        // Btrfs frees only whole allocations, so each step gets its own.
+        file.allocate(held, STEP_BYTES)?;
+        let before = std::mem::replace(&mut held, held_by(file)?);
+        if held <= before {
+            // The file system reserves nothing, as ZFS does.
+            break;
+        }
+    }
+    Ok(())
+}

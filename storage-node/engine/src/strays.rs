@@ -1,0 +1,118 @@
+//! Decides which segment files belong to a disk's log. Starts, rebuilds, restores and `extract` all ask here.
+//!
+//! A backup tool that never deletes, such as rsync without `--delete`, leaves *strays* in its copy:
+//!
+//! - Segments that compaction has deleted since an earlier copy. The records that removed their rows may be gone by now, so they
+//!   would bring deleted objects and revoked keys back.
+//! - Segments beyond the end of the log, if the store has returned to an older backup since an earlier copy.
+//!
+//! The inventory names the segments that the log had when it was written. Newer ones count too, because a crash or a snapshot
+//! leaves the latest writes in them. Without an inventory, every file counts.
+
+use crate::disk::{Disk, is_full};
+use crate::hole_list;
+use crate::inventory::Inventory;
+use crate::segment::file::{SegmentFile, segment_name};
+use crate::segment::record_format::COMMIT_ALIGN;
+use crate::segment::scan::{ScanItem, Scanner};
+use ringfort_ring::id::{ClusterId, DiskId};
+use std::collections::BTreeSet;
+use std::io;
+
+pub(crate) const STRAY_PREFIX: &str = "stale-";
+
+/// Returns the segments in `there`, the set of existing files, that are not part of the log.
+pub(crate) fn find(
+    disk: &dyn Disk,
+    ids: (DiskId, ClusterId),
+    inventory: Option<&Inventory>,
+    there: &BTreeSet<u64>,
+) -> io::Result<BTreeSet<u64>> {
+    let Some((inventory, &newest)) = inventory.and_then(|it| Some((it, it.segments.last()?)))
+    else {
+        return Ok(BTreeSet::new());
+    };
+    let notes = inventory.notes.clone().unwrap_or_default();
+    let (last, synced_offset) = notes.synced;
+    let known = BTreeSet::from_iter(inventory.segments.iter().chain(&notes.idle));
+    let is_omitted = |it: &&u64| !known.contains(it);
+    let mut older = BTreeSet::from_iter(there.range(..newest).filter(is_omitted).copied());
+    let is_beyond = |it: &&u64| notes.is_stopped && **it > newest.max(last);
+    let mut beyond = BTreeSet::from_iter(there.iter().filter(is_beyond).copied());
+    if older.is_empty() && beyond.is_empty() {
+        return Ok(older);
+    }
+
+    // A segment that went missing may hold the only copy of a write, so an operator can put it back.
+    for hole in hole_list::read(disk)?.iter().filter(|it| it.from == 0) {
+        older.remove(&hole.segment);
+    }
+
+    let end = there.contains(&last).then(|| end_of(disk, ids, last));
+    let end = end.transpose()?;
+    let reaches = |offset: u64| offset.next_multiple_of(COMMIT_ALIGN) >= synced_offset;
+    // A log closes a segment before it writes to the next. So if the segment of the stop is closed, the disk has run again, and
+    // this inventory is older than the other files.
+    if !end.is_some_and(|(offset, is_closed)| reaches(offset) && !is_closed) {
+        beyond.clear();
+    }
+    // In a file copy of a running disk, the inventory may be newer than the segments. An omitted segment may then be the only
+    // one with the records that compaction has moved.
+    let is_reached = last == 0 || end.is_some_and(|(offset, _)| reaches(offset));
+    if !notes.is_stopped && !(is_reached && inventory.missing(there).is_empty()) {
+        older.clear();
+    }
+    Ok(&older | &beyond)
+}
+
+/// Returns the offset at which a segment's contents end, and whether it has an end marker.
+fn end_of(disk: &dyn Disk, ids: (DiskId, ClusterId), number: u64) -> io::Result<(u64, bool)> {
+    let segment = SegmentFile::open(disk.open(&segment_name(number))?, ids.0, ids.1, number)?;
+    let mut scanner = Scanner::new(&segment, 0, false)?;
+    while let Some(found) = scanner.next()? {
+        if let ScanItem::End { at, is_closed } = found {
+            return Ok((at, is_closed));
+        }
+    }
+    Ok((0, false))
+}
+
+/// Durably puts `prefix` before the names of these segments, so that nothing reads them. Overwrites no file.
+pub(crate) fn set_aside(
+    disk: &dyn Disk,
+    prefix: &str,
+    segments: impl IntoIterator<Item = u64>,
+) -> io::Result<()> {
+    let segments = Vec::from_iter(segments);
+    if segments.is_empty() {
+        return Ok(());
+    }
+    let names = BTreeSet::from_iter(disk.list()?);
+    for name in segments.into_iter().map(segment_name) {
+        let mut aside = format!("{prefix}{name}");
+        while names.contains(&aside) {
+            aside.push('+');
+        }
+        disk.rename(&name, &aside)?;
+    }
+    disk.sync_directory()
+}
+
+/// Sets aside the `strays` of a disk that is starting. `newest` is the log's last segment.
+pub(crate) fn set_aside_at_start(
+    disk: &dyn Disk,
+    strays: &BTreeSet<u64>,
+    newest: Option<&u64>,
+) -> io::Result<()> {
+    if !strays.is_empty() {
+        tracing::warn!(
+            count = strays.len(),
+            "renaming segment files that are not part of the log to {STRAY_PREFIX}*: delete them to free their space"
+        );
+    }
+    match set_aside(disk, STRAY_PREFIX, strays.iter().copied()) {
+        // A full disk must start. The inventory goes on omitting older segments, but the log would grow into newer ones.
+        Err(error) if is_full(&error) && strays.last() < newest => Ok(()),
+        renamed => renamed,
+    }
+}

@@ -1,0 +1,192 @@
+//! What a disk without another replica mends by itself: the catalog's rows, and flipped bits in headers.
+
+use crate::holes::in_layout;
+use crate::support::*;
+use ringfort_engine::disk::Disk;
+use ringfort_engine::disk::simulated::SimulatedDisk;
+use ringfort_engine::salvage::{Entry, LogItem, LogReader};
+use ringfort_engine::segment::location::Location;
+use ringfort_engine::{Engine, EngineOptions, Mutation};
+use ringfort_types::id::{BucketId, ObjectKey, RowKey};
+
+const BODY_LEN: usize = 300;
+
+fn alone() -> EngineOptions {
+    let mut options = in_layout(1);
+    options.layout.is_alone = true;
+    options
+}
+
+fn record(name: &str) -> RowKey {
+    RowKey::object(BucketId::SYSTEM, ObjectKey::parse(name).unwrap())
+}
+
+/// Returns where the log first has the row with this ballot.
+fn place(disk: &SimulatedDisk, time: u64) -> Location {
+    let log = LogReader::open(shared(disk)).unwrap().unwrap();
+    let mut found = None;
+    for segment in log.segments() {
+        let scanned = log.scan(segment, &mut |item| {
+            if let LogItem::Record(it) = item
+                && matches!(*it.entry, Entry::Row { ballot: own, .. } if own == ballot(time))
+            {
+                found.get_or_insert(it.location);
+            }
+            true
+        });
+        scanned.unwrap();
+    }
+    found.unwrap()
+}
+
+/// Flips two bits in the byte at `offset` of a record, which no checksum can correct.
+fn damage(disk: &SimulatedDisk, at: Location, offset: u64) {
+    let name = LogReader::file_name(at.position.segment);
+    for bit in 0..2 {
+        assert!(disk.flip_bit(&name, at.position.offset + offset, bit));
+    }
+}
+
+const IN_HEADER: u64 = 9;
+const IN_PAYLOAD: u64 = 300;
+
+fn assert_holds(engine: &Engine, key: &RowKey, time: u64) {
+    let row = read_row(engine, key).unwrap();
+    assert_eq!((row.ballot, &row.state), (ballot(time), &pattern(time, 40)));
+    assert_eq!(now(engine.body(&row)).unwrap(), pattern(time + 1, BODY_LEN));
+}
+
+#[test]
+fn a_damaged_record_comes_back_however_fresh_it_is() {
+    let key = record("key/a");
+    // The last write is only in the log, is known to be synced, or is in the index too.
+    for stage in 0..3 {
+        for offset in [IN_HEADER, IN_PAYLOAD] {
+            let disk = SimulatedDisk::new(1);
+            let engine = create(&disk, alone());
+            for time in [10, 20] {
+                write(&engine, row(&key, time, BODY_LEN)).unwrap();
+            }
+            if stage > 0 {
+                engine.quiet();
+            }
+            if stage > 1 {
+                now(engine.checkpoint()).unwrap();
+            }
+            let disk = disk.copy_of_synced();
+            let at = place(&disk, 20);
+            damage(&disk, at, offset);
+            let log = LogReader::open(shared(&disk)).unwrap().unwrap();
+            assert!(log.read(&at).unwrap().1.ends_with(&pattern(21, BODY_LEN)));
+            drop(log);
+
+            let (engine, _) = open(&disk, alone());
+            assert_holds(&engine, &key, 20);
+            // The log has an intact record again.
+            while engine.step() {}
+            disk.remove("catalog").unwrap();
+            assert_holds(&engine, &key, 20);
+        }
+    }
+}
+
+#[test]
+fn an_existing_disk_gains_the_copy_which_stays_small_and_goes_with_more_replicas() {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, options());
+    let (old, busy) = (record("bucket/old"), record("lifecycle/busy"));
+    write(&engine, row(&old, 10, BODY_LEN)).unwrap();
+    assert_eq!(disk.bytes("catalog"), None);
+
+    engine.set_alone(true);
+    now(engine.keep_catalog_copy()).unwrap();
+    damage(&disk, place(&disk, 10), IN_PAYLOAD);
+    for time in 100..1_100 {
+        write(&engine, row(&busy, time, BODY_LEN)).unwrap();
+        now(engine.keep_catalog_copy()).unwrap();
+        assert!(disk.open("catalog").unwrap().len().unwrap() < 300 << 10);
+    }
+    assert_holds(&engine, &old, 10);
+
+    // Writing the copy anew has also replaced the damaged record.
+    engine.set_alone(false);
+    now(engine.keep_catalog_copy()).unwrap();
+    assert_eq!(disk.bytes("catalog"), None);
+    assert_holds(&engine, &old, 10);
+}
+
+/// A release that ignores the copy revokes a key, and perhaps drops its tombstone and frees their segments. Then the log is damaged.
+#[test]
+fn a_stale_copy_revives_nothing() {
+    let (key, other) = (record("key/revoked"), object("other"));
+    for stage in 0..3 {
+        for offset in [IN_HEADER, IN_PAYLOAD] {
+            let disk = SimulatedDisk::new(1);
+            let engine = create(&disk, alone());
+            write(&engine, row(&key, 10, BODY_LEN)).unwrap();
+            drop(engine);
+
+            let (engine, _) = open(&disk, options());
+            write(&engine, row(&key, 20, BODY_LEN)).unwrap();
+            if stage > 0 {
+                let (key, ballot) = (key.clone(), ballot(20));
+                write(&engine, Mutation::DropRow { key, ballot }).unwrap();
+            }
+            if stage > 1 {
+                now(engine.leave_segments(&Vec::from_iter(0..=engine.newest_segment()))).unwrap();
+                while now(engine.compact_once(1 << 20)).unwrap().has_more {}
+                assert_eq!(find(&disk, &pattern(11, BODY_LEN)), []);
+            }
+            write(&engine, row(&other, 30, BODY_LEN)).unwrap();
+            engine.quiet();
+            drop(engine);
+
+            damage(&disk, place(&disk, if stage > 1 { 30 } else { 10 }), offset);
+            disk.remove("index.redb").unwrap();
+            let (engine, _) = open(&disk, alone());
+            let found = read_row(&engine, &key).map(|it| it.ballot);
+            assert_eq!(found, (stage == 0).then(|| ballot(20)), "{stage}, {offset}");
+        }
+    }
+}
+
+#[test]
+fn a_stale_copy_never_stands_in_for_a_newer_record() {
+    let (disk, key) = (SimulatedDisk::new(1), record("key/disabled"));
+    write(&create(&disk, alone()), row(&key, 10, BODY_LEN)).unwrap();
+    let (engine, _) = open(&disk, options());
+    let mut newer = row(&key, 20, BODY_LEN);
+    if let Mutation::Row { state, .. } = &mut newer {
+        *state = pattern(10, 40);
+    }
+    write(&engine, newer).unwrap();
+    damage(&disk, place(&disk, 20), IN_PAYLOAD);
+    engine.set_alone(true);
+    for _ in 0..2 {
+        now(engine.body(&read_row(&engine, &key).unwrap())).unwrap_err();
+        now(engine.keep_catalog_copy()).unwrap();
+        while engine.step() {}
+    }
+}
+
+#[test]
+fn any_flipped_bit_in_a_header_is_corrected_and_two_are_a_hole() {
+    let (disk, key) = (SimulatedDisk::new(1), object("a"));
+    let engine = create(&disk, alone());
+    write(&engine, row(&key, 10, BODY_LEN)).unwrap();
+    engine.quiet();
+    let at = place(&disk, 10);
+    let name = LogReader::file_name(at.position.segment);
+
+    for offset in 0..64 + u64::from(at.meta_len) {
+        let disk = disk.copy_of_synced();
+        let bit = u8::try_from(offset % 8).unwrap();
+        assert!(disk.flip_bit(&name, at.position.offset + offset, bit));
+        let (engine, report) = open(&disk, alone());
+        assert_eq!(report.holes, [], "byte {offset}");
+        assert_holds(&engine, &key, 10);
+    }
+    let disk = disk.copy_of_synced();
+    damage(&disk, at, IN_HEADER);
+    assert_eq!(open(&disk, alone()).1.holes.len(), 1);
+}

@@ -1,0 +1,225 @@
+//! The owner backs the store up to the same place, again and again. In between, objects and keys are deleted, and compaction drops
+//! every trace of them. The last copy must bring back exactly what the store had then.
+
+use super::owner::{Contents, Owner, PLAIN};
+use super::{Breach, Keeps as _};
+use crate::clients::inventory::Bodies;
+use crate::whole::cluster::Cluster;
+use crate::whole::fault::Fault;
+use crate::whole::hold;
+use crate::whole::node::disk_name;
+use crate::whole::obedient::Obedient;
+use crate::whole::promise::Promise::{CheckIsTheRestore, CopyRestoresExactly, RestoreAsksFirst};
+use crate::whole::restore::aged::predict;
+use crate::whole::restore::{Backup, Outcome, await_service, insist};
+use ringfort_admin_api::backup_pin::{DeleteBackupPin, PinRequest, PostBackupPin};
+use ringfort_control::keyring;
+use ringfort_control::layout_store::LayoutStore;
+use ringfort_engine::restore::{CopyKind, DiskCopy, PinChoice, Refusal, Selection};
+use ringfort_kms::{OfflineKeys, SecretKey};
+use ringfort_storage_node::restore::PreparedDisk;
+use ringfort_wire::task::boxed;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// Enough to fill a few segments in each round.
+const OBJECTS: usize = 45;
+
+#[boxed(?Send)]
+pub(super) async fn check(
+    owner: &mut Owner<'_>,
+    kind: Fault,
+    is_started: bool,
+) -> Result<(), Breach> {
+    let cluster = owner.cluster;
+    let is_pinned =
+        kind == Fault::PinnedCopy || kind == Fault::SnapshotCopy && owner.random.chance(500);
+    let backed_up = back_up_twice(owner, kind, is_pinned).await;
+    let (backup, mut due) = backed_up.keeps(CopyRestoresExactly)?;
+    owner.work(3).await.keeps(CopyRestoresExactly)?;
+    backup.roll_back(cluster).keeps(CopyRestoresExactly)?;
+
+    let mut written = Bodies::new();
+    if is_started && kind == Fault::PinnedCopy {
+        // Its files are from different moments, so it need not start or serve.
+        if owner.start().await.is_ok() {
+            written = write_some(owner).await;
+        }
+        owner.stop_somehow().await;
+    } else if is_started {
+        owner.start().await.keeps(CopyRestoresExactly)?;
+        owner.expect(&due).await.keeps(CopyRestoresExactly)?;
+        written = write_some(owner).await;
+        owner.stop_somehow().await;
+    }
+
+    let asked = question(cluster).keeps(CopyRestoresExactly)?;
+    let undoes_writes = is_pinned && !written.is_empty();
+    match (asked, undoes_writes) {
+        (None, true) => Err("the restore undoes the writes to the copy unasked"),
+        (Some(_), false) => Err("the restore asks, although it undoes no write to the copy"),
+        _ => Ok(()),
+    }
+    .keeps(RestoreAsksFirst)?;
+
+    // Whoever is asked returns to the pin, or keeps the writes. Only a snapshot is exact without its pin.
+    let pin = match asked {
+        Some(_) if kind == Fault::SnapshotCopy && owner.random.chance(500) => PinChoice::None,
+        Some(at_ms) => PinChoice::At(at_ms),
+        None => PinChoice::Held,
+    };
+    if !matches!(pin, PinChoice::At(_)) {
+        due.bodies.extend(written);
+    }
+    owner.note(&format!("restores with {pin:?}"));
+    let predicted = check_prediction(owner, pin, &due);
+    restore(owner, &backup, pin)
+        .await
+        .keeps(CopyRestoresExactly)?;
+    owner.expect(&due).await.keeps(CopyRestoresExactly)?;
+    predicted.keeps(CheckIsTheRestore)?;
+
+    owner.obey().await.keeps(CopyRestoresExactly)?;
+    hold::release(cluster).await.keeps(CopyRestoresExactly)?;
+    owner.forget_recent();
+    Ok(())
+}
+
+/// Returns the last copy, and what the store had then.
+async fn back_up_twice(
+    owner: &mut Owner<'_>,
+    kind: Fault,
+    is_pinned: bool,
+) -> Outcome<(Backup, Contents)> {
+    let cluster = owner.cluster;
+    let deletes =
+        kind == Fault::StoppedCopy || kind == Fault::PinnedCopy && owner.random.chance(500);
+    let mut backup = Backup::empty(cluster, 0)?;
+    let mut due = Contents::default();
+    for is_last in [false, true] {
+        owner.work(OBJECTS).await?;
+        if is_last {
+            compact(cluster).await?;
+            owner.note("has compacted");
+            due = owner.contents().await?;
+        }
+        let admin = cluster.admin(0);
+        if is_pinned {
+            let body = PinRequest { for_s: 3_600 };
+            no_problem(admin.call(PostBackupPin { body }).await?.problems)?;
+        }
+        match kind {
+            Fault::SnapshotCopy => backup = Backup::snapshot(cluster, 0)?,
+            Fault::PinnedCopy => {
+                let (copied, worked) =
+                    tokio::join!(backup.update(cluster, deletes), owner.work(10));
+                copied.and(worked)?;
+            }
+            _ => {
+                owner.stop().await;
+                backup.update(cluster, deletes).await?;
+                owner.start().await?;
+            }
+        }
+        if is_pinned {
+            no_problem(admin.call(DeleteBackupPin {}).await?.problems)?;
+        }
+    }
+    Ok((backup, due))
+}
+
+fn no_problem(problems: Vec<String>) -> Outcome {
+    problems
+        .into_iter()
+        .next()
+        .map_or(Ok(()), |it| Err(it.into()))
+}
+
+/// Waits until the tombstones are dropped, and lets compaction free all that it can.
+async fn compact(cluster: &Cluster) -> Outcome {
+    let garbage = &cluster.world.limits.garbage;
+    sleep(garbage.tombstone_age + garbage.every * 3).await;
+    let engine = cluster.machines[0].lock().engine_at(0);
+    let engine = engine.ok_or("the disk is not open")?;
+    loop {
+        engine.want_room();
+        engine.checkpoint().await?;
+        if !engine.compact_once(u64::MAX).await?.has_more {
+            return Ok(());
+        }
+        sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// In most seeds, tries a few new objects, and returns those that were acknowledged.
+async fn write_some(owner: &mut Owner<'_>) -> Bodies {
+    let mut written = Bodies::new();
+    for _ in 0..owner.random.pick(&[0, 1, 4]) {
+        let (path, len) = (owner.new_path(PLAIN), owner.random.pick(&[100, 9_000]));
+        written.extend(owner.put(&path, len).await);
+    }
+    written
+}
+
+/// The time of the pin, if the bare restore asks whether to return to it.
+fn question(cluster: &Cluster) -> Outcome<Option<u64>> {
+    let disk = Arc::new(cluster.machines[0].lock().disk.platter.clone());
+    match Selection::read(disk, CopyKind::Auto(PinChoice::Held)) {
+        Ok(_) => Ok(None),
+        Err(Refusal::NeedsChoice { at_ms, .. }) => Ok(Some(at_ms)),
+        Err(refusal) => Err(refusal.into()),
+    }
+}
+
+/// Runs `backup check` with the copy's keys, and without any.
+fn check_prediction(owner: &Owner<'_>, pin: PinChoice, due: &Contents) -> Outcome {
+    let cluster = owner.cluster;
+    let folder = cluster.machines[0].lock().folder();
+    let entries = keyring::read_entries(&folder.join(keyring::FILE_NAME))?;
+    let own = entries
+        .iter()
+        .flatten()
+        .map(|it| SecretKey::new(it.material));
+    let all = BTreeSet::from_iter(due.bodies.keys().cloned());
+    for (keys, back) in [
+        (own.collect(), all.clone()),
+        (Vec::new(), &all - &owner.encrypted),
+    ] {
+        let has_keys = !keys.is_empty();
+        let prediction = predict(cluster, pin, Some(OfflineKeys::new(keys, Vec::new(), None)))?;
+        let wrong = Vec::from_iter(prediction.back.symmetric_difference(&back).take(3));
+        let lost = &prediction.lost;
+        if !wrong.is_empty() || lost.is_empty() != has_keys {
+            let how = if has_keys { "with" } else { "without" };
+            return Err(format!(
+                "{how} keys, it is wrong about {wrong:?}, and calls {lost:?} lost"
+            )
+            .into());
+        }
+    }
+
+    let layout = LayoutStore::open(&folder, cluster.world.cluster)?.current();
+    let layout = layout.ok_or("the copy has no layout")?;
+    let disk = Arc::new(cluster.machines[0].lock().disk.platter.clone());
+    let copy = DiskCopy::check(disk, CopyKind::Auto(pin))?;
+    let plan = PreparedDisk::plan(&folder.join(disk_name(0)), copy, &layout);
+    match plan.is_whole {
+        true => Ok(()),
+        false => Err(format!("it doubts a whole copy: {:?}", plan.copy.holes()).into()),
+    }
+}
+
+/// Runs `cluster restore`, sometimes twice, and starts the server. A real one also does the merge by itself.
+async fn restore(owner: &mut Owner<'_>, backup: &Backup, pin: PinChoice) -> Outcome {
+    let cluster = owner.cluster;
+    for _ in 0..owner.random.pick(&[1, 1, 2]) {
+        backup.prepare(cluster, CopyKind::Auto(pin))?;
+    }
+    cluster.start_nodes()?;
+    sleep(Duration::from_secs(1)).await;
+    let merge = "ringfort unsafe-recover --restored";
+    insist(async || Ok(Obedient::new(cluster).run(merge).await.map(drop)?)).await?;
+    await_service(cluster).await
+}
