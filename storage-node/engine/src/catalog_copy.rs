@@ -42,8 +42,8 @@ const ROWS_AT_ONCE: usize = 64;
 /// What an open disk knows about its file.
 #[derive(Debug, Default)]
 pub(crate) struct CatalogCopy {
-    /// Held while the file is appended to, or replaced.
-    writing: Mutex<()>,
+    /// Held while the file is appended to, or replaced. Says whether a row has been missed since the last renewal began.
+    writing: Mutex<bool>,
     /// Whether the file has been written anew since the start, and has missed no row since.
     is_complete: AtomicBool,
     /// The length at which the file is written anew.
@@ -163,14 +163,18 @@ impl Store {
     }
 
     /// Durably appends the copies of rows that the index already shows. A failure refuses no write, because the log has the rows,
-    /// and a full disk must still take a revocation. The file is written anew later.
+    /// and a full disk must still take a revocation. The file is removed then, because its older rows could undo that revocation.
+    /// It is written anew once there is room.
     pub(crate) fn append_copies(&self, bytes: &[u8]) {
         if bytes.is_empty() {
             return;
         }
         let copy = &self.catalog_copy;
-        let _writing = copy.writing.lock();
+        let mut has_missed_row = copy.writing.lock();
         let write = || -> io::Result<u64> {
+            if self.counters.free_bytes.load(Relaxed) < self.left_by_copies() {
+                return Err(io::ErrorKind::StorageFull.into());
+            }
             let file = match self.disk.open(NAME) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
                     let file = self.disk.create(NAME, 0)?;
@@ -188,8 +192,13 @@ impl Store {
             Ok(len) if len <= copy.len_max.load(Relaxed) => {}
             Ok(_) => copy.is_complete.store(false, Relaxed),
             Err(error) => {
+                *has_missed_row = true;
                 copy.is_complete.store(false, Relaxed);
-                tracing::warn!(%error, disk = %self.disk_id, "cannot write the second copy of a catalog record yet");
+                tracing::warn!(%error, disk = %self.disk_id, "cannot keep the second copy of the catalog for now");
+                let removed = remove_if_there(&*self.disk, NAME);
+                if let Err(error) = removed.and_then(|()| self.disk.sync_directory()) {
+                    tracing::warn!(%error, disk = %self.disk_id, "cannot remove the outdated copy of the catalog");
+                }
             }
         }
     }
@@ -305,9 +314,10 @@ impl Inner {
         };
 
         // The index shows every row that the writer has appended so far. The later ones are taken from the old file below.
-        let writing = copy.writing.lock();
+        let mut has_missed_row = copy.writing.lock();
+        *has_missed_row = false;
         let begun_at = old().map_err(refusal)?.map_or(0, |(len, _)| len);
-        drop(writing);
+        drop(has_missed_row);
         if self.store.ask_free_bytes() < self.store.left_by_compaction() + begun_at {
             return Err(EngineError::Full);
         }
@@ -317,7 +327,10 @@ impl Inner {
         let finish = || -> io::Result<()> {
             // Sync the bulk first, because the writer waits for the rest.
             next.sync()?;
-            let _writing = copy.writing.lock();
+            let has_missed_row = copy.writing.lock();
+            if *has_missed_row {
+                return Err(io::ErrorKind::StorageFull.into());
+            }
             let from = begun_at.max(HEADER_LEN).next_multiple_of(COMMIT_ALIGN);
             let mut later = Vec::new();
             if let Some((len, file)) = old()?.filter(|(len, _)| *len > from) {

@@ -238,7 +238,7 @@ impl Recovery {
         if self.must_keep_index(&survey) {
             return Err(Stop::KeepIndex);
         }
-        survey.copied = self.copies_of_damage(&survey, cut);
+        survey.copied = self.copies_of_damage(&survey);
         self.warn_of_losses(cut);
         *self.store.synced.lock() = survey.known;
         self.has_unrecorded_damage = self.has_found_damage(&survey);

@@ -10,7 +10,8 @@ use crate::queue::{QueuedRecord, RecordSource};
 use crate::segment::file::SegmentFile;
 use crate::segment::location::Position;
 use crate::segment::record_format::{
-    Entry, FRAME_LEN, HEAD_LEN, RecordHeader, flipped_byte, frame_sum, head_crc, named_crc,
+    COMMIT_ALIGN, Entry, FRAME_LEN, HEAD_LEN, RecordHeader, flipped_byte, frame_sum, head_crc,
+    named_crc,
 };
 use crate::segment::window::to_usize;
 use crate::types::EngineError;
@@ -54,24 +55,39 @@ impl Recovery {
         Ok(has_mended)
     }
 
-    /// Returns the second copies of the catalog's rows that are damaged, or that lie in a new hole or behind the `cut`.
-    pub(super) fn copies_of_damage(
-        &self,
-        survey: &LogSummary,
-        cut: Option<Position>,
-    ) -> BTreeMap<RowKey, CopiedRow> {
+    /// Returns how far the log is known to be synced, if second copies count as proof. The writer copies a row only after its sync.
+    /// So bad bytes at or before such a row are damage, and must not be cut off as a torn write.
+    pub(super) fn synced_by_copies(&self, survey: &LogSummary) -> Position {
+        let payloads = survey.bad_payloads.iter().map(|it| it.location.position);
+        let bad = survey.unparsed.keys().copied().chain(payloads);
+        let Some(tear) = bad.filter(|at| *at >= survey.known).min() else {
+            return survey.known;
+        };
+        let behind = self.store.find_copied(&|_, _, record| {
+            let at = record.location.position;
+            at.segment == tear.segment && at >= tear
+        });
+        let ends = behind.values().map(|it| {
+            let at = it.record.location;
+            let offset = (at.position.offset + at.record_len()).next_multiple_of(COMMIT_ALIGN);
+            Position { offset, ..tear }
+        });
+        ends.max().unwrap_or(survey.known)
+    }
+
+    /// Returns the second copies of the catalog's rows that are damaged, or that lie in a new hole.
+    pub(super) fn copies_of_damage(&self, survey: &LogSummary) -> BTreeMap<RowKey, CopiedRow> {
         let damaged = survey.bad_payloads.iter().filter_map(|it| match &it.entry {
             Entry::Row { key, ballot, .. } => Some((key, *ballot)),
             _ => None,
         });
         let damaged = BTreeSet::from_iter(damaged);
-        if damaged.is_empty() && self.report.holes.is_empty() && cut.is_none() {
+        if damaged.is_empty() && self.report.holes.is_empty() {
             return BTreeMap::new();
         }
         self.store.find_copied(&|key, ballot, record| {
             let at = record.location.position;
-            let is_hidden = self.report.holes.iter().any(|hole| hole.holds(at))
-                || cut.is_some_and(|cut| cut.segment == at.segment && cut <= at);
+            let is_hidden = self.report.holes.iter().any(|hole| hole.holds(at));
             is_hidden || damaged.contains(&(key, ballot))
         })
     }

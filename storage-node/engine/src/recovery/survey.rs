@@ -170,6 +170,7 @@ impl Recovery {
         segments: &[Arc<SegmentFile>],
         survey: &mut LogSummary,
     ) -> Result<Option<Position>, EngineError> {
+        survey.known = self.synced_by_copies(survey);
         self.find_lost_ends(segments, survey)?;
         let known = survey.known;
 

@@ -6,7 +6,7 @@ use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_engine::salvage::{Entry, LogItem, LogReader};
 use ringfort_engine::segment::location::Location;
-use ringfort_engine::{Engine, EngineOptions, Mutation};
+use ringfort_engine::{Engine, EngineError, EngineOptions, Mutation};
 use ringfort_types::id::{BucketId, ObjectKey, RowKey};
 
 const BODY_LEN: usize = 300;
@@ -167,6 +167,46 @@ fn a_stale_copy_never_stands_in_for_a_newer_record() {
         now(engine.keep_catalog_copy()).unwrap();
         while engine.step() {}
     }
+}
+
+/// The copy misses a revocation. Damage then hides both that record and the one that it has replaced.
+#[test]
+fn a_copy_that_has_missed_a_record_revives_nothing() {
+    let (disk, key) = (SimulatedDisk::new(1), record("key/revoked"));
+    let engine = create(&disk, alone());
+    write(&engine, row(&key, 10, BODY_LEN)).unwrap();
+    disk.refuse_next_write("catalog", std::io::ErrorKind::Other);
+    write(&engine, row(&key, 20, BODY_LEN)).unwrap();
+    engine.quiet();
+    assert_eq!(disk.bytes("catalog"), None);
+
+    let crashed = disk.copy_of_synced();
+    for at in [10, 20].map(|time| place(&crashed, time)) {
+        damage(&crashed, at, IN_HEADER);
+    }
+    assert!(read_row(&open(&crashed, alone()).0, &key).is_none());
+
+    now(engine.keep_catalog_copy()).unwrap();
+    damage(&disk, place(&disk, 20), IN_PAYLOAD);
+    assert_holds(&engine, &key, 20);
+}
+
+/// The last commit is a revocation, and damage makes it look torn. Cutting it off would need no room, but mending it does.
+#[test]
+fn a_start_without_room_does_not_cut_off_a_record_of_the_catalog() {
+    let (disk, key) = (SimulatedDisk::new(1), record("key/revoked"));
+    let engine = create(&disk, alone());
+    for time in [10, 20] {
+        write(&engine, row(&key, time, BODY_LEN)).unwrap();
+    }
+    let disk = disk.copy_of_synced();
+    damage(&disk, place(&disk, 20), IN_HEADER);
+
+    disk.set_capacity(Some(0));
+    let refused = Engine::open(shared(&disk), alone()).map(drop);
+    assert_eq!(refused, Err(EngineError::Full));
+    disk.set_capacity(None);
+    assert_holds(&open(&disk, alone()).0, &key, 20);
 }
 
 #[test]
