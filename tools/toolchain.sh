@@ -43,7 +43,6 @@ need_environment() {
 need_packages() {
   local missing=() package
   for package in "$@"; do
-    [ "$package" != python3-venv ] || need_python || return 1
     has_package "$package" || missing+=("$package")
   done
   [ ${#missing[@]} -eq 0 ] && return 0

@@ -351,6 +351,10 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
 
     /// Runs one attempt at a fresh ballot. Returns `Ok` with the operation's final result, or `Err` if only this attempt has
     /// failed.
+    #[allow(
+        clippy::result_large_err,
+        reason = "an attempt fails at most once for each round trip"
+    )]
     async fn attempt(
         &mut self,
         decide: &mut Decide<'_, S>,
@@ -456,6 +460,10 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
 
     /// Finds out the time by the replicas' clocks, if the operation may set an object's date or check its expiry. Fails the
     /// attempt if no majority reports its time.
+    #[allow(
+        clippy::result_large_err,
+        reason = "an attempt fails at most once for each round trip"
+    )]
     async fn read_clocks(&mut self, reached: &Reachability) -> Result<(), AttemptError> {
         if self.identity.is_some() || self.row.bucket == BucketId::SYSTEM {
             return Ok(());

@@ -117,10 +117,13 @@ pub fn send_file(
     Ok(rustix::io::retry_on_intr(send)?)
 }
 
+/// Lets [`use_huge_pages`] take effect in this process.
+pub fn allow_huge_pages() -> io::Result<()> {
+    Ok(rustix::thread::disable_transparent_huge_pages(false)?)
+}
+
 /// Asks for huge pages in this part of a mapping, and nowhere else in it.
 pub fn use_huge_pages(memory: &MmapMut, start: usize, len: usize) -> io::Result<()> {
-    // mimalloc, which is built without huge pages, turns them off for the whole process.
-    rustix::thread::disable_transparent_huge_pages(false)?;
     memory.advise(Advice::NoHugePage)?;
     memory.advise_range(Advice::HugePage, start, len)
 }

@@ -67,6 +67,11 @@ pub fn send_file(
     Err(Unsupported.into())
 }
 
+/// Always fails: the process keeps its ordinary pages.
+pub fn allow_huge_pages() -> io::Result<()> {
+    Err(Unsupported.into())
+}
+
 /// Always fails: the mapping keeps its ordinary pages.
 pub fn use_huge_pages(_memory: &MmapMut, _start: usize, _len: usize) -> io::Result<()> {
     Err(Unsupported.into())

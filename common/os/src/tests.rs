@@ -43,6 +43,7 @@ macro_rules! contract {
 
             let mut memory = memmap2::MmapMut::map_anon(4 << 20).unwrap();
             memory[0] = 7;
+            drop(allow_huge_pages());
             drop(use_huge_pages(&memory, 0, 2 << 20));
             assert_eq!(memory[0], 7);
         }

@@ -84,6 +84,10 @@ impl Parts {
 impl Process {
     /// Reads the certificates, binds the ports, and starts to count. The admin port says that the process `waits`.
     pub(super) async fn listen(mut plan: Plan, waits: &str) -> Result<Self, Failure> {
+        // mimalloc, which is built without huge pages, has turned them off for the whole process.
+        if let Err(error) = ringfort_os::allow_huge_pages() {
+            tracing::debug!(%error, "cannot use huge pages");
+        }
         let tls = open_tls(&plan)?;
         let acceptor = tls.as_ref().map(Tls::acceptor);
         let certificates = tls.as_ref().map(|it| Arc::clone(&it.served));
