@@ -222,7 +222,7 @@ impl Credentials {
             Failure::usage(format!(
                 "{} has not joined a cluster yet: give --join TOKEN (or RINGFORT_JOIN) with a token from `ringfort cluster \
                  init` or `ringfort cluster token`. If a node has lost this folder but not its disks, create the token with \
-                 `--role node --replace NAME`; if most nodes have, run `ringfort cluster restore`",
+                 `--role node --replace NAME`; if most nodes have, run `ringfort cluster restore --pin none`",
                 self.data.display()
             ))
         })
@@ -455,6 +455,14 @@ pub(crate) fn certify(
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_advice_for_lost_folders_keeps_the_writes_after_a_pin() {
+        let data = tempfile::tempdir().unwrap();
+        let credentials = Credentials::read(data.path(), Role::Node, None, None).unwrap();
+        let advice = credentials.cluster().unwrap_err().message;
+        assert!(advice.ends_with("`ringfort cluster restore --pin none`"));
+    }
 
     fn token_of(cluster: u128) -> JoinToken {
         JoinToken {

@@ -11,7 +11,7 @@ use ringfort_engine::EngineError;
 use ringfort_engine::salvage::{Entry, LogReader};
 use ringfort_ring::id::DiskId;
 use ringfort_ring::layout::Layout;
-use ringfort_types::id::RowKey;
+use ringfort_types::id::{BucketId, RowKey};
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::seal::matches_digest;
 use std::cell::RefCell;
@@ -109,7 +109,8 @@ impl Disks {
     }
 
     fn value(&self, row: &RowKey, record: &RowRecord) -> Option<Value> {
-        self.read(record.place, |entry, payload| match entry {
+        let may_have_copy = row.bucket == BucketId::SYSTEM;
+        self.read(record.place, may_have_copy, |entry, payload| match entry {
             Entry::Row {
                 key,
                 ballot,
@@ -131,7 +132,7 @@ impl Disks {
 
     /// The digest and the bytes of a chunk or a fragment, if they match each other.
     pub(crate) fn piece(&self, place: Place) -> Option<([u8; 32], Bytes)> {
-        self.read(place, |entry, bytes| match entry {
+        self.read(place, false, |entry, bytes| match entry {
             Entry::Chunk { digest, .. } if matches_digest(&digest, &bytes) => Ok((digest, bytes)),
             _ => Err("a chunk does not match its digest".to_owned()),
         })
@@ -140,17 +141,21 @@ impl Disks {
     fn read<T>(
         &self,
         place: Place,
+        may_have_copy: bool,
         decode: impl FnOnce(Entry, Bytes) -> Result<T, String>,
     ) -> Option<T> {
         let (log, at) = (self.logs.get(place.disk)?, place.location.position);
         // A link outlives the segment that compaction has emptied. The scan has reported any other that is missing.
-        log.segments.binary_search(&at.segment).ok()?;
+        let has_segment = log.segments.binary_search(&at.segment).is_ok();
+        if !has_segment && !may_have_copy {
+            return None;
+        }
         let decoded = match log.reader.read(&place.location) {
             Ok((entry, payload)) => decode(entry, payload),
             Err(EngineError::Corrupt { .. }) => Err("a record is damaged".to_owned()),
             Err(error) => Err(error.to_string()),
         };
-        if let Err(reason) = &decoded {
+        if has_segment && let Err(reason) = &decoded {
             let damage = log.damage(&LogReader::file_name(at.segment), Some(at.offset), reason);
             self.damage.borrow_mut().insert(damage);
         }

@@ -200,7 +200,7 @@ impl DiskScan<'_> {
     }
 
     /// The disk's own index knows which segments are missing, and which keys the gaps have held. Without those, an overwritten value
-    /// would pass for the newest.
+    /// would pass for the newest. The catalog's second copy supplies the records of buckets and keys that the log has lost.
     fn check_files(&mut self) -> Result<()> {
         let reader = &self.log.reader;
         // A pin lists its segments, so it needs neither the anchor nor the index.
@@ -217,6 +217,11 @@ impl DiskScan<'_> {
             )?;
         }
         let missing = pin.map_or_else(|| reader.missing_segments(), |it| Ok(it.missing.clone()));
+        let (kept, lost) = (&self.log.segments, missing.as_deref().unwrap_or_default());
+        let is_of_log = |it: &u64| kept.binary_search(it).is_ok() || lost.contains(it);
+        for row in reader.copied_rows(&|at| is_of_log(&at.segment)) {
+            self.index.add(self.disk, &row)?;
+        }
         let missing = match missing {
             Ok(missing) => missing,
             Err(why) => {

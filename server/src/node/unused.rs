@@ -31,7 +31,7 @@ pub fn check_unused(settings: &NodeSettings) -> Result<(), Failure> {
     if has_authority && !folder::remembered_path(data).exists() {
         return Err(Failure::usage(format!(
             "{} holds the authority.key and authority.crt of an earlier cluster, which `cluster init` cannot bring back: move \
-             them away to create a new one. `ringfort cluster restore` brings back the old one from its disks",
+             them away to create a new one. `ringfort cluster restore --pin none` brings back the old one from its disks",
             data.display()
         )));
     }
@@ -69,6 +69,8 @@ mod tests {
             .save(data.path())
             .unwrap();
         assert!(refusal().contains("move them away"));
+        // The original disks may hold a pin, and the writes after it.
+        assert!(refusal().contains("`ringfort cluster restore --pin none`"));
         // As after an interrupted `init`.
         settings.remember().unwrap();
         assert_eq!(check_unused(&settings), Ok(()));

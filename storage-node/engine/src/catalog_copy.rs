@@ -33,7 +33,7 @@ use std::ops::Bound;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-const NAME: &str = "catalog";
+pub(crate) const NAME: &str = "catalog";
 const NEXT_NAME: &str = "catalog-next";
 /// The file is written anew once it has doubled, and has grown by at least this many bytes.
 const GROWTH_BYTES_MIN: u64 = 256 << 10;

@@ -12,6 +12,7 @@ use crate::disk::Disk;
 use crate::pin::replace_file;
 use crate::scrub::CorruptLocation;
 use crate::segment::record_format::FieldReader;
+use std::collections::BTreeSet;
 use std::io;
 
 pub(crate) const HOLES_NAME: &str = "holes";
@@ -21,6 +22,12 @@ const MAGIC: &[u8] = b"RFHOLES1";
 pub(crate) fn read(disk: &dyn Disk) -> io::Result<Vec<CorruptLocation>> {
     let bytes = crate::inventory::read_file(disk, HOLES_NAME)?;
     Ok(bytes.and_then(|it| decode(&it)).unwrap_or_default())
+}
+
+/// Returns the listed segments whose whole files went missing.
+pub(crate) fn missing_segments(disk: &dyn Disk) -> io::Result<BTreeSet<u64>> {
+    let files = read(disk)?.into_iter().filter(|it| it.from == 0);
+    Ok(files.map(|it| it.segment).collect())
 }
 
 pub(crate) fn write(disk: &dyn Disk, holes: &[CorruptLocation]) -> io::Result<()> {

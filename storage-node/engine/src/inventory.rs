@@ -59,7 +59,7 @@ pub(crate) struct Notes {
     pub(crate) synced: (u64, u64),
     /// Whether the disk has stopped cleanly, and has not started since.
     pub(crate) is_stopped: bool,
-    /// The segments that are part of the log, but are not needed.
+    /// The segments that are part of the log, but are not needed. So is a missing one, while the disk waits for its return.
     pub(crate) idle: Vec<u64>,
     pub(crate) start: Option<RecordedStart>,
 }
@@ -207,6 +207,7 @@ impl Store {
         let Some(inventory) = &mut *inventory else {
             return Ok(());
         };
+        let mut idle = self.awaited_segments()?;
         let state = self.state.read();
         inventory.oldest = state.stored_stamp;
         inventory.run = state.stamp.run;
@@ -217,7 +218,8 @@ impl Store {
         numbers.extend(needed.map(|(number, _)| *number));
         let notes = inventory.notes.get_or_insert_default();
         let is_idle = |it: &u64| !numbers.contains(it) && Some(*it) != emptied;
-        notes.idle = state.segments.keys().copied().filter(is_idle).collect();
+        idle.extend(state.segments.keys());
+        notes.idle = idle.into_iter().filter(is_idle).collect();
         inventory.segments = Vec::from_iter(numbers);
         let applied = state.applied;
         drop(state);

@@ -12,8 +12,10 @@
 //! row or chunk. A repeated restore could then no longer tell that the record was replaced.
 //!
 //! Padding makes a segment look intact. So `CopyKind::Auto` first records the holes in a file, which a repeated restore reads, and
-//! the next start removes. It also keeps the keys of the rows that the index places in those holes (`lost_rows.rs`).
+//! the next start removes. It also keeps the keys of the rows that the index or the catalog's second copy places in those holes
+//! (`lost_rows.rs`). The next start takes the catalog's rows from that copy.
 
+mod catalog;
 pub(crate) mod lost_rows;
 mod selection;
 mod superseded;
@@ -355,7 +357,7 @@ impl DiskCopy {
         self.open_ends.push((segment, from));
     }
 
-    /// Notes the rows that the copied index places in holes.
+    /// Notes the rows that the copied index, or the catalog's second copy, places in holes.
     fn find_lost_rows(&mut self) {
         let selection = &self.selection;
         let open_ends = self
@@ -372,17 +374,19 @@ impl DiskCopy {
             holes.insert(at(range.start), at(range.end));
         }
 
+        let is_in_hole = |at: Position| {
+            let before = holes.range(..=at).next_back();
+            before.is_some_and(|(_, end)| at < *end)
+        };
+
         let rows = &mut self.lost.rows;
+        let copied = selection.log.copied_rows(&is_in_hole).into_iter();
+        rows.extend(copied.map(|row| (row.location.position, row)));
         let listed = selection.log.indexed_rows(&mut |item| {
-            if let LogItem::Record(row) = item {
-                let at = row.location.position;
-                if holes
-                    .range(..=at)
-                    .next_back()
-                    .is_some_and(|(_, end)| at < *end)
-                {
-                    rows.insert(at, row);
-                }
+            if let LogItem::Record(row) = item
+                && is_in_hole(row.location.position)
+            {
+                rows.insert(row.location.position, row);
             }
             true
         });
@@ -415,6 +419,8 @@ impl DiskCopy {
             }
             return Ok(self.holes);
         }
+
+        catalog::drop_later_rows(&self.selection)?;
 
         // A disk without its anchor file does not open. Remove that file first and create it last, so that a half-restored
         // disk cannot start.

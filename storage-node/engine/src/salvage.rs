@@ -99,7 +99,8 @@ impl LogReader {
             .collect();
         let inventory = Inventory::read(&*disk).ok().flatten();
         // A file that cannot be read must not hide the others. The scan reports it.
-        let strays = strays::find(&*disk, (disk_id, cluster), inventory.as_ref(), &numbers().collect())
+        let anchored = anchor.map(|it| it.synced);
+        let strays = strays::find(&*disk, (disk_id, cluster), anchored, inventory.as_ref(), &numbers().collect())
             .inspect_err(|error| tracing::warn!(%error, "cannot tell which segments are left over from earlier copies"))
             .unwrap_or_default();
         let own = segments.values().filter(|it| !strays.contains(&it.number));
@@ -116,7 +117,7 @@ impl LogReader {
             strays,
             inventory,
             has_anchor: anchor.is_some(),
-            synced: proven.max(anchor.map(|it| it.synced)).unwrap_or_default(),
+            synced: proven.max(anchored).unwrap_or_default(),
         }))
     }
 
@@ -197,7 +198,9 @@ impl LogReader {
     /// `Corrupt`, `Io`.
     pub fn read(&self, at: &Location) -> Result<(Entry, Bytes), EngineError> {
         self.read_original(at).or_else(|error| {
-            let found = catalog_copy::find(&*self.disk, self.ids, &|_, _, it| it.location == *at);
+            let found = catalog_copy::find(&*self.disk, self.ids, &|_, _, it| {
+                it.location.position == at.position
+            });
             let copied = found.into_values().next().ok_or(error)?;
             Ok((copied.record.entry, copied.payload))
         })
@@ -294,6 +297,21 @@ impl LogReader {
                 }
             }
         }
+    }
+
+    /// Returns the newest row of each catalog record at the wanted places of the synced log, according to the catalog's second
+    /// copy. That names and holds the rows that the log has lost there.
+    #[must_use]
+    pub fn copied_rows(&self, is_wanted: &dyn Fn(Position) -> bool) -> Vec<LogRecord> {
+        let found = catalog_copy::find(&*self.disk, self.ids, &|_, _, it| {
+            it.location.position < self.synced && is_wanted(it.location.position)
+        });
+        Vec::from_iter(found.into_values().map(|it| LogRecord {
+            entry: Box::new(it.record.entry),
+            sequence: it.record.head.sequence,
+            location: it.record.location,
+            is_from_restore: false,
+        }))
     }
 
     pub(crate) fn lost_rows(&self) -> io::Result<LostRows> {

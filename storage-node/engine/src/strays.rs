@@ -4,6 +4,7 @@
 //!
 //! - Segments that compaction has deleted since an earlier copy. The records that removed their rows may be gone by now, so they
 //!   would bring deleted objects and revoked keys back.
+//! - Segments that the disk has lost, once it has gone on without them. The same holds for their rows.
 //! - Segments beyond the end of the log, if the store has returned to an older backup since an earlier copy.
 //!
 //! The inventory names the segments that the log had when it was written. Newer ones count too, because a crash or a snapshot
@@ -13,6 +14,7 @@ use crate::disk::{Disk, is_full};
 use crate::hole_list;
 use crate::inventory::Inventory;
 use crate::segment::file::{SegmentFile, segment_name};
+use crate::segment::location::Position;
 use crate::segment::record_format::COMMIT_ALIGN;
 use crate::segment::scan::{ScanItem, Scanner};
 use ringfort_ring::id::{ClusterId, DiskId};
@@ -21,10 +23,12 @@ use std::io;
 
 pub(crate) const STRAY_PREFIX: &str = "stale-";
 
-/// Returns the segments in `there`, the set of existing files, that are not part of the log.
+/// Returns the segments in `there`, the set of existing files, that are not part of the log. `anchored` is the anchor's synced
+/// position, if that file is intact.
 pub(crate) fn find(
     disk: &dyn Disk,
     ids: (DiskId, ClusterId),
+    anchored: Option<Position>,
     inventory: Option<&Inventory>,
     there: &BTreeSet<u64>,
 ) -> io::Result<BTreeSet<u64>> {
@@ -36,16 +40,18 @@ pub(crate) fn find(
     let (last, synced_offset) = notes.synced;
     let known = BTreeSet::from_iter(inventory.segments.iter().chain(&notes.idle));
     let is_omitted = |it: &&u64| !known.contains(it);
-    let mut older = BTreeSet::from_iter(there.range(..newest).filter(is_omitted).copied());
+    // Compaction deletes nothing that the anchor has not passed, and a rebuild takes a gap behind the anchor for a hole.
+    let passed = anchored.map_or(newest, |it| it.segment.min(newest));
+    let mut older = BTreeSet::from_iter(there.range(..passed).filter(is_omitted).copied());
     let is_beyond = |it: &&u64| notes.is_stopped && **it > newest.max(last);
     let mut beyond = BTreeSet::from_iter(there.iter().filter(is_beyond).copied());
     if older.is_empty() && beyond.is_empty() {
         return Ok(older);
     }
 
-    // A segment that went missing may hold the only copy of a write, so an operator can put it back.
-    for hole in hole_list::read(disk)?.iter().filter(|it| it.from == 0) {
-        older.remove(&hole.segment);
+    // Earlier releases do not note whether the disk still waits for a missing segment, which may hold the only copy of a write.
+    if inventory.notes.is_none() {
+        older = &older - &hole_list::missing_segments(disk)?;
     }
 
     let end = there.contains(&last).then(|| end_of(disk, ids, last));

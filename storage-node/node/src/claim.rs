@@ -20,6 +20,7 @@ use ringfort_wire::message::{
     ClaimAnswer, ClaimDisksRequest, DiskFault, PinRequest, PinState, PinStatus,
 };
 use ringfort_wire::transport::{Lane, Transport, call};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -30,7 +31,7 @@ const DECIDE_WITHIN: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(500);
 /// How many attempts may fail before a warning is logged.
 const QUIET_TRIES: usize = 6;
-/// The pause after a refusal that needs an operator's action.
+/// The pause between attempts that may have to wait for an operator's action.
 const LONG_PAUSE: Duration = Duration::from_secs(5);
 
 /// Asks the cluster to confirm that `disk` is not an outdated copy, such as a rolled-back snapshot. Retries until that is
@@ -117,29 +118,16 @@ pub(crate) async fn claim_disk(
     }
 }
 
-/// Ends the backup pin that `disk` has started with, if the rest of its cluster has gone on without it.
+/// Ends the backup pin that `disk` has started with, once the rest of its cluster is known to have gone on without it. Returns when
+/// the disk has no such pin.
 ///
 /// Such a pin says that the whole cluster may be a backup that has booted, so it holds all deletions. That is wrong if only this
 /// disk comes from a snapshot, or has missed the pin's end. In a booted backup, the other disks have started with the pin too.
-pub(crate) async fn end_outdated_pin(
-    disk: &DiskReplica,
-    transport: &dyn Transport,
-    layout: Option<&Layout>,
-) {
-    let Some((own, layout)) = disk.engine().booted_pin().zip(layout) else {
-        return;
-    };
+pub(crate) async fn end_outdated_pin(node: &Node, disk: &DiskReplica, transport: &dyn Transport) {
     // An old copy is refilled, so its pin is of no use even if the others still hold theirs.
     let request = match disk.start().was_old_copy() {
         true => PinRequest::ShowBooted,
         false => PinRequest::Show,
-    };
-    let is_past = |pin: Option<PinStatus>| match pin {
-        Some(pin) if pin.at_ms == own.at_ms => {
-            matches!(pin.state, PinState::Released | PinState::Dismissed)
-        }
-        Some(pin) => pin.at_ms > own.at_ms,
-        None => request == PinRequest::ShowBooted,
     };
     let ask = |node| {
         call(
@@ -151,22 +139,35 @@ pub(crate) async fn end_outdated_pin(
             DECIDE_WITHIN,
         )
     };
-    let replies = join_all(layout.nodes.iter().map(|it| ask(it.id))).await;
-    let pins = replies.into_iter().flatten().flat_map(|it| it.0.disks);
-    let past = Vec::from_iter(pins.filter_map(|(id, pin)| is_past(pin.ok()?).then_some(id)));
+    while let Some((own, layout)) = disk.engine().booted_pin().zip(node.layout()) {
+        let replies = join_all(layout.nodes.iter().map(|it| ask(it.id))).await;
+        let disks = replies.into_iter().flatten().flat_map(|it| it.0.disks);
+        let answers = BTreeMap::from_iter(disks.filter_map(|(id, pin)| Some((id, pin.ok()?))));
+        let used = (layout.disks.iter()).filter(|it| it.standing != DiskStanding::Out);
+        let pins = Vec::from_iter(used.map(|it| answers.get(&it.id)));
 
-    let used = layout
-        .disks
-        .iter()
-        .filter(|it| it.standing != DiskStanding::Out);
-    let others = Vec::from_iter(used.filter(|it| it.id != disk.id()));
-    let witnesses = others.iter().filter(|it| past.contains(&it.id)).count();
-    if witnesses > 0
-        && witnesses * 2 >= others.len()
-        && let Err(error) = disk.engine().dismiss_pin(own.at_ms).await
-    {
-        tracing::warn!(%error, disk = %disk.id(), "cannot end a pin that the other disks no longer have");
+        if is_outdated(own.at_ms, request, &pins)
+            && let Err(error) = disk.engine().dismiss_pin(own.at_ms).await
+        {
+            tracing::warn!(%error, disk = %disk.id(), "cannot end a pin that the other disks no longer have");
+        }
+        tokio::time::sleep(LONG_PAUSE).await;
     }
+}
+
+/// Whether most disks have gone on without the pin of `at_ms`. `pins` has each disk's answer to `request`, or `None` if it is silent.
+///
+/// Fewer prove nothing: a booted backup may include a disk that was copied after the pin's end.
+fn is_outdated(at_ms: u64, request: PinRequest, pins: &[Option<&Option<PinStatus>>]) -> bool {
+    let is_past = |pin: Option<PinStatus>| match pin {
+        Some(pin) if pin.at_ms == at_ms => {
+            matches!(pin.state, PinState::Released | PinState::Dismissed)
+        }
+        Some(pin) => pin.at_ms > at_ms,
+        None => request == PinRequest::ShowBooted,
+    };
+    let answers = pins.iter().flatten().map(|it| **it);
+    answers.filter(|it| is_past(*it)).count() * 2 > pins.len()
 }
 
 /// Waits for a layout that is at least as new as `oldest`, and returns it. Layouts are ordered first by era, which each forced
@@ -260,5 +261,37 @@ fn refuse_old_copy(disk: &DiskReplica) {
     if disk.why_out_of_service().is_none() {
         tracing::error!(disk = %disk.id(), "{WHY}");
         disk.start().refuse(DiskFault::OldCopy, WHY.to_owned());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_majority_of_all_disks_ends_a_pin() {
+        let pin = |at_ms, state| {
+            Some(PinStatus {
+                at_ms,
+                until_ms: 0,
+                disks: 3,
+                state,
+            })
+        };
+        let held = Some(&pin(5, PinState::Held));
+        let released = Some(&pin(5, PinState::Released));
+        let newer = Some(&pin(6, PinState::Held));
+        let (unpinned, silent) = (Some(&None), None);
+        for (request, pins, expected) in [
+            (PinRequest::Show, &[held, released, newer][..], true),
+            (PinRequest::Show, &[held, released, held], false),
+            (PinRequest::Show, &[held, released, silent], false),
+            (PinRequest::Show, &[held, released], false),
+            (PinRequest::Show, &[held, unpinned, unpinned], false),
+            (PinRequest::ShowBooted, &[held, unpinned, unpinned], true),
+            (PinRequest::ShowBooted, &[held, unpinned, held], false),
+        ] {
+            assert_eq!(is_outdated(5, request, pins), expected, "{pins:?}");
+        }
     }
 }

@@ -144,3 +144,35 @@ fn a_restored_disk_still_covers_its_partitions_and_reports_its_holes() {
         );
     }
 }
+
+#[test]
+fn a_record_in_a_hole_is_predicted_from_its_second_copy() {
+    for is_removed in [false, true] {
+        let disk = TestDisk::with([]).pinned(500);
+        disk.engine.unpin(600).now_or_never().unwrap().unwrap();
+        disk.engine.set_alone(true);
+        let name = || RowKey::object(BucketId::SYSTEM, key("bucket/b").key);
+        disk.write([row(name(), 2, &KeyState::default(), &[])]);
+        let disk = disk.pinned(700);
+        disk.engine.unpin(800).now_or_never().unwrap().unwrap();
+
+        // Without this record, the bucket would count as deleted.
+        let record = [&[1][..], &BUCKET.0].concat();
+        disk.write([row(
+            name(),
+            3,
+            &state(3, record.len(), BodyPlace::INLINE),
+            &record,
+        )]);
+        let (segment, _) = disk.find("bucket/b");
+        let disk = disk.pinned(900);
+        disk.engine.unpin(950).now_or_never().unwrap().unwrap();
+        disk.write([put("k", 4, "x")]);
+        let mut disk = disk.pinned(1_000);
+        match is_removed {
+            true => disk.files.remove(&segment).unwrap(),
+            false => disk = disk.rot("bucket/b"),
+        }
+        assert_eq!(predict(&[&disk]).unwrap(), ["k Intact"]);
+    }
+}

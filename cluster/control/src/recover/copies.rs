@@ -72,7 +72,7 @@ pub(super) fn unready(
         let (id, node) = (disk.id, base.node_of(disk.id)?.id);
         let name = name(base, node);
         let unprepared = || {
-            format!("disk {id} is not prepared: stop {name}, run `ringfort cluster restore` there, and start it again")
+            format!("disk {id} is not prepared: stop {name}, run `ringfort cluster restore` there with the other nodes' flags, and start it again")
         };
         match copies.get(&id) {
             _ if loss.takes_node(node) => None,

@@ -61,6 +61,17 @@ impl Store {
         !is_unneeded && self.has_lost_every_vote()
     }
 
+    /// Returns the missing segments that an operator may still put back: all of them, until the disk has been refilled or its
+    /// loss has been accepted.
+    pub(crate) fn awaited_segments(&self) -> Result<BTreeSet<u64>, EngineError> {
+        let held = Vec::from_iter(self.state.read().digests.partitions());
+        let is_lost = |it: &PartitionId| partition_facts(self, *it).is_lost();
+        if !held.iter().any(is_lost) && !self.has_lost_every_vote() {
+            return Ok(BTreeSet::new());
+        }
+        hole_list::missing_segments(&*self.disk).map_err(io_failure("read the list of holes"))
+    }
+
     /// Whether the disk has ended its identity in every partition, and has joined none since.
     fn has_lost_every_vote(&self) -> bool {
         let partitions = self.known_partitions();

@@ -3,7 +3,7 @@
 //! This phase reads two more files. The anchor holds the disk's ids and the log's synced position. The inventory lists the
 //! segments that must exist.
 
-use super::holes::rest_of;
+use super::holes::{placeholder, rest_of};
 use super::rebuild::{OldIndex, Rebuild};
 use super::removals::{ContestedKeys, Removals};
 use super::stored::StoredState;
@@ -53,8 +53,15 @@ impl Recovery {
         let mut numbers = BTreeSet::from_iter(names.iter().filter_map(|it| segment_number(it)));
         let inventory = Inventory::read(&**disk)?;
         let start = inventory.as_ref().and_then(Inventory::start);
-        let mut strays = strays::find(&**disk, (disk_id, cluster), inventory.as_ref(), &numbers)
-            .map_err(io_failure("find the segments of the log"))?;
+        let anchored = Some(anchor.facts.synced);
+        let mut strays = strays::find(
+            &**disk,
+            (disk_id, cluster),
+            anchored,
+            inventory.as_ref(),
+            &numbers,
+        )
+        .map_err(io_failure("find the segments of the log"))?;
         let newest = numbers.difference(&strays).max().copied();
         numbers.retain(|it| Some(*it) <= newest);
         let mut listed_holes =
@@ -81,10 +88,15 @@ impl Recovery {
                 PinFile::held_segments(&**disk, start).map_err(io_failure("read a pin"))?;
             let listed = stored.iter().flat_map(|it| it.segments.keys());
             let needed = BTreeSet::from_iter(listed.chain(&old_index.listed).chain(&pinned));
-            // A replay takes any gap for a hole. Compaction deletes nothing that the anchor and the checkpoint have not passed.
-            let checkpointed = stored.iter().map(|it| it.checkpoint.position.segment);
-            let replayed_from = checkpointed.fold(anchor.facts.synced.segment, u64::min);
-            let is_needed = |number: &u64| needed.contains(number) || *number >= replayed_from;
+            // A replay takes any gap for a hole. Compaction deletes nothing that the checkpoint has not passed.
+            let replayed_from = stored.as_ref().map(|it| it.checkpoint.position.segment);
+            // A lost segment can return at any time if the index tells which of its rows were deleted.
+            let can_sift = stored.is_some() || old_index.trusted.is_some();
+            let is_needed = |number: &u64| {
+                needed.contains(number)
+                    || replayed_from.is_some_and(|from| *number >= from)
+                    || (can_sift && listed_holes.contains(&placeholder(*number)))
+            };
             strays.retain(|it| !(is_needed(it) && numbers.contains(it)));
             numbers.retain(|it| !strays.contains(it));
             strays::set_aside_at_start(&**disk, &strays, newest.as_ref())

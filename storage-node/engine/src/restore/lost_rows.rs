@@ -1,4 +1,4 @@
-//! Turns the rows that only the copied index still names into lost rows, so that no older value takes their place.
+//! Turns the rows that only the copied index or the catalog's second copy still names into lost rows, so that no older value takes their place.
 //!
 //! Each gets a *stand-in*: a record with the row's key, ballot and sequence number, whose payload fails its checksum on purpose. The
 //! next start treats it like any damaged row, so it has no effect if the log has replaced or removed that row.

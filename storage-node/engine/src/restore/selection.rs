@@ -11,7 +11,6 @@ use crate::segment::file::segment_number;
 use crate::segment::location::Position;
 use ringfort_ring::id::{ClusterId, DiskId};
 use ringfort_ring::layout::Layout;
-use ringfort_types::catalog::{BUCKET_PREFIX, KEY_PREFIX};
 use ringfort_types::id::{BucketId, RowKey};
 use ringfort_wire::message::PinState;
 use std::collections::BTreeSet;
@@ -20,6 +19,26 @@ use std::sync::Arc;
 
 /// How many keys the preview of a restore names.
 const PREVIEWED_MAX: usize = 10;
+
+/// How the names of those catalog records begin that starts and background jobs write unasked. They hold leases, progress and what
+/// the next start writes again, so a restore may undo them. Every other record counts as a client's, also one of a new kind.
+const HOUSEKEEPING: [&str; 15] = [
+    "damage/open/",
+    "damage/pass/",
+    "directory-job",
+    "directory/",
+    "epoch/",
+    "feed/",
+    "known-secret/",
+    "lifecycle/",
+    "replication/check/",
+    "replication/link/",
+    "replication/transfers/",
+    "secret/list-tokens",
+    "secret/session-tokens",
+    "snapshot-schedule/",
+    "store/",
+];
 
 /// The operator's `--pin`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -289,17 +308,15 @@ fn preview_own_writes(pin: &PinFile, log: &LogReader) -> io::Result<Option<Strin
     }
     let names = Vec::from_iter(names).join(", ");
     Ok((count > 0).then(|| format!(
-        "it has started since its pin, and clients have written to it. The pin would undo those changes ({count} records), such as to {names}"
+        "it has started since its pin, and clients have written to it. The pin would undo those changes (records: {count}), such as to {names}"
     )))
 }
 
-/// Whether a row holds an object, a bucket, an access key or an identity. Every start writes some of the system's other rows.
+/// Whether a row may hold what a client or an operator has written.
 fn is_of_clients(row: &RowKey) -> bool {
     let is_named = |prefix: &&str| row.key.as_str().starts_with(prefix);
     match row.bucket == BucketId::SYSTEM {
-        true => [BUCKET_PREFIX, KEY_PREFIX, "identity/", "account/"]
-            .iter()
-            .any(is_named),
+        true => !HOUSEKEEPING.iter().any(is_named),
         false => !row.bucket.may_use_reserve(),
     }
 }

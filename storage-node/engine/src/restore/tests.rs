@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 mod auto;
+mod catalog;
 mod mirrors;
 mod superseded;
 

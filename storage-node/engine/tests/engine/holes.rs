@@ -354,12 +354,9 @@ fn a_segment_that_returns_while_the_index_is_lost_ends_every_identity() {
     let (name, _) = header_of(&disk, "a");
     disk.rename(&name, "aside").unwrap();
     let (engine, _) = open(&disk, in_layout(1));
+    // Until its next update, the inventory still waits for the segment.
     join(&engine, 2);
-    compact_all(&engine);
     drop(engine);
-
-    put_index(&disk, None);
-    assert!(!have_ended(&open(&disk, in_layout(2)).0, 2));
 
     put_index(&disk, None);
     disk.rename("aside", &name).unwrap();

@@ -165,8 +165,7 @@ impl Node {
             jobs.supervise("claim-disk", || async {
                 claim_disk(self, disk, transport, self.inner.layout.clone()).await;
                 taken.notify_one();
-                let layout = self.layout();
-                end_outdated_pin(disk, transport, layout.as_deref()).await;
+                end_outdated_pin(self, disk, transport).await;
             }),
             jobs.supervise("apply-layout", || self.follow_layout(disk, &taken)),
             jobs.supervise("delete-chunks", || run_deletions(disk, self.inner.pulse)),

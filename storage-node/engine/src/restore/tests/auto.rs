@@ -161,6 +161,10 @@ fn a_full_disk_breaks_a_booted_pin_but_still_reports_it() {
         ..options()
     };
     let (engine, ..) = Engine::open(Arc::new(disk.clone()), options).unwrap();
+    assert_eq!(
+        now(engine.check_pin(UNTIL_MS)).unwrap().state,
+        PinState::Held
+    );
     disk.set_capacity(Some(disk.used_bytes() + (1 << 19)));
     assert_eq!(engine.free_bytes_now(), 1 << 19);
     now(engine.check_pin(UNTIL_MS));

@@ -4,6 +4,7 @@ use super::*;
 use crate::Mutation;
 use crate::inventory::INVENTORY_NAMES;
 use crate::salvage::LogReader;
+use crate::types::KnownLayout;
 use ringfort_ring::ballot::Ballot;
 
 /// Does what rsync without `--delete` does, for the files that `is_copied` selects.
@@ -17,7 +18,7 @@ fn update(mirror: &SimulatedDisk, disk: &SimulatedDisk) {
     update_some(mirror, disk, |_| true);
 }
 
-fn with_inventory() -> (SimulatedDisk, Engine) {
+pub(super) fn with_inventory() -> (SimulatedDisk, Engine) {
     let disk = SimulatedDisk::new(1);
     let engine = testing::create(&disk);
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -49,7 +50,10 @@ fn remove_and_forget(disk: &SimulatedDisk, engine: &Engine) {
     write(engine, (0..ROWS).step_by(4).map(removal));
     for time in 2..12 {
         churn(engine, time);
+        // Compaction leaves a segment alone if little of it is garbage, and then keeps all later removals.
+        now(engine.leave_segments(&Vec::from_iter(0..engine.newest_segment())));
     }
+    while now(engine.compact_once(u64::MAX)).has_more {}
     let log = LogReader::open(Arc::new(disk.clone())).unwrap().unwrap();
     for segment in log.segments() {
         let is_removal =
@@ -226,11 +230,85 @@ fn only_writes_after_a_start_with_the_pin_need_consent() {
     for _ in 0..2 {
         let preview = select(&disk, AUTO).unwrap_err().to_string();
         assert!(
-            preview.ends_with("(1 records), such as to \"photos/00000000.jpg\""),
+            preview.ends_with("(records: 1), such as to \"photos/00000000.jpg\""),
             "{preview}"
         );
         restore(&disk, KEEP_ALL).unwrap();
     }
     restore(&disk, TO_THE_PIN).unwrap();
     assert_eq!(first_values(&open(&disk).unwrap()), ROWS);
+}
+
+/// A release without notes omits every segment without live records, even one that compaction cannot have deleted yet.
+#[test]
+fn a_segment_that_the_anchor_has_not_passed_is_no_stray() {
+    let (disk, engine) = with_inventory();
+    let anchor = disk.bytes(ANCHOR_NAME).unwrap();
+    let emptied = engine.newest_segment() + 2;
+    for time in 2..4 {
+        write(&engine, (0..ROWS).map(|it| row(it, time, true)));
+    }
+    engine.inner.store.update_inventory().unwrap();
+    let copy = disk.copy_of_synced();
+    replace_file(&copy, ANCHOR_NAME, &anchor).unwrap();
+    erase_notes(&copy);
+    copy.remove(INDEX_NAME).unwrap();
+    let listed = crate::inventory::Inventory::read(&copy).unwrap().unwrap();
+    assert!(!listed.segments.contains(&emptied));
+
+    restore(&copy, CopyKind::Atomic).unwrap();
+    assert!(copy.bytes(&segment_name(emptied)).is_some());
+    assert_eq!(Engine::open(Arc::new(copy), options()).unwrap().1.holes, []);
+}
+
+#[test]
+fn a_lost_segment_counts_only_until_the_disk_has_gone_on_without_it() {
+    let in_layout = |disk: &SimulatedDisk| {
+        let layout = KnownLayout {
+            version: 1,
+            partitions: PARTITIONS,
+            is_alone: false,
+        };
+        let options = EngineOptions {
+            layout,
+            ..options()
+        };
+        Engine::open(Arc::new(disk.clone()), options).unwrap()
+    };
+    for has_index in [true, false] {
+        let (disk, engine) = with_inventory();
+        stop(engine);
+        let mirror = disk.copy_of_synced();
+        disk.remove(&segment_name(3)).unwrap();
+        if !has_index {
+            disk.remove(INDEX_NAME).unwrap();
+        }
+        stop(in_layout(&disk).0);
+        update(&mirror, &disk);
+        assert!(verify(&mirror).selection().kept.contains(&3));
+
+        let (engine, _) = in_layout(&disk);
+        let epoch = Epoch(5);
+        let partitions = (0..PARTITIONS).map(PartitionId);
+        write(
+            &engine,
+            partitions.map(|partition| Mutation::Joined { partition, epoch }),
+        );
+        write(&engine, (0..ROWS).step_by(4).map(|it| row(it, 1, true)));
+        remove_and_forget(&disk, &engine);
+        stop(engine);
+        update(&mirror, &disk);
+
+        for way in ["start", "start without an index", "restore"] {
+            let copy = mirror.copy_of_synced();
+            match way {
+                "start" => {}
+                "restore" => drop(restore(&copy, AUTO).unwrap()),
+                _ => copy.remove(INDEX_NAME).unwrap(),
+            }
+            let (engine, report) = in_layout(&copy);
+            assert_eq!(report.holes, [], "{way}");
+            assert_has_no_removed_row(&engine);
+        }
+    }
 }
