@@ -35,7 +35,7 @@ macro_rules! exemptions {
 exemptions! {
     // The cluster
     DamagedCopyNotRestored: Restores, Design, "with `--atomic` or `--to-pin`, a restore may refuse the copy of a disk that has lost synced bytes";
-    NoRoomToStart: DisksReopen, Design, "a node on a full file system may ask for room before it starts";
+    NoRoomToStart: DisksReopen, Design, "a node without a reserve file, on a full file system, may ask for room before it starts";
     SingleReplica: SurvivesClocks, Design, "with fewer than three replicas, writes need every node";
     FirstWriteAfterJump: SurvivesClocks | AdviceHeals, Design, "after clocks were ahead, a gateway's first write to a partition may get SlowDown";
     SkewedRequests: ValidAnswers, Design, "a gateway whose clock is far off refuses signatures";

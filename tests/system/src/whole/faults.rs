@@ -333,7 +333,8 @@ impl<'a> Faults<'a> {
         };
 
         let is_unplugged = self.unplugged.iter().any(|it| it.machine == at);
-        if is_unplugged || why.contains(NO_ROOM) && Exemption::NoRoomToStart.excuses() {
+        let lacks_room = why.contains(NO_ROOM) && !self.cluster.world.engine.keeps_reserve_file;
+        if is_unplugged || lacks_room && Exemption::NoRoomToStart.excuses() {
             // Whoever looks after it removes the cause, and starts it again.
             machine.crash(false);
             drop(machine);

@@ -1,7 +1,7 @@
-//! The owner backs the store up to the same place, again and again. In between, objects and keys are deleted, and compaction drops
-//! every trace of them. The last copy must bring back exactly what the store had then.
+//! The owner backs the store up to the same place, again and again. In between, objects and keys are deleted, compaction drops
+//! every trace of them, and the master key is rotated. The last copy must bring back exactly what the store had then.
 
-use super::owner::{Contents, Owner, PLAIN};
+use super::owner::{Contents, Owner, PLAIN, Version};
 use super::{Breach, Keeps as _};
 use crate::clients::inventory::Bodies;
 use crate::whole::cluster::Cluster;
@@ -16,7 +16,7 @@ use ringfort_admin_api::backup_pin::{DeleteBackupPin, PinRequest, PostBackupPin}
 use ringfort_control::keyring;
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_engine::restore::{CopyKind, DiskCopy, PinChoice, Refusal, Selection};
-use ringfort_kms::{OfflineKeys, SecretKey};
+use ringfort_kms::{KeyName, OfflineKeys, SecretKey};
 use ringfort_storage_node::restore::PreparedDisk;
 use ringfort_wire::task::boxed;
 use std::collections::BTreeSet;
@@ -26,6 +26,26 @@ use tokio::time::sleep;
 
 /// Enough to fill a few segments in each round.
 const OBJECTS: usize = 45;
+
+/// Keys that `backup check` is given.
+#[derive(Default)]
+struct Kit {
+    keys: Vec<[u8; 32]>,
+    /// Versions that need a key which the kit lacks.
+    locked: BTreeSet<Version>,
+}
+
+impl Kit {
+    /// The keys in the server's folder.
+    fn save(cluster: &Cluster) -> Outcome<Self> {
+        let folder = cluster.machines[0].lock().folder();
+        let entries = keyring::read_entries(&folder.join(keyring::FILE_NAME))?;
+        Ok(Self {
+            keys: Vec::from_iter(entries.iter().flatten().map(|it| it.material)),
+            locked: BTreeSet::new(),
+        })
+    }
+}
 
 #[boxed(?Send)]
 pub(super) async fn check(
@@ -37,7 +57,7 @@ pub(super) async fn check(
     let is_pinned =
         kind == Fault::PinnedCopy || kind == Fault::SnapshotCopy && owner.random.chance(500);
     let backed_up = back_up_twice(owner, kind, is_pinned).await;
-    let (backup, mut due) = backed_up.keeps(CopyRestoresExactly)?;
+    let (backup, mut due, stale_kit) = backed_up.keeps(CopyRestoresExactly)?;
     owner.work(3).await.keeps(CopyRestoresExactly)?;
     backup.roll_back(cluster).keeps(CopyRestoresExactly)?;
 
@@ -74,7 +94,7 @@ pub(super) async fn check(
         due.bodies.extend(written);
     }
     owner.note(&format!("restores with {pin:?}"));
-    let predicted = check_prediction(owner, pin, &due);
+    let predicted = check_prediction(owner, pin, &due, stale_kit);
     restore(owner, &backup, pin)
         .await
         .keeps(CopyRestoresExactly)?;
@@ -87,20 +107,29 @@ pub(super) async fn check(
     Ok(())
 }
 
-/// Returns the last copy, and what the store had then.
+/// Returns the last copy, what the store had then, and a kit from before the rotation.
 async fn back_up_twice(
     owner: &mut Owner<'_>,
     kind: Fault,
     is_pinned: bool,
-) -> Outcome<(Backup, Contents)> {
+) -> Outcome<(Backup, Contents, Kit)> {
     let cluster = owner.cluster;
     let deletes =
         kind == Fault::StoppedCopy || kind == Fault::PinnedCopy && owner.random.chance(500);
     let mut backup = Backup::empty(cluster, 0)?;
     let mut due = Contents::default();
+    let mut stale_kit = Kit::default();
     for is_last in [false, true] {
+        if is_last {
+            stale_kit = Kit::save(cluster)?;
+            let gateway = cluster.gateways.running(0).ok_or("no server runs")?;
+            let kms = gateway.catalog().kms();
+            kms.rotate(&KeyName::master(), None, false).await?;
+        }
+        let earlier = owner.encrypted.clone();
         owner.work(OBJECTS).await?;
         if is_last {
+            stale_kit.locked = &owner.encrypted - &earlier;
             compact(cluster).await?;
             owner.note("has compacted");
             due = owner.contents().await?;
@@ -127,7 +156,7 @@ async fn back_up_twice(
             no_problem(admin.call(DeleteBackupPin {}).await?.problems)?;
         }
     }
-    Ok((backup, due))
+    Ok((backup, due, stale_kit))
 }
 
 fn no_problem(problems: Vec<String>) -> Outcome {
@@ -173,33 +202,33 @@ fn question(cluster: &Cluster) -> Outcome<Option<u64>> {
     }
 }
 
-/// Runs `backup check` with the copy's keys, and without any.
-fn check_prediction(owner: &Owner<'_>, pin: PinChoice, due: &Contents) -> Outcome {
+/// Runs `backup check` with the copy's keys, with those from before the rotation, and without any.
+fn check_prediction(owner: &Owner<'_>, pin: PinChoice, due: &Contents, stale_kit: Kit) -> Outcome {
     let cluster = owner.cluster;
-    let folder = cluster.machines[0].lock().folder();
-    let entries = keyring::read_entries(&folder.join(keyring::FILE_NAME))?;
-    let own = entries
-        .iter()
-        .flatten()
-        .map(|it| SecretKey::new(it.material));
     let all = BTreeSet::from_iter(due.bodies.keys().cloned());
-    for (keys, back) in [
-        (own.collect(), all.clone()),
-        (Vec::new(), &all - &owner.encrypted),
+    let plain = &all - &owner.encrypted;
+    let no_kit = Kit {
+        keys: Vec::new(),
+        locked: owner.encrypted.clone(),
+    };
+    // A rewrite may have moved an older version to the new key, so a stale kit need not open it.
+    for (name, kit, readable, is_whole) in [
+        ("its own keys", Kit::save(cluster)?, &all, true),
+        ("a stale kit", stale_kit, &plain, false),
+        ("no keys", no_kit, &plain, false),
     ] {
-        let has_keys = !keys.is_empty();
+        let keys = kit.keys.into_iter().map(SecretKey::new).collect();
         let prediction = predict(cluster, pin, Some(OfflineKeys::new(keys, Vec::new(), None)))?;
-        let wrong = Vec::from_iter(prediction.back.symmetric_difference(&back).take(3));
-        let lost = &prediction.lost;
-        if !wrong.is_empty() || lost.is_empty() != has_keys {
-            let how = if has_keys { "with" } else { "without" };
-            return Err(format!(
-                "{how} keys, it is wrong about {wrong:?}, and calls {lost:?} lost"
-            )
-            .into());
+        let (back, lost) = (&prediction.back, &prediction.lost);
+        let wrong = &(readable - back) | &(back - &(&all - &kit.locked));
+        if !wrong.is_empty() || lost.is_empty() != is_whole {
+            let wrong = Vec::from_iter(wrong.iter().take(3));
+            let why = format!("with {name}, it is wrong about {wrong:?}, and calls {lost:?} lost");
+            return Err(why.into());
         }
     }
 
+    let folder = cluster.machines[0].lock().folder();
     let layout = LayoutStore::open(&folder, cluster.world.cluster)?.current();
     let layout = layout.ok_or("the copy has no layout")?;
     let disk = Arc::new(cluster.machines[0].lock().disk.platter.clone());

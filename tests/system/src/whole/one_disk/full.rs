@@ -67,7 +67,11 @@ pub(super) async fn check(owner: &mut Owner<'_>, fault: Fault) -> Result<(), Bre
     fill.delete_as_printed().await?;
 
     fill.get_out().await.keeps(FullDiskHeals)?;
+    // A drain may have left the old disk without a free byte.
+    fill.owner.stop_somehow().await;
+    fill.owner.start().await.keeps(FullDiskServes)?;
     fill.owner.expect(&fill.due).await.keeps(FullDiskHeals)?;
+    fill.delete_filler().await.keeps(FullDiskHeals)?;
     fill.owner.cluster.machines[0].lock().make_room();
     Ok(())
 }

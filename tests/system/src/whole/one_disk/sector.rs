@@ -8,7 +8,7 @@ use crate::whole::obedient::Obedient;
 use crate::whole::promise::Promise::SectorCostsItsObjects;
 use crate::whole::restore::Outcome;
 use crate::whole::run::Report;
-use ringfort_admin_api::step::StepAction;
+use ringfort_admin_api::finding::FindingCode;
 use ringfort_engine::disk::Disk as _;
 use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_engine::salvage::{Entry, LogItem, LogReader, LogRecord};
@@ -106,15 +106,18 @@ async fn strike_and_compare(owner: &mut Owner<'_>, fault: Fault, report: &mut Re
     cluster.start_nodes()?;
     sleep(FOUND_WITHIN).await;
     let mut operator = Obedient::new(cluster);
+    if is_indexed {
+        // The other objects need no command, and neither does anything but the lost versions.
+        let found = owner.contents_without(&at_stake).await;
+        let compared = found.and_then(|it| due.expect(&it));
+        compared.map_err(|why| format!("{why}, before any command, after {spot:?}"))?;
+        operator.solve(&[FindingCode::VersionsLost]).await?;
+    }
+    let steps_for_versions = operator.done.len();
     operator.heal().await?;
     report.count_asked("command after a bad sector", operator.done.len());
-    if is_indexed
-        && let Some(step) = operator
-            .done
-            .iter()
-            .find(|it| it.action != StepAction::Accept)
-    {
-        return Err(format!("{spot:?} takes more than accepting its loss: {}", step.text).into());
+    if is_indexed && let Some(step) = operator.done.get(steps_for_versions) {
+        return Err(format!("{spot:?} costs more than its versions: {}", step.text).into());
     }
     let found = owner.contents_without(&at_stake).await;
     let compared = found.and_then(|it| due.expect(&it));
