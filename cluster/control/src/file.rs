@@ -156,6 +156,7 @@ fn write_fresh(fresh: &Path, bytes: &[u8], secrecy: Secrecy) -> Result<(), FileE
     let may_spend =
         |error: &FileError| error.lacks_space() && unframe(Kind::Horizons, bytes).is_err();
     reserve::retry_spending(
+        bytes.len() as u64,
         || try_write_fresh(fresh, bytes, secrecy),
         may_spend,
         |wanted| {

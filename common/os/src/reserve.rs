@@ -10,25 +10,33 @@ use std::path::{Path, PathBuf};
 
 /// The file's name.
 pub const RESERVE_FILE: &str = "reserve";
-/// The file grows and shrinks by multiples of this. Another program may take what is left of a step, so steps are small.
+/// The file grows and shrinks by multiples of this, if it can. Another program may take what is left of a step, so steps are small.
 pub const STEP_BYTES: u64 = 128 << 10;
+/// The least amount by which the file grows.
+pub const BLOCK_BYTES: u64 = 4 << 10;
+/// One write may spend this much more than its length, for the file system's own needs. If that is not enough, another program is
+/// taking the blocks as fast as they are freed, and would get them all.
+const SURPLUS_BYTES_MAX: u64 = 1 << 20;
 
-/// Repeats `write` for as long as it fails for lack of space, and `release` can free some of the bytes that it is asked for.
+/// Repeats a `write` of `len_bytes` while it fails for lack of space, and `release` can free some of the bytes that it is asked for.
 ///
 /// # Errors
 /// The last error of `write`.
 pub fn retry_spending<T, E>(
+    len_bytes: u64,
     write: impl Fn() -> Result<T, E>,
     lacks_space: impl Fn(&E) -> bool,
     release: impl Fn(u64) -> bool,
 ) -> Result<T, E> {
-    let mut bytes = Some(STEP_BYTES);
+    let mut left = len_bytes.saturating_add(SURPLUS_BYTES_MAX);
+    let mut bytes = STEP_BYTES;
     loop {
-        match (write(), bytes) {
-            (Err(error), Some(now)) if lacks_space(&error) && release(now) => {
-                bytes = now.checked_mul(2);
+        match write() {
+            Err(error) if lacks_space(&error) && bytes > 0 && release(bytes) => {
+                left -= bytes;
+                bytes = left.min(bytes.saturating_mul(2));
             }
-            (done, _) => return done,
+            done => return done,
         }
     }
 }
@@ -45,7 +53,7 @@ pub fn near(folder: &Path) -> Option<(PathBuf, u64)> {
         let found = path.symlink_metadata().ok()?;
         // Without an anchor, the folder is no disk, and the file is somebody else's.
         let is_ours = found.is_file() && found.dev() == device && disk.join("anchor").is_file();
-        is_ours.then_some((path, found.blocks() * 512 / STEP_BYTES * STEP_BYTES))
+        is_ours.then_some((path, found.blocks() * 512 / BLOCK_BYTES * BLOCK_BYTES))
     })
 }
 

@@ -186,6 +186,10 @@ impl Store {
             if self.options.is_durable {
                 file.sync()?;
             }
+            // Jobs renew their leases all the time. Each such write must cost a full disk only the bytes that it needs.
+            if self.unclaimed_bytes() < self.options.left_by_bodies() {
+                self.refill_reserve();
+            }
             Ok(len)
         };
         match write() {
@@ -343,7 +347,9 @@ impl Inner {
             copy.len_max.store(len + len.max(GROWTH_BYTES_MIN), Relaxed);
             disk.sync_directory()
         };
-        finish().map_err(refusal)
+        let finished = finish().map_err(refusal);
+        self.store.refill_reserve();
+        finished
     }
 }
 

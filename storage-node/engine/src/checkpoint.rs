@@ -196,9 +196,7 @@ impl Checkpointer {
 
     /// Returns how long the disk must be idle before a checkpoint, and how many changes are worth one.
     fn idle_rule(&self) -> (Duration, usize) {
-        let store = &self.store;
-        let has_room = store.unclaimed_bytes() >= store.options.reserve_bytes;
-        match store.is_alone.load(Ordering::Relaxed) && has_room {
+        match self.store.is_alone.load(Ordering::Relaxed) {
             true => (ALONE_IDLE_AFTER, 1),
             false => (IDLE_AFTER, FEW_CHANGES),
         }
@@ -221,7 +219,10 @@ impl Checkpointer {
                     if self.wake.wait_for(&mut orders, idle_after).timed_out() {
                         let after = changes();
                         let is_idle = after < before + FEW_CHANGES;
-                        orders.is_due |= is_idle && after >= least;
+                        // Nothing waits for this checkpoint, so it must not spend the reserve.
+                        let has_room =
+                            self.store.unclaimed_bytes() >= self.store.options.left_by_bodies();
+                        orders.is_due |= is_idle && after >= least && has_room;
                     }
                 }
                 if orders.is_stopping {

@@ -5,7 +5,7 @@
 
 use super::{Disk, DiskFile, is_full};
 pub(crate) use ringfort_os::reserve::RESERVE_FILE;
-use ringfort_os::reserve::{STEP_BYTES, retry_spending};
+use ringfort_os::reserve::{BLOCK_BYTES, STEP_BYTES, retry_spending};
 use std::io;
 use std::sync::Arc;
 
@@ -16,9 +16,9 @@ fn open(disk: &dyn Disk) -> io::Result<Option<Arc<dyn DiskFile>>> {
     }
 }
 
-/// Rounds down, because the file system also counts its own blocks for the file.
+/// Rounds down, because some file systems count a few bytes even for an empty file.
 fn held_by(file: &dyn DiskFile) -> io::Result<u64> {
-    Ok(file.allocated_bytes()? / STEP_BYTES * STEP_BYTES)
+    Ok(file.allocated_bytes()? / BLOCK_BYTES * BLOCK_BYTES)
 }
 
 /// Returns how many bytes the file can give back.
@@ -40,9 +40,13 @@ fn release(disk: &dyn Disk, bytes: u64) -> io::Result<bool> {
     Ok(held > 0)
 }
 
-/// Runs `write`, which must be safe to repeat. While it finds no space, spends the file and repeats it.
-pub(crate) fn spending<T>(disk: &dyn Disk, write: impl Fn() -> io::Result<T>) -> io::Result<T> {
-    retry_spending(write, is_full, |bytes| {
+/// Runs a `write` of `len_bytes`, which must be safe to repeat. While it finds no space, spends the file and repeats it.
+pub(crate) fn spending<T>(
+    disk: &dyn Disk,
+    len_bytes: u64,
+    write: impl Fn() -> io::Result<T>,
+) -> io::Result<T> {
+    retry_spending(len_bytes, write, is_full, |bytes| {
         release(disk, bytes).unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot spend a disk's reserve file");
             false
@@ -66,18 +70,27 @@ pub(crate) fn fill(disk: &dyn Disk, wanted: u64) -> io::Result<()> {
         file.set_len(0)?;
         held = 0;
     }
-    let grown = grow(&*file, held, wanted);
+    // Take the rest of a spent step too, before another program does.
+    let grown = grow(&*file, STEP_BYTES, wanted).or_else(|error| match is_full(&error) {
+        true => grow(
+            &*file,
+            BLOCK_BYTES,
+            wanted.min(held_by(&*file)? + STEP_BYTES),
+        ),
+        false => Err(error),
+    });
     if held_by(&*file)? > held {
         file.sync()?;
     }
     grown
 }
 
-fn grow(file: &dyn DiskFile, mut held: u64, wanted: u64) -> io::Result<()> {
+fn grow(file: &dyn DiskFile, step_bytes: u64, wanted: u64) -> io::Result<()> {
+    let mut held = held_by(file)?;
     // Do not ask for the free space first: root may get blocks of ext4 that it does not show.
-    while held + STEP_BYTES <= wanted {
+    while held + step_bytes <= wanted {
         // Btrfs frees only whole allocations, so each step gets its own.
-        file.allocate(held, STEP_BYTES)?;
+        file.allocate(held, step_bytes)?;
         let before = std::mem::replace(&mut held, held_by(file)?);
         if held <= before {
             // The file system reserves nothing, as ZFS does.

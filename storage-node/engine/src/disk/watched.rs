@@ -78,7 +78,10 @@ impl WatchedDisk {
 impl Disk for WatchedDisk {
     fn create(&self, name: &str, len_bytes: u64) -> io::Result<Arc<dyn DiskFile>> {
         let create = || self.disk.create(name, len_bytes);
-        Ok(self.file(name, self.watch(|| spending(&*self.disk, create))?))
+        Ok(self.file(
+            name,
+            self.watch(|| spending(&*self.disk, len_bytes, create))?,
+        ))
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
@@ -137,9 +140,14 @@ impl WatchedFile {
         self.watchdog.watch(IoKind::Other, call)
     }
 
-    fn write_with(&self, write: impl Fn() -> io::Result<()>) -> io::Result<()> {
+    fn write_with(
+        &self,
+        parts: &[IoSlice<'_>],
+        write: impl Fn() -> io::Result<()>,
+    ) -> io::Result<()> {
+        let len_bytes = parts.iter().map(|it| it.len() as u64).sum();
         self.watch(|| match self.disk.upgrade() {
-            Some(disk) => spending(&*disk, write),
+            Some(disk) => spending(&*disk, len_bytes, write),
             None => write(),
         })
     }
@@ -193,11 +201,11 @@ impl DiskFile for WatchedFile {
 
     fn write_all_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
         note_queued(0);
-        self.write_with(|| self.file.write_all_at(offset, parts))
+        self.write_with(parts, || self.file.write_all_at(offset, parts))
     }
 
     fn write_uncached_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
-        self.write_with(|| self.file.write_uncached_at(offset, parts))
+        self.write_with(parts, || self.file.write_uncached_at(offset, parts))
     }
 
     fn sync(&self) -> io::Result<()> {
@@ -213,7 +221,7 @@ impl DiskFile for WatchedFile {
     }
 
     fn set_len(&self, len_bytes: u64) -> io::Result<()> {
-        self.write_with(|| self.file.set_len(len_bytes))
+        self.write_with(&[], || self.file.set_len(len_bytes))
     }
 
     fn allocated_bytes(&self) -> io::Result<u64> {

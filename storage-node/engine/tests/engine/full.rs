@@ -74,6 +74,31 @@ fn a_disk_starts_and_deletes_however_often_another_program_takes_the_room() {
     );
 }
 
+/// Jobs keep writing to the catalog while a log takes every byte that becomes free.
+#[test]
+fn background_writes_do_not_feed_the_reserve_to_another_program() {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, with_file());
+    engine.set_alone(true);
+    let lease = RowKey::object(BucketId::SYSTEM, ObjectKey::parse("lease").unwrap());
+    for time in 10..200 {
+        clutter(&disk);
+        write(&engine, row(&lease, time, 100)).unwrap();
+    }
+    assert!(held(&disk) > 3 * MIB, "{}", held(&disk));
+}
+
+/// Another program takes each freed byte before the write can.
+#[test]
+fn one_write_does_not_spend_the_whole_reserve() {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, with_file());
+    write(&engine, row(&object("deleted"), 10, 0)).unwrap();
+    disk.set_capacity(Some(0));
+    assert_eq!(now(engine.checkpoint()), Err(EngineError::Full));
+    assert!((2 * MIB..4 * MIB).contains(&held(&disk)), "{}", held(&disk));
+}
+
 /// The removals of a drained disk's rows need more room than it has, and so does one checkpoint for all of them.
 #[test]
 fn a_full_disk_can_drop_all_its_rows() {
