@@ -231,7 +231,8 @@ def test_what_moves_after_the_pin_comes_back_from_its_old_disk(tmp_path: Path) -
         for source, to in zip(store.disks, restored.disks, strict=True):
             copy(source, to)
         store.ringfort("backup", "unpin")
-        restore(restored, "--to-pin")
+        # Rows that arrive after a start with the pin may be new, so the restore asks.
+        ringfort(*advice(restore(restored, code=2), r"cluster restore --pin \d"))
         check(restored.start().s3())
         store.stop()
         copy(store.disks[1], straddling.disks[1])

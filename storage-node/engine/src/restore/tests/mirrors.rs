@@ -50,10 +50,12 @@ fn remove_and_forget(disk: &SimulatedDisk, engine: &Engine) {
     write(engine, (0..ROWS).step_by(4).map(removal));
     for time in 2..12 {
         churn(engine, time);
-        // Compaction leaves a segment alone if little of it is garbage, and then keeps all later removals.
-        now(engine.leave_segments(&Vec::from_iter(0..engine.newest_segment())));
     }
-    while now(engine.compact_once(u64::MAX)).has_more {}
+    // The first pass copies the removals, because older segments are left.
+    for _ in 0..2 {
+        now(engine.leave_segments(&Vec::from_iter(0..=engine.newest_segment())));
+        while now(engine.compact_once(u64::MAX)).has_more {}
+    }
     let log = LogReader::open(Arc::new(disk.clone())).unwrap().unwrap();
     for segment in log.segments() {
         let is_removal =
