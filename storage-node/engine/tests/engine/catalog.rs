@@ -6,7 +6,7 @@ use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_engine::salvage::{Entry, LogItem, LogReader};
 use ringfort_engine::segment::location::Location;
-use ringfort_engine::{Engine, EngineError, EngineOptions, Mutation};
+use ringfort_engine::{Engine, EngineOptions, Mutation};
 use ringfort_types::id::{BucketId, ObjectKey, RowKey};
 
 const BODY_LEN: usize = 300;
@@ -203,8 +203,8 @@ fn a_start_without_room_does_not_cut_off_a_record_of_the_catalog() {
     damage(&disk, place(&disk, 20), IN_HEADER);
 
     disk.set_capacity(Some(0));
-    let refused = Engine::open(shared(&disk), alone()).map(drop);
-    assert_eq!(refused, Err(EngineError::Full));
+    let refused = Engine::open(shared(&disk), alone()).map(drop).unwrap_err();
+    assert!(refused.to_string().contains("is full"), "{refused}");
     disk.set_capacity(None);
     assert_holds(&open(&disk, alone()).0, &key, 20);
 }

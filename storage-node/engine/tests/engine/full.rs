@@ -5,6 +5,7 @@ use ringfort_engine::disk::Disk as _;
 use ringfort_engine::disk::os::OsDisk;
 use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_engine::{DeleteRoom, Engine, EngineError, EngineOptions, Mutation};
+use ringfort_os::reserve::STEP_BYTES;
 use ringfort_ring::id::ClusterId;
 use ringfort_types::id::{BucketId, ObjectKey, RowKey};
 use ringfort_wire::message::PinState;
@@ -81,6 +82,8 @@ fn background_writes_do_not_feed_the_reserve_to_another_program() {
     let engine = create(&disk, with_file());
     engine.set_alone(true);
     let lease = RowKey::object(BucketId::SYSTEM, ObjectKey::parse("lease").unwrap());
+    clutter(&disk);
+    now(engine.probe(false)).unwrap();
     for time in 10..200 {
         clutter(&disk);
         write(&engine, row(&lease, time, 100)).unwrap();
@@ -224,7 +227,7 @@ fn a_backup_sees_an_empty_file_and_its_copy_becomes_a_reserve_again() {
     let path = folder.path().join("reserve");
     let is_whole = || {
         let found = path.metadata().unwrap();
-        found.len() == 0 && (4 * MIB..5 * MIB).contains(&(found.blocks() * 512))
+        found.len() == 0 && (found.blocks() * 512).abs_diff(4 * MIB) <= STEP_BYTES
     };
     drop(Engine::create(disk(), DISK_ID, ClusterId([2; 16]), with_file()).unwrap());
     assert!(is_whole());
