@@ -13,7 +13,8 @@ def test_create_head_list_delete(s3):
     assert answer["Location"] == f"/{name}"
     head = s3.head_bucket(Bucket=name)
     assert answer["BucketArn"] == head["BucketArn"] == f"arn:aws:s3:::{name}"
-    assert head["ResponseMetadata"]["HTTPHeaders"]["x-amz-bucket-region"] == "us-east-1"
+    for answer in (head, s3.list_objects(Bucket=name), s3.list_objects_v2(Bucket=name)):
+        assert answer["ResponseMetadata"]["HTTPHeaders"]["x-amz-bucket-region"] == "us-east-1"
     assert name in [b["Name"] for b in s3.list_buckets()["Buckets"]]
     s3.delete_bucket(Bucket=name)
     assert error_of(s3.head_bucket, Bucket=name)[0] == 404

@@ -204,6 +204,16 @@ def test_user_metadata_comes_back(s3, bucket):
     assert {k: " ".join(v.split()) for k, v in got.items()} == {k: " ".join(v.split()) for k, v in metadata.items()}
 
 
+def test_metadata_outside_ascii_travels_in_encoded_words(s3, bucket):
+    s3.put_object(Bucket=bucket, Key="k", Body=b"x", Metadata={"name": "=?ISO-8859-1?Q?Gr=FC=DFe?=", "plain": "=?UTF-8?Q?a_b?="})
+    got = s3.head_object(Bucket=bucket, Key="k")["Metadata"]
+    assert got == {"name": "=?UTF-8?B?R3LDvMOfZQ==?=", "plain": "a b"}
+    s3.put_object(Bucket=bucket, Key="sent back", Body=b"x", Metadata=got)
+    s3.copy_object(Bucket=bucket, Key="copied", CopySource=f"{bucket}/k")
+    for key in ("sent back", "copied"):
+        assert s3.head_object(Bucket=bucket, Key=key)["Metadata"] == got
+
+
 def test_metadata_names_are_lower_case(s3, bucket):
     s3.put_object(Bucket=bucket, Key="k", Body=b"x", Metadata={"MiXed": "Value"})
     assert s3.head_object(Bucket=bucket, Key="k")["Metadata"] == {"mixed": "Value"}

@@ -187,6 +187,18 @@ def test_a_retried_removal_finds_its_own_success(cluster, bucket):
     assert error_of(client.delete_object, **version, IfMatch=put["ETag"]) == (404, "NoSuchVersion")
 
 
+def test_a_delete_marker_is_no_object_to_delete(s3, bucket):
+    key = {"Bucket": bucket, "Key": "k"}
+    assert error_of(s3.delete_object, **key, IfMatch="*") == (404, "NoSuchKey")
+    s3.put_object(**key, Body=b"1")
+    marker = s3.delete_object(**key, IfMatch="*")["VersionId"]
+    assert error_of(s3.delete_object, **key, IfMatch="*") == (412, "PreconditionFailed")
+    assert error_of(s3.delete_object, **key, IfMatch="*", VersionId=marker) == (412, "PreconditionFailed")
+    assert s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": "k", "ETag": "*"}]})["Errors"][0]["Code"] == "PreconditionFailed"
+    assert error_of(s3.put_object, **key, IfMatch="*") == (404, "NoSuchKey")
+    assert [it["VersionId"] for it in s3.list_object_versions(Bucket=bucket)["DeleteMarkers"]] == [marker]
+
+
 def test_copies_and_uploads_make_versions(s3, bucket):
     first = s3.put_object(Bucket=bucket, Key="k", Body=b"1", Metadata={"m": "1"})["VersionId"]
     s3.put_object(Bucket=bucket, Key="k", Body=b"2")

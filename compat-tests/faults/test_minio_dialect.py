@@ -12,8 +12,9 @@ import urllib3
 from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
-from harness.clients import error_of, s3_client
-from harness.cluster import Cluster
+from harness.clients import error_of, iam_client, s3_client
+from harness.cluster import Cluster, Keys, http_status
+from harness.minio_volume import Volume
 from harness.names import fresh_name
 from harness.process import wait_until
 from harness.sites import add_remote
@@ -276,3 +277,30 @@ def test_a_policy_is_explained_for_the_key_as_it_is_stored(store, dropping, app)
         told = site.ringfort("policy", "explain", f"{app}//secret", "--action", "s3:PutObject", "--access-key", site.keys().access_key)
         assert told["is_allowed"] == is_allowed
         assert (send(site, "PUT", f"{app}//secret").status == 200) == is_allowed
+
+
+def test_minios_command_line_ignores_acls_and_opens_nothing_later(tmp_path):
+    volume = Volume(tmp_path, has_kms=False)
+    policy = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": ["s3:CreateBucket", "s3:PutObject"], "Resource": "*"}]}
+    with volume.serving():
+        iam = iam_client(volume.endpoint, Keys(volume.access_key, volume.secret_key))
+        iam.create_user(UserName="app")
+        iam.put_user_policy(UserName="app", PolicyName="uploads", PolicyDocument=json.dumps(policy))
+        key = iam.create_access_key(UserName="app")["AccessKey"]
+        app, root = volume.client(key["AccessKeyId"], key["SecretAccessKey"]), volume.client()
+        public = {"Bucket": "media", "ACL": "public-read"}
+        app.create_bucket(Bucket="media", ACL="public-read-write")
+        app.put_object(**public, Key="put")
+        app.put_object(Bucket="media", Key="granted", GrantRead='uri="http://acs.amazonaws.com/groups/global/AllUsers"')
+        root.copy_object(**public, Key="copied", CopySource="media/put")
+        upload = {"Bucket": "media", "Key": "parts", "UploadId": app.create_multipart_upload(**public, Key="parts")["UploadId"]}
+        part = {"PartNumber": 1, "ETag": app.upload_part(**upload, PartNumber=1, Body=b"x")["ETag"]}
+        assert error_of(root.put_object_acl, **public, Key="put") == (400, "AccessControlListNotSupported")
+
+        root.put_bucket_ownership_controls(Bucket="media", OwnershipControls={"Rules": [{"ObjectOwnership": "ObjectWriter"}]})
+        app.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})
+        for path in ("", "put", "granted", "copied", "parts"):
+            assert http_status(f"{volume.endpoint}/media/{path}") == 403, path
+        assert error_of(app.put_object, **public, Key="later") == (403, "AccessDenied")
+        root.put_object(**public, Key="later")
+        assert http_status(f"{volume.endpoint}/media/later") == 200

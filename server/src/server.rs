@@ -170,6 +170,7 @@ impl ProcessKind for ServerProcess {
             plan.add_webhooks(&mut variables);
         }
         plan.has_takeover = takeover.is_active();
+        plan.gateway.ignore_disabled_acls = is_minio;
         plan.gateway.allow_anonymous_kms = takeover.replaces_minio;
         for folder in folders.iter().filter(|_| made.is_none()) {
             folder::warn_of_other_files(folder);

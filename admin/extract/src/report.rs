@@ -1,6 +1,7 @@
 //! The lines of `report.jsonl`: every version with its metadata, everything that is missing, and a summary at the end.
 
 use ringfort_ring::register::lock::Mode;
+use ringfort_s3::headers::metadata_text;
 use ringfort_types::manifest::ObjectHead;
 use ringfort_types::{labels, locks};
 use serde::Serialize;
@@ -117,11 +118,13 @@ pub struct Head {
 impl From<&ObjectHead> for Head {
     fn from(head: &ObjectHead) -> Self {
         let lock = locks::lock(&head.extensions);
+        let metadata = head.metadata.iter();
+        let metadata = metadata.map(|(name, value)| (name.clone(), metadata_text(value)));
         Self {
             size: head.size,
             etag: head.etag.clone(),
             headers: head.headers.iter().cloned().collect(),
-            metadata: head.metadata.iter().cloned().collect(),
+            metadata: metadata.collect(),
             tags: labels::tags(&head.extensions).into_iter().collect(),
             storage_class: labels::storage_class(&head.extensions)
                 .unwrap_or("STANDARD")

@@ -6,6 +6,7 @@
 use ringfort_catalog::Bucket;
 use ringfort_s3::event::event_name;
 use ringfort_s3::form::encoded_key;
+use ringfort_s3::headers::metadata_text;
 use ringfort_s3::time::iso8601;
 use ringfort_types::event::{Cause, Event, EventId, EventKind, KeyEvent};
 use ringfort_types::labels::storage_class;
@@ -168,7 +169,7 @@ fn minio_object(KeyEvent { key, event }: &KeyEvent, head: Option<&ObjectHead>) -
         for (name, value) in &head.metadata {
             metadata.insert(
                 format!("X-Amz-Meta-{}", capitalized(name)),
-                value.as_str().into(),
+                metadata_text(value).into(),
             );
         }
         object["contentType"] = metadata["content-type"].clone();

@@ -43,6 +43,8 @@ pub struct GatewayConfig {
     pub allow_sse_c_over_http: bool,
     /// Whether anonymous clients may read public SSE-KMS objects, as on MinIO.
     pub allow_anonymous_kms: bool,
+    /// Whether a new object or bucket may ask for any ACL while ACLs are disabled, as on MinIO. That ACL is never stored.
+    pub ignore_disabled_acls: bool,
     /// The store's protections, as far as this process's settings state them.
     pub protections: Protections,
     /// Proxies that are trusted to report a client's address and scheme.
@@ -113,6 +115,7 @@ impl Default for GatewayConfig {
             allow_signature_v2: false,
             allow_sse_c_over_http: false,
             allow_anonymous_kms: false,
+            ignore_disabled_acls: false,
             protections: Protections::default(),
             trusted_proxies: Vec::new(),
             default_object_ownership: ObjectOwnership::default(),

@@ -68,7 +68,7 @@ use crate::rate_limits::Throttle;
 use crate::state::Gateway;
 use admission::authorized_bucket;
 use bytes::Bytes;
-use http::header::{CONTENT_LENGTH, HOST, HeaderValue, IntoHeaderName};
+use http::header::{CONTENT_LENGTH, HOST, HeaderValue};
 use http::request::Parts;
 use http::{HeaderMap, Method};
 use parking_lot::Mutex;
@@ -80,6 +80,7 @@ use ringfort_minio::extension::Extension;
 use ringfort_objects::ATTEMPTS_MAX;
 use ringfort_s3::dialect::Dialect;
 use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::headers::put_header;
 use ringfort_s3::host::UnknownHost;
 use ringfort_s3::not_found::no_such_upload;
 use ringfort_s3::operation::Operation;
@@ -496,11 +497,4 @@ fn refuse_content(request: &RequestContext, incoming: &RequestBody) -> Result<()
 /// Builds an error that includes the bucket's name.
 fn bucket_error(code: ErrorCode, bucket: &Bucket) -> S3Error {
     S3Error::new(code).with_extra("BucketName", bucket.name.as_str())
-}
-
-/// Sets a header whose value we generated ourselves.
-fn put_header(headers: &mut HeaderMap, name: impl IntoHeaderName, value: &str) {
-    if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
-        headers.insert(name, value);
-    }
 }

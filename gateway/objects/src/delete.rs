@@ -1,7 +1,7 @@
 //! Deletes the current object of a key, or removes versions permanently. Conditions and object locks are checked in the same
 //! atomic write that makes the change, so a refused deletion changes nothing.
 
-use crate::mutation::check_condition;
+use crate::mutation::check_deletion;
 use crate::quota::UsageDelta;
 use crate::{KeyMutation, ObjectHandle, PendingChunks, SystemFor};
 use futures_util::future::try_join_all;
@@ -288,7 +288,7 @@ fn remove(
         }
         return Ok(Err(object.missing(None, Some(version))));
     };
-    if let Err(error) = check_condition(condition, Some(&found), object.key) {
+    if let Err(error) = check_deletion(condition, &found, object.key) {
         return Ok(Err(error));
     }
 

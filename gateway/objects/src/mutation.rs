@@ -14,7 +14,7 @@ use ringfort_ring::hlc::CLIENT_SKEW_MAX_MS;
 use ringfort_ring::register::versions::Version;
 use ringfort_s3::condition::{WriteCondition, WriteVerdict, evaluate_write, failed};
 use ringfort_s3::error::{ErrorCode, S3Error};
-use ringfort_s3::etag::ETag;
+use ringfort_s3::etag::{ETag, ETagMatch};
 use ringfort_s3::not_found::{no_such_key, no_such_upload};
 use ringfort_s3::object_lock;
 use ringfort_s3::versioning::Versioning;
@@ -243,7 +243,7 @@ impl CommitRound<'_, KeyState> {
         mut state: KeyState,
         origin: Option<&Origin>,
     ) -> Result<Option<Change<KeyState, R>>, S3Error> {
-        check_condition(self.condition, Some(&state), &self.row.key)?;
+        check_deletion(self.condition, &state, &self.row.key)?;
         let exists = state.head.take().is_some();
         if !exists && self.bucket.versioning == Versioning::Unversioned {
             return Ok(None);
@@ -387,6 +387,19 @@ impl CommitRound<'_, KeyState> {
 /// has versions is then written as if versioning were suspended.
 pub(crate) fn keeps_versions(bucket: &Bucket, state: Option<&KeyState>) -> bool {
     bucket.versioning != Versioning::Unversioned || state.is_some_and(KeyState::has_noted_versions)
+}
+
+/// Checks a deletion's condition. Unlike other writes, `If-Match: *` gets 412 on a delete marker
+/// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/conditional-deletes.html>).
+pub(crate) fn check_deletion(
+    condition: &WriteCondition,
+    state: &KeyState,
+    key: &ObjectKey,
+) -> Result<(), S3Error> {
+    if *condition == WriteCondition::IfMatch(ETagMatch::Any) && state.is_marked() {
+        return Err(failed("If-Match"));
+    }
+    check_condition(condition, Some(state), key)
 }
 
 /// Checks a write's condition against the key's current state.

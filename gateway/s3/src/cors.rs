@@ -4,6 +4,7 @@
 //! An origin is allowed only if a rule matches it. A rule for all origins (`*`) never allows credentials.
 
 use super::error::{ErrorCode, S3Error};
+use super::headers::put_header;
 use http::header::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
     ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE,
@@ -191,10 +192,8 @@ impl CorsRule {
 
 /// Sets a header, unless the value is empty.
 fn put(answer: &mut HeaderMap, name: HeaderName, value: &str) {
-    if !value.is_empty()
-        && let Ok(value) = HeaderValue::from_bytes(value.as_bytes())
-    {
-        answer.insert(name, value);
+    if !value.is_empty() {
+        put_header(answer, name, value);
     }
 }
 

@@ -1,12 +1,13 @@
 //! The headers that S3 keeps with an object: what is stored, what a request may override, and how they are returned.
 //!
-//! To store a header's value as a string, each byte becomes the character with the same number (U+0000 to U+00FF). So UTF-8,
-//! Latin-1 and RFC 2047 encoded words all come back exactly as they were sent. Neither a stored value nor an override can inject
-//! a line break into a response.
+//! To store a header's value as a string, each byte becomes the character with the same number (U+0000 to U+00FF). So the
+//! standard headers come back exactly as they were sent. User metadata is decoded when it arrives, and encoded in a response if it
+//! is not ASCII (RFC 2047). Neither a stored value nor an override can inject a line break into a response.
 
+use super::encoded_words;
 use super::error::{ErrorCode, S3Error};
 use super::query::Query;
-use http::header::{HeaderName, HeaderValue};
+use http::header::{HeaderName, HeaderValue, IntoHeaderName};
 use http::{HeaderMap, header};
 
 /// The `Content-Type` of an object that was uploaded without one.
@@ -32,6 +33,9 @@ pub const STORED: [&str; 6] = [
 /// The header that makes a bucket's website redirect the visitors of an object
 /// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/how-to-page-redirect.html>).
 pub const REDIRECT: &str = "x-amz-website-redirect-location";
+
+/// The response header with a bucket's region.
+pub const BUCKET_REGION: &str = "x-amz-bucket-region";
 
 /// The headers of a request that are stored with the object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -123,7 +127,7 @@ fn user_metadata(headers: &HeaderMap) -> Result<Vec<(String, String)>, S3Error> 
                 "",
             ));
         }
-        let value = joined(headers, name.as_str()).unwrap_or_default();
+        let value = decoded(joined(headers, name.as_str()).unwrap_or_default());
         // Count characters, not UTF-8 bytes: each byte of the header was stored as one character.
         size_bytes += short.len() + value.chars().count();
         metadata.push((short.to_owned(), value));
@@ -136,6 +140,33 @@ fn user_metadata(headers: &HeaderMap) -> Result<Vec<(String, String)>, S3Error> 
     }
     metadata.sort();
     Ok(metadata)
+}
+
+/// Returns the form in which a metadata value is stored: without encoded words. They stay if a response could not show their text
+/// as it is, or if that text would be decoded a second time when a client sends it back.
+fn decoded(value: String) -> String {
+    if !value.is_ascii() || !value.contains("=?") {
+        return value;
+    }
+    let text = encoded_words::decode(&value);
+    let needs_words = text.contains(|c: char| c.is_ascii_control())
+        || text.is_ascii() && (text.trim() != text || encoded_words::decode(&text) != text);
+    if needs_words {
+        value
+    } else {
+        text_of(text.as_bytes())
+    }
+}
+
+/// Returns the text that a stored metadata value stands for. Bytes that are not UTF-8 are read as Latin-1. Imports and earlier
+/// releases store encoded words as they get them, so two stored values can have the same text.
+#[must_use]
+pub fn metadata_text(stored: &str) -> String {
+    if stored.is_ascii() {
+        return encoded_words::decode(stored);
+    }
+    let value = value_of(stored);
+    str::from_utf8(value.as_bytes()).map_or_else(|_| text_of(value.as_bytes()), str::to_owned)
 }
 
 /// Returns a header's value as text. Repeated lines form one list (RFC 9110, 5.3), and are joined with commas as in S3.
@@ -267,14 +298,22 @@ pub fn write_stored(
     let mut missing = 0_u32;
     for (name, value) in metadata {
         match HeaderName::from_bytes([METADATA_PREFIX, name].concat().as_bytes()) {
-            Ok(name) => {
+            Ok(name) if value.is_ascii() => {
                 answer.insert(name, value_of(value));
             }
+            Ok(name) => put_header(answer, name, &encoded_words::encode(&metadata_text(value))),
             Err(_) => missing += 1,
         }
     }
     if missing > 0 {
         answer.insert("x-amz-missing-meta", HeaderValue::from(missing));
+    }
+}
+
+/// Sets a header from text. A value with a control character is left out, so it cannot inject a line.
+pub fn put_header(headers: &mut HeaderMap, name: impl IntoHeaderName, value: &str) {
+    if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
+        headers.insert(name, value);
     }
 }
 
@@ -331,7 +370,7 @@ mod tests {
 
     #[test]
     fn what_is_stored_is_answered_byte_by_byte() {
-        let pairs: [(&str, &[u8]); 10] = [
+        let pairs: [(&str, &[u8]); 8] = [
             ("content-type", b"text/html; charset=utf-8"),
             ("cache-control", b"max-age=1"),
             (
@@ -341,12 +380,47 @@ mod tests {
             ("content-language", b"de"),
             ("expires", b"not a date"),
             (REDIRECT, b"/elsewhere"),
-            ("x-amz-meta-latin", b"Hello World\xe9"),
-            ("x-amz-meta-utf8", "Hello World\u{e9}\u{1f600}".as_bytes()),
             ("x-amz-meta-word", b"=?UTF-8?B?w6k=?="),
             ("x-amz-meta-empty", b""),
         ];
         assert_eq!(answer_to(&map(&pairs)), map(&pairs));
+    }
+
+    #[test]
+    fn metadata_is_answered_in_ascii_and_can_be_sent_back() {
+        let answer = |sent: &[u8]| {
+            let answer = answer_to(&map(&[("x-amz-meta-a", sent)]));
+            answer["x-amz-meta-a"].to_str().unwrap().to_owned()
+        };
+        let word = "=?UTF-8?B?w6k=?=";
+        for (sent, shown) in [
+            ("\u{e9}".as_bytes(), word),
+            (b"\xe9", word),
+            (b"=?iso-8859-1?Q?=E9?=", word),
+            (b"=?UTF-8?Q?a_b?=", "a b"),
+            (b"=?UTF-8?Q?a=0D=0Ab?=", "=?UTF-8?Q?a=0D=0Ab?="),
+            (b"=?UTF-8?Q?a_?=", "=?UTF-8?Q?a_?="),
+            (
+                b"=?UTF-8?B?PT9VVEYtOD9RP2E/PQ==?=",
+                "=?UTF-8?B?PT9VVEYtOD9RP2E/PQ==?=",
+            ),
+        ] {
+            assert_eq!(answer(sent), shown);
+            assert_eq!(answer(shown.as_bytes()), shown);
+        }
+
+        // The limit counts the text, not its encoding.
+        let longest = answer("\u{e9}".repeat(1023).as_bytes());
+        assert_eq!(answer(longest.as_bytes()), longest);
+    }
+
+    #[test]
+    fn a_stored_word_is_not_encoded_again() {
+        let word = "=?utf-8?Q?=C3=A9?=";
+        let mut answer = HeaderMap::new();
+        write_stored(&[], &[("a".to_owned(), word.to_owned())], &mut answer);
+        assert_eq!(answer["x-amz-meta-a"], word);
+        assert_eq!(metadata_text(word), metadata_text("\u{c3}\u{a9}"));
     }
 
     #[test]
@@ -484,7 +558,7 @@ mod tests {
             &mut answer,
         );
         assert_eq!(answer["content-type"], "a  x-evil: 1");
-        assert_eq!(answer["x-amz-meta-a"].as_bytes(), "b c\u{20ac}".as_bytes());
+        assert_eq!(answer["x-amz-meta-a"], encoded_words::encode("b c\u{20ac}"));
         assert!(!answer.contains_key("set-cookie") && !answer.contains_key("x-evil"));
         assert_eq!(answer["x-amz-missing-meta"], "1");
     }

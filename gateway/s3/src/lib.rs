@@ -12,6 +12,7 @@ pub mod copy_source;
 pub mod cors;
 pub mod dialect;
 pub mod empty_headers;
+mod encoded_words;
 pub mod encryption;
 pub mod error;
 pub mod error_code;

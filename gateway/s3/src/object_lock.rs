@@ -2,6 +2,7 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/object-lock.html>).
 
 use super::error::{ErrorCode, S3Error};
+use super::headers::put_header;
 use super::time::{iso8601, parse_iso8601, years_after};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use ringfort_ring::register::lock::{Held, Lock, Mode, Retention};
@@ -138,10 +139,7 @@ pub fn check_future(until_ms: u64, now_ms: u64) -> Result<(), S3Error> {
 pub fn write_headers(lock: &Lock, headers: &mut HeaderMap) {
     if let Some(retention) = &lock.retention {
         headers.insert(MODE, HeaderValue::from_static(mode_name(retention.mode)));
-        // This cannot fail, because a date is always a valid header value.
-        if let Ok(until) = HeaderValue::from_bytes(iso8601(retention.until_ms).as_bytes()) {
-            headers.insert(UNTIL, until);
-        }
+        put_header(headers, UNTIL, &iso8601(retention.until_ms));
     }
     if let Some(is_on) = lock.legal_hold {
         headers.insert(LEGAL_HOLD, HeaderValue::from_static(hold_name(is_on)));

@@ -1,6 +1,7 @@
 //! Converts checksums between their stored, computed and response forms.
 
 use crate::checksum::{ChecksumAlgorithm, ChecksumType, ChecksumValue};
+use crate::headers::put_header;
 use crate::xml::write::Checksums;
 use http::HeaderMap;
 use ringfort_types::manifest::{ChecksumKind, OpenUpload, StoredChecksum};
@@ -110,13 +111,6 @@ pub fn write_headers(stored: &[StoredChecksum], part_count: u16, headers: &mut H
             "x-amz-checksum-type",
             to_type(one.is_composite).name(),
         );
-    }
-}
-
-/// Sets a response header. An invalid value would be skipped, but callers only pass values that the gateway generated.
-fn put_header(headers: &mut HeaderMap, name: &'static str, value: &str) {
-    if let Ok(value) = value.parse() {
-        headers.insert(name, value);
     }
 }
 

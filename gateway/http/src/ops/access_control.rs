@@ -2,7 +2,7 @@
 //! PutObjectAcl. Also handles the ACL headers of other requests.
 //!
 //! With `BucketOwnerEnforced`, ACLs are disabled and the bucket's owner has full control. Requesting exactly that ACL succeeds,
-//! and any other is refused, as on S3.
+//! and any other is refused, as on S3. A gateway that stands in for MinIO ignores the ACL of a new object or bucket instead.
 
 use super::RequestContext;
 use crate::exchange::{Response, empty, xml};
@@ -14,6 +14,7 @@ use ringfort_s3::access_list::{CANNED, CannedAcl, RequestedAcl, no_access_list, 
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::operation::Operation;
+use ringfort_s3::ownership::ObjectOwnership;
 use ringfort_s3::xml::access_control::{read_access_control, write_access_control};
 use ringfort_types::access_list::{AccessList, set_access_list};
 use ringfort_types::manifest::{Extensions, ObjectHead};
@@ -204,18 +205,29 @@ impl RequestContext {
         }
     }
 
+    /// Refuses the ACL of a new object or bucket with ACLs disabled, unless it changes nothing or the gateway ignores it.
+    pub(super) fn check_disabled_acl(&self, owner: &str) -> Result<(), S3Error> {
+        match &self.parameters.acl {
+            Some(asked) if !self.gateway.config().ignore_disabled_acls => {
+                check_owner_only_acl(self.routed.operation, None, asked, owner)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether the ACL of a new object or bucket is accepted and has no effect, in a bucket with this ownership.
+    pub(super) fn ignores_acl(&self, ownership: Option<ObjectOwnership>) -> bool {
+        self.gateway.config().ignore_disabled_acls
+            && ownership == Some(ObjectOwnership::BucketOwnerEnforced)
+    }
+
     /// Adds a new object's owner and ACL to its metadata, `labels`.
     pub(super) fn add_acl(&self, bucket: &Bucket, labels: &mut Extensions) -> Result<(), S3Error> {
         let asked = self.parameters.acl.as_ref();
         if !bucket.sharing.has_lists() {
             // Reset the ACL, because an earlier call may have set one before the bucket's ACLs were disabled.
             set_access_list(labels, &AccessList::private(&bucket.owner), &bucket.owner);
-            return match asked {
-                Some(asked) if !asked.is_owners_alone(&bucket.owner) => {
-                    Err(no_access_list(self.routed.operation))
-                }
-                _ => Ok(()),
-            };
+            return self.check_disabled_acl(&bucket.owner);
         }
         if let Some(asked) = asked {
             refuse_public(bucket, asked)?;

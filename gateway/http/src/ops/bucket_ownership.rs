@@ -10,7 +10,6 @@ use bytes::Bytes;
 use http::StatusCode;
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, Sharing};
-use ringfort_s3::access_list::no_access_list;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::operation::Operation;
 use ringfort_s3::ownership::ObjectOwnership;
@@ -58,16 +57,9 @@ impl RequestContext {
         let chosen = self.parameters.ownership;
         let default = self.gateway.config().default_object_ownership;
         let mut sharing = Sharing::new(chosen.unwrap_or(default), owner);
-        let asked = self.parameters.acl.as_ref();
         if !sharing.has_lists() {
-            return match asked {
-                Some(asked) if !asked.is_owners_alone(owner) => {
-                    Err(no_access_list(self.routed.operation).into())
-                }
-                _ => Ok(sharing),
-            };
-        }
-        if let Some(asked) = asked {
+            self.check_disabled_acl(owner)?;
+        } else if let Some(asked) = &self.parameters.acl {
             self.check_accounts(asked, owner).await?;
             sharing.list = asked.list(owner, owner)?;
         }

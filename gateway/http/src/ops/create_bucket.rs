@@ -18,6 +18,7 @@ use ringfort_types::locks::BucketLock;
 /// The region in which S3 returns 200 if an owner creates its existing bucket again. All other regions return 409.
 const LENIENT_REGION: &str = "us-east-1";
 
+const SET_ACL: &str = "s3:PutBucketAcl";
 const SET_OWNERSHIP: &str = "s3:PutBucketOwnershipControls";
 
 /// Returns the permissions that a CreateBucket request needs, besides `s3:CreateBucket`. Naming a default needs none.
@@ -29,7 +30,7 @@ fn asked_by(
     let is_private = parameters.acl.iter().all(|it| it.is_owners_alone(owner));
     let is_default = parameters.ownership.is_none_or(|it| it == default);
     let actions = [
-        (!is_private, "s3:PutBucketAcl"),
+        (!is_private, SET_ACL),
         (!is_default, SET_OWNERSHIP),
         (parameters.locks_bucket, "s3:PutBucketVersioning"),
         (
@@ -60,7 +61,9 @@ fn may(request: &RequestContext, key: &AccessKey, action: &str, name: &str) -> b
 fn may_create(request: &RequestContext, key: &AccessKey, name: &str) -> bool {
     let may = |action| may(request, key, action, name);
     let default = request.gateway.config().default_object_ownership;
-    may("s3:CreateBucket") && asked_by(&request.parameters, request.account(), default).all(may)
+    let ignores_acl = request.ignores_acl(request.parameters.ownership.or(Some(default)));
+    let mut asked = asked_by(&request.parameters, request.account(), default);
+    may("s3:CreateBucket") && asked.all(|action| action == SET_ACL && ignores_acl || may(action))
 }
 
 /// Creates the bucket. If the requester already owns it, at most its ACL is updated. The request is refused if the existing

@@ -4,6 +4,7 @@ use super::put_header;
 use crate::exchange::{Response, empty};
 use http::StatusCode;
 use ringfort_catalog::Bucket;
+use ringfort_s3::headers::BUCKET_REGION;
 
 /// The response header with the bucket's ARN, which is how policies name it.
 pub(super) const BUCKET_ARN: &str = "x-amz-bucket-arn";
@@ -13,11 +14,7 @@ pub(super) fn head_bucket(bucket: &Bucket) -> Response {
     let mut response = empty(StatusCode::OK);
     put_header(response.headers_mut(), "content-type", "application/xml");
     put_header(response.headers_mut(), BUCKET_ARN, &bucket.name.arn());
-    put_header(
-        response.headers_mut(),
-        "x-amz-bucket-region",
-        &bucket.region,
-    );
+    put_header(response.headers_mut(), BUCKET_REGION, &bucket.region);
     put_header(response.headers_mut(), "x-amz-access-point-alias", "false");
     response
 }

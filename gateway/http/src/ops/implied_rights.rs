@@ -27,7 +27,10 @@ impl RequestContext {
             _ if !self.routed.operation.describes_object() => false,
             // This ACL shows the object to nobody but its writer and the bucket's owner. MinIO has no `s3:PutObjectAcl`: in a
             // translated policy, its denial stands for one of `s3:PutBucketPolicy`, which never stopped an upload.
-            (Permission::PutObjectAcl, Some(acl)) if acl.is_owners_alone(&bucket.owner) => {
+            (Permission::PutObjectAcl, Some(acl))
+                if acl.is_owners_alone(&bucket.owner)
+                    || self.ignores_acl(bucket.sharing.ownership) =>
+            {
                 match (decide(permission, context), self.key.as_deref()) {
                     (Decision::DeniedByOwn(_), Some(key)) if self.follows_minio(bucket) => {
                         let asked =

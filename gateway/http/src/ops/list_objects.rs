@@ -1,11 +1,12 @@
 //! ListObjects and ListObjectsV2 (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjectsV2.html>).
 
-use super::{RequestContext, owner};
+use super::{RequestContext, owner, put_header};
 use crate::exchange::{Response, xml};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{ListQuery, Listed};
 use ringfort_objects::list_position::{after_key, after_marker, from_payload, to_payload};
+use ringfort_s3::headers::BUCKET_REGION;
 use ringfort_s3::paging::{encodes_url, fetches_owner};
 use ringfort_s3::xml::write_list::{
     ListPage, ListV2, ListedObject, list_objects as write_v1, list_objects_v2 as write_v2,
@@ -25,7 +26,10 @@ pub(super) async fn list_objects(
     // S3 sends `NextMarker` only with a delimiter, when the last entry may be a common prefix. Otherwise clients use the last
     // key.
     let next = last.filter(|_| page.is_truncated && page.delimiter.is_some());
-    Ok(xml(write_v1(&page, marker, next.as_ref().map(name_of))))
+    Ok(answer(
+        bucket,
+        write_v1(&page, marker, next.as_ref().map(name_of)),
+    ))
 }
 
 /// Handles ListObjectsV2, which continues from a token or from `start-after`.
@@ -68,7 +72,14 @@ pub(super) async fn list_objects_v2(
         next_continuation_token: next,
         start_after: query.get("start-after").map(str::to_owned),
     };
-    Ok(xml(write_v2(&page, &v2)))
+    Ok(answer(bucket, write_v2(&page, &v2)))
+}
+
+/// S3 names the bucket's region in both versions of the listing.
+fn answer(bucket: &Bucket, document: String) -> Response {
+    let mut response = xml(document);
+    put_header(response.headers_mut(), BUCKET_REGION, &bucket.region);
+    response
 }
 
 fn name_of(after: &After) -> &str {

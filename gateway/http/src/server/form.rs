@@ -16,6 +16,7 @@ use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::form::{
     BEHIND_BYTES_MAX, PostForm, PostPolicy, SuccessAction, boundary, encoded_key, write_posted,
 };
+use ringfort_s3::headers::put_header;
 use ringfort_s3::host::object_address;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::payload::body_length;
@@ -180,8 +181,6 @@ fn form_response(
     };
 
     *stored.status_mut() = status;
-    if let Ok(location) = HeaderValue::from_bytes(location.as_bytes()) {
-        stored.headers_mut().insert(LOCATION, location);
-    }
+    put_header(stored.headers_mut(), LOCATION, &location);
     stored
 }

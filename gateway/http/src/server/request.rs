@@ -25,7 +25,7 @@ use ringfort_access::sts;
 use ringfort_catalog::AccessKey;
 use ringfort_s3::control;
 use ringfort_s3::error::{ErrorCode, S3Error};
-use ringfort_s3::headers::check_section_size;
+use ringfort_s3::headers::{BUCKET_REGION, check_section_size, put_header};
 use ringfort_s3::meaning::ParsedRequest;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::origin::{Origin, Peer, is_forwarded};
@@ -430,10 +430,8 @@ fn finish(
         Ok(answer) => answer,
         Err(error) => {
             let mut answer = error_response(&error, is_head, audit, gateway.host_id());
-            if let Some(region) = region_hint(&error, audit, gateway.catalog().region())
-                && let Ok(region) = HeaderValue::from_bytes(region.as_bytes())
-            {
-                answer.headers_mut().insert("x-amz-bucket-region", region);
+            if let Some(region) = region_hint(&error, audit, gateway.catalog().region()) {
+                put_header(answer.headers_mut(), BUCKET_REGION, region);
             }
             answer
         }
@@ -444,9 +442,7 @@ fn finish(
         (REQUEST_ID, audit.request_id.as_str()),
         (HOST_ID, gateway.host_id()),
     ] {
-        if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
-            headers.insert(name, value);
-        }
+        put_header(headers, name, value);
     }
     headers.insert(SERVER, HeaderValue::from_static("Ringfort"));
     // Close the connection if the request's body was not read to its end. That avoids waiting for the rest, and ensures that the
@@ -475,9 +471,7 @@ fn error_response(error: &S3Error, is_head: bool, audit: &RequestLog, host_id: &
     *answer.status_mut() =
         StatusCode::from_u16(error.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     for (name, value) in &error.headers {
-        if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
-            answer.headers_mut().insert(name.clone(), value);
-        }
+        put_header(answer.headers_mut(), name, value);
     }
     if error.has_body() && !is_head {
         let mut document = error.to_xml(&audit.path, &audit.request_id, host_id);

@@ -11,7 +11,7 @@ use http::request::Parts;
 use http::{HeaderMap, Method, StatusCode};
 use ringfort_catalog::failure::refusal;
 use ringfort_s3::error::{ErrorCode, S3Error};
-use ringfort_s3::headers::REDIRECT;
+use ringfort_s3::headers::{REDIRECT, put_header};
 use ringfort_s3::host::website_bucket;
 use ringfort_s3::names::{BucketName, decode_text, object_key};
 use ringfort_s3::operation::Operation;
@@ -230,9 +230,7 @@ fn own_redirect(answer: &Response) -> Option<Response> {
 fn redirect_to(to: &Redirect) -> Response {
     let status = StatusCode::from_u16(to.status).unwrap_or(StatusCode::FOUND);
     let mut answer = empty(status);
-    if let Ok(location) = HeaderValue::from_bytes(to.location.as_bytes()) {
-        answer.headers_mut().insert(LOCATION, location);
-    }
+    put_header(answer.headers_mut(), LOCATION, &to.location);
     answer
 }
 
@@ -255,9 +253,7 @@ fn page(error: &S3Error, is_head: bool) -> Response {
     );
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     for (name, value) in &error.headers {
-        if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
-            headers.insert(name.clone(), value);
-        }
+        put_header(headers, name, value);
     }
     answer
 }

@@ -8,6 +8,7 @@ use super::malformed::{malformed, repeated};
 use crate::error::{ErrorCode, S3Error};
 use quick_xml::escape::EscapeError::InvalidCharRef;
 use quick_xml::escape::ParseCharRefError::IllegalCharacter;
+use quick_xml::escape::resolve_xml_entity;
 use quick_xml::events::{BytesRef, BytesStart, Event};
 use quick_xml::{Error, Reader};
 
@@ -141,20 +142,11 @@ fn stray_text() -> S3Error {
 pub(super) fn referenced_char(reference: &BytesRef<'_>) -> Option<char> {
     match reference.resolve_char_ref() {
         Ok(Some(c)) => Some(c),
-        Ok(None) => predefined_entity(&reference.xml10_content()),
+        Ok(None) => resolve_xml_entity(&reference.xml10_content())?
+            .chars()
+            .next(),
         Err(Error::Escape(InvalidCharRef(IllegalCharacter(code @ 1..)))) => char::from_u32(code),
         Err(_) => None,
-    }
-}
-
-fn predefined_entity(name: &str) -> Option<char> {
-    match name {
-        "amp" => Some('&'),
-        "lt" => Some('<'),
-        "gt" => Some('>'),
-        "quot" => Some('"'),
-        "apos" => Some('\''),
-        _ => None,
     }
 }
 

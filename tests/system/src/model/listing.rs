@@ -151,10 +151,11 @@ pub fn pages(
             });
         }
         let last = last.map(|it| it.name().to_owned());
-        pages.push(Expected {
-            next,
-            ..Expected::document(root)
-        });
+        let mut answer = Expected::document(root);
+        if !matches!(listing, Listing::Versions) {
+            answer = answer.with("x-amz-bucket-region", "us-east-1");
+        }
+        pages.push(Expected { next, ..answer });
         match last {
             // A page of nothing has no end, and says that it is the last.
             Some(last) if max > 0 => after = last,

@@ -15,7 +15,7 @@ pub struct Object {
     pub body: Bytes,
     /// Without quotes.
     pub etag: String,
-    /// Headers that are answered as they were sent.
+    /// The headers that were sent with it.
     pub described: Described,
     /// Its storage class and tags.
     pub labels: Labels,

@@ -10,6 +10,8 @@ use super::operation::{At, BUCKETS, Content, Described, Operation, Read, Version
 use super::range::Extent;
 use super::upload::Upload;
 use crate::clients::document::Element;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A bucket, by the texts of its keys.
@@ -371,7 +373,11 @@ impl Store {
             .with("content-length", span.len().to_string());
         answer = object.labels.told(answer);
         for (name, value) in object.described.iter().chain(&read.overrides) {
-            answer = answer.with(name, *value);
+            answer = if name.starts_with("x-amz-meta-") && !value.is_ascii() {
+                answer.with(name, format!("=?UTF-8?B?{}?=", STANDARD.encode(value)))
+            } else {
+                answer.with(name, *value)
+            };
         }
         if status == 206 {
             let range = format!("bytes {}-{}/{size}", span.start, span.end - 1);

@@ -15,7 +15,7 @@ use ringfort_objects::history::{
 use ringfort_remote::{ListedVersion, ObjectHead as RemoteHead, RemoteError, StoredObject};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::encryption::SSE_HEADER;
-use ringfort_s3::headers::ObjectHeaders;
+use ringfort_s3::headers::{ObjectHeaders, metadata_text};
 use ringfort_types::manifest::ObjectHead;
 use ringfort_wire::task::boxed;
 
@@ -286,7 +286,7 @@ impl KeyTask<'_> {
             };
             let has_same_headers = ObjectHeaders::from_request(&current.headers).is_ok_and(|it| {
                 it.headers == head.headers
-                    && sent_metadata(&it.metadata) == sent_metadata(&head.metadata)
+                    && sent_texts(&it.metadata).eq(sent_texts(&head.metadata))
             });
             let is_same = has_same_headers
                 && ((current.length, &current.etag) == (head.size, &head.etag)
@@ -455,4 +455,10 @@ impl Link {
         }
         Ok(accepted)
     }
+}
+
+/// The user metadata that a copy gets, in a form that does not depend on how a store encodes it.
+fn sent_texts(metadata: &[(String, String)]) -> impl Iterator<Item = (String, String)> {
+    let sent = sent_metadata(metadata).into_iter();
+    sent.map(|(name, value)| (name, metadata_text(&value)))
 }

@@ -358,7 +358,7 @@ fn headers_of(
         .any(|it| std::str::from_utf8(it.as_bytes()).is_err())
     {
         return Err(ReplicationError::invalid(
-            "it has metadata that is not UTF-8, which only another Ringfort can receive",
+            "it has a header that is not UTF-8, which only another Ringfort can receive",
         ));
     }
     let lock = running(replica.labels.lock(), now_ms);
