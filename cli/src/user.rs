@@ -27,6 +27,7 @@ pub(crate) fn settle(mut matches: &ArgMatches) -> Result<(), Failure> {
             &[server::store_folders(&folders("data")), folders("disk")].concat(),
             &[],
             &[],
+            &[],
         ),
         _ => server::folder_for_commands(&folders("data")).map_or(Ok(()), |it| run_as::act_in(&it)),
     }

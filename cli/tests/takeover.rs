@@ -185,22 +185,55 @@ fn harmless_variables_do_not_stop_a_takeover() {
 
 #[test]
 fn no_store_is_created_while_a_variable_names_another_volume() {
+    let mut machine = Machine::with("single");
+    machine.set("MINIO_ENDPOINTS", "{0...1}");
+    for line in ["server --check ./new", "server --check --data new"] {
+        machine.run(line, 2, "MinIO's data is in 0");
+    }
+}
+
+#[test]
+fn minio_volumes_wins_over_the_arguments_but_moves_no_store() {
     for (variable, value) in [
         ("MINIO_VOLUMES", "0"),
-        ("MINIO_ENDPOINTS", "{0...1}"),
         ("MINIO_CONFIG_ENV_FILE", "variables"),
     ] {
         let mut machine = Machine::with("single");
         fs::write(machine.at("variables"), "MINIO_VOLUMES=0").unwrap();
-        machine.run("takeover run ./existing --takeover-from 0", 0, "");
         machine.set(variable, value);
-        for line in ["server --check ./new", "server --check --data new"] {
-            machine.run(line, 2, "MinIO's data is in 0");
-        }
-        for line in ["./existing", "./0", "./new --takeover-from 0"] {
-            machine.run(&format!("server --check {line}"), 0, "are valid");
-        }
+        machine.run("server --check --data new", 2, "MinIO's data is in 0");
+        machine.run("takeover run ./existing --takeover-from 0", 0, "");
+        machine.run("takeover run ./existing", 0, "is complete");
+        assert!(!machine.at("0/.ringfort").exists());
+        machine.run("takeover run ./new", 0, "is complete");
+        assert!(machine.at("0/.ringfort").exists() && !machine.at("new").exists());
     }
+    let mut machine = Machine::with("single");
+    machine.set("MINIO_VOLUMES", "./empty");
+    machine.run("takeover run 0", 0, "is complete");
+    assert!(!machine.at("empty").exists());
+}
+
+#[test]
+fn a_protection_that_is_lost_needs_consent_also_in_a_new_store_or_later() {
+    let mut machine = Machine::with("single");
+    machine.run("server --check new{1...3}", 0, "are valid");
+    machine.run(
+        "server --check new{1...2}",
+        4,
+        "With 1 disk lost, it loses objects",
+    );
+    machine.set("MINIO_RIDDLE", "hidden-value");
+    machine.run("server --check --data new", 0, "ignoring MINIO_RIDDLE");
+    machine.run("server --check ./new", 4, "MINIO_RIDDLE has no effect");
+
+    machine.set("MINIO_API_ROOT_ACCESS", "off");
+    machine.set(CONSENT, &machine.run("takeover run 0", 4, "root key"));
+    machine.run("takeover run 0", 0, "is complete");
+    machine.set(CONSENT, "");
+    machine.run("server --check 0", 0, "are valid");
+    machine.set("MINIO_POLICY_PLUGIN_URL", "http://127.0.0.1:1");
+    machine.run("server --check 0", 4, "asks no plugin");
 }
 
 #[test]
@@ -239,7 +272,12 @@ fn a_set_keeps_its_code_and_its_key() {
     let mut machine = Machine::with("set");
     machine.run("takeover run {0...3}", 2, KMS);
     machine.set(KMS, KEY);
+    let numbers = "with 2 of its 4 drives lost. This store serves with at most 1 disk lost";
+    machine.set(CONSENT, &machine.run("takeover run {0...3}", 4, numbers));
     machine.run("takeover run {0...3}", 0, "must stay set");
+    // The first consent does not cover the clean-up.
+    machine.run("takeover clean-up {0...3}", 4, numbers);
+    assert!(machine.at("0/sealed").exists());
     let made = fs::read_to_string(machine.at("0/.ringfort/server.json")).unwrap();
     assert!(
         made.replace(char::is_whitespace, "")

@@ -10,6 +10,8 @@ import shutil
 from dataclasses import dataclass, field
 
 import pytest
+from harness.containers import IMAGE
+from harness.minio_volume import consent
 from harness.packages import is_dynamic
 from harness.peers import minio, program
 
@@ -42,6 +44,8 @@ class SetUp:
     key: tuple = ROOT
     user: int = 10001
     is_for_browsers: bool = False
+    # Whether the first start asks, because the store survives less than MinIO would.
+    needs_consent: bool = False
 
 
 def shell(script, flags="-c", options=VOLUME, **rest):
@@ -105,7 +109,7 @@ SET_UPS = {
         "server --console-address :9001 /data", health="timeout 5s bash -c ':> /dev/tcp/127.0.0.1/9000' || exit 1",
         init=PUBLISH.replace("files", "warehouse--table-s3"), bucket="warehouse--table-s3", env=DOMAIN,
     ),
-    "tf-provider": SetUp("server --console-address :9001 '/data{0...3}'", health=MC_READY, env={"MINIO_CI_CD": "1"}),
+    "tf-provider": SetUp("server --console-address :9001 '/data{0...3}'", health=MC_READY, env={"MINIO_CI_CD": "1"}, needs_consent=True),
     "velero": SetUp("server /storage --config-dir=/config", "-v /srv/data:/storage", host="mkdir -m 777 /srv/data", has_old_variables=True),
 }  # fmt: skip
 # These run `mc` in the server's image, with a command that the stand-in lacks.
@@ -136,7 +140,13 @@ def root_key(has_old_variables=False):
 def test_only_the_image_changes(engine, tmp_path, name):
     it = SET_UPS[name]
     engine.run(it.host)
-    engine.start(it.command, it.options, **root_key(it.has_old_variables), **it.env)
+    env = root_key(it.has_old_variables) | it.env
+    if it.needs_consent:
+        engine.start(it.command, it.options, **env)
+        engine.wait_for_log("RINGFORT_TAKEOVER_CONSENT=")
+        env |= consent(engine.run("cat /run/store.log"))
+        engine.remove()
+    engine.start(it.command, it.options, **env)
     if it.hook:
         engine.run(f"docker exec store {it.hook}")
     engine.wait_for(f"curl -fs http://127.0.0.1:{it.port}/minio/health/ready", "the server")
@@ -175,6 +185,83 @@ def test_the_image_takes_over_a_volume(engine, tmp_path, place):
     done = beside(engine, tmp_path, f"mc cat --version-id {first} it/files/old; mc cat it/files/old", key=APP)
     assert done.stdout.endswith("firstsecond"), f"{done.stdout}{done.stderr}\n{engine.logs()}"
     put_and_get(engine, tmp_path, key=APP)
+
+
+def fill_volume(engine, tmp_path, *commands, key=ROOT):
+    """Lets MinIO write /srv/data, with the object files/old."""
+    with minio(tmp_path / "minio", dict(zip(root_key(), key, strict=True), MINIO_KMS_SECRET_KEY="")) as peer:
+        peer.access_key, peer.secret_key = key
+        peer.client().create_bucket(Bucket="files")
+        peer.client().put_object(Bucket="files", Key="old", Body=b"from MinIO")
+        for command in commands:
+            peer.mc(*command.split())
+    shutil.copytree(peer.folder / "data", engine.folder / "data/srv/data")
+
+
+def assert_taken_over(engine, tmp_path, health, key=ROOT):
+    engine.wait_until_ready()
+    engine.run(f"docker exec store {health}")
+    assert beside(engine, tmp_path, "mc cat it/files/old", key=key).stdout.endswith("from MinIO"), engine.logs()
+    put_and_get(engine, tmp_path, key=key)
+
+
+def test_huly_has_no_root_password_and_is_told_which_to_set(engine, tmp_path):
+    command, default = "server /data --address :9000 --console-address :9001", ("minioadmin", "minioadmin")
+    fill_volume(engine, tmp_path, key=default)
+    engine.start(command, HOST_FOLDER)
+    engine.wait_for_log("MINIO_ROOT_USER and MINIO_ROOT_PASSWORD as MinIO had them. Its default for both is minioadmin")
+    engine.remove()
+    engine.start(command, HOST_FOLDER, **dict.fromkeys(root_key(), "minioadmin"))
+    assert_taken_over(engine, tmp_path, MC_READY, default)
+
+
+def test_ente_keeps_its_stored_origins_and_region_after_the_clean_up(engine, tmp_path):
+    settings = ["api cors_allow_origin=http://photos.test,http://museum.test", "site region=eu-central-2"]
+    fill_volume(engine, tmp_path, *(f"admin config set peer {it}" for it in settings))
+    variables = shlex.join(f"--env={name}={value}" for name, value in root_key().items())
+    for step in "run", "clean-up":
+        engine.run(f"docker run --rm {HOST_FOLDER} {variables} {IMAGE} takeover {step} /data")
+    engine.start(WITH_CONSOLE, HOST_FOLDER, **root_key(), MINIO_BROWSER_REDIRECT_URL="https://console.test")
+    assert_taken_over(engine, tmp_path, MC_READY)
+    assert "eu-central-2" in engine.run("cat /run/store.log")
+    for origin, is_allowed in ("http://photos.test", True), ("http://other.test", False):
+        answer = engine.run(f"curl -si -X OPTIONS -H 'Origin: {origin}' -H 'Access-Control-Request-Method: PUT' http://127.0.0.1:9000/files/b")
+        assert (f"Access-Control-Allow-Origin: {origin}" in answer) == is_allowed
+
+
+@pytest.mark.parametrize("is_new", [False, True], ids=["filled", "new"])
+def test_trigger_dev_has_bitnamis_folder_and_no_command(engine, tmp_path, is_new):
+    if not is_new:
+        fill_volume(engine, tmp_path)
+        # Bitnami's image runs as user 1001, and keeps the root key beside the buckets.
+        engine.run(f"cd /srv/data; echo {ROOT[0]} >.root_user; echo {ROOT[1]} >.root_password; chown -R 1001:0 .")
+    engine.run("mkdir -p /srv/data")
+    engine.start("", "-v /srv/data:/bitnami/minio/data", **root_key(), MINIO_DEFAULT_BUCKETS="packets", MINIO_BROWSER="on")
+    engine.wait_until_ready()
+    if not is_new:
+        assert_taken_over(engine, tmp_path, CURL)
+    put_and_get(engine, tmp_path, "packets")
+    engine.run(f"test -e /srv/data/{'' if is_new else '.ringfort/'}server.json")
+
+
+def test_azimutts_old_policy_command_publishes_nothing(engine, tmp_path):
+    """Current releases of `mc` ignore `policy download`, so the bucket was private under MinIO."""
+    engine.start(WITH_CONSOLE, VOLUME, **root_key(), MINIO_BROWSER_REDIRECT_URL="https://console.test")
+    engine.wait_until_ready()
+    script = f"{ALIAS.replace('alias set', 'config host add')}; mc mb -p it/files; mc policy download it/files; exit 0"
+    engine.run(f"docker exec store sh -c {shlex.quote(script)}")
+    put_and_get(engine, tmp_path)
+    assert engine.run("curl -s -o /dev/null -w '%{http_code}' http://127.0.0.1:9000/files/a").strip() == "403"
+
+
+def test_a_key_that_only_root_can_read_keeps_a_new_store_root(engine):
+    engine.run(
+        "mkdir -p /srv/config/certs; cd /srv/config/certs;"
+        "openssl req -x509 -newkey rsa:2048 -nodes -keyout private.key -out public.crt -subj /CN=localhost; chmod 600 private.key"
+    )
+    engine.start(WITH_CONSOLE, f"{VOLUME} -v /srv/config:/root/.minio", **root_key())
+    engine.wait_for_log("API: https://")
+    assert engine.server_user() == 0
 
 
 def test_the_stand_in_sets_up_the_server_of_its_container(engine, tmp_path):

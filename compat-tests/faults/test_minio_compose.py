@@ -8,6 +8,7 @@ from http.client import HTTPConnection
 import pytest
 from harness.clients import error_of, s3_client
 from harness.cluster import Keys, http_status
+from harness.minio_volume import Volume
 from harness.ports import free_ports
 from harness.process import ManagedProcess, wait_until
 
@@ -34,7 +35,7 @@ class Container:
             "MINIO_DEFAULT_BUCKETS": "minio, open:download",
             "MINIO_NOTIFY_WEBHOOK_AUTH_TOKEN": "hidden-token",
         }
-        script = f"minio server {folder}/d{{1...4}} --address '{self.address}' --console-address {console} --quiet"
+        script = f"minio server {folder}/d{{1...3}} --address '{self.address}' --console-address {console} --quiet"
         self.process = ManagedProcess("server", [folder / "sh", "-c", script], folder / "log", env=self.env)
 
     def run(self, command, **env):
@@ -73,7 +74,7 @@ def test_health_checks_and_commands_find_the_server(container):
     assert container.get("/minio/health/cluster?maintenance=true")[0] == 412
     assert container.run(f"curl -f {container.endpoint}/minio/health/live").returncode == 0
     assert container.run("ringfort status").returncode == 0
-    assert sorted(path.name for path in container.folder.glob("d*")) == ["d1", "d2", "d3", "d4"]
+    assert sorted(path.name for path in container.folder.glob("d*")) == ["d1", "d2", "d3"]
 
 
 def test_clients_keep_their_key_region_and_buckets(container):
@@ -119,9 +120,9 @@ def test_only_unused_variables_get_a_warning(container):
         ("./new", {"MINIO_ROOT_USER": "admin"}, 2, "MINIO_ROOT_PASSWORD"),
         ("./new", {"MINIO_DEFAULT_BUCKETS": "one:open"}, 2, "download"),
         ("./new", {}, 0, "no default key"),
-        ("d{1...4}", {"MINIO_ROOT_USER": "other", "MINIO_ROOT_PASSWORD": "password"}, 2, "not the first access key"),
-        ("--data d{1...4}", {"MINIO_ROOT_USER": "other", "MINIO_ADDRESS": "nonsense"}, 0, "ignoring MINIO_ROOT_USER"),
-        ("--data d{1...4}", {"MINIO_DEFAULT_BUCKETS": "theirs:public"}, 0, "ignoring MINIO_DEFAULT_BUCKETS"),
+        ("d{1...3}", {"MINIO_ROOT_USER": "other", "MINIO_ROOT_PASSWORD": "password"}, 2, "not the first access key"),
+        ("--data d{1...3}", {"MINIO_ROOT_USER": "other", "MINIO_ADDRESS": "nonsense"}, 0, "ignoring MINIO_ROOT_USER"),
+        ("--data d{1...3}", {"MINIO_DEFAULT_BUCKETS": "theirs:public"}, 0, "ignoring MINIO_DEFAULT_BUCKETS"),
     ],
 )
 def test_mistakes_are_explained(container, words, variables, code, message):
@@ -168,3 +169,77 @@ def test_an_existing_store_opens_only_on_request(tmp_path):
             assert preflight(endpoint, "/") == is_open
         finally:
             server.kill()
+
+
+def test_a_new_store_gets_minios_code_and_says_what_it_survives(container):
+    capacity = json.loads(container.run("ringfort status --json").stdout)["capacity"]
+    assert capacity["bodies"][0]["code"] == "2+1"
+    # Its folders share a device.
+    assert "while all disks are up: NO MARGIN" in container.process.log_with("  failures  ")
+
+
+def open_uploads(s3):
+    return [it["Key"] for it in s3.list_multipart_uploads(Bucket="media").get("Uploads", [])]
+
+
+def stale_passes(volume):
+    """How often the job has looked for stale uploads; None if it does not run."""
+    argv = [os.environ["RINGFORT_BIN"], "jobs", "--json", "--data", volume.drives[0]]
+    jobs = json.loads(subprocess.run(argv, env=volume.env, capture_output=True, text=True, check=True).stdout)
+    return next((job["passes"] for process in jobs["processes"] for job in process["jobs"] if job["name"] == "stale-uploads"), None)
+
+
+@pytest.mark.parametrize("is_new", [True, False], ids=["new", "upgraded"])
+def test_only_a_new_store_removes_stale_uploads(tmp_path, is_new):
+    """A store that `--data` has created stands for one of an earlier release."""
+    volume = Volume(tmp_path, has_kms=False)
+    volume.env |= {"MINIO_API_STALE_UPLOADS_CLEANUP_INTERVAL": "1s", "RINGFORT_PARTITIONS": "4"}
+    minios = volume.arguments
+    if not is_new:
+        volume.arguments = ["server", "--data", volume.pattern, "--listen", volume.address, "--admin-listen", volume.admin]
+    with volume.serving():
+        volume.s3.create_bucket(Bucket="media")
+        volume.s3.put_object(Bucket="media", Key="film", Body=b"kept")
+        upload = volume.s3.create_multipart_upload(Bucket="media", Key="film")["UploadId"]
+        volume.s3.upload_part(Bucket="media", Key="film", UploadId=upload, PartNumber=1, Body=b"part")
+        if is_new:
+            wait_until(lambda: stale_passes(volume) >= 2, "a whole pass", 60)
+        assert open_uploads(volume.s3) == ["film"]
+    volume.arguments = minios
+    with volume.serving(MINIO_API_STALE_UPLOADS_EXPIRY="1s") as process:
+        if is_new:
+            wait_until(lambda: not open_uploads(volume.s3), "the upload's removal", 60)
+        else:
+            assert stale_passes(volume) is None and "lifecycle rule" in process.log_with("ignoring MINIO_API_STALE_UPLOADS_EXPIRY")
+        assert volume.s3.get_object(Bucket="media", Key="film")["Body"].read() == b"kept"
+
+
+def test_a_console_that_is_off_listens_only_on_loopback(tmp_path):
+    """127.0.0.2 stands for the machine's other addresses."""
+    volume = Volume(tmp_path, has_kms=False)
+    port = volume.admin.rpartition(":")[2]
+    volume.arguments[-1] = f":{port}"
+    for browser, outside in (("off", None), ("on", 200)):
+        with volume.serving(MINIO_BROWSER=browser, RINGFORT_PARTITIONS="4"):
+            assert [http_status(f"http://127.0.0.{host}:{port}/health/live") for host in (1, 2)] == [200, outside]
+
+
+def test_bitnamis_variables_count_without_a_command(tmp_path):
+    volume, (port, console) = Volume(tmp_path, has_kms=False), free_ports(2)
+    preset = tmp_path / "preset"
+    for folder in preset, volume.drives[0]:
+        folder.mkdir()
+    volume.arguments = ["server", "--listen", f"127.0.0.1:{port}", "--admin-listen", "127.0.0.1:1"]
+    volume.env |= {
+        "RINGFORT_DATA": str(preset),
+        "RINGFORT_PARTITIONS": "4",
+        "MINIO_DATA_DIR": volume.pattern,
+        "MINIO_API_PORT_NUMBER": str(volume.port),
+        "MINIO_CONSOLE_PORT_NUMBER": str(console),
+    }
+    code, log = volume.refusal(MINIO_SCHEME="https")
+    assert code == 2 and "public.crt" in log, log
+    for _ in range(2):
+        with volume.serving():
+            assert http_status(f"http://127.0.0.1:{console}/health/live") == 200
+    assert [(it / "server.json").exists() for it in (volume.drives[0], preset)] == [True, False]

@@ -20,6 +20,8 @@ from .ports import free_ports
 from .process import PATIENCE, ManagedProcess, wait_until
 
 KMS_KEY = "test-key:" + base64.b64encode(bytes(range(32))).decode()
+# A store on four disks survives less than MinIO. These codes accept that, for the takeover and for the clean-up.
+FOUR_DRIVES = "0039bd864a76faf6,9bc343b2fe196781"
 
 
 def add_md5(model: Any, params: dict[str, Any], **_: Any) -> None:
@@ -53,6 +55,8 @@ class Volume(Peer):
             "MINIO_UPDATE": "off",
             "MINIO_CI_CD": "on",  # allows a drive on the root file system
         }
+        if drives == 4:
+            self.env["RINGFORT_TAKEOVER_CONSENT"] = FOUR_DRIVES
         if has_kms:
             self.env["MINIO_KMS_SECRET_KEY"] = KMS_KEY
         self.s3 = self.client(request_checksum_calculation="when_required", retries={"total_max_attempts": 1})
@@ -91,6 +95,9 @@ class Volume(Peer):
 
     def is_serving(self) -> bool:
         assert self.process.is_alive, self.process.log_tail()
+        return self.answers()
+
+    def answers(self) -> bool:
         try:
             return http_status(self.endpoint) == 403 and bool(self.s3.list_buckets())
         except BotoCoreError, ClientError:

@@ -37,10 +37,11 @@ pub fn is_pending() -> bool {
 }
 
 /// For a process that keeps its data in `folders`. Returns only if it goes on as the same user. The new one gets `changes` to its
-/// environment; `None` removes a variable. A new store gets a user who can read MinIO's `drives`.
+/// environment; `None` removes a variable. A new store gets a user who can read MinIO's `drives` and the `files`.
 pub fn start_in(
     folders: &[PathBuf],
     drives: &[PathBuf],
+    files: &[PathBuf],
     changes: &[(String, Option<String>)],
 ) -> Result<(), Failure> {
     let Some(default) = wanted_user()? else {
@@ -72,6 +73,19 @@ pub fn start_in(
     }
     if let Err(error) = try_user(user) {
         return stay_root(user, of_store.is_some(), &error);
+    }
+    if let Some(closed) = files.iter().find_map(|it| closed_to(user, it)) {
+        let (uid, closed) = (user.uid, closed.display());
+        if of_store.is_none() {
+            tracing::warn!(
+                "staying root, because user {uid} cannot read {closed}: the store will belong to root"
+            );
+            return Ok(());
+        }
+        // An access control list may still let the user in.
+        tracing::warn!(
+            "user {uid} owns the store, but may not be able to read {closed}: run `chown {uid} {closed}`"
+        );
     }
     // A store deals with its hung and its missing disks itself.
     let answers = probe::each(folders, Path::exists);
@@ -143,6 +157,25 @@ fn user_of_minio(drive: &Path) -> Option<User> {
     let format = drive.join(".minio.sys/format.json");
     let mut levels = format.ancestors().take(3).flat_map(Path::metadata);
     levels.find_map(|it| (it.uid() != 0 || it.mode() & 0o004 == 0).then(|| owner(&it)))
+}
+
+/// The part of a path whose mode keeps the user from reading it: the file, or a folder above it.
+fn closed_to(user: User, path: &Path) -> Option<PathBuf> {
+    let lacks = |path: &Path, right: u32| {
+        path.metadata().is_ok_and(|it| {
+            let shift = match owner(&it) {
+                User { uid, .. } if uid == user.uid => 6,
+                User { gid, .. } if gid == user.gid => 3,
+                _ => 0,
+            };
+            (it.mode() >> shift) & right == 0
+        })
+    };
+    // The process reports a file that does not exist.
+    let real = path.canonicalize().ok()?;
+    let mut above = path.ancestors().skip(1).chain(real.ancestors().skip(1));
+    let closed = above.find(|it| lacks(it, 0o1)).map(Path::to_owned);
+    closed.or_else(|| lacks(&real, 0o4).then(|| real.clone()))
 }
 
 fn owner(found: &std::fs::Metadata) -> User {
@@ -247,6 +280,40 @@ mod tests {
         }
         for wrong in ["ringfort", "1:", "-1", "4294967295"] {
             assert!(parse_user(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_file_is_closed_by_its_own_mode_or_by_a_folder_above_it() {
+        use std::os::unix::fs::PermissionsExt as _;
+        let top = tempfile::tempdir_in("/tmp").unwrap();
+        let folder = top.path().canonicalize().unwrap();
+        let key = folder.join("private.key");
+        std::fs::write(&key, "").unwrap();
+        let mine = owner(&key.metadata().unwrap());
+        let other = User {
+            uid: mine.uid + 1,
+            gid: mine.gid + 1,
+        };
+        for (of_folder, of_key, user, expected) in [
+            (0o755, 0o644, other, None),
+            (0o755, 0o600, other, Some(&key)),
+            (0o700, 0o644, other, Some(&folder)),
+            (
+                0o755,
+                0o640,
+                User {
+                    gid: mine.gid,
+                    ..other
+                },
+                None,
+            ),
+            (0o700, 0o600, mine, None),
+        ] {
+            for (path, mode) in [(&folder, of_folder), (&key, of_key)] {
+                std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
+            }
+            assert_eq!(closed_to(user, &key).as_ref(), expected);
         }
     }
 

@@ -8,6 +8,7 @@ mod expected;
 mod first_bucket;
 mod folders;
 mod home;
+mod inheritance;
 mod keys;
 mod manifest;
 mod minio;
@@ -15,6 +16,7 @@ mod minio_key;
 mod network;
 pub(crate) mod nodes;
 mod promotion;
+mod redundancy;
 pub(crate) mod restored;
 mod scratch;
 mod settings;
@@ -46,11 +48,12 @@ use crate::secrets::{self, GivenKeys};
 use crate::settings::gateway::GatewayFlags;
 use crate::settings::minio_variables::MinioVariables;
 use crate::settings::storage::StorageSettings;
-use crate::settings::{folder as settings_folder, layered, read_file, whole_folders};
+use crate::settings::{folder as settings_folder, layered, named_files, read_file, whole_folders};
 use crate::startup::{self, Parts, Plan, Process, ProcessKind};
 use axum::Router;
 use first_bucket::FirstBucket;
 use home::ServerHome;
+use inheritance::Inheritance;
 use manifest::ServerManifest;
 use ringfort_control::file::FolderLock;
 use ringfort_control::layout_store::LayoutStore;
@@ -134,10 +137,14 @@ impl ProcessKind for ServerProcess {
         let named = data_folders(&args)?;
         let listen = or_loopback(args.listen, 9000);
         let admin_listen = or_loopback(args.admin_listen, 9001);
-        let (given, drain) = (GatewayFlags::from(&args), storage.drain());
+        let drain = storage.drain();
 
         let missing = find_missing(&named, &args, &variables, is_minio)?;
-        let takeover = Takeover::plan(&named, &args, &variables, is_minio)?;
+        let mut takeover = Takeover::plan(&named, &args, &variables, is_minio)?;
+        let for_new_store = Inheritance::new(takeover.stored_settings()?);
+        // The store records its region, so only the takeover states the stored one.
+        minio::set_region(&mut args, &mut for_new_store.stored());
+        let given = GatewayFlags::from(&args);
         let scratch = (task == Task::DryRun).then(|| Scratch::create(&Environment::os()));
         let scratch = scratch.transpose()?;
         let mut folders = takeover.folders.clone();
@@ -148,7 +155,13 @@ impl ProcessKind for ServerProcess {
             folders = vec![scratch.0.clone()];
         }
 
-        settle_user(&args, &folders, &takeover.drives, &variables)?;
+        settle_user(
+            &args,
+            &folders,
+            &takeover.drives,
+            &variables,
+            minio_mode.as_ref(),
+        )?;
         let home = ServerHome::find(&folders, is_check)?;
         let made = manifest::find(home.folders());
         if let Some(wanted) = &args.store_id {
@@ -156,7 +169,17 @@ impl ProcessKind for ServerProcess {
         }
         // An upgrade must not open a store that MinIO's command line has not created.
         args.has_minio_defaults = is_minio && made.as_ref().is_none_or(|it| it.has_minio_defaults);
-        let defaults = minio::defaults(is_minio, args.has_minio_defaults);
+        let is_new = takeover.is_incomplete() || home.is_unused() && scratch.is_none();
+        let inherited = match is_new {
+            _ if !is_minio => None,
+            true => Some(for_new_store),
+            false => made.as_ref().and_then(|it| it.inheritance.clone()),
+        };
+        let stored = inherited
+            .as_ref()
+            .map(Inheritance::stored)
+            .unwrap_or_default();
+        let defaults = minio::defaults(is_minio, args.has_minio_defaults, stored);
         let s3 = Some(("--listen", listen));
         let mut plan = Plan::new(
             home.source().to_owned(),
@@ -171,6 +194,7 @@ impl ProcessKind for ServerProcess {
         }
         plan.has_takeover = takeover.is_active();
         plan.gateway.ignore_disabled_acls = is_minio;
+        plan.gateway.translates_bucket_policies = is_minio;
         plan.gateway.allow_anonymous_kms = takeover.replaces_minio;
         for folder in folders.iter().filter(|_| made.is_none()) {
             folder::warn_of_other_files(folder);
@@ -186,6 +210,21 @@ impl ProcessKind for ServerProcess {
         }
         let is_made_with = made.as_ref().map_or(is_minio, |it| it.has_minio_identity);
         args.has_minio_identity = plan.add_providers(&mut variables, is_made_with)?;
+        if is_minio && (is_new || task == Task::CleanUp) {
+            let inherited = inherited.clone().unwrap_or_default();
+            takeover.args.minio_parity = inherited.parity(&mut variables)?;
+        }
+        if let Some(mut inherited) = inherited {
+            plan.gateway.stale_uploads = Some(inherited.stale_uploads(&mut variables)?);
+            let mut losses = inherited.losses(&variables, is_new);
+            // A takeover chooses its code once it has read the volume.
+            if is_new && !takeover.replaces_minio {
+                let parity = takeover.args.minio_parity;
+                losses.extend(inheritance::shape_empty_store(&folders, parity, &mut args)?);
+            }
+            takeover.confirm(losses)?;
+            args.inheritance = is_new.then_some(inherited);
+        }
         if let Some(mode) = minio_mode.filter(|_| args.has_minio_defaults) {
             mode.listen_on_both_families(&mut plan);
         }
@@ -276,11 +315,12 @@ impl ProcessKind for ServerProcess {
         if self.takeover.is_active() {
             process.admin.waits("reading MinIO's volume");
             tokio::select! {
-                examined = self.takeover.examine(data) => examined?,
+                examined = self.takeover.examine(data, &process.admin) => examined?,
                 _ = signals.next() => return Ok(None),
             }
             if self.takeover.is_new(data) && self.scratch.is_none() {
                 self.args.code.clone_from(&self.takeover.args.code);
+                self.args.replicas = self.takeover.args.replicas;
                 made =
                     manifest::load_or_create(&self.folders, &self.args, &process.plan.environment)?;
             }
@@ -418,6 +458,7 @@ impl ProcessKind for ServerProcess {
                 .coordinator()
                 .layout()
                 .map(|layout| welcome::replicas(&layout, store)),
+            failures: welcome::failures(gateway.coordinator()).await,
         });
         if self.is_minio {
             welcome::announce_as_minio(&process.endpoint);
@@ -487,11 +528,17 @@ fn settle_user(
     folders: &[PathBuf],
     drives: &[PathBuf],
     variables: &MinioVariables,
+    minio_mode: Option<&minio::MinioMode>,
 ) -> Result<(), Failure> {
     match args.task {
         _ if args.check => run_as::act_in(&folders[0]),
         Task::Serve | Task::TakeOver if run_as::is_pending() => {
-            run_as::start_in(folders, drives, &found_by_root(args, variables))
+            // MinIO's image runs as root, so its set-ups may mount files that only root can read.
+            let files = match minio_mode {
+                Some(mode) => [named_files(args)?, mode.files.clone()].concat(),
+                None => Vec::new(),
+            };
+            run_as::start_in(folders, drives, &files, &found_by_root(args, variables))
         }
         _ => Ok(()),
     }

@@ -8,6 +8,7 @@ pub mod gateway;
 pub(crate) mod gateway_config;
 pub mod kms;
 pub(crate) mod ldap;
+pub(crate) mod minio_authorities;
 pub(crate) mod minio_identity;
 pub(crate) mod minio_variables;
 pub(crate) mod oidc;
@@ -46,6 +47,18 @@ const PATH_KEYS: [&str; 14] = [
     "ldap-ca-file",
     "ldap-bind-password-file",
 ];
+
+/// The files and folders that these settings name, apart from those that hold data.
+pub(crate) fn named_files(settings: &impl Serialize) -> Result<Vec<PathBuf>, Failure> {
+    let values = serde_json::to_value(settings).map_err(Failure::failed)?;
+    let keys = PATH_KEYS.iter().filter(|it| !["data", "disk"].contains(it));
+    let named = keys.filter_map(|it| values.get(it));
+    let named = named.flat_map(|it| {
+        it.as_array()
+            .map_or(std::slice::from_ref(it), Vec::as_slice)
+    });
+    Ok(named.filter_map(Value::as_str).map(PathBuf::from).collect())
+}
 
 /// Reads a settings file.
 pub(crate) fn read_file<T: Serialize + DeserializeOwned>(path: &Path) -> Result<T, Failure> {
@@ -172,14 +185,15 @@ pub(crate) fn read_folders<'de, D: Deserializer<'de>>(
     })
 }
 
-/// One name or a list of them in a settings file.
-pub(crate) fn read_names<'de, D: Deserializer<'de>>(
+/// One name or a list of them in a settings file. Every setting that can have several values takes both forms.
+pub(crate) fn read_names<'de, D: Deserializer<'de>, T: DeserializeOwned>(
     deserializer: D,
-) -> Result<Vec<String>, D::Error> {
-    match Value::deserialize(deserializer)? {
-        Value::String(name) => Ok(vec![name]),
-        list => serde_json::from_value(list).map_err(serde::de::Error::custom),
-    }
+) -> Result<Vec<T>, D::Error> {
+    let list = match Value::deserialize(deserializer)? {
+        name @ Value::String(_) => Value::Array(vec![name]),
+        list => list,
+    };
+    serde_json::from_value(list).map_err(serde::de::Error::custom)
 }
 
 /// The folders of a list that was split at commas, with ranges expanded. If the whole text is a folder that exists, it is meant.

@@ -71,6 +71,7 @@ mod traffic;
 mod verify;
 
 pub use admin_token::{AdminAccess, hash_token};
+pub use evidence::hardware::gather as gather_hardware;
 pub use evidence::nodes::find_stranded;
 pub use evidence::planner::Planner;
 pub use health_sampler::HealthSampler;

@@ -146,7 +146,7 @@ async fn info(args: &InfoArgs) -> Result<(), Failure> {
         outln!("shards      {}", bucket.shards);
         let [objects, size] = usage_in_words(bucket.usage);
         outln!("objects     {objects}");
-        outln!("size        {size}");
+        outln!("size        {size}, counting older versions and the parts of unfinished uploads");
         outln!("quota       {}", quota::in_words(&bucket.quota));
         let limit = rate_limit::in_words(&bucket.rate_limit);
         outln!("limit       {limit}");

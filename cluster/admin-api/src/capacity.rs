@@ -141,10 +141,16 @@ impl CapacityState {
         }
     }
 
+    /// What the objects survive whose bodies are stored in this way. Each of them needs its row too.
+    #[must_use]
+    pub fn of_objects(&self, storage: &BodyStorage) -> FaultTolerance {
+        storage.can_fail.least(self.rows)
+    }
+
     /// What every object survives.
     #[must_use]
     pub fn weakest(&self) -> FaultTolerance {
-        let bodies = self.bodies.iter().map(|storage| storage.can_fail);
+        let bodies = self.bodies.iter().map(|storage| self.of_objects(storage));
         bodies
             .chain(self.can_fail)
             .fold(self.rows, FaultTolerance::least)

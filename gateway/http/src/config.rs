@@ -5,6 +5,7 @@ use ringfort_access::people::PeopleConfig;
 use ringfort_catalog::Protections;
 use ringfort_import::SourceClient;
 use ringfort_kms::KmsConfig;
+pub use ringfort_lifecycle::StaleUploads;
 pub use ringfort_notify::AuditTarget;
 use ringfort_notify::WebhookClient;
 pub use ringfort_objects::damage::VerificationPace;
@@ -45,6 +46,8 @@ pub struct GatewayConfig {
     pub allow_anonymous_kms: bool,
     /// Whether a new object or bucket may ask for any ACL while ACLs are disabled, as on MinIO. That ACL is never stored.
     pub ignore_disabled_acls: bool,
+    /// Whether the first policy that one of MinIO's clients gives a bucket means what it would on MinIO.
+    pub translates_bucket_policies: bool,
     /// The store's protections, as far as this process's settings state them.
     pub protections: Protections,
     /// Proxies that are trusted to report a client's address and scheme.
@@ -88,6 +91,8 @@ pub struct GatewayConfig {
     /// The length of the "day" in which lifecycle rules count. It must be the same on every gateway. Only tests make it shorter
     /// than 24 hours.
     pub lifecycle_day: Duration,
+    /// When uploads are aborted without a lifecycle rule; `None`: never.
+    pub stale_uploads: Option<StaleUploads>,
     /// How often the destination of each replicated bucket is checked. Only tests change it.
     pub replication_check_every: Duration,
     /// How often all versions are verified, and damaged ones checked again.
@@ -116,6 +121,7 @@ impl Default for GatewayConfig {
             allow_sse_c_over_http: false,
             allow_anonymous_kms: false,
             ignore_disabled_acls: false,
+            translates_bucket_policies: false,
             protections: Protections::default(),
             trusted_proxies: Vec::new(),
             default_object_ownership: ObjectOwnership::default(),
@@ -135,6 +141,7 @@ impl Default for GatewayConfig {
             download_stall_timeout: Duration::from_secs(300),
             crowded_stall_timeout: Duration::from_secs(25),
             lifecycle_day: Duration::from_hours(24),
+            stale_uploads: None,
             replication_check_every: ringfort_replication::CHECK_EVERY,
             part_bytes_min: ringfort_objects::limits::PART_BYTES_MIN,
             verification: VerificationPace::default(),

@@ -85,6 +85,12 @@ impl Gateway {
         jobs.spawn("lifecycle", shutdown, move || {
             apply_rules(objects.clone(), tiers.clone(), replicator.clone(), day)
         });
+        if let Some(stale) = self.config().stale_uploads {
+            let objects = self.objects().clone();
+            jobs.spawn("stale-uploads", shutdown, move || {
+                ringfort_lifecycle::abort_stale_uploads(objects.clone(), stale)
+            });
+        }
         let catalog = self.catalog().clone();
         let replicator = self.replicator().clone();
         jobs.spawn("snapshot-schedule", shutdown, move || {

@@ -9,12 +9,14 @@ mod anonymous;
 pub mod answers;
 pub mod batch;
 mod bucket;
+pub mod bucket_policy;
 pub mod documents;
 mod export;
 pub mod extension;
 mod identities;
 mod omission;
 mod policy;
+pub mod settings;
 pub mod stored;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]

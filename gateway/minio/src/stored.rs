@@ -4,6 +4,7 @@
 
 use crate::export::{ServiceAccount, Status};
 use crate::policy::built_in;
+use crate::settings::{Class, classify};
 use crate::{IamExport, Omission};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
@@ -16,26 +17,6 @@ use std::collections::BTreeMap;
 /// The contents of a stored document, or why it cannot be read.
 pub type Document = Result<Vec<u8>, String>;
 
-const PLUGIN: &str = "Ringfort asks no plugin, so the stored policies alone decide";
-const PROVIDER: &str = "the people and programs of this provider cannot sign in";
-const AUDIT: &str = "set up Ringfort's audit log instead";
-/// The server settings that matter here: subsystem, key, the default value, and what their loss means.
-#[rustfmt::skip]
-const SERVER_SETTINGS: [(&str, &str, &str, &str); 12] = [
-    ("api", "root_access", "on", "the root user and its service accounts can sign in again"),
-    ("api", "cors_allow_origin", "*", "set MINIO_API_CORS_ALLOW_ORIGIN instead"),
-    ("audit_kafka", "brokers", "", AUDIT),
-    ("audit_webhook", "endpoint", "", AUDIT),
-    ("etcd", "endpoints", "", "the identities that MinIO keeps in etcd are missing"),
-    ("identity_ldap", "server_addr", "", PROVIDER),
-    ("identity_openid", "config_url", "", PROVIDER),
-    ("identity_plugin", "url", "", PROVIDER),
-    ("lambda_webhook", "endpoint", "", "Ringfort does not transform objects"),
-    ("policy_opa", "url", "", PLUGIN),
-    ("policy_plugin", "url", "", PLUGIN),
-    ("site", "region", "", "set MINIO_SITE_REGION instead"),
-];
-
 /// For the subsystems whose variables Ringfort reads: the key of the secret, and those that a report may show.
 #[rustfmt::skip]
 const PROVIDER_SETTINGS: [(&str, &str, &[&str]); 2] = [
@@ -43,7 +24,7 @@ const PROVIDER_SETTINGS: [(&str, &str, &[&str]); 2] = [
         "server_addr", "srv_record_name", "server_insecure", "server_starttls", "tls_skip_verify", "lookup_bind_dn",
         "user_dn_search_base_dn", "user_dn_search_filter", "group_search_base_dn", "group_search_filter",
     ]),
-    ("identity_openid", "client_secret", &["config_url", "client_id", "claim_name", "claim_prefix"]),
+    ("identity_openid", "client_secret", &["config_url", "client_id", "claim_name", "claim_prefix", "claim_userinfo", "scopes"]),
 ];
 
 #[derive(Deserialize)]
@@ -52,11 +33,43 @@ struct Pair {
     value: String,
 }
 
+/// The contents of `config/config.json`: the targets of each subsystem, by name. Most have only the target `_`.
+type Subsystems = BTreeMap<String, BTreeMap<String, Option<Vec<Pair>>>>;
+
+/// The subsystem and the keys of each target that is not turned off.
+fn active_targets(subsystems: &Subsystems) -> impl Iterator<Item = (&str, &[Pair])> {
+    let is_off = |it: &Pair| it.key == "enable" && it.value == "off";
+    let targets = subsystems.iter().flat_map(|(subsystem, targets)| {
+        let targets = targets.values().flatten();
+        targets.map(|pairs| (subsystem.as_str(), pairs.as_slice()))
+    });
+    targets.filter(move |(_, pairs)| !pairs.iter().any(is_off))
+}
+
+fn variable(subsystem: &str, key: &str) -> String {
+    format!("MINIO_{subsystem}_{key}").to_ascii_uppercase()
+}
+
+/// The settings in `config/config.json` that Ringfort follows, under their variables' names. [`lost_settings`] reports a document
+/// that cannot be read.
+#[must_use]
+pub fn inherited_settings(document: &Document) -> BTreeMap<String, String> {
+    let subsystems: Subsystems = parse(document, "").unwrap_or_default();
+    let mut inherited = BTreeMap::new();
+    for (subsystem, pairs) in active_targets(&subsystems) {
+        for Pair { key, value } in pairs.iter().filter(|it| !it.value.is_empty()) {
+            let name = variable(subsystem, key);
+            if matches!(classify(&name, value).0, Class::Inherited(default) if value != default) {
+                inherited.insert(name, value.clone());
+            }
+        }
+    }
+    inherited
+}
+
 /// Names the settings in `config/config.json` that Ringfort will not follow. Values that may be secret are left out.
 #[must_use]
 pub fn lost_settings(document: &Document) -> Vec<Omission> {
-    type Subsystems = BTreeMap<String, BTreeMap<String, Option<Vec<Pair>>>>;
-
     let subsystems: Subsystems = match parse(document, "") {
         Ok(subsystems) => subsystems,
         Err(why) => {
@@ -65,20 +78,27 @@ pub fn lost_settings(document: &Document) -> Vec<Omission> {
         }
     };
     let mut omissions = Vec::new();
-    for (subsystem, key, default, effect) in SERVER_SETTINGS {
-        let is_set = |it: &Pair| it.key == key && !it.value.is_empty() && it.value != default;
-        let is_off = |it: &Pair| it.key == "enable" && it.value == "off";
-        let targets = subsystems.get(subsystem).into_iter().flatten();
-        let mut targets = Vec::from_iter(targets.filter_map(|(_, pairs)| pairs.as_ref()));
-        targets.retain(|pairs| pairs.iter().any(is_set) && !pairs.iter().any(is_off));
-        if !targets.is_empty() {
+    for (subsystem, pairs) in active_targets(&subsystems) {
+        for Pair { key, value } in pairs.iter().filter(|it| !it.value.is_empty()) {
+            let (class, effect) = classify(&variable(subsystem, key), value);
+            if matches!(
+                class,
+                Class::Honoured | Class::Inherited(_) | Class::Harmless
+            ) {
+                continue;
+            }
             let item = format!("MinIO's setting `{subsystem} {key}`");
-            omissions.push(Omission::skipped(&item, format!("not imported: {effect}")));
-            // Notes, so that no consent code depends on them.
-            let advice = targets
-                .iter()
-                .filter_map(|it| provider_variables(subsystem, it));
-            omissions.extend(advice.map(|it| Omission::note(&item, it)));
+            let loss = Omission::skipped(&item, format!("not imported: {effect}"));
+            if !omissions.contains(&loss) {
+                omissions.push(loss);
+            }
+            if class == Class::Variable {
+                // A note, so that no consent code depends on it.
+                let advice = provider_variables(subsystem, pairs);
+                omissions.extend(advice.map(|it| Omission::note(&item, it)));
+                // The target's other keys are lost with it.
+                break;
+            }
         }
     }
     omissions
@@ -87,7 +107,7 @@ pub fn lost_settings(document: &Document) -> Vec<Omission> {
 /// Says which variables stand for a provider's stored settings, quoted for a shell. A provider with a role has none.
 fn provider_variables(subsystem: &str, pairs: &[Pair]) -> Option<String> {
     let (_, secret, shown) = PROVIDER_SETTINGS.iter().find(|it| it.0 == subsystem)?;
-    let name = |key: &str| format!("MINIO_{subsystem}_{key}").to_ascii_uppercase();
+    let name = |key: &str| variable(subsystem, key);
     let mut variables = vec!["RINGFORT_MINIO_IDENTITY=true".to_owned()];
     for Pair { key, value } in pairs
         .iter()

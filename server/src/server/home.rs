@@ -116,6 +116,13 @@ impl ServerHome {
         newest.map_or(self.path(), |(folder, _)| folder)
     }
 
+    /// Whether no start has got as far as a layout, so that the store's shape can still change. Blocks.
+    pub(super) fn is_unused(&self) -> bool {
+        self.copies.is_empty()
+            && !remembered_path(self.path()).exists()
+            && matches!(LayoutCopy::read(self.path()), Ok(None))
+    }
+
     /// That folder, followed by the further ones that answer.
     pub(super) fn folders(&self) -> &[PathBuf] {
         &self.folders

@@ -1,6 +1,7 @@
 //! What a folder's cluster is made of: `server.json`, written before anything else.
 
 use super::folders::{FOLDER, check_new};
+use super::inheritance::Inheritance;
 use super::settings::ServerArgs;
 use crate::failure::Failure;
 use crate::folder::{self, remembered_path};
@@ -49,6 +50,9 @@ pub(super) struct ServerManifest {
     /// When its first start was, in milliseconds since 1970. Old files lack this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) created_ms: Option<u64>,
+    /// What it has from MinIO's settings, if MinIO's command line has created it. Old files lack this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) inheritance: Option<Inheritance>,
 }
 
 #[cfg(test)]
@@ -81,7 +85,14 @@ pub(super) fn load_or_create(
     environment: &Environment,
 ) -> Result<ServerManifest, Failure> {
     let begun = match read(folders, args)? {
-        FolderState::Whole(made) => return Ok(made),
+        FolderState::Whole(mut made) => {
+            // MinIO may have run, and changed its settings, while a takeover was incomplete.
+            if args.inheritance.is_some() && args.inheritance != made.inheritance {
+                made.inheritance.clone_from(&args.inheritance);
+                folder::write_json(&folders[0].join("server.json"), &made, Secrecy::Plain)?;
+            }
+            return Ok(made);
+        }
         FolderState::Ids(made) => Some((made.cluster, made.nodes, made.created_ms)),
         FolderState::Nothing => None,
     };
@@ -108,6 +119,7 @@ pub(super) fn load_or_create(
         minio_key: args.minio_key.clone(),
         has_minio_identity: args.has_minio_identity,
         created_ms,
+        inheritance: args.inheritance.clone(),
     };
     folder::write_json(&folders[0].join("server.json"), &made, Secrecy::Plain)?;
     Ok(made)
@@ -122,9 +134,20 @@ pub(super) fn find(folders: &[PathBuf]) -> Option<ServerManifest> {
     homes.find_map(read).map(Result::unwrap_or_default)
 }
 
-/// With two replicas, neither disk could be lost: a majority of two is both.
-pub(super) fn default_replicas(disks: usize) -> u8 {
-    if disks < 3 { 1 } else { 3 }
+/// The replicas of a store whose bodies survive `parity` lost disks. Rows should survive as many, but five replicas are the most.
+/// With two, neither disk could be lost: a majority of two is both.
+pub(super) fn default_replicas(disks: usize, parity: usize) -> u8 {
+    match disks {
+        ..3 => 1,
+        5.. if parity >= 2 => 5,
+        _ => 3,
+    }
+}
+
+/// The replicas that a first start on so many disks gives a store.
+pub(super) fn wanted_replicas(disks: usize, args: &ServerArgs) -> Result<u8, Failure> {
+    let parity = wanted_code(args)?.map_or(0, Code::m);
+    Ok(args.replicas.unwrap_or(default_replicas(disks, parity)))
 }
 
 /// Checks the settings as a start would, against what the folder holds or a first start would create. Returns whether that is a store.
@@ -280,7 +303,7 @@ impl ClusterShape {
                 folders[twice].display()
             )));
         }
-        let replicas = args.replicas.unwrap_or(default_replicas(disks));
+        let replicas = wanted_replicas(disks, args)?;
         let is_store = args.nodes.is_none_or(|nodes| nodes == 1);
         let partitions = args.partitions.unwrap_or(256);
         if is_store && disks == 2 && args.replicas.is_none() && !args.has_minio_defaults {
@@ -435,6 +458,11 @@ mod tests {
         };
         for (folders, replicas) in [(1, 1), (3, 3), (7, 3)] {
             assert_eq!(shape(folders, None, None), Ok((1, replicas, true)));
+        }
+        for (disks, code, replicas) in [(8, "7+1", 3), (4, "2+2", 3), (6, "4+2", 5)] {
+            let mut args = args();
+            args.code = Some(code.to_owned());
+            assert_eq!(wanted_replicas(disks, &args), Ok(replicas));
         }
         assert!(shape(2, None, None).unwrap_err().contains("--replicas 1"));
         assert_eq!(shape(2, None, Some(1)), Ok((1, 1, true)));

@@ -3,25 +3,33 @@
 //! It brings MinIO's defaults and variables with it. Ringfort's own command line takes only a new store's first key and buckets
 //! from them, because an environment that is shared with a MinIO must not change an existing server.
 
-use super::{DEFAULT_DATA, ServerArgs};
+use super::folders::locate_store;
+use super::{DEFAULT_DATA, ServerArgs, manifest};
 use crate::failure::Failure;
 use crate::folder;
 use crate::input::{paths, ranges, text};
 use crate::listen::has_dual_stack;
+use crate::missing::MissingFolders;
 use crate::settings::gateway::GatewayFlags;
 use crate::settings::gateway_config::is_origin_pattern;
 use crate::settings::minio_variables::MinioVariables;
-use crate::settings::{absolute, listen_at};
+use crate::settings::{absolute, listen_at, whole_folders};
 use crate::startup::Plan;
 use clap::Args;
 use ringfort_catalog::Protections;
 use ringfort_control::file::Secrecy;
-use std::net::{Ipv6Addr, SocketAddr, ToSocketAddrs as _};
+use ringfort_minio_volume::SYSTEM_BUCKET;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
 
 /// Tells commands in a container which folders its server uses instead of `RINGFORT_DATA`.
 const REDIRECT_FILE: &str = "server-folders.json";
+/// Our image lacks this folder, so it exists only if a volume is mounted there or below.
+const BITNAMI_ROOT: &str = "/bitnami";
 const BITNAMI_DATA: &str = "/bitnami/minio/data";
+const BITNAMI_CERTS: &str = "/certs";
+const VOLUMES: &str = "MINIO_VOLUMES";
+const BROWSER: &str = "MINIO_BROWSER";
 const CORS_ORIGINS: &str = "MINIO_API_CORS_ALLOW_ORIGIN";
 const AUTO_ENCRYPTION: &str = "MINIO_KMS_AUTO_ENCRYPTION";
 const S3_PORT: u16 = 9000;
@@ -38,7 +46,7 @@ pub(crate) struct MinioArgs {
     /// MinIO's flag for --admin-listen
     #[arg(long, value_parser = text::parse_unquoted)]
     console_address: Option<String>,
-    /// MinIO's flag for a folder with public.crt and private.key [default: ~/.minio/certs]
+    /// MinIO's flag for a folder with public.crt, private.key, and trusted authorities in CAs/ [default: ~/.minio/certs]
     #[arg(long, short = 'S')]
     certs_dir: Option<PathBuf>,
     /// MinIO's older flag for the folder above --certs-dir
@@ -52,16 +60,20 @@ pub(crate) struct MinioArgs {
 pub(super) struct MinioMode {
     /// Whether the S3 port and the admin port are given without a host.
     is_hostless: [bool; 2],
+    /// The files that it reads without a setting of ours: the authorities, and the file of variables.
+    pub(super) files: Vec<PathBuf>,
 }
 
-/// The defaults of the S3 settings. MinIO's command line has its own, and a store that `is_open` also allows every origin.
-pub(super) fn defaults(is_minio: bool, is_open: bool) -> GatewayFlags {
+/// The defaults of the S3 settings. MinIO's command line has its own, and a store that `is_open` also allows every origin,
+/// unless MinIO's `stored` settings named some.
+pub(super) fn defaults(is_minio: bool, is_open: bool, mut stored: MinioVariables) -> GatewayFlags {
+    let every_origin = Vec::from_iter(is_open.then(|| "*".to_owned()));
     GatewayFlags {
         // Even with a region of its own, MinIO's clients ask for a bucket's location in us-east-1.
         allow_any_region: is_minio.then_some(true),
         allow_signature_v2: is_minio.then_some(true),
         allow_reserved_bucket_names: is_minio.then_some(true),
-        cors_origin: Vec::from_iter(is_open.then(|| "*".to_owned())),
+        cors_origin: take_origins(&mut stored).unwrap_or(every_origin),
         ..GatewayFlags::default()
     }
 }
@@ -82,7 +94,7 @@ impl MinioMode {
 impl MinioArgs {
     /// Fills in the settings that MinIO's flags and variables stand for. `None` if this is not MinIO's command line.
     pub(super) fn apply(
-        self,
+        mut self,
         args: &mut ServerArgs,
         variables: &mut MinioVariables,
     ) -> Result<Option<MinioMode>, Failure> {
@@ -95,22 +107,98 @@ impl MinioArgs {
             || self.console_address.is_some()
             || self.certs_dir.is_some()
             || self.config_dir.is_some();
-        let has_volumes = variables.has("MINIO_VOLUMES")
-            && args.data.is_empty()
-            && !Path::new(DEFAULT_DATA).exists();
-        let is_minio = has_flags || has_volumes || !self.folders.is_empty();
-        if is_minio {
-            variables.read_env_file()?;
-            self.set_folders(args, variables, has_flags)?;
-            self.set_certificate(args)?;
-            let is_hostless = self.set_addresses(args, variables)?;
-            set_s3(args, variables)?;
-            return Ok(Some(MinioMode { is_hostless }));
+        let has_volumes =
+            variables.has(VOLUMES) && args.data.is_empty() && !Path::new(DEFAULT_DATA).exists();
+        let is_bitnami =
+            self.folders.is_empty() && !has_flags && self.take_bitnami(args, variables)?;
+        if !has_flags && !has_volumes && self.folders.is_empty() {
+            return Ok(None);
         }
-        if variables.has("MINIO_ROOT") {
-            check_bitnami(args)?;
+
+        let mut files = Vec::from_iter(variables.get("MINIO_CONFIG_ENV_FILE").map(PathBuf::from));
+        let authorities = self
+            .certs_folder()
+            .and_then(|it| it.join("CAs").read_dir().ok());
+        files.extend(
+            authorities
+                .into_iter()
+                .flatten()
+                .flatten()
+                .map(|it| it.path()),
+        );
+        variables.read_env_file()?;
+        self.set_folders(args, variables, has_flags)?;
+        self.set_certificate(args)?;
+        if is_bitnami
+            && variables
+                .take("MINIO_SCHEME")
+                .is_some_and(|it| it == "https")
+            && args.tls_cert.is_empty()
+        {
+            return Err(Failure::usage(format!(
+                "MINIO_SCHEME is https: mount public.crt and private.key in {BITNAMI_CERTS}"
+            )));
         }
-        Ok(None)
+        // Bitnami's console is off by default. There, --admin-listen is only our image's default.
+        let is_console_off = (is_bitnami
+            || args.admin_listen.is_none() && variables.get(BROWSER).is_some())
+            && !variables.take_switch(BROWSER)?;
+        let mut is_hostless = self.set_addresses(args, variables)?;
+        // The health check and the commands still need the port.
+        if let Some(admin) = args
+            .admin_listen
+            .as_mut()
+            .filter(|it| is_console_off && !it.ip().is_loopback())
+        {
+            tracing::info!(
+                "the console is off, so the admin port listens only on 127.0.0.1: {BROWSER}=on opens it"
+            );
+            admin.set_ip(Ipv4Addr::LOCALHOST.into());
+            is_hostless[1] = false;
+        }
+        set_s3(args, variables)?;
+        Ok(Some(MinioMode { is_hostless, files }))
+    }
+
+    /// Bitnami's image needs no command, so ours runs its own. If Bitnami's folder is there, this takes the folder, the certificates
+    /// and the ports that Bitnami's image would. Returns whether it did.
+    fn take_bitnami(
+        &mut self,
+        args: &mut ServerArgs,
+        variables: &mut MinioVariables,
+    ) -> Result<bool, Failure> {
+        let folder = PathBuf::from(variables.get("MINIO_DATA_DIR").unwrap_or(BITNAMI_DATA));
+        let is_mounted = folder.is_absolute() && folder.is_dir()
+            || folder.starts_with(BITNAMI_ROOT) && Path::new(BITNAMI_ROOT).is_dir();
+        if !is_mounted || preset_folder().is_none_or(|preset| args.data != [preset]) {
+            return Ok(false);
+        }
+        // A store in the preset folder stays there, and gets MinIO's defaults only if it was created with them.
+        if let Some(store) = existing_store(&args.data)?
+            && !(args.data == [folder.clone()]
+                && manifest::find(&store).is_some_and(|it| it.has_minio_defaults))
+        {
+            return Ok(false);
+        }
+
+        variables.take("MINIO_DATA_DIR");
+        self.folders = vec![folder.display().to_string()];
+        self.certs_dir = Some(PathBuf::from(BITNAMI_CERTS)).filter(|it| it.is_dir());
+        for (name, address, default) in [
+            ("MINIO_API_PORT_NUMBER", &mut args.listen, S3_PORT),
+            (
+                "MINIO_CONSOLE_PORT_NUMBER",
+                &mut args.admin_listen,
+                S3_PORT + 1,
+            ),
+        ] {
+            let address = address.get_or_insert(SocketAddr::from(([0, 0, 0, 0], default)));
+            if let Some(port) = variables.take(name) {
+                let refusal = |_| Failure::usage(format!("{name} is `{port}`: give a port"));
+                address.set_port(port.parse().map_err(refusal)?);
+            }
+        }
+        Ok(true)
     }
 
     fn set_folders(
@@ -121,21 +209,38 @@ impl MinioArgs {
     ) -> Result<(), Failure> {
         let is_deliberate = has_flags || variables.has("MINIO_");
         let has_own = !args.data.is_empty() && args.data != Vec::from_iter(preset_folder());
-        let written = match (self.folders.first(), has_own) {
+        let parse = |written: &[String]| -> Result<Vec<_>, _> {
+            written
+                .iter()
+                .map(|it| data_folder(it, is_deliberate))
+                .collect()
+        };
+        match (self.folders.first(), has_own) {
             (Some(folder), true) => {
                 return Err(Failure::usage(format!(
                     "unexpected argument `{folder}`: --data already names the folders"
                 )));
             }
             (None, true) => return Ok(()),
-            (Some(_), false) => self.folders.clone(),
-            (None, false) => variables.take_list("MINIO_VOLUMES"),
-        };
-        if !written.is_empty() {
-            args.data = written
-                .iter()
-                .map(|folder| data_folder(folder, is_deliberate))
-                .collect::<Result<_, _>>()?;
+            (Some(_), false) => args.data = parse(&self.folders)?,
+            (None, false) => {}
+        }
+
+        // MinIO prefers the variable to its arguments. But no store moves, and an empty one never replaces MinIO's objects.
+        let named = whole_folders(&args.data);
+        let listed = variables.clone().take_list(VOLUMES);
+        let is_choice = !self.folders.is_empty();
+        if listed.is_empty()
+            || is_choice && (!args.takeover_from.is_empty() || existing_store(&named)?.is_some())
+        {
+            return Ok(());
+        }
+        let preferred = parse(&listed)?;
+        let has_minio =
+            |folders: &[PathBuf]| folders.iter().any(|it| it.join(SYSTEM_BUCKET).exists());
+        if !is_choice || !has_minio(&named) || has_minio(&whole_folders(&preferred)) {
+            variables.take(VOLUMES);
+            args.data = preferred;
         }
         Ok(())
     }
@@ -192,7 +297,7 @@ impl MinioArgs {
         Ok([is_s3_hostless, is_admin_hostless])
     }
 
-    fn set_certificate(&self, args: &mut ServerArgs) -> Result<(), Failure> {
+    fn certs_folder(&self) -> Option<PathBuf> {
         // MinIO's set-ups mount them for root, which our image may no longer be.
         let homes = std::env::home_dir()
             .into_iter()
@@ -205,9 +310,14 @@ impl MinioArgs {
             .chain(homes)
             .map(|config| config.join("certs"))
             .find(|folder| folder.exists());
-        let Some(folder) = self.certs_dir.clone().or(default) else {
+        self.certs_dir.clone().or(default)
+    }
+
+    fn set_certificate(&self, args: &mut ServerArgs) -> Result<(), Failure> {
+        let Some(folder) = self.certs_folder() else {
             return Ok(());
         };
+        let has_authorities = crate::settings::minio_authorities::trust(&folder);
         let certificate = folder.join("public.crt");
         let exists = match certificate.try_exists() {
             Err(error) if self.certs_dir.is_some() => {
@@ -221,7 +331,7 @@ impl MinioArgs {
         if exists && args.tls_cert.is_empty() && args.tls_self_signed != Some(true) {
             args.tls_cert = vec![certificate];
             args.tls_key = vec![folder.join("private.key")];
-        } else if self.certs_dir.is_some() && args.tls_cert != [certificate] {
+        } else if self.certs_dir.is_some() && !has_authorities && args.tls_cert != [certificate] {
             let why = if exists {
                 "other TLS settings are given"
             } else {
@@ -233,24 +343,42 @@ impl MinioArgs {
     }
 }
 
-fn set_s3(args: &mut ServerArgs, variables: &mut MinioVariables) -> Result<(), Failure> {
+/// The folders of the store that the `named` ones contain, if any. Refuses a store whose disk is not mounted. Blocks.
+fn existing_store(named: &[PathBuf]) -> Result<Option<Vec<PathBuf>>, Failure> {
+    match locate_store(named) {
+        None => MissingFolders::find(named, &named[0]).map(|_| None),
+        found => Ok(found),
+    }
+}
+
+/// Sets the region, unless it is set.
+pub(super) fn set_region(args: &mut ServerArgs, variables: &mut MinioVariables) {
     if args.region.is_none() {
         args.region = ["MINIO_SITE_REGION", "MINIO_REGION", "MINIO_REGION_NAME"]
             .iter()
             .find_map(|name| variables.take(name));
     }
-    if args.cors_origin.is_empty() && variables.has(CORS_ORIGINS) {
-        let origins = variables.take_list(CORS_ORIGINS).into_iter();
-        let (usable, others): (Vec<_>, Vec<_>) = origins.partition(|it| is_origin_pattern(it));
-        // MinIO has no switch for CORS, so people write a word that no origin equals.
-        for other in others {
-            tracing::warn!("`{other}` in {CORS_ORIGINS} matches no origin");
-        }
-        args.cors_origin = if usable.is_empty() {
-            vec!["none".to_owned()]
-        } else {
-            usable
-        };
+}
+
+/// The values of `--cors-origin`, if a variable names origins.
+fn take_origins(variables: &mut MinioVariables) -> Option<Vec<String>> {
+    variables.get(CORS_ORIGINS)?;
+    let origins = variables.take_list(CORS_ORIGINS).into_iter();
+    let (usable, others): (Vec<_>, Vec<_>) = origins.partition(|it| is_origin_pattern(it));
+    // MinIO has no switch for CORS, so people write a word that no origin equals.
+    for other in others {
+        tracing::warn!("`{other}` in {CORS_ORIGINS} matches no origin");
+    }
+    Some(match usable.is_empty() {
+        true => vec!["none".to_owned()],
+        false => usable,
+    })
+}
+
+fn set_s3(args: &mut ServerArgs, variables: &mut MinioVariables) -> Result<(), Failure> {
+    set_region(args, variables);
+    if args.cors_origin.is_empty() {
+        args.cors_origin = take_origins(variables).unwrap_or_default();
     }
     if args.base_domain.is_empty() {
         args.base_domain = variables.take_list("MINIO_DOMAIN");
@@ -307,21 +435,6 @@ fn data_folder(written: &str, is_deliberate: bool) -> Result<PathBuf, Failure> {
         )));
     }
     Ok(path)
-}
-
-/// Bitnami's image needs no command. Ours would then put a new store outside the volume.
-fn check_bitnami(args: &ServerArgs) -> Result<(), Failure> {
-    let is_new = preset_folder().is_some_and(|preset| {
-        !preset.starts_with(BITNAMI_DATA)
-            && !paths::is_in_use(&preset.to_string_lossy())
-            && args.data == [preset]
-    });
-    if is_new && Path::new(BITNAMI_DATA).exists() {
-        return Err(Failure::usage(format!(
-            "the store would be outside the volume at {BITNAMI_DATA}: mount the volume at /data"
-        )));
-    }
-    Ok(())
 }
 
 /// The folder that the container image sets for the server and for commands.

@@ -1,5 +1,6 @@
 //! How the all-in-one server is run.
 
+use super::inheritance::Inheritance;
 use super::minio::MinioArgs;
 use super::takeover::Task;
 use crate::settings::gateway::with_gateway_settings;
@@ -51,6 +52,7 @@ with_gateway_settings! { with_storage_settings! {
         /// An address to try for nodes that have moved, HOST:PORT (repeatable); needed only if most of them have
         #[arg(long, env = "RINGFORT_PEER", value_delimiter = ',')]
         #[serde(skip_serializing_if = "Vec::is_empty")]
+        #[serde(deserialize_with = "crate::settings::read_names")]
         pub(super) peer: Vec<String>,
         /// Confirm that this node has left that address and is no clone, HOST:PORT; needed only if most nodes have moved or are down
         #[arg(long, env = "RINGFORT_MOVED_FROM")]
@@ -59,7 +61,8 @@ with_gateway_settings! { with_storage_settings! {
         /// Create this many storage nodes in one folder, to try out a cluster; fixed at the first start
         #[arg(long, env = "RINGFORT_NODES")]
         pub(super) nodes: Option<u16>,
-        /// Number of replicas at the first start: 1, 3 or 5 [default: 3 with --nodes or three --data folders, otherwise 1]
+        /// Number of replicas at the first start: 1, 3 or 5 [default: 3 with --nodes or three --data folders, 5 with five
+        /// folders and a code whose M is at least 2, otherwise 1]
         #[arg(long, env = "RINGFORT_REPLICAS")]
         pub(super) replicas: Option<u8>,
         /// The erasure code at the first start, such as 2+1 or 4+2; it needs K+M --data folders [default: none, only replicas]
@@ -82,10 +85,14 @@ with_gateway_settings! { with_storage_settings! {
         #[arg(long, env = "RINGFORT_TAKEOVER_FROM", value_delimiter = ',', value_name = "FOLDER")]
         #[serde(deserialize_with = "read_folders")]
         pub(super) takeover_from: Vec<PathBuf>,
-        /// Go on with a takeover despite what its refusal has named; the refusal gives the code (repeatable)
+        /// Accept what a takeover, or a start with MinIO's command line, has asked about; its question gives the code (repeatable)
         #[arg(long, env = "RINGFORT_TAKEOVER_CONSENT", value_delimiter = ',', value_name = "CODE")]
         #[serde(deserialize_with = "read_names")]
         pub(super) takeover_consent: Vec<String>,
+        /// Have a takeover read policies as MinIO's fork Silo does: deleting a version needs s3:DeleteObjectVersion
+        #[arg(long, env = "RINGFORT_TAKEOVER_SILO")]
+        #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+        pub(super) takeover_silo: Option<bool>,
         /// What the process is for.
         #[arg(skip)]
         #[serde(skip)]
@@ -105,5 +112,13 @@ with_gateway_settings! { with_storage_settings! {
         #[arg(skip)]
         #[serde(skip)]
         pub(super) has_minio_identity: bool,
+        /// What a store that has not served yet is to keep of MinIO's settings.
+        #[arg(skip)]
+        #[serde(skip)]
+        pub(super) inheritance: Option<Inheritance>,
+        /// The parity that MinIO's settings choose, if this start needs it.
+        #[arg(skip)]
+        #[serde(skip)]
+        pub(super) minio_parity: Option<usize>,
     }
 }}

@@ -84,11 +84,7 @@ impl Store {
     pub(super) fn shares_a_device(&self) -> Option<bool> {
         let mut present = self.kept.disk.clone();
         present.retain(|disk| !self.awaited.contains(disk));
-        let found = probe::each(&present, |disk| Hardware::of(disk).devices);
-        let found = Vec::from_iter(found.into_iter().map(Option::unwrap_or_default));
-        let mut seen = BTreeSet::new();
-        let is_shared = found.iter().flatten().any(|device| !seen.insert(device));
-        (is_shared || !found.iter().any(BTreeSet::is_empty)).then_some(is_shared)
+        share_a_device(&present)
     }
 
     /// How many of its disks get no data.
@@ -114,6 +110,15 @@ impl Store {
         }
         folder::write_json(&path, &self.kept, Secrecy::Plain)
     }
+}
+
+/// Whether two of these folders are on one device. `None` if the system does not say. Blocks.
+pub(super) fn share_a_device(folders: &[PathBuf]) -> Option<bool> {
+    let found = probe::each(folders, |folder| Hardware::of(folder).devices);
+    let found = Vec::from_iter(found.into_iter().map(Option::unwrap_or_default));
+    let mut seen = BTreeSet::new();
+    let is_shared = found.iter().flatten().any(|device| !seen.insert(device));
+    (is_shared || !found.iter().any(BTreeSet::is_empty)).then_some(is_shared)
 }
 
 /// The store's own folder, and those of its disks, by the folders of `--data`.

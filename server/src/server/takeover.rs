@@ -3,12 +3,14 @@
 //! Only the clean-up changes MinIO's files. docs/internals/design/takeover.md has the rules.
 
 mod changed;
+mod checkpoint;
 mod clean_up;
 mod copy;
 mod decision;
 mod files;
 mod record;
 mod room;
+mod running;
 mod survey;
 
 pub use decision::Task;
@@ -18,23 +20,31 @@ use super::ServerArgs;
 use super::folders::{around, locate_store, nested};
 use crate::failure::{FAILED, Failure, INCOMPLETE};
 use crate::folder::{self, first_key, probe, remembered_path};
-use crate::input::text::boolean;
+use crate::listen::AdminListener;
 use crate::settings::minio_variables::MinioVariables;
 use crate::settings::{absolute, whole_folders};
 use crate::startup::Process;
+use checkpoint::Checkpoint;
 use decision::{Action, Facts, Found, decide};
 use record::{Stage, TakeoverRecord};
 use ringfort_control::file::FolderLock;
 use ringfort_gateway::Gateway;
+use ringfort_minio::stored::inherited_settings;
 use ringfort_minio_volume::{Drive, KmsKey, LocalDrive, Volume};
 use ringfort_wire::blocking::spawn_blocking;
+use ringfort_wire::environment::Environment;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 use survey::Survey;
+use tokio::time::Instant;
 use twox_hash::XxHash64;
 
 const FORMAT_FILE: &str = ".minio.sys/format.json";
+/// A survey is first saved after the shorter time. The time then doubles, up to the longer one.
+const SAVE_AFTER: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(5)];
 
 /// What this start does about MinIO's files.
 pub(super) struct Takeover {
@@ -51,7 +61,12 @@ pub(super) struct Takeover {
     /// The value of `MINIO_KMS_SECRET_KEY`.
     kms_key: Option<String>,
     root_user: String,
-    /// Empty until [`Self::examine`] has run.
+    /// When this start began.
+    started_ms: u64,
+    /// The folder of the store's own files. It is empty until [`Self::examine`] has run, like the next two fields.
+    home: PathBuf,
+    /// MinIO's traces from before the survey.
+    traces: Vec<Option<Duration>>,
     survey: Survey,
 }
 
@@ -107,6 +122,9 @@ impl Takeover {
             record,
             kms_key: None,
             root_user: String::new(),
+            started_ms: Environment::os().now_ms(),
+            home: PathBuf::new(),
+            traces: Vec::new(),
             survey: Survey::default(),
         };
         if takeover.is_active() {
@@ -153,47 +171,85 @@ impl Takeover {
     }
 
     /// Walks the volume before any disk opens. Refuses one that has changed or does not fit, and gives a new store its code.
-    pub(super) async fn examine(&mut self, home: &Path) -> Result<(), Failure> {
+    pub(super) async fn examine(
+        &mut self,
+        home: &Path,
+        admin: &AdminListener,
+    ) -> Result<(), Failure> {
+        home.clone_into(&mut self.home);
+        self.traces = running::traces(&self.drives);
+        if self.action == Action::CleanUp {
+            running::check_stopped(&self.drives, &home.join(RECORD_FILE)).await?;
+        }
         if self.record.stage == Stage::Emptying {
             return Ok(());
         }
+
         tracing::info!(phase = "scanning", "reading MinIO's volume");
-        match self.survey().await {
-            Ok(survey) => self.survey = survey,
-            // The empty survey matches no fingerprint.
-            Err(why) if self.action == Action::Compare => tracing::error!("{why}"),
-            Err(why) => return Err(why),
-        }
-        let now = self.survey.fingerprint;
-        if self.record.is_outdated_by(now) {
-            let spare = changed::unused_name(&self.folders);
-            let why = changed::explain(&self.record, &self.survey, &spare);
-            if self.action != Action::Compare {
-                return Err(Failure::failed(why));
+        // The clean-up trusts nothing that an earlier process has seen.
+        let saved_as = (self.action != Action::CleanUp).then_some((checkpoint::FIRST, admin));
+        let survey = match self.survey(saved_as).await {
+            Err(why) if self.action == Action::Compare => {
+                tracing::error!("{why}");
+                // The empty survey matches no fingerprint.
+                Ok(Survey::default())
             }
-            let question = format!("{why}. To serve the store as it is");
-            self.require_consent(&format!("{} {}", now.objects, now.settings), &question)?;
+            survey => survey,
+        };
+        let judged = survey.and_then(|survey| self.judge(survey, home));
+        // After a refusal, the operator may mend any file.
+        if judged.is_err() || !self.is_incomplete() {
+            checkpoint::forget(home);
+        }
+        judged
+    }
+
+    fn judge(&mut self, survey: Survey, home: &Path) -> Result<(), Failure> {
+        self.survey = survey;
+        if self.record.is_outdated_by(&self.survey) {
+            self.confirm_own_state()?;
+        } else if self.action == Action::Compare && self.record.meanings.is_none() {
+            // With the meanings, the record outlasts a visit to MinIO that changes only dates.
+            if let Err(why) = self.enter(Stage::Complete) {
+                tracing::warn!("{why}");
+            }
         }
         // Creating the first key would wait for room for ever.
         if self.is_incomplete() && !first_key::is_made(home)? {
             if let Some(why) = self.survey.key_error.take() {
                 let question =
                     format!("{why}. Set MINIO_KMS_SECRET_KEY as MinIO had it. If that key is lost");
-                self.require_consent(&why.to_string(), &question)?;
+                self.require_consent(&why, &question)?;
             }
-            room::plan(&self.survey, &self.folders, &mut self.args)?;
+            self.plan_redundancy()?;
+            room::check(&self.survey, &self.folders, &self.args)?;
         }
         if self.args.task == Task::DryRun {
-            let room = room::plan(
-                &Survey::default(),
-                &[home.into()],
-                &mut ServerArgs::default(),
-            );
+            let room = room::check(&Survey::default(), &[home.into()], &ServerArgs::default());
             room.map_err(|_| {
                 Failure::failed("the dry run's store has no room: set TMPDIR to a larger volume")
             })?;
         }
         Ok(())
+    }
+
+    /// Asks whether the store's state wins over the changes that MinIO has made since.
+    fn confirm_own_state(&self) -> Result<(), Failure> {
+        let spare = changed::unused_name(&self.folders);
+        let why = changed::explain(&self.record, &self.survey, &spare);
+        if self.record.stage != Stage::Complete {
+            return Err(Failure::failed(why));
+        }
+        // Release 0.6.0 asked with this subject, and only about serving.
+        let now = self.survey.fingerprint;
+        let earlier = self.require_consent(&format!("{} {}", now.objects, now.settings), "");
+        if self.action == Action::Compare && earlier.is_ok() {
+            return Ok(());
+        }
+        let question = format!(
+            "{why}. To keep the store as it is, and let the clean-up drop those changes, except for MinIO's newer objects"
+        );
+        self.require_consent(&format!("{:?}", self.survey.meanings), &question)
     }
 
     /// Copies the volume into the running store, or cleans it up.
@@ -220,32 +276,33 @@ impl Takeover {
     fn check_source(&mut self, mut variables: MinioVariables) -> Result<(), Failure> {
         let volume = self.open()?;
         let root = variables.take_root_key()?.ok_or_else(|| {
-            Failure::usage("the takeover needs MINIO_ROOT_USER and MINIO_ROOT_PASSWORD as MinIO had them. Its default for both is minioadmin")
+            Failure::usage("the takeover needs MINIO_ROOT_USER and MINIO_ROOT_PASSWORD as MinIO had them. Its default for both is minioadmin, and Bitnami's is minio and miniosecret")
         })?;
         self.root_user = root.access_key;
 
-        let root_access = variables.take("MINIO_API_ROOT_ACCESS");
-        let absent = volume.absent_drives();
-        let drives = format!(
-            "{absent} of MinIO's {} drives are absent: mount and name them all, if you can",
-            volume.width
+        let (absent, width) = (volume.absent_drives(), volume.width);
+        let doubt = format!(
+            "{absent} of MinIO's {width} drives are absent: mount and name them all, if you can"
         );
-        let doubts = [
-            (absent > 0, drives.as_str()),
-            (
-                volume.width > 1 && self.folders.len() < 3,
-                "with fewer than three folders, the store survives the loss of no disk",
-            ),
-            (
-                root_access.is_some_and(|it| boolean(&it) != "true"),
-                "MINIO_API_ROOT_ACCESS has no effect here, so the root key will work",
-            ),
-            (
-                variables.has("MINIO_POLICY_PLUGIN_") || variables.has("MINIO_POLICY_OPA_"),
-                "the plugin in MINIO_POLICY_… is not asked here, so users get all that their policies allow",
-            ),
-        ];
-        let doubts: Vec<_> = doubts.iter().filter(|it| it.0).map(|it| it.1).collect();
+        self.confirm(Vec::from_iter((absent > 0).then_some(doubt)))
+    }
+
+    /// The settings on MinIO's volume that the store follows, if this start copies it. Blocks.
+    pub(super) fn stored_settings(&self) -> Result<BTreeMap<String, String>, Failure> {
+        if !self.is_incomplete() {
+            return Ok(BTreeMap::new());
+        }
+        // The survey refuses a wrong key, and the import asks about a document that cannot be read.
+        let read = self.open()?.document("config/config.json");
+        let document = read.map_err(|why| why.to_string()).transpose();
+        Ok(document
+            .as_ref()
+            .map(inherited_settings)
+            .unwrap_or_default())
+    }
+
+    /// Asks about all `doubts` in one question, if there are any.
+    pub(super) fn confirm(&self, doubts: Vec<String>) -> Result<(), Failure> {
         match doubts.join("; ") {
             none if none.is_empty() => Ok(()),
             all => self.require_consent(&all, &format!("{all}. To go on anyway")),
@@ -271,15 +328,61 @@ impl Takeover {
             .map_err(unreadable)
     }
 
-    async fn survey(&self) -> Result<Survey, Failure> {
-        let (volume, checks_key) = (self.open()?, self.is_incomplete());
-        let survey = spawn_blocking(move || Survey::of(&volume, checks_key)).await;
+    /// Walks the volume. With the name of a checkpoint, continues an earlier start's walk, and shows the progress on the admin port.
+    async fn survey(&self, saved_as: Option<(&str, &AdminListener)>) -> Result<Survey, Failure> {
+        let (volume, is_for_copy) = (self.open()?, self.is_incomplete());
+        let saved_as = saved_as.map(|(name, admin)| {
+            let attempt_ms = (name == checkpoint::LAST).then_some(self.survey.started_ms);
+            let drives = format!("{:?}", self.drives);
+            let conditions = (
+                &self.traces,
+                drives,
+                &self.kms_key,
+                &self.root_user,
+                attempt_ms,
+            );
+            (
+                Checkpoint::new(self.home.join(name), &conditions),
+                admin.clone(),
+            )
+        });
+        let loaded = saved_as.as_ref().and_then(|it| it.0.load());
+        let mut survey = loaded.unwrap_or_else(|| Survey {
+            started_ms: Environment::os().now_ms(),
+            ..Survey::default()
+        });
+        let walk = move || {
+            let [mut pause, pause_max] = SAVE_AFTER;
+            let mut due = Instant::now() + pause;
+            survey.complete(&volume, is_for_copy, |survey| {
+                if let Some((checkpoint, admin)) =
+                    saved_as.as_ref().filter(|_| Instant::now() >= due)
+                {
+                    checkpoint.save(survey);
+                    admin.advances("reading MinIO's volume");
+                    pause = pause_max.min(pause * 2);
+                    due = Instant::now() + pause;
+                }
+            })?;
+            if let Some((checkpoint, admin)) = saved_as.filter(|_| is_for_copy) {
+                checkpoint.save(&survey);
+                admin.advances("taking over MinIO's volume");
+            }
+            Ok(survey)
+        };
+        let survey = spawn_blocking(walk).await;
         survey.map_err(Failure::failed)?.map_err(unreadable)
     }
 
     fn enter(&mut self, stage: Stage) -> Result<(), Failure> {
+        let taken = self.record.fingerprint;
         self.record.stage = stage;
         self.record.fingerprint = self.survey.fingerprint;
+        self.record.meanings = (stage != Stage::Emptying).then(|| self.survey.meanings.clone());
+        // The clean-up knows by this date what the store has never had.
+        if stage >= Stage::CleaningUp {
+            self.record.fingerprint.newest_ns = taken.newest_ns;
+        }
         let written = self.record.write(&self.folders);
         written.map_err(|why| {
             Failure::failed(format!("{why}. Make room, and start again to continue"))

@@ -3,15 +3,20 @@
 //! The standard output may be a journal, a container's log or a file that others read: keys are shown to a terminal only, and
 //! only if generated here: a user who gave keys has them.
 
+use super::READ_WITHIN;
 use super::store::Store;
 use crate::folder::{self, RootKey};
 use crate::listen::Endpoint;
 use crate::output::print_line;
+use ringfort_admin_api::capacity::CapacityState;
 use ringfort_admin_api::figures::{bytes, quoted};
+use ringfort_admin_server::gather_hardware;
+use ringfort_coordinator::Coordinator;
 use ringfort_ring::layout::{DiskEntry, Layout};
 use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
 use std::path::Path;
+use tokio::time::timeout;
 
 /// How the server has come up.
 pub(super) struct StartupSummary<'a> {
@@ -28,6 +33,24 @@ pub(super) struct StartupSummary<'a> {
     pub(super) why_unready: Option<String>,
     /// How many replicas each object has, and where.
     pub(super) replicas: Option<String>,
+    /// What can fail, if the store has a code.
+    pub(super) failures: Option<String>,
+}
+
+/// What a store with a code survives. The code alone would suggest too much, because its rows may survive less.
+pub(super) async fn failures(coordinator: &Coordinator) -> Option<String> {
+    let layout = coordinator
+        .layout()
+        .filter(|it| it.standard_code().is_some())?;
+    Some(
+        match timeout(READ_WITHIN, gather_hardware(coordinator)).await {
+            Ok(hardware) => {
+                let can_fail = CapacityState::on_hardware(&layout, &hardware).weakest();
+                format!("while all disks are up: {can_fail}")
+            }
+            Err(_) => "see `ringfort status`".to_owned(),
+        },
+    )
 }
 
 /// How many replicas of each object a layout has, and where. `store`: that of the process, if it has one.
@@ -130,6 +153,8 @@ fn welcome(up: &StartupSummary<'_>, is_terminal: bool) -> String {
     };
     let replicas = up.replicas.as_ref();
     let replicas = replicas.map_or_else(String::new, |said| format!("\n  replicas      {said}"));
+    let failures = up.failures.as_ref();
+    let failures = failures.map_or_else(String::new, |said| format!("\n  failures      {said}"));
     let lines = match drawn {
         Some(key) if is_terminal => lines_to_copy(key, up.endpoint, region),
         Some(_) if up.has_key_file => exports_from_file(up.data, up.endpoint, region),
@@ -150,7 +175,7 @@ Ringfort {release} {state}.
   region        {region}
   console       {admin}/console/
   admin API     {admin}   (token in {data}/admin-token)
-  data          {data}{replicas}{authority}
+  data          {data}{replicas}{failures}{authority}
 {lines}
 State of the cluster:  ringfort status --data {data} --admin-endpoint {admin}
 ",
@@ -231,6 +256,7 @@ mod tests {
             full_below: None,
             why_unready: None,
             replicas: None,
+            failures: None,
         };
         welcome(&up, is_terminal)
     }
@@ -247,6 +273,7 @@ mod tests {
             full_below: Some(1 << 30),
             why_unready: None,
             replicas: Some("1 of each object, on one disk".to_owned()),
+            failures: None,
         };
         let text = welcome(&up, false);
         assert!(

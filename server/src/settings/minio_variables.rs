@@ -4,6 +4,7 @@ use crate::failure::Failure;
 use crate::input::text::{self, boolean};
 use crate::secrets::{self, GivenKeys};
 use ringfort_catalog::{check_key_id, check_key_secret};
+use ringfort_minio::settings::{Class, classify};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -19,30 +20,15 @@ const ROOT_KEYS: [(&str, &str); 2] = [
     ("MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"),
 ];
 
-/// What to use instead, by the beginning of a variable's name.
-const ADVICE: [(&str, &str); 11] = [
-    ("MINIO_AUDIT", ": see --audit-target"),
-    ("MINIO_API_CORS", ": see --cors-origin"),
-    ("MINIO_BROWSER", ": the console is always on the admin port"),
-    ("MINIO_DOMAIN", ": see --base-domain"),
-    ("MINIO_IDENTITY_LDAP", ": see --ldap-url"),
-    (
-        "MINIO_IDENTITY_OPENID_ROLE_POLICY",
-        ": see --oidc-issuer and `ringfort role create`",
-    ),
-    ("MINIO_IDENTITY_OPENID", ": see --oidc-issuer"),
-    ("MINIO_KMS", ": see --kms-key-file and --default-encryption"),
-    (
-        "MINIO_PROMETHEUS",
-        ": metrics are at /metrics on the admin port",
-    ),
-    ("MINIO_REGION", ": see --region"),
-    ("MINIO_STORAGE_CLASS", ": see `ringfort layout`"),
-];
-
 /// The variables that have a value, and that nobody has taken yet.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct MinioVariables(BTreeMap<String, String>);
+
+impl From<BTreeMap<String, String>> for MinioVariables {
+    fn from(variables: BTreeMap<String, String>) -> Self {
+        Self(variables)
+    }
+}
 
 impl MinioVariables {
     pub(crate) fn of_process() -> Self {
@@ -121,6 +107,11 @@ impl MinioVariables {
     pub(crate) fn suffixes(&self, beginning: &str) -> Vec<String> {
         let rests = self.0.keys().filter_map(|it| it.strip_prefix(beginning));
         rests.map(str::to_owned).collect()
+    }
+
+    /// The value of a variable, which stays unused.
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
     }
 
     pub(crate) fn take(&mut self, name: &str) -> Option<String> {
@@ -240,14 +231,23 @@ impl MinioVariables {
         Ok(Some(secret))
     }
 
+    /// The variables that are left, each with its class, and what its loss means or what to use instead.
+    pub(crate) fn classified(&self) -> impl Iterator<Item = (&str, Class, &'static str)> {
+        self.0.iter().map(|(name, value)| {
+            let (class, text) = match boolean(value) {
+                "true" => classify(name, "on"),
+                "false" => classify(name, "off"),
+                other => classify(name, other),
+            };
+            (name.as_str(), class, text)
+        })
+    }
+
     /// Names the variables that are left, but never their values.
     pub(crate) fn warn_of_unused(&self) {
-        for name in self.0.keys() {
-            let advice = ADVICE
-                .iter()
-                .find(|(beginning, _)| name.starts_with(beginning))
-                .map_or("", |(_, advice)| advice);
-            tracing::warn!("ignoring {name}, which has no effect here{advice}");
+        for (name, _, text) in self.classified() {
+            let colon = if text.is_empty() { "" } else { ": " };
+            tracing::warn!("ignoring {name}, which has no effect here{colon}{text}");
         }
     }
 }

@@ -9,6 +9,14 @@ function canFail({ disks, nodes, zones, partitions_unavailable }: Received<"Faul
   return domains.filter(Boolean).join(" or ");
 }
 
+/** An object needs both its body and its name, so it survives only what both do. */
+const least = (body: Received<"FaultTolerance">, name: Received<"FaultTolerance">) => ({
+  disks: Math.min(body.disks, name.disks),
+  nodes: Math.min(body.nodes, name.nodes),
+  zones: Math.min(body.zones, name.zones),
+  partitions_unavailable: Math.max(body.partitions_unavailable, name.partitions_unavailable),
+});
+
 const room = (size: number | null) => (size === null ? "Unknown" : bytes(size));
 
 /** A plan knows only what would fit on empty disks. The status knows their free space. */
@@ -17,7 +25,7 @@ export function CapacityTable({ capacity, isPlanned }: { capacity: Received<"Cap
     name: storage.class === "STANDARD" ? "Objects" : `Objects in ${storage.class}`,
     scheme: storage.code ? `Code ${storage.code}` : count(storage.members, "replica"),
     room: storage.is_current ? room(isPlanned ? storage.usable_bytes : storage.free_bytes) : "Earlier objects only",
-    tolerance: storage.can_fail,
+    tolerance: least(storage.can_fail, capacity.rows),
   }));
   const rows = [...bodies, { name: "Names and small objects", scheme: "Replicas", room: "", tolerance: capacity.rows }];
   return (

@@ -51,6 +51,7 @@ const TITLES: Record<string, string> = {
   "seal-credentials": "Encrypting stored secrets",
   site: "Keeping the paired site up to date",
   "snapshot-schedule": "Taking scheduled snapshots",
+  "stale-uploads": "Removing abandoned uploads",
   "store-horizons": "Recording how far deletions are collected",
   sweep: "Comparing replicas",
   tiers: "Moving objects to tiers",

@@ -7,7 +7,8 @@ use ringfort_wire::message::ListHardwareRequest;
 use std::collections::BTreeMap;
 
 /// Returns the reports of the nodes that answer. Release 0.6.0 refuses the request.
-pub(crate) async fn gather(coordinator: &Coordinator) -> BTreeMap<DiskId, DiskHardware> {
+#[ringfort_wire::task::boxed]
+pub async fn gather(coordinator: &Coordinator) -> BTreeMap<DiskId, DiskHardware> {
     let replies = coordinator.ask_all_nodes(&ListHardwareRequest {}).await;
     let answered = replies.into_iter().filter_map(|(_, reply)| reply.ok());
     let reports = answered.flat_map(|reply| reply.disks).map(|it| {

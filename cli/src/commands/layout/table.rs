@@ -69,7 +69,7 @@ pub(crate) fn print_capacity(capacity: &CapacityState) {
         outln!(
             "bodies      {}, {scheme}: {usable}; {}",
             storage.class,
-            storage.can_fail
+            capacity.of_objects(storage)
         );
     }
     if !capacity.bodies.is_empty() {

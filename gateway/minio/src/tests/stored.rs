@@ -5,7 +5,7 @@ use super::people::{Company, STAFF};
 use super::policies::statement;
 use super::skipped;
 use crate::apply_identities;
-use crate::stored::{Document, identities, lost_settings};
+use crate::stored::{Document, identities, inherited_settings, lost_settings};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use ringfort_catalog::testing::OneNode;
@@ -173,5 +173,22 @@ fn settings_that_restrict_rights_are_named() {
         ),
         0
     );
+    assert_eq!(lost("api", &[("new_restriction", "on")]), 1);
+    assert_eq!(lost("new_guard", &[("enable", "off"), ("url", "a")]), 0);
+    assert_eq!(lost("api", &[("cors_allow_origin", "https://a.test")]), 0);
     assert_eq!(lost_settings(&Ok(b"[".to_vec())).len(), 1);
+}
+
+#[test]
+fn a_takeover_inherits_neither_secrets_nor_defaults() {
+    let pair = |key: &str, value: &str| json!({"key": key, "value": value});
+    let config = json!({
+        "api": {"_": [pair("cors_allow_origin", "*"), pair("stale_uploads_expiry", "72h")]},
+        "identity_ldap": {"_": [pair("server_addr", "ldap.test"), pair("lookup_bind_password", "hunter2")]},
+    });
+    let inherited = inherited_settings(&Ok(config.to_string().into_bytes()));
+    assert_eq!(
+        json!(inherited),
+        json!({"MINIO_API_STALE_UPLOADS_EXPIRY": "72h"})
+    );
 }

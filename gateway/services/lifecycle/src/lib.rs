@@ -6,11 +6,13 @@ mod job;
 pub mod metrics;
 mod record;
 mod snapshots;
+mod stale_uploads;
 mod survey;
 mod transition;
 
 pub use job::apply_rules;
 pub use snapshots::run_snapshot_schedules;
+pub use stale_uploads::{StaleUploads, abort_stale_uploads};
 pub use survey::{ExpiryCandidate, ExpiryKind, ExpiryScan, Page, ScanCursor};
 pub use transition::run_queued_transition;
 

@@ -7,7 +7,7 @@ use super::changed::AFTER_CLEAN_UP;
 use super::copy::{each_item, log_item};
 use super::files::{empty, prune, prune_inside, remove_inside};
 use super::record::Stage;
-use super::{FORMAT_FILE, Takeover, incomplete};
+use super::{FORMAT_FILE, RECORD_FILE, Takeover, incomplete, running};
 use crate::failure::Failure;
 use ringfort_admin_api::figures::bytes;
 use ringfort_admin_api::import::{ImportItem, ImportSeverity};
@@ -67,9 +67,16 @@ impl Takeover {
                 "the clean-up has stopped, and can be repeated: {why}"
             ))
         };
+        if self.record.stage == Stage::Complete {
+            self.confirm_clean_up(gateway)?;
+        }
         verify(gateway).await.map_err(stopped)?;
         // Verifying may have taken hours.
-        if self.survey().await?.fingerprint != self.survey.fingerprint {
+        running::check_stopped(&self.drives, &self.home.join(RECORD_FILE)).await?;
+        let now = self.survey(None).await?;
+        if now.fingerprint != self.survey.fingerprint
+            || running::traces(&self.drives) != self.traces
+        {
             return Err(Failure::failed(
                 "MinIO's files have changed just now, so nothing is deleted: stop MinIO",
             ));
@@ -165,7 +172,7 @@ impl Takeover {
         bucket: &str,
         spared: &mut Spared,
     ) -> Outcome<()> {
-        // MinIO may have run since an earlier clean-up.
+        // MinIO may have run since the takeover.
         let is_newer = |it: &Version| it.modified_ns > self.record.fingerprint.newest_ns;
         for history in volume.walk(bucket, "", None) {
             let key = &history.key;
@@ -311,7 +318,7 @@ mod tests {
     use super::*;
     use std::time::UNIX_EPOCH;
 
-    /// MinIO holds no lock on its volume. If it was left running, a client can write between the count and the deletion.
+    /// MinIO holds no lock on its volume. If it runs unnoticed, a client can write between the count and the deletion.
     #[test]
     fn a_file_that_was_written_after_the_count_stays() {
         let [old, counted, new] = [1, 2, 3].map(|second| {

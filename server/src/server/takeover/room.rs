@@ -1,12 +1,16 @@
-//! Chooses a new store's erasure code, and checks that its disks have room for the volume.
+//! Chooses a new store's redundancy and compares it with MinIO's, and checks that its disks have room for the volume.
 
+use super::Takeover;
 use super::survey::Survey;
 use crate::failure::Failure;
-use crate::server::ServerArgs;
-use crate::server::manifest::{default_replicas, wanted_code};
+use crate::server::manifest::{wanted_code, wanted_replicas};
+use crate::server::redundancy::{ErasureSet, Survival};
+use crate::server::store::share_a_device;
+use crate::server::{ServerArgs, around};
 use crate::settings::absolute;
 use crate::settings::storage::StorageSettings;
 use ringfort_admin_api::figures::bytes;
+use ringfort_gateway::Gateway;
 use ringfort_ring::code::Code;
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
@@ -17,18 +21,66 @@ pub(super) const ADVICE: &str = "MinIO's files are unchanged. Make room, or moun
 /// A version's records in the log and the index.
 const ROW_BYTES: u64 = 1024;
 
-/// Sets MinIO's code in `args`, unless the operator has chosen the redundancy. Blocks.
-pub(super) fn plan(
+impl Takeover {
+    /// Gives the new store MinIO's redundancy, unless the operator has chosen another. Asks if it survives less. Blocks.
+    pub(super) fn plan_redundancy(&mut self) -> Result<(), Failure> {
+        let (set, disks) = (self.erasure_set()?, self.folders.len());
+        set.imitate(disks, &mut self.args);
+        let planned = Survival::planned(disks, &self.args)?;
+        self.confirm_redundancy(set, planned, "To take the volume over anyway")
+    }
+
+    /// Asks again before MinIO's files go, if the store as it is now survives less than they do. Blocks.
+    pub(super) fn confirm_clean_up(&self, gateway: &Gateway) -> Result<(), Failure> {
+        let layout = gateway.coordinator().layout();
+        let survival = layout.as_deref().map(Survival::of).unwrap_or_default();
+        self.confirm_redundancy(
+            self.erasure_set()?,
+            survival,
+            "To delete MinIO's files anyway",
+        )
+    }
+
+    fn confirm_redundancy(
+        &self,
+        set: ErasureSet,
+        mut survival: Survival,
+        step: &str,
+    ) -> Result<(), Failure> {
+        let folders = Vec::from_iter(self.folders.iter().map(|it| around(it)));
+        let mut cause = "";
+        if share_a_device(&folders) == Some(true) && share_a_device(&self.drives) == Some(false) {
+            (survival, cause) = (Survival::default(), ", because its folders share a device");
+        }
+        let Some(shortfall) = set.shortfall(survival) else {
+            return Ok(());
+        };
+        let question = format!("{shortfall}{cause}. {step}");
+        self.require_consent(&question, &question)
+    }
+
+    /// MinIO's set, with the parity of its new objects, or of most versions if that is higher.
+    fn erasure_set(&self) -> Result<ErasureSet, Failure> {
+        let mut set = ErasureSet::new(self.open()?.width, self.args.minio_parity);
+        let usual = self
+            .survey
+            .codes
+            .iter()
+            .max_by_key(|(_, versions)| **versions);
+        set.parity = set.parity.max(usual.map_or(0, |((_, parity), _)| *parity));
+        Ok(set)
+    }
+}
+
+/// Refuses `folders` that lack room for the volume. Blocks.
+pub(super) fn check(
     survey: &Survey,
     folders: &[PathBuf],
-    args: &mut ServerArgs,
+    args: &ServerArgs,
 ) -> Result<(), Failure> {
-    if args.code.is_none() && args.replicas.is_none() {
-        args.code = usual_code(survey, folders.len()).map(|it| it.to_string());
-    }
-    let replicas = args.replicas.unwrap_or(default_replicas(folders.len()));
+    let replicas = wanted_replicas(folders.len(), args)?;
     let share = stored_bytes(survey, replicas, wanted_code(args)?) / folders.len() as u64;
-    let engine = StorageSettings::from(&*args).engine(folders.len());
+    let engine = StorageSettings::from(args).engine(folders.len());
 
     // Several folders may share a file system.
     let mut devices = BTreeMap::new();
@@ -62,12 +114,6 @@ pub(super) fn plan(
     Ok(())
 }
 
-/// The code of most versions, if Ringfort has it, and it fits on the disks.
-fn usual_code(survey: &Survey, disks: usize) -> Option<Code> {
-    let (&(k, m), _) = survey.codes.iter().max_by_key(|(_, versions)| **versions)?;
-    Code::all().find(|it| (it.k(), it.m()) == (k, m) && it.width() <= disks)
-}
-
 /// Estimates what the volume takes on all disks together.
 fn stored_bytes(survey: &Survey, replicas: u8, code: Option<Code>) -> u64 {
     let replicas = u64::from(replicas);
@@ -89,7 +135,6 @@ mod tests {
         Survey {
             total: ImportAmount { versions: 2, bytes },
             small_bytes: 100,
-            codes: [((2, 2), 9), ((3, 1), 1)].into(),
             ..Survey::default()
         }
     }
@@ -103,14 +148,10 @@ mod tests {
     }
 
     #[test]
-    fn several_drives_get_minios_code_and_too_much_is_refused() {
+    fn too_much_is_refused() {
         let top = tempfile::tempdir().unwrap();
-        let folders = ["a", "b", "c", "d"].map(|it| top.path().join(it));
-        for (disks, code) in [(1, None), (3, None), (4, Some("2+2"))] {
-            let mut args = ServerArgs::default();
-            let refusal = plan(&survey(u64::MAX), &folders[..disks], &mut args).unwrap_err();
-            assert!(refusal.message.contains("--takeover-from"), "{refusal}");
-            assert_eq!(args.code.as_deref(), code);
-        }
+        let folders = ["a", "b", "c"].map(|it| top.path().join(it));
+        let refusal = check(&survey(u64::MAX), &folders, &ServerArgs::default()).unwrap_err();
+        assert!(refusal.message.contains("--takeover-from"), "{refusal}");
     }
 }
