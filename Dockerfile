@@ -43,7 +43,7 @@ USER 10001:10001
 WORKDIR /data
 VOLUME /data
 EXPOSE 9000 9001
-HEALTHCHECK --interval=30s --timeout=10s CMD ["/usr/bin/ringfort", "status"]
+HEALTHCHECK --interval=30s --timeout=10s CMD ["/usr/bin/ringfort", "ready", "--or-progress"]
 ENTRYPOINT ["/usr/bin/ringfort"]
 CMD ["server", "--listen", ":9000", "--admin-listen", ":9001"]
 
@@ -57,6 +57,6 @@ ENV RINGFORT_DATA=/data RINGFORT_RUN_AS=10001:10001 MC_CONFIG_DIR=/tmp/.mc
 WORKDIR /data
 VOLUME /data
 EXPOSE 9000 9001
-HEALTHCHECK --interval=30s --timeout=10s CMD ["/usr/bin/ringfort", "status"]
+HEALTHCHECK --interval=30s --timeout=10s CMD ["/usr/bin/ringfort", "ready", "--or-progress"]
 ENTRYPOINT ["/usr/bin/ringfort"]
 CMD ["server", "--listen", ":9000", "--admin-listen", ":9001"]

@@ -1,10 +1,11 @@
 //! The image's `mc`: the commands of the usual set-up scripts, sent to the server of their alias.
 //!
-//! Scripts run again at every start, so each command can be repeated, and waits while the server answers 503. A command that fails
-//! exits with 1, as in the real `mc`. Other commands and flags exit with 2, before anything is sent.
+//! Scripts run again at every start, so a repeated command ends as in the real `mc`. Each waits while the server answers 503, and
+//! exits with 1 if it fails. Other commands and flags exit with 2, before anything is sent.
 
 mod alias;
 mod line;
+mod ls;
 
 use crate::failure::Failure;
 use hyper::Method;
@@ -16,8 +17,9 @@ use serde_json::{Value, json};
 
 pub(crate) use alias::names_another_server;
 
-const UNSUPPORTED: &str = "this image's mc is a stand-in that runs only `alias set`, `config host add`, `ready`, `mb`, `anonymous set`, \
-    `policy set`, `admin user add`, `admin policy create` and `admin policy attach`, with their usual arguments and flags. For more, \
+const UNSUPPORTED: &str = "this image's mc is a stand-in that runs only `alias set`, `config host add`, `ready`, `ls`, `mb`, \
+    `version enable`, `anonymous set`, `admin user add`, `admin user svcacct add`, `admin policy create` and `admin policy attach`, \
+    with their usual arguments and flags. For more, \
     mount the real mc at /usr/local/bin/mc, or declare buckets, users and policies in a file for `ringfort apply`";
 const ACCESS: [&str; 5] = ["download", "none", "private", "public", "upload"];
 
@@ -33,7 +35,19 @@ pub(crate) async fn run(arguments: &[String]) -> Result<(), Failure> {
         }
         ["ready" | "ping", name] => alias::connect(line, name).await.map(drop),
         _ if line.has_unknown_flag() => return Err(Failure::usage(UNSUPPORTED)),
+        [] if line.has("v") => {
+            outln!(
+                "mc version {} (Ringfort's stand-in)",
+                env!("CARGO_PKG_VERSION")
+            );
+            Ok(())
+        }
+        ["ls", target] => ls::run(line, target).await,
         ["mb", _, ..] => make_buckets(line).await,
+        ["version", "enable", target] => enable_versioning(line, target).await,
+        ["admin", "user", "svcacct", "add", name, user] => {
+            add_service_account(line, name, user).await
+        }
         ["anonymous" | "policy", "set", access, target] | ["policy", access, target]
             if ACCESS.contains(&access) =>
         {
@@ -88,17 +102,26 @@ async fn make_bucket(line: &Line<'_>, target: &str) -> Outcome {
     Ok(())
 }
 
+async fn enable_versioning(line: &Line<'_>, target: &str) -> Outcome {
+    let (bucket, _) = bucket_and_prefix(target)?;
+    let store = alias::connect(line, target).await?;
+    store.enable_versioning(bucket).await?;
+    outln!("{target} versioning is enabled");
+    Ok(())
+}
+
 async fn set_access(line: &Line<'_>, access: &str, target: &str) -> Outcome {
     let (bucket, prefix) = bucket_and_prefix(target)?;
-    let store = alias::connect(line, target).await?;
     let grant = ringfort_setup::anonymous_policy(bucket, access);
-    // Current releases of mc ignore `policy set`, so such a script may never have had an effect on these objects.
-    let is_old_grant = line.words[0] == "policy" && grant.is_some();
-    if is_old_grant && !store.list_keys(bucket, "", "").await?.0.is_empty() {
-        errln!("mc: `mc policy` opens only empty buckets. For {bucket}, use `mc anonymous set`");
+    // Current releases of mc ignore `policy set`, so such a script may never have opened anything.
+    if line.words[0] == "policy" && grant.is_some() {
+        errln!(
+            "mc: `mc policy` opens nothing, as in current releases of mc. To open {target}, use `mc anonymous set`"
+        );
         return Ok(());
     }
-    let current = store.bucket_setting(bucket, "policy").await?;
+    let store = alias::connect(line, target).await?;
+    let current = store.minio_policy(bucket).await?;
     let current = current.map_or(Ok(Value::Null), |it| serde_json::from_slice(&it))?;
     let (method, body) = match ringfort_minio::set_anonymous(current, bucket, prefix, grant) {
         Some(policy) => (Method::PUT, policy.to_string().into_bytes()),
@@ -106,11 +129,6 @@ async fn set_access(line: &Line<'_>, access: &str, target: &str) -> Outcome {
     };
     store.send(method, bucket, &[("policy", "")], body).await?;
     outln!("The anonymous rule for {target} is `{access}`. Other rules of the bucket still apply.");
-    if is_old_grant {
-        errln!(
-            "mc: {target} is now OPEN TO EVERYBODY, without a key. Older releases of mc did the same, but current ones ignore `mc policy`. To close it, remove this command, and run `mc anonymous set none {target}`"
-        );
-    }
     Ok(())
 }
 
@@ -120,6 +138,47 @@ async fn add_user(line: &Line<'_>, user: &str, secret: &str) -> Outcome {
     let (path, query) = ("minio/admin/v3/add-user", [("accessKey", user)]);
     store.send(Method::PUT, path, &query, body).await?;
     outln!("The user {user} is ready.");
+    Ok(())
+}
+
+async fn add_service_account(line: &Line<'_>, name: &str, user: &str) -> Outcome {
+    /// Completes a time that ends after the day, the minute or the second.
+    const MIDNIGHT: &str = "0000-00-00T00:00:00Z";
+
+    let mut policy = Value::Null;
+    if !line.value("policy").is_empty() {
+        let text = crate::input::text::read("policy", line.value("policy").as_ref());
+        policy = serde_json::from_str(&text.map_err(|it| it.message)?)?;
+        // The server takes an empty policy for all of the user's rights.
+        policy
+            .pointer("/Statement/0")
+            .ok_or("the policy has no list of statements")?;
+    }
+    let given_or_drawn = |flag, length| {
+        let mut random = vec![0; length];
+        Environment::os().fill(&mut random);
+        let given = Some(line.value(flag).to_owned()).filter(|it| !it.is_empty());
+        given.unwrap_or_else(|| hex::encode_upper(random))
+    };
+    let (id, secret) = (
+        given_or_drawn("access-key", 10),
+        given_or_drawn("secret-key", 20),
+    );
+    let expiry = Some(line.value("expiry")).filter(|it| !it.is_empty());
+    let expiry = expiry.map(|it| [it, MIDNIGHT.get(it.len()..).unwrap_or_default()].concat());
+    let request = json!({
+        "targetUser": user, "accessKey": id, "secretKey": secret, "policy": policy, "expiration": expiry,
+        "name": line.value("name"), "description": line.value("description"),
+    });
+
+    let store = alias::connect(line, name).await?;
+    let (path, body) = (
+        "minio/admin/v3/add-service-account",
+        encrypted(&store, &request)?,
+    );
+    store.send(Method::PUT, path, &[], body).await?;
+    let expiry = expiry.as_deref().unwrap_or("no-expiry");
+    outln!("Access Key: {id}\nSecret Key: {secret}\nExpiration: {expiry}");
     Ok(())
 }
 

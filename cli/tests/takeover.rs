@@ -3,8 +3,9 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "test code")]
 
 use std::fs;
+use std::io::Read as _;
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 const KMS: &str = "MINIO_KMS_SECRET_KEY";
 const KEY: &str = "test:AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=";
@@ -93,7 +94,7 @@ fn the_clean_up_leaves_the_store_and_a_marker() {
 }
 
 #[test]
-fn a_volume_that_has_changed_needs_consent_and_is_not_cleaned_up() {
+fn a_volume_that_has_changed_needs_consent() {
     let mut machine = Machine::with("single");
     machine.run("takeover run new --takeover-from 0", 0, "is complete");
     assert!(!machine.at("0/.ringfort").exists());
@@ -101,14 +102,99 @@ fn a_volume_that_has_changed_needs_consent_and_is_not_cleaned_up() {
         "0/names/a_",
         &fs::read(machine.at("0/names/a0/xl.meta")).unwrap(),
     );
+    machine.run("takeover clean-up new", 4, r#"These differ: ["names/"]"#);
     machine.set(CONSENT, &machine.run("takeover run new", 4, "have changed"));
     machine.run("takeover run new", 0, "is complete");
-    machine.run("takeover clean-up new", 1, "have changed");
 
     fs::remove_dir_all(machine.at("0/.minio.sys/config/iam/users")).unwrap();
-    machine.run("takeover run new", 4, "have changed");
+    machine.run("takeover run new", 4, "iam/users/alice");
     fs::remove_dir_all(machine.at("0")).unwrap();
     machine.run("takeover run new", 0, "");
+}
+
+#[test]
+fn consent_to_the_stores_state_covers_the_clean_up_but_no_newer_object() {
+    let mut machine = Machine::with("single");
+    // The fixture's last write, which MinIO makes only after the takeover here.
+    let newer = fs::read(machine.at("0/locked/key/xl.meta")).unwrap();
+    fs::remove_dir_all(machine.at("0/locked/key")).unwrap();
+    machine.run("takeover run 0", 0, "");
+    machine.overwrite("0/locked/key", &newer);
+    machine.set(CONSENT, &machine.run("takeover run 0", 4, "locked/"));
+    for _ in 0..2 {
+        machine.run("takeover clean-up 0", 4, "never had");
+        assert!(machine.at("0/locked/key/xl.meta").exists() && !machine.at("0/names").exists());
+    }
+}
+
+#[test]
+fn a_record_and_a_consent_of_release_0_6_still_count() {
+    let mut machine = Machine::with("single");
+    machine.run("takeover run 0", 0, "");
+    let path = machine.at("0/.ringfort/takeover.json");
+    let read = || serde_json::from_slice::<serde_json::Value>(&fs::read(&path).unwrap()).unwrap();
+    let (current, mut old) = (read(), read());
+    old.as_object_mut().unwrap().remove("meanings").unwrap();
+    fs::write(&path, old.to_string()).unwrap();
+    machine.run("takeover run 0", 0, "is complete");
+    assert_eq!(read(), current);
+
+    fs::write(&path, old.to_string()).unwrap();
+    fs::remove_dir_all(machine.at("0/.minio.sys/config/iam/users")).unwrap();
+    machine.run("takeover run 0", 4, "only settings");
+    machine.set(CONSENT, "7146f16a7044615f");
+    machine.run("takeover run 0", 0, "is complete");
+    // That release's question did not mention the clean-up.
+    machine.set(
+        CONSENT,
+        &machine.run("takeover clean-up 0", 4, "only settings"),
+    );
+    machine.run("takeover clean-up 0", 0, "are deleted");
+}
+
+#[test]
+fn the_clean_up_refuses_while_minio_runs() {
+    let machine = Machine::with("single");
+    machine.run("takeover run 0", 0, "");
+    // The shell's command line is then like MinIO's. It says that it has started, and ends with its input.
+    fs::write(machine.at("server"), "echo; read line").unwrap();
+    fs::write(machine.at("variables"), "export MINIO_VOLUMES=\"{0...1}\"").unwrap();
+    let absolute = machine.at("0").display().to_string();
+    for (folder, variable, code, says) in [
+        ("0", ("UNUSED", ""), 1, "MinIO still runs"),
+        ("other", ("MINIO_VOLUMES", &absolute), 1, "MinIO still runs"),
+        (
+            "other",
+            ("MINIO_CONFIG_ENV_FILE", "variables"),
+            1,
+            "MinIO still runs",
+        ),
+        ("other", ("UNUSED", "0"), 0, "are deleted"),
+    ] {
+        assert!(machine.at("0/names").exists());
+        let mut minio = Command::new("sh")
+            .args(["server", folder])
+            .envs([variable])
+            .current_dir(&machine.top)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        minio.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+        machine.run("takeover clean-up 0", code, says);
+        minio.wait().unwrap();
+    }
+}
+
+#[test]
+fn a_tiered_body_needs_no_room() {
+    let mut machine = Machine::with("remote");
+    machine.set(
+        CONSENT,
+        &machine.run("takeover run --dry-run 0", 4, "the tier COLD"),
+    );
+    // Only `replicated/marked` counts, with its marker.
+    machine.run("takeover run --dry-run 0", 0, "versions=2 bytes=5");
 }
 
 /// A later release must take the same fingerprint, or its first start would ask for consent. Only a new fixture changes these.

@@ -102,9 +102,23 @@ def test_minio_stays_in_use_while_the_importer_is_killed_twice(minio, target):
         target.run_import("sync")
     change_everything(s3)
     stopped = time.monotonic()
-    finished = target.run_import("finish")
+    finished = target.run_import("finish", codes=(0, 4))
+    # MinIO's last scan may have counted keys that the clients have deleted since.
+    assert all(it["severity"] == "note" or "but counted" in it["message"] for it in finished["items"]), finished
     print(f"{finished['total']['versions']} versions; clients stopped for {time.monotonic() - stopped:.1f} s")
     assert_same(s3, target)
+
+
+def test_minio_that_hides_a_key(minio, target):
+    s3 = minio.client()
+    s3.create_bucket(Bucket="plain")
+    for key in "a", "a/b":
+        s3.put_object(Bucket="plain", Key=key)
+    target.allows_hidden_keys = False
+    assert "--allow-hidden-keys" in str(target.start_import(minio.endpoint, minio)["items"])
+    assert target.run_import("finish", codes=(1,))["state"] == "ready"
+    wait_until(lambda: "but counted 2" in str(target.run_import("sync")["items"]), "MinIO's scan", 180, 5)
+    assert target.run_import("finish", "--allow-hidden-keys", codes=(4,))["state"] == "done"
 
 
 def test_minio_whose_bucket_was_created_again(minio, target):

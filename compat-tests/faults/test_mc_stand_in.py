@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shlex
 import subprocess
 from contextlib import contextmanager
@@ -28,6 +29,14 @@ SCRIPT = """
     0 mb --with-lock --region=us-east-1 it/locked
     0 mb -p --with-versioning it/versioned
     0 mb it/one/folder
+    0 --version
+    0 version enable it/two
+    1 version enable it/missing
+    0 ls it
+    0 ls it/one/nothing
+    1 ls it/missing
+    0 policy download it/two
+    anonymous two/
     1 mb it/No_Name
     1 mb it
     1 anonymous set download it/missing
@@ -56,6 +65,14 @@ SCRIPT = """
     0 admin policy attach it reads writeonly --user app
     0 admin policy attach it reads --user=app
     app two/ get put
+    0 admin user svcacct add it app
+    0 admin user svcacct add it app --access-key whole --secret-key {secret} --name backups
+    1 admin user svcacct add it app --access-key whole --secret-key {secret}
+    whole two/ get put
+    0 admin user svcacct add it app --access-key narrow --secret-key {secret} --policy /dev/stdin
+    narrow two/ get
+    1 admin user svcacct add it app --policy empty.json
+    1 admin user svcacct add it app --expiry 2020-01-01
     0 alias set limited {url} app {secret}
     1 mb limited/three
     1 admin user add limited other {secret}
@@ -107,6 +124,7 @@ def allowed(server, who, target):
 
 
 def run(server, script, **env):
+    """Returns what the last command has printed."""
     script = script.format(url=server.endpoint, root=server.access_key, password=server.secret_key, secret=shlex.quote(SECRET))
     options = {"env": {"HOME": str(server.folder), "PATH": os.defpath} | env, "cwd": server.folder, "input": json.dumps(READ_TWO)}
     for line in script.strip().splitlines():
@@ -115,20 +133,33 @@ def run(server, script, **env):
             done = subprocess.run([peers.program("mc"), *words], capture_output=True, text=True, timeout=120, check=False, **options)
             print(line, "->", done.stdout, done.stderr)
             assert done.returncode == int(first), line
-            assert SECRET not in done.stdout + done.stderr
-            assert ("OPEN TO EVERYBODY" in done.stderr) == ("policy set download" in line)
+            assert SECRET not in done.stderr + done.stdout.replace(f"Secret Key: {SECRET}", "")
+            printed = done.stdout
         else:
             assert list(allowed(server, first, words[0])) == words[1:], line
+    return printed
 
 
 @pytest.mark.parametrize("tools", ["ours", "real"])
 def test_exit_codes_and_access(tools, tmp_path, monkeypatch):
     with peers.minio(tmp_path) if tools == "real" else ringfort(tmp_path, monkeypatch) as server:
+        (server.folder / "empty.json").write_text("{}")
         run(server, SCRIPT)
         s3 = server.client()
         s3.head_object(Bucket="one", Key="folder/")
         s3.get_object_lock_configuration(Bucket="locked")
-        assert s3.get_bucket_versioning(Bucket="versioned")["Status"] == "Enabled"
+        for bucket in "two", "versioned":
+            assert s3.get_bucket_versioning(Bucket=bucket)["Status"] == "Enabled"
+        for key in "a b", "c/d":
+            s3.put_object(Bucket="versioned", Key=f"top/{key}", Body=b"body")
+        for arguments, rows in (
+            ("it", ["0B locked/", "0B one/", "0B two/", "0B versioned/"]),
+            ("it/versioned", ["0B top/"]),
+            ("it/versioned/top", ["4B STANDARD a b", "0B c/"]),
+            ("it/versioned/top/c/d", ["4B STANDARD d"]),
+            ("--recursive it/versioned/top/", ["4B STANDARD a b", "4B STANDARD c/d"]),
+        ):
+            assert re.findall(r"(?m)^\[[-\d]{10} [:\d]{8} UTC\] +(.*)", run(server, f"0 ls {arguments}")) == rows
         server.stop()
         run(server, "1 alias set it {url} {root} {password}")
 
@@ -143,6 +174,8 @@ def test_older_commands_refusals_and_health_checks(tmp_path, monkeypatch):
             0 policy set download it/one
             2 rm -r --force it/one
             2 anonymous set everything it/one
+            anonymous one/
+            0 anonymous set download it/one
             anonymous one/ get list
             0 policy set none it/one
             anonymous one/

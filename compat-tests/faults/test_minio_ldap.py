@@ -281,7 +281,7 @@ def import_from(minio, store, monkeypatch):
     """Returns the report's messages that are no notes, and all of them."""
     monkeypatch.setenv("RINGFORT_SOURCE_SECRET_KEY", minio.secret_key)
     source = (minio.endpoint, "--source-access-key", minio.access_key)
-    items = store.ringfort("import", "start", *source, "--finish", codes=(0, 4), timeout_seconds=300)["items"]
+    items = store.ringfort("import", "start", *source, "--finish", "--allow-hidden-keys", codes=(0, 4), timeout_seconds=300)["items"]
     return [it["message"] for it in items if it["severity"] != "note"], "\n".join(it["message"] for it in items)
 
 

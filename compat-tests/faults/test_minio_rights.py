@@ -182,7 +182,7 @@ def test_no_imported_identity_gains_a_right(tmp_path, monkeypatch, request):
         asked = list(requests(add_objects(minio.client())))
         monkeypatch.setenv("RINGFORT_SOURCE_SECRET_KEY", minio.secret_key)
         source = (minio.endpoint, "--source-access-key", minio.access_key)
-        report = store.start().ringfort("import", "start", *source, "--finish", codes=(4,), timeout_seconds=300)
+        report = store.start().ringfort("import", "start", *source, "--finish", "--allow-hidden-keys", codes=(4,), timeout_seconds=300)
         for name in identities:
             config = {"signature_version": UNSIGNED} if name == "anonymous" else {}
             clients = [s3_client(endpoint, Keys(name, SECRET), **config) for endpoint in (minio.endpoint, f"http://{store.endpoint}")]

@@ -297,7 +297,7 @@ def test_the_first_start_takes_the_admin_token_from_a_file(tmp_path, monkeypatch
     token.write_text("a" * 32)
     store = Store(tmp_path).start()
     try:
-        # The image's health check runs this with the server's variables.
+        # An operator runs this in the container, with the server's variables.
         assert store.ringfort("status")["is_ready"]
         store.stop()
         token.write_text("b" * 32)

@@ -110,7 +110,7 @@ def test_writes_after_going_back_are_refused_and_kept(volume, change):
     assert code == 4 and "MinIO's files have changed" in log, log
     with volume.serving(**consent(log)):
         assert volume.s3.get_object(Bucket="plain", Key="only here")["Body"].read() == b"kept"
-    assert "MinIO's files have changed" in volume.takeover("clean-up", code=1, **consent(log))
+    assert "MinIO's files have changed" in volume.takeover("clean-up", code=4)
     assert volume.minios_files() == files
 
     start_over(volume)

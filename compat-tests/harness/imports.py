@@ -43,7 +43,11 @@ SETTINGS = {
 class Target(Store):
     """A store that imports."""
 
+    allows_hidden_keys = True
+
     def run_import(self, *words: object, codes: Collection[int] = (0,), **env: str) -> Facts:
+        if self.allows_hidden_keys and {"finish", "--finish"} & set(words):
+            words = (*words, "--allow-hidden-keys")
         argv = [self.binary, "import", *map(str, words), "--data", self.data, "--admin-endpoint", f"http://{self.admin}", "--json"]
         done = subprocess.run(argv, env=os.environ | env, capture_output=True, text=True, timeout=3600, check=False)
         assert done.returncode in codes, f"exit code {done.returncode}: {' '.join(done.stdout.split())[:2000]} {done.stderr[-2000:]}"

@@ -142,7 +142,7 @@ def image_config(arch, version, revision, diff_id, is_minimal):
             "StopSignal": "SIGTERM",
             "Labels": labels,
             # Docker's own addition to the format; for `ringfort server`. Others leave it aside.
-            "Healthcheck": {"Test": ["CMD", "/usr/bin/ringfort", "status"], "Interval": 30 * 10**9, "Timeout": 10 * 10**9},
+            "Healthcheck": {"Test": ["CMD", "/usr/bin/ringfort", "ready", "--or-progress"], "Interval": 30 * 10**9, "Timeout": 10 * 10**9},
         },
         "rootfs": {"type": "layers", "diff_ids": [diff_id]},
         "history": [{"created": created, "created_by": "deploy/release.sh"}],

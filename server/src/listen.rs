@@ -11,8 +11,9 @@ use crate::failure::Failure;
 use crate::listen::tls::Tls;
 use crate::machine::MACHINE;
 use crate::metrics::Metrics;
-use axum::http::{Request, StatusCode, header};
-use axum::response::IntoResponse;
+use axum::http::{HeaderValue, Request, StatusCode, header};
+use axum::middleware::map_response;
+use axum::response::{IntoResponse, Response};
 use axum::routing::{any_service, get};
 use axum::{Json, Router};
 use hyper::body::Incoming;
@@ -45,6 +46,11 @@ const CONNECTION_MAX: Duration = Duration::from_secs(120);
 
 /// After an error of accept: out of descriptors, for one; without a pause this would burn a core.
 const PAUSE: Duration = Duration::from_millis(50);
+
+/// Marks the answers of a process that is still starting, but has lately made progress.
+pub const PROGRESS_HEADER: &str = "x-ringfort-progress";
+/// A start that has made no progress for so long counts as stuck.
+const STUCK_AFTER: Duration = Duration::from_secs(120);
 
 /// Binds a listener, saying which flag is wrong if it cannot.
 pub(crate) async fn bind(flag: &str, address: SocketAddr) -> Result<TcpListener, Failure> {
@@ -178,6 +184,7 @@ impl ReservedListener {
 }
 
 /// The admin listener of a process that may be starting yet.
+#[derive(Clone)]
 pub(crate) struct AdminListener {
     routes: watch::Sender<Router>,
 }
@@ -198,6 +205,19 @@ impl AdminListener {
     /// It still does not serve, for this.
     pub(crate) fn waits(&self, reason: &str) {
         drop(self.routes.send_replace(starting(reason)));
+    }
+
+    /// As [`AdminListener::waits`], for long work that has just made progress. Liveness checks pass for a while.
+    pub(crate) fn advances(&self, reason: &str) {
+        let stuck_at = tokio::time::Instant::now() + STUCK_AFTER;
+        let mark = move |mut answer: Response| async move {
+            if tokio::time::Instant::now() < stuck_at {
+                let value = HeaderValue::from_static("true");
+                answer.headers_mut().insert(PROGRESS_HEADER, value);
+            }
+            answer
+        };
+        self.show(starting(reason).layer(map_response(mark)));
     }
 
     /// As [`AdminListener::waits`], but `routes` answers the requests of `unsafe-recover`.
@@ -426,6 +446,26 @@ mod tests {
         admin.show(Router::new().fallback(async || Json(ClusterStatus::default())));
         // The client that asked during the start has waited, and now gets its answer.
         assert_eq!(asked.await.unwrap().unwrap(), ClusterStatus::default());
+    }
+
+    #[tokio::test]
+    async fn progress_counts_only_for_a_while() {
+        let listener = bind("--admin-listen", ANY_PORT).await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let (_stop, stops) = watch::channel(false);
+        let admin = AdminListener::open(listener, None, "reads its disks", stops);
+        let is_advancing = async || {
+            ask(address, "/health/ready")
+                .await
+                .contains(PROGRESS_HEADER)
+        };
+        assert!(!is_advancing().await);
+        admin.advances("copies");
+        assert!(is_advancing().await);
+        tokio::time::pause();
+        tokio::time::advance(STUCK_AFTER).await;
+        tokio::time::resume();
+        assert!(!is_advancing().await);
     }
 
     /// A liveness probe that gets no answer has the process restarted.

@@ -76,6 +76,9 @@ pub(crate) struct PassArgs {
     /// When the buckets open, apply the public policy or ACL that the report names with this code
     #[arg(long, value_name = "CODE", value_delimiter = ',')]
     allow_public: Vec<String>,
+    /// Open the buckets although MinIO may have keys that it does not list. Look for those first
+    #[arg(long)]
+    allow_hidden_keys: bool,
     #[command(flatten)]
     import: ImportArgs,
 }
@@ -104,6 +107,7 @@ pub(crate) async fn run(command: ImportCommand) -> Result<ExitCode, Failure> {
         Start { args, .. } | Sync(args) | Finish { args, .. } => ImportConsent {
             deletions: args.allow_deletions.clone(),
             public: args.allow_public.clone(),
+            allows_hidden_keys: args.allow_hidden_keys,
         },
         List(_) | Show { .. } | Report(_) | Cancel { .. } => ImportConsent::default(),
     };

@@ -7,6 +7,7 @@ use clap::Args;
 use hyper::body::Bytes;
 use ringfort_http_client::{HttpClient as _, Limits, PooledClient, Proxies};
 use ringfort_server::folder::admin_endpoint::AdminEndpoint;
+use ringfort_server::listen::PROGRESS_HEADER;
 use ringfort_server::server::{DEFAULT_DATA, folder_for_commands};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -22,6 +23,9 @@ pub(crate) struct ReadyArgs {
     /// The data folder of the process [default: ./ringfort-data]
     #[arg(long, env = "RINGFORT_DATA", value_delimiter = ',')]
     data: Vec<PathBuf>,
+    /// Also pass while the takeover of MinIO's volume makes progress. For checks that kill a failing container
+    #[arg(long)]
+    or_progress: bool,
 }
 
 pub(crate) async fn run(args: ReadyArgs) -> Result<ExitCode, Failure> {
@@ -42,7 +46,8 @@ pub(crate) async fn run(args: ReadyArgs) -> Result<ExitCode, Failure> {
         .await;
     let answer = answer.map_err(|error| Failure::failed(format!("{url}: {error}")))?;
     outln!("{}", String::from_utf8_lossy(answer.body()).trim_end());
-    Ok(success_if(answer.status().is_success()))
+    let is_advancing = args.or_progress && answer.headers().contains_key(PROGRESS_HEADER);
+    Ok(success_if(answer.status().is_success() || is_advancing))
 }
 
 /// Whether a process has started in the folder that this command asks when it has no flags.

@@ -110,7 +110,14 @@ fn command(words: &[&str]) -> Option<Vec<String>> {
             .iter()
             .any(|port| words.concat().contains(port)),
     };
-    is_health_check.then(|| vec!["ready".to_owned()])
+    // Only these ask whether the server serves. The others ask whether it lives, and a supervisor may kill it for the answer.
+    let asks_readiness = program(name) == "mc"
+        || arguments
+            .iter()
+            .any(|it| it.contains("/minio/health/") && !it.contains("/minio/health/live"));
+    let mut words = vec!["ready".to_owned()];
+    words.extend((!asks_readiness).then(|| "--or-progress".to_owned()));
+    is_health_check.then_some(words)
 }
 
 /// Whether a shell's flags are `-c` and those that change nothing in a plain script, in any order.
@@ -228,11 +235,25 @@ mod tests {
         for check in [
             "mc ready local",
             "mc alias set own http://localhost:9000 $USER $PASSWORD && /usr/bin/mc --insecure ready own",
+            "curl -f http://localhost:9000/minio/health/ready",
+            "curl -f http://localhost:9000/minio/health/cluster",
+        ] {
+            assert_eq!(shell(check).as_deref(), Some("ringfort ready"), "{check}");
+        }
+    }
+
+    #[test]
+    fn liveness_checks_pass_during_a_takeover() {
+        for check in [
             "curl -sf http://minio:9000/minio/health/live > /dev/null 2>&1 || exit 1",
             "curl -f http://localhost:9001/",
             "timeout 5s bash -c ':> /dev/tcp/127.0.0.1/9000' || exit 1",
         ] {
-            assert_eq!(shell(check).as_deref(), Some("ringfort ready"), "{check}");
+            assert_eq!(
+                shell(check).unwrap(),
+                "ringfort ready --or-progress",
+                "{check}"
+            );
         }
     }
 

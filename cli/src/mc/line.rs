@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-const WITH_VALUE: &str = "C api c count g lookup path region u";
+const WITH_VALUE: &str =
+    "C access-key api c count description expiry g lookup name path policy region secret-key u";
 const OF_EVERY_COMMAND: &str = "C disable-pager dp insecure no-color q quiet";
 
 #[derive(Default)]
@@ -26,7 +27,9 @@ impl<'a> Line<'a> {
                 "config-dir" => "C",
                 "group" => "g",
                 "ignore-existing" => "p",
+                "recursive" => "r",
                 "user" => "u",
+                "version" => "v",
                 "with-lock" => "l",
                 name => name,
             };
@@ -49,6 +52,11 @@ impl<'a> Line<'a> {
 
     pub(super) fn has_unknown_flag(&self) -> bool {
         let own = match self.words[..] {
+            [] => "v",
+            ["ls", ..] => "r",
+            ["admin", "user", "svcacct", "add", ..] => {
+                "access-key description expiry name policy secret-key"
+            }
             ["mb", ..] => "l p region with-versioning",
             ["admin", "policy", "attach", ..] => "g u",
             _ => "",

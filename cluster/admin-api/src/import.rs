@@ -94,6 +94,8 @@ pub struct ImportConsent {
     pub deletions: Vec<String>,
     /// Codes of public policies and ACLs.
     pub public: Vec<String>,
+    /// Whether the buckets may open although MinIO may have keys that it does not list.
+    pub allows_hidden_keys: bool,
 }
 
 impl ImportConsent {
@@ -101,9 +103,11 @@ impl ImportConsent {
     #[must_use]
     pub fn query(&self) -> String {
         let mut query = String::new();
+        let hidden_keys = Vec::from_iter(self.allows_hidden_keys.then(|| "true".to_owned()));
         for (name, codes) in [
             ("allow_deletions", &self.deletions),
             ("allow_public", &self.public),
+            ("allow_hidden_keys", &hidden_keys),
         ] {
             if !codes.is_empty() {
                 let separator = if query.is_empty() { '?' } else { '&' };
@@ -122,6 +126,8 @@ pub struct ConsentQuery {
     allow_deletions: Option<String>,
     /// Likewise, the policies and ACLs that may make buckets public.
     allow_public: Option<String>,
+    /// Opens the buckets although MinIO may have keys that it does not list.
+    allow_hidden_keys: Option<bool>,
 }
 
 impl From<ImportConsent> for ConsentQuery {
@@ -130,6 +136,7 @@ impl From<ImportConsent> for ConsentQuery {
         Self {
             allow_deletions: list(consent.deletions),
             allow_public: list(consent.public),
+            allow_hidden_keys: consent.allows_hidden_keys.then_some(true),
         }
     }
 }
@@ -143,6 +150,7 @@ impl From<ConsentQuery> for ImportConsent {
         Self {
             deletions: codes(query.allow_deletions),
             public: codes(query.allow_public),
+            allows_hidden_keys: query.allow_hidden_keys == Some(true),
         }
     }
 }

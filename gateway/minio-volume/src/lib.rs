@@ -17,6 +17,7 @@ mod encryption;
 mod error;
 mod history;
 mod kms;
+mod meaning;
 mod shards;
 mod stream;
 #[cfg(test)]
@@ -31,5 +32,6 @@ pub use drive::{DirEntry, Drive, LocalDrive};
 pub use encryption::Encryption;
 pub use history::{History, Part, Version, meta_path};
 pub use kms::KmsKey;
+pub use meaning::hash_meaning;
 pub use volume::Volume;
 pub use walk::Walk;

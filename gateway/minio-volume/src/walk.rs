@@ -42,6 +42,16 @@ impl Volume {
             steps: BTreeSet::from([(String::new(), Step::ListFolder)]),
         }
     }
+
+    /// The rest of a bucket's walk that has reached `after`. That walk has reported the unreadable folders around this key already.
+    pub fn resume(
+        &self,
+        bucket: &str,
+        after: Option<&str>,
+    ) -> impl Iterator<Item = History> + use<> {
+        self.walk(bucket, "", after)
+            .filter(|it| !it.key.ends_with('\0'))
+    }
 }
 
 impl Iterator for Walk {
@@ -97,6 +107,11 @@ impl Walk {
 
     fn add(&mut self, folder: &str, entry: &DirEntry) {
         let key = [folder, &entry.name].concat();
+        // Nothing at or below this name follows the marker.
+        let is_passed = |after: &String| key < *after && !after.starts_with(&key);
+        if self.after.as_ref().is_some_and(is_passed) {
+            return;
+        }
         if !entry.is_folder {
             let is_minios = !folder.is_empty() && belongs_to_a_key(&entry.name);
             if !is_minios && !FILE_MANAGER_FILES.contains(&entry.name.as_str()) {

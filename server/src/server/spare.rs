@@ -44,7 +44,7 @@ const FILES: &[(&str, Secrecy)] = &[
     ("tls/ca.crt", Secrecy::Plain),
     ("admin-endpoint.json", Secrecy::Plain),
     ("recovery", Secrecy::Plain),
-    (super::takeover::RECORD_FILE, Secrecy::Plain),
+    (super::takeover::RECORD_FILE, Secrecy::Secret),
     ("server.json", Secrecy::Plain),
 ];
 

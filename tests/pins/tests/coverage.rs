@@ -33,6 +33,8 @@ const UNPINNED: &[&str] = &[
     "gateway/s3/src/form/policy.rs",
     // The scratch index, which only the release that wrote it reads.
     "admin/extract/src/index.rs",
+    // The checkpoint of a takeover's survey, likewise.
+    "server/src/server/takeover/survey.rs",
     // Some fields of `StoredId` and `ServerManifest`, which are pinned.
     "server/src/restore/backup.rs NodeIds",
     // Fields of `TakeoverRecord`, which is pinned.

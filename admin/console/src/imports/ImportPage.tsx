@@ -162,8 +162,7 @@ function Afterwards() {
       <p>
         Imported <a href={href(["users"])}>users</a> keep their keys, but MinIO’s root key does not come along. Set up{" "}
         <a href={href(["targets"])}>events</a>, <a href={href(["replication"])}>replication</a> and{" "}
-        <a href={href(["tiers"])}>tiers</a> again. Keep MinIO’s disks until you have looked for hidden keys: it does not
-        list <code>a/b</code> if <code>a</code> exists, so no import finds it.
+        <a href={href(["tiers"])}>tiers</a> again. Copy any hidden keys that you have found in MinIO.
       </p>
     </Card>
   );

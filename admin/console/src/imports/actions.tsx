@@ -14,12 +14,14 @@ const codes = (values: FormValues, name: string) => splitList(values.text(name))
 const consentFlags = (values: FormValues): Flags => ({
   "allow-deletions": codes(values, "deletions"),
   "allow-public": codes(values, "public"),
+  "allow-hidden-keys": values.has("hidden"),
 });
 
 function change(name: string, body: Schemas["ImportAction"], values: FormValues) {
   const query = {
     allow_deletions: codes(values, "deletions").join() || undefined,
     allow_public: codes(values, "public").join() || undefined,
+    allow_hidden_keys: values.has("hidden") || undefined,
   };
   return unwrap(admin.POST("/admin/v1/imports/{name}", { params: { path: { name }, query }, body }));
 }
@@ -52,6 +54,11 @@ export const finishImport = ({ name, source }: Import) =>
     fields: (
       <>
         <Checkbox label={`Nothing writes to ${source} any more`} required />
+        <Checkbox
+          label="I have looked for MinIO’s hidden keys"
+          name="hidden"
+          hint="Only for MinIO. It does not list a/b if a exists, so no import finds it."
+        />
         <MoreOptions>
           {DELETIONS}
           <Field label="Codes that allow public access" name="public" hint="From the report." />

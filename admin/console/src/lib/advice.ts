@@ -86,6 +86,7 @@ const COMMANDS: [pattern: string, place: string][] = [
 const FLAGS: Record<string, string> = {
   "--account": "Into the account",
   "--allow-deletions": "Codes that allow deletions",
+  "--allow-hidden-keys": "I have looked for MinIO’s hidden keys",
   "--allow-public": "Codes that allow public access",
   "--bucket-export": "MinIO’s bucket export",
   "--drain": "Drain",

@@ -3,8 +3,9 @@
 use super::page::decode_key;
 use crate::boxed;
 use crate::request::S3Request;
-use crate::xml::{parse_bool, parse_tree_as, required};
-use crate::{RemoteError, RemoteStore};
+use crate::xml::{parse_bool, parse_time_ms, parse_tree_as, required};
+use crate::{ListedVersion, RemoteError, RemoteStore};
+use std::collections::BTreeMap;
 
 /// Empty pages in a row. A store returns them while it skips deleted keys.
 const EMPTY_PAGES_MAX: usize = 10_000;
@@ -66,5 +67,45 @@ impl RemoteStore {
             }
         }
         Err(RemoteError::protocol("a listing does not end"))
+    }
+
+    /// One page of objects, and of the folders that `delimiter` groups, which have `None`. Also returns the next page's token.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    #[boxed]
+    pub async fn list_page(
+        &self,
+        bucket: &str,
+        (prefix, delimiter): (&str, &str),
+        token: &str,
+    ) -> Result<(BTreeMap<String, Option<ListedVersion>>, Option<String>), RemoteError> {
+        let request = S3Request::bucket(bucket)
+            .query("list-type", "2")
+            .query("encoding-type", "url")
+            .query_if_set("prefix", prefix)
+            .query_if_set("delimiter", delimiter)
+            .query_if_set("continuation-token", token);
+        let parse = |body: bytes::Bytes| parse_tree_as(&body, "ListBucketResult");
+        let page = self.fetch(&request, parse).await?;
+        let mut entries = BTreeMap::new();
+        for folder in page.all("CommonPrefixes") {
+            entries.insert(
+                required(folder, "Prefix", |it| decode_key(&page, it))?,
+                None,
+            );
+        }
+        for entry in page.all("Contents") {
+            let object = ListedVersion {
+                modified_ms: required(entry, "LastModified", parse_time_ms)?,
+                size: required(entry, "Size", |it| it.trim().parse().ok())?,
+                storage_class: entry.text_of("StorageClass").map(str::to_owned),
+                ..ListedVersion::default()
+            };
+            let key = required(entry, "Key", |it| decode_key(&page, it))?;
+            entries.insert(key, Some(object));
+        }
+        let next = page.text_of("NextContinuationToken");
+        Ok((entries, next.filter(|it| *it != token).map(str::to_owned)))
     }
 }

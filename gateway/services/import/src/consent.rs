@@ -15,6 +15,8 @@ use std::fmt;
 
 /// In the job's record: the revision of the pass's report, and its consent.
 const CONSENT: Extension<(u64, Consent)> = Extension::new(ExtensionTag::optional(60));
+/// In the job's record: the revision of the report of the pass that may leave hidden keys behind.
+const HIDDEN_KEYS: Extension<u64> = Extension::new(ExtensionTag::optional(61));
 /// What fits into the record, of each kind.
 const CODES_MAX: usize = 256;
 const CODE_DIGITS: usize = 16;
@@ -22,7 +24,7 @@ const CODE_DIGITS: usize = 16;
 const COUNT_MASK: u64 = (1 << 36) - 1;
 
 #[cfg(test)]
-ringfort_pins::pin!("import-consent", extensions: [CONSENT]);
+ringfort_pins::pin!("import-consent", extensions: [CONSENT, HIDDEN_KEYS]);
 
 /// Stands for one refusal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +57,9 @@ impl fmt::Display for ConsentCode {
 pub(crate) struct Consent {
     pub(crate) deletions: Vec<ConsentCode>,
     pub(crate) public: Vec<ConsentCode>,
+    /// Has an extension of its own.
+    #[serde(skip)]
+    pub(crate) allows_hidden_keys: bool,
 }
 
 impl Consent {
@@ -62,21 +67,31 @@ impl Consent {
         Ok(Self {
             deletions: parse_codes("--allow-deletions", &given.deletions)?,
             public: parse_codes("--allow-public", &given.public)?,
+            allows_hidden_keys: given.allows_hidden_keys,
         })
     }
 
     /// The consent for the job's current pass. The record may still hold that of an earlier pass.
     pub(crate) fn load(job: &Job, extensions: &Extensions) -> Self {
-        match extensions.get(CONSENT) {
+        let codes = match extensions.get(CONSENT) {
             Ok(Some((report, consent))) if report == job.pass.report => consent,
             // A consent that is missing, outdated or unreadable allows nothing, so the report asks the operator again.
             Ok(_) | Err(_) => Self::default(),
+        };
+        let allowed = extensions.get(HIDDEN_KEYS);
+        Self {
+            allows_hidden_keys: allowed.is_ok_and(|it| it == Some(job.pass.report)),
+            ..codes
         }
     }
 
     pub(crate) fn store(&self, job: &Job, extensions: &mut Extensions) {
         let stored = (*self != Self::default()).then(|| (job.pass.report, self.clone()));
         extensions.set(CONSENT, stored.as_ref());
+        extensions.set(
+            HIDDEN_KEYS,
+            self.allows_hidden_keys.then_some(&job.pass.report),
+        );
     }
 }
 
@@ -125,13 +140,17 @@ mod tests {
         let given = |code: &str| ImportConsent {
             deletions: vec![code.to_owned()],
             public: vec![ConsentCode(2).to_string()],
+            allows_hidden_keys: true,
         };
         assert!(Consent::parse(&given("bucket")).is_err());
         let consent = Consent::parse(&given("000000000000012c")).unwrap();
         let (mut job, mut extensions) = (Job::default(), Extensions::new());
         job.pass.report = 7;
         consent.store(&job, &mut extensions);
-        assert_eq!(*extensions, [(60, vec![7, 1, 0xac, 2, 1, 2])]);
+        assert_eq!(
+            *extensions,
+            [(60, vec![7, 1, 0xac, 2, 1, 2]), (61, vec![7])]
+        );
         assert_eq!(Consent::load(&job, &extensions), consent);
         job.pass.report = 8;
         assert_eq!(Consent::load(&job, &extensions), Consent::default());

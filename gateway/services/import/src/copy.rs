@@ -4,6 +4,7 @@ use crate::attributes::{self, NULL_ID};
 use crate::error::{WorkError, has_code};
 use crate::job::Goal;
 use crate::key::KeyTask;
+use crate::progress::item;
 use crate::source::Source;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
@@ -11,9 +12,12 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http::HeaderMap;
 use http::header::CONTENT_TYPE;
 use metrics::counter;
+use ringfort_admin_api::import::ImportSeverity;
 use ringfort_catalog::failure::OperationError;
 use ringfort_kms::{KeyName, KmsError};
-use ringfort_objects::history::{ForeignObject, ForeignPart, ForeignVersion, HistoryHandle};
+use ringfort_objects::history::{
+    AppendError, ForeignObject, ForeignPart, ForeignVersion, HistoryHandle,
+};
 use ringfort_remote::{
     ListedVersion, ObjectBody, ObjectHead, ObjectRef, RemoteError, RemoteStore, is_implied_marker,
 };
@@ -27,6 +31,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const LARGE_BODY_BYTES: u64 = 8 << 20;
 /// How many unused part numbers in a row are tried.
 const PART_GAP_MAX: u32 = 100;
+const MD5_DIGITS: usize = 32;
 const ARCHIVE_CLASSES: [&str; 2] = ["DEEP_ARCHIVE", "GLACIER"];
 
 impl KeyTask {
@@ -65,12 +70,48 @@ impl KeyTask {
                 Err(error) => return Err(error),
             }
         }
-        let (head, body) = self.get(listed, None).await?;
-        let object = self.describe(listed, &head, 0).await?;
-        let parts = stream::iter([Ok(self.meter(head.length, body))]).boxed();
-        let position = history.append_object(version, object, parts).await?;
-        self.note_lost_parts(listed, 0);
-        Ok(position)
+        let (head, mut body) = self.get(listed, None).await?;
+        let mut object = self.describe(listed, &head, 0).await?;
+        loop {
+            let parts = stream::iter([Ok(self.meter(head.length, body))]).boxed();
+            match history.append_object(version, object.clone(), parts).await {
+                Err(error) if self.drop_false_claim(listed, &mut object, &error) => {}
+                appended => {
+                    self.note_lost_parts(listed, 0);
+                    return Ok(appended?);
+                }
+            }
+            body = self.get(listed, None).await?.1;
+        }
+    }
+
+    /// MinIO stores random ETags and wrong checksums, and serves such objects. If other evidence shows that the body is intact, stops
+    /// checking the value that `error` is about. Returns whether the copy should be repeated.
+    pub(crate) fn drop_false_claim(
+        &self,
+        listed: &ListedVersion,
+        object: &mut ForeignObject,
+        error: &AppendError<WorkError>,
+    ) -> bool {
+        let (AppendError::Mismatch(why) | AppendError::Invalid(why)) = error else {
+            return false;
+        };
+        let pass = &self.walk.pass;
+        // Each block on a volume has a hash of its own, and the store checks an ETag before a checksum.
+        let has_block_hashes = pass.job.is_from_volume();
+        let is_md5 = object.etag.len() == MD5_DIGITS && hex::decode(&object.etag).is_ok();
+        let is_intact = has_block_hashes || pass.is_minio() && is_md5 && !object.is_etag_opaque;
+        let message = if why.ends_with("ETag") && has_block_hashes && !object.is_etag_opaque {
+            object.is_etag_opaque = true;
+            "its ETag is no digest of its bytes. They match MinIO's own hashes, so it arrives with that ETag"
+        } else if why.contains("checksum") && is_intact && object.checksum.take().is_some() {
+            "MinIO's checksum does not fit its bytes. They are intact, so it arrives without that checksum"
+        } else {
+            return false;
+        };
+        let note = item(ImportSeverity::Note, message);
+        self.report(listed.version_id.as_deref(), note);
+        true
     }
 
     /// `None`: the source does not serve the parts.

@@ -107,8 +107,13 @@ impl Job {
         matches!(self.phase, Phase::Opening | Phase::Done) && self.goal != Goal::DryRun
     }
 
-    /// Starts this new job, or another pass of `known`. Once that has opened its buckets, it stays as it is.
-    pub(crate) fn start_on_volume(mut self, known: Option<Self>) -> Result<Self, ImportError> {
+    /// Starts this new job, or another pass of `known`. That stays as it is once it has opened its buckets, or if its pass began at
+    /// `attempt_ms` and has met no error.
+    pub(crate) fn start_on_volume(
+        mut self,
+        known: Option<Self>,
+        attempt_ms: Option<u64>,
+    ) -> Result<Self, ImportError> {
         let (goal, now_ms) = (self.goal, self.started_ms);
         match known {
             None => {}
@@ -119,6 +124,9 @@ impl Job {
                 ));
             }
             Some(known) if known.has_opened() => return Ok(known),
+            Some(known) if Some(known.pass.started_ms) == attempt_ms && known.error.is_none() => {
+                return Ok(known);
+            }
             Some(known) => (self.started_ms, self.pass) = (known.started_ms, known.pass),
         }
         self.begin_pass(goal, now_ms)
@@ -399,6 +407,27 @@ mod tests {
         assert_eq!(start(request("b", Goal::Sync, 2), Phase::Ready), None);
         assert_eq!(start(request("a", Goal::DryRun, 2), Phase::Ready), None);
         assert_eq!(start(request("a", Goal::Sync, 0), Phase::Ready), None);
+    }
+
+    #[test]
+    fn only_the_same_attempt_continues_a_pass_over_a_volume() {
+        let new = Job {
+            started_ms: 5,
+            total: Some(ImportAmount::default()),
+            ..request(VOLUME_SCHEME, Goal::Finish { force: false }, 0)
+        };
+        let mut known = new.clone().start_on_volume(None, Some(5)).unwrap();
+        known.advance(6);
+        for (attempt_ms, error, phase) in [
+            (Some(5), None, Phase::Comparing),
+            (Some(5), Some(String::new()), Phase::Copying),
+            (Some(7), None, Phase::Copying),
+            (None, None, Phase::Copying),
+        ] {
+            known.error = error;
+            let started = new.clone().start_on_volume(Some(known.clone()), attempt_ms);
+            assert_eq!(started.unwrap().phase, phase);
+        }
     }
 
     #[test]

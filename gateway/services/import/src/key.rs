@@ -259,7 +259,7 @@ impl KeyTask {
         })
     }
 
-    fn report(&self, id: Option<&str>, item: ImportItem) {
+    pub(crate) fn report(&self, id: Option<&str>, item: ImportItem) {
         if self.walk.pass.is_reported(&item) {
             self.outcome.lock().items.push(ImportItem {
                 key: Some(self.key.clone()),

@@ -86,9 +86,6 @@ impl Pass {
         let usage = self.data_usage().await;
         let cursor = &self.job.cursor;
         let resumed = cursor.bucket.as_ref().map(|it| &it.0);
-        if resumed.is_none() && cursor.after_bucket.is_none() && !names.is_empty() {
-            self.progress.lock().report(self.hidden_keys_item());
-        }
         for name in &names {
             if Some(name) <= cursor.after_bucket.as_ref() || Some(name) < resumed {
                 continue;
@@ -111,11 +108,13 @@ impl Pass {
             progress.report(items);
             progress.job.cursor.after_bucket = progress.job.cursor.bucket.take().map(|it| it.0);
         }
+        let question = self.hidden_keys_item();
         // The consent for a volume is asked before the last phase, and must cover the identities.
         if self.is_last_to_read() || self.job.is_from_volume() && self.job.phase == Phase::Copying {
             self.identities(&source, &names, &mut last_items).await?;
             self.progress.lock().report(last_items);
         }
+        self.progress.lock().report(question);
         Ok(())
     }
 
@@ -211,7 +210,9 @@ impl Pass {
                 };
                 let listed = Arc::clone(&walk).run().await?;
                 items.extend(walk.budget.item(self.job.goal));
-                items.extend(listed.and_then(|keys| usage.check(name.as_str(), keys)));
+                items.extend(
+                    listed.and_then(|keys| usage.check(name.as_str(), keys, self.job.goal)),
+                );
                 self.report_uploads(&name, items).await
             }
             (_, None) => Err(WorkError::Inconsistent(

@@ -4,6 +4,8 @@ use super::record::{Stage, TakeoverRecord};
 use super::survey::Survey;
 use std::path::PathBuf;
 
+const PATHS_SHOWN: usize = 10;
+
 pub(super) const AFTER_CLEAN_UP: &str = "MinIO's files have changed since the clean-up began, so nothing more is deleted. Keep \
     `.ringfort`: it has the only copy of your objects, and the server starts as usual. If clients have written to MinIO since, copy \
     those objects over with an S3 client";
@@ -23,8 +25,15 @@ pub(super) fn explain(record: &TakeoverRecord, now: &Survey, spare: &str) -> Str
     } else {
         "objects were written or deleted there, or cannot be read"
     };
+    let differences = record.differences(now);
+    let shown = Vec::from_iter(differences.iter().take(PATHS_SHOWN));
+    let paths = match differences.len() - shown.len() {
+        _ if shown.is_empty() => String::new(),
+        0 => format!(". These differ: {shown:?}"),
+        more => format!(". These differ: {shown:?}, and {more} more"),
+    };
     format!(
-        "MinIO's files have changed since the takeover: {what}. MinIO has {} versions now, and none that clients wrote to Ringfort. \
+        "MinIO's files have changed since the takeover: {what}{paths}. MinIO has {} versions now, and none that clients wrote to Ringfort. \
          Only if you have checked that it has all you need, rename `.ringfort` to `{spare}` in each folder, keep that, and start again",
         now.total.versions
     )

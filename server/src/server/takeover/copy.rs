@@ -1,8 +1,8 @@
 //! Runs the import of the volume, and tells the operator how it goes.
 
 use super::record::Stage;
-use super::{Takeover, Task, ask};
-use crate::failure::Failure;
+use super::{Takeover, Task, ask, checkpoint};
+use crate::failure::{FAILED, Failure};
 use crate::startup::Process;
 use ringfort_admin_api::figures::{bytes, span};
 use ringfort_admin_api::import::{ImportItem, ImportSeverity, ImportState};
@@ -16,19 +16,41 @@ const POLL_EVERY: Duration = Duration::from_millis(200);
 const LOG_EVERY: Duration = Duration::from_secs(5);
 
 impl Takeover {
-    /// A kill or a signal may end this anywhere: the next start repeats the pass, and keeps what has arrived.
+    /// A kill or a signal may end this anywhere. The next start continues, or repeats the pass if MinIO has run meanwhile.
     pub(super) async fn copy(
         &mut self,
         process: &Process,
         gateway: &Gateway,
     ) -> Result<(), Failure> {
+        let is_resumed = self.survey.started_ms < self.started_ms;
+        let mut copied = self.attempt(process, gateway).await;
+        checkpoint::forget(&self.home);
+        // Another program than MinIO may have changed files that an earlier start had passed.
+        if let Err(why) = &copied
+            && why.code == FAILED
+            && is_resumed
+            && self.record.stage == Stage::Copying
+        {
+            tracing::warn!(%why, "reading all of MinIO's volume again");
+            self.survey = self
+                .survey(Some((checkpoint::FIRST, &process.admin)))
+                .await?;
+            copied = self.attempt(process, gateway).await;
+            checkpoint::forget(&self.home);
+        }
+        copied
+    }
+
+    async fn attempt(&mut self, process: &Process, gateway: &Gateway) -> Result<(), Failure> {
         let import = VolumeImport {
             objects: gateway.objects().clone(),
             people: gateway.identities().people.clone(),
             volume: self.open()?,
             root_user: self.root_user.clone(),
+            is_silo: self.args.takeover_silo == Some(true),
             total: self.survey.total,
             consent: self.args.takeover_consent.join(","),
+            attempt_ms: Some(self.survey.started_ms),
         };
         let is_dry_run = self.args.task == Task::DryRun;
         let outcome = tokio::select! {
@@ -53,7 +75,10 @@ impl Takeover {
             return Ok(());
         }
 
-        if self.survey().await?.fingerprint != self.survey.fingerprint {
+        let last = self
+            .survey(Some((checkpoint::LAST, &process.admin)))
+            .await?;
+        if last.fingerprint != self.survey.fingerprint {
             return Err(Failure::failed(
                 "MinIO's files have changed during the takeover: stop MinIO, and start again",
             ));
@@ -72,13 +97,14 @@ impl Takeover {
 
 /// Writes the progress to the log and the admin port.
 async fn show_progress(process: &Process, gateway: &Gateway) -> Infallible {
-    let mut logged = None;
+    let (mut logged, mut position) = (None, None);
     loop {
         sleep(POLL_EVERY).await;
         // The import itself reports a store that cannot be read.
         let Ok(mut info) = Imports(gateway.catalog()).info(VOLUME_IMPORT).await else {
             continue;
         };
+        let reached = Some((info.state, info.checked, info.copied));
         if info.state == ImportState::Opening {
             info.checked = info.total;
         }
@@ -86,11 +112,12 @@ async fn show_progress(process: &Process, gateway: &Gateway) -> Infallible {
         let versions = format!("{}/{}", info.checked.versions, info.total.versions);
         let bytes = format!("{}/{}", bytes(info.checked.bytes), bytes(info.total.bytes));
         let left = info.eta_s.map_or("unknown".to_owned(), span);
+        if std::mem::replace(&mut position, reached) != reached {
+            let reason = format!("taking over MinIO's volume: {phase}, time left: {left}");
+            process.admin.advances(&reason);
+        }
         if logged.is_none_or(|(state, next)| state != info.state || Instant::now() >= next) {
             tracing::info!(phase, versions, bytes, left, "taking over MinIO's volume");
-            process.admin.waits(&format!(
-                "taking over MinIO's volume: {phase}, time left: {left}"
-            ));
             logged = Some((info.state, Instant::now() + LOG_EVERY));
         }
     }

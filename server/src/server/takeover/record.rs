@@ -1,10 +1,13 @@
 //! `takeover.json`: how far a store's takeover has got. Every disk has a copy, and the furthest one counts.
 
+use super::survey::Survey;
 use crate::failure::Failure;
 use crate::folder::{self, probe};
 use crate::server::folders::{FOLDER, NESTED};
 use ringfort_control::file::Secrecy;
+use ringfort_minio_volume::SYSTEM_BUCKET;
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 pub(in crate::server) const FILE: &str = "takeover.json";
@@ -15,7 +18,12 @@ pub(super) struct TakeoverRecord {
     /// The folders of `--takeover-from`.
     pub(super) from: Vec<PathBuf>,
     pub(super) fingerprint: VolumeFingerprint,
+    /// `None` if release 0.6.0 wrote the record.
+    pub(super) meanings: Option<Meanings>,
 }
+
+/// Hashes of each bucket's objects, and of what each document of settings or identities means, by their paths within a drive.
+pub(super) type Meanings = BTreeMap<String, u64>;
 
 #[cfg(test)]
 ringfort_pins::pin_json!(TakeoverRecord);
@@ -37,7 +45,7 @@ pub(super) enum Stage {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct VolumeFingerprint {
     pub(super) objects: u64,
-    /// With the identities.
+    /// With the identities, byte for byte.
     pub(super) settings: u64,
     /// The date of the newest version.
     pub(super) newest_ns: i64,
@@ -56,19 +64,34 @@ impl TakeoverRecord {
             .transpose()
     }
 
-    /// Writes to every disk that is present. Blocks.
+    /// Writes to every disk that is present. The hashes could confirm a guess of a user's secret. Blocks.
     pub(super) fn write(&self, folders: &[PathBuf]) -> Result<(), Failure> {
         let mut present = homes(folders).into_iter().filter(|it| it.is_dir());
-        present.try_for_each(|it| folder::write_json(&it.join(FILE), self, Secrecy::Plain))
+        present.try_for_each(|it| folder::write_json(&it.join(FILE), self, Secrecy::Secret))
     }
 
     /// Whether the volume has changed in a way that the store can no longer follow.
-    pub(super) fn is_outdated_by(&self, now: VolumeFingerprint) -> bool {
+    pub(super) fn is_outdated_by(&self, now: &Survey) -> bool {
+        let mut differences = self.differences(now).into_iter();
+        let has_other_settings = self.fingerprint.settings != now.fingerprint.settings
+            && (self.meanings.is_none() || differences.any(|it| it.starts_with(SYSTEM_BUCKET)));
         match self.stage {
             Stage::Copying | Stage::Emptying => false,
-            Stage::CleaningUp => self.fingerprint.settings != now.settings,
-            Stage::Opening | Stage::Complete => self.fingerprint != now,
+            Stage::CleaningUp => has_other_settings,
+            Stage::Opening | Stage::Complete => {
+                has_other_settings || self.fingerprint.objects != now.fingerprint.objects
+            }
         }
+    }
+
+    /// The paths whose meaning has changed, as far as the record tells.
+    pub(super) fn differences<'a>(&'a self, now: &'a Survey) -> BTreeSet<&'a str> {
+        let Some(then) = &self.meanings else {
+            return BTreeSet::new();
+        };
+        let paths = then.keys().chain(now.meanings.keys());
+        let changed = paths.filter(|it| then.get(*it) != now.meanings.get(*it));
+        changed.map(String::as_str).collect()
     }
 }
 
@@ -108,10 +131,10 @@ mod tests {
 
     #[test]
     fn a_change_matters_once_no_pass_can_follow_it() {
-        let changes = [(0, 0), (1, 0), (0, 1)].map(|(objects, settings)| VolumeFingerprint {
-            objects,
-            settings,
-            newest_ns: 0,
+        let changes = [(0, 0), (1, 0), (0, 1)].map(|(objects, settings)| {
+            let mut now = Survey::default();
+            (now.fingerprint.objects, now.fingerprint.settings) = (objects, settings);
+            now
         });
         for (stage, expected) in [
             (Stage::Copying, [false, false, false]),
@@ -120,10 +143,22 @@ mod tests {
             (Stage::CleaningUp, [false, false, true]),
         ] {
             assert_eq!(
-                changes.map(|it| at(stage).is_outdated_by(it)),
+                changes.each_ref().map(|it| at(stage).is_outdated_by(it)),
                 expected,
                 "{stage:?}"
             );
+        }
+    }
+
+    #[test]
+    fn a_rewritten_document_counts_only_if_it_means_something_else() {
+        let user = |hash| Meanings::from([(".minio.sys/config/iam/users/app".to_owned(), hash)]);
+        let (mut record, mut now) = (at(Stage::Complete), Survey::default());
+        (record.meanings, now.fingerprint.settings) = (Some(user(1)), 1);
+        for (meanings, is_outdated) in [(user(1), false), (user(2), true), (Meanings::new(), true)]
+        {
+            now.meanings = meanings;
+            assert_eq!(record.is_outdated_by(&now), is_outdated);
         }
     }
 }

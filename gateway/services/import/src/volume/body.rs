@@ -53,20 +53,29 @@ impl KeyTask {
         let mut object = self.describe(listed, &head, count).await?;
         // The cipher authenticates such a body, and its ETag need not be a digest.
         object.is_etag_opaque |= stored.encryption().is_some();
+        // With `--no-compat`, every plain upload has a random ETag of this form. Checking it would copy each of them twice.
+        object.is_etag_opaque |= attributes::part_count(&listed.etag) == 1;
 
-        let parts = stream::iter(0..usize::from(count.max(1))).map(|index| {
+        let read_part = |index: usize| {
             let (range, size) = match count {
                 0 => (0..stored.parts.len(), stored.size),
                 _ => (index..index + 1, stored.parts[index].size),
             };
             let (volume, stored) = (source.volume.clone(), Arc::clone(&stored));
             Ok(self.meter(size, pieces(size, move || volume.read(&stored, range))))
-        });
+        };
         self.note_lost_parts(listed, count);
-        match history.append_object(version, object, parts.boxed()).await {
-            // Files do not change by being read again.
-            Err(AppendError::Mismatch(why)) => Err(WorkError::Rejected(why)),
-            appended => Ok(appended?),
+        loop {
+            let parts = stream::iter(0..usize::from(count.max(1))).map(&read_part);
+            match history
+                .append_object(version, object.clone(), parts.boxed())
+                .await
+            {
+                Err(error) if self.drop_false_claim(listed, &mut object, &error) => {}
+                // Files do not change by being read again.
+                Err(AppendError::Mismatch(why)) => return Err(WorkError::Rejected(why)),
+                appended => return Ok(appended?),
+            }
         }
     }
 }

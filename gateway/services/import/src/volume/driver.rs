@@ -1,24 +1,30 @@
 //! Runs the import of a volume, in the process that was given its folders.
 //!
 //! The job's record names no folder, and has no sealed request. Gateways find their work by those requests, so none takes this job.
-//! Each attempt is a whole pass, because MinIO may have run since the last one. It keeps the versions that have arrived.
+//! Each attempt is a whole pass, which keeps the versions that have arrived. An attempt can outlast its process.
 
 use super::VolumeSource;
 use crate::job::{Goal, Job, Phase, VOLUME_SCHEME};
 use crate::worker::{LEASE, Worker};
-use crate::{ImportError, SourceClient, buckets, record};
+use crate::{ImportError, Imports, SourceClient, buckets, record};
 use ringfort_access::people::People;
 use ringfort_admin_api::import::{ImportAmount, ImportInfo};
 use ringfort_catalog::ROOT_ACCOUNT;
-use ringfort_jobs::LeaseHolder;
+use ringfort_jobs::{LeaseHolder, LeaseTerms};
 use ringfort_minio_volume::Volume;
 use ringfort_objects::Objects;
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The name under which the admin API shows the import of a volume.
 pub const VOLUME_IMPORT: &str = "minio-volume";
+/// Each renewal saves the cursor. A supervisor may kill the process soon after each start.
+const TERMS: LeaseTerms = LeaseTerms {
+    renew_every: Duration::from_millis(100),
+    ..LEASE
+};
 
 /// The import of MinIO's volume. Each method can be cancelled, and repeated after an [`ImportError`].
 pub struct VolumeImport {
@@ -30,10 +36,15 @@ pub struct VolumeImport {
     pub volume: Volume,
     /// MinIO's configured root user. The service accounts of former root users do not arrive.
     pub root_user: String,
+    /// Whether to read the policies as MinIO's fork Silo does.
+    pub is_silo: bool,
     /// What the volume holds, for the estimate of the time left.
     pub total: ImportAmount,
     /// The operator's consent codes, separated by commas.
     pub consent: String,
+    /// When this attempt began. A pass of the same attempt continues at its cursor, so the volume must not have changed since.
+    /// `None` always begins a pass.
+    pub attempt_ms: Option<u64>,
 }
 
 /// How a pass over a volume has ended.
@@ -75,30 +86,48 @@ impl VolumeImport {
         let new = Job {
             source: format!("{VOLUME_SCHEME}{}", self.volume.deployment),
             account: ROOT_ACCOUNT.to_owned(),
-            started_ms: worker.now_ms(),
+            started_ms: self.attempt_ms.unwrap_or(worker.now_ms()),
             total: Some(self.total),
             goal,
             ..Job::default()
         };
-        let start = |known, _: &mut _| new.clone().start_on_volume(known);
+        let start = |known, _: &mut _| new.clone().start_on_volume(known, self.attempt_ms);
         let mut job = record::update(&worker.catalog, VOLUME_IMPORT, start).await?;
 
         let mut missing_consent = None;
         if !job.has_opened() {
             worker.prune(&job).await?;
-            let source = Arc::new(self.read_source().await?);
+            let mut source = self.read_source().await?;
+            source.is_silo = self.is_silo;
+            let source = Arc::new(source);
             worker.volume = Some(Arc::clone(&source));
             self.remove_outdated_buckets(&source).await?;
-            while job.has_work() && missing_consent.is_none() {
+            // The consent also covers what earlier processes have reported in this pass.
+            for page in 0..job.pass.report_pages {
+                for item in Imports(&worker.catalog)
+                    .report(VOLUME_IMPORT, page)
+                    .await?
+                    .items
+                {
+                    source.reported.insert(&item);
+                }
+            }
+            loop {
+                // Ask before the locks, which cannot be undone, and again if applying them has added an item.
+                if !matches!(
+                    job.phase,
+                    Phase::Inspecting | Phase::Copying | Phase::Comparing
+                ) {
+                    missing_consent = source.reported.missing_consent(&job.source, &self.consent);
+                }
+                if !job.has_work() || missing_consent.is_some() {
+                    break;
+                }
                 job = worker.run_alone(&holder, &job).await?;
                 if job.error.is_some() {
                     return Err(ImportError::Conflict(
                         "MinIO's files changed while they were copied: stop MinIO, and start again",
                     ));
-                }
-                // Ask before the locks, which cannot be undone, and again if applying them has added an item.
-                if job.phase != Phase::Comparing {
-                    missing_consent = source.reported.missing_consent(&job.source, &self.consent);
                 }
             }
         }
@@ -116,7 +145,7 @@ impl VolumeImport {
 
     fn worker(&self) -> (Worker, LeaseHolder) {
         let catalog = self.objects.catalog().clone();
-        let holder = LeaseHolder::new(catalog.coordinator().environment(), LEASE);
+        let holder = LeaseHolder::new(catalog.coordinator().environment(), TERMS);
         let worker = Worker {
             name: VOLUME_IMPORT.to_owned(),
             catalog,

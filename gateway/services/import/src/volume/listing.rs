@@ -34,7 +34,7 @@ impl VolumeSource {
         keys: Sender<Result<KeyPair, WorkError>>,
     ) -> Option<()> {
         let volume = self.volume.clone();
-        let walk = volume.walk(bucket, "", after);
+        let walk = volume.resume(bucket, after);
         let mut pairs = walk.map(move |history| describe_key(&volume, history));
         loop {
             let read = move || (Vec::from_iter(pairs.by_ref().take(PAGE_KEYS)), pairs);

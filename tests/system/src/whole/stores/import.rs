@@ -356,6 +356,6 @@ fn consent_to(items: &[ImportItem]) -> ImportConsent {
     };
     ImportConsent {
         deletions: items.iter().filter_map(code).collect(),
-        public: Vec::new(),
+        ..ImportConsent::default()
     }
 }

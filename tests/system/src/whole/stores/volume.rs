@@ -101,6 +101,8 @@ pub struct RecordedVolume {
     pub kms_key: Option<&'static str>,
     /// The operator's consent codes.
     pub consent: String,
+    /// If set, the import continues the pass that began with this value.
+    pub attempt_ms: Option<u64>,
     answers: Vec<RecordedVersion>,
 }
 
@@ -126,6 +128,7 @@ impl RecordedVolume {
             drives: Default::default(),
             kms_key: Some(KMS_KEY),
             consent: String::new(),
+            attempt_ms: None,
             answers: Vec::new(),
         };
         for entry in tar::Archive::new(GzDecoder::new(ARCHIVE)).entries()? {
@@ -186,8 +189,10 @@ impl RecordedVolume {
             people: Arc::clone(&gateway.identities().people),
             volume: volume.map_err(|error| error.to_string())?,
             root_user: "root-user".to_owned(),
+            is_silo: false,
             total: ImportAmount::default(),
             consent: self.consent.clone(),
+            attempt_ms: self.attempt_ms,
         })
     }
 

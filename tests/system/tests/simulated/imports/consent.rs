@@ -22,6 +22,7 @@ impl Stores {
         ImportConsent {
             deletions: codes("--allow-deletions "),
             public: codes("--allow-public "),
+            ..ImportConsent::default()
         }
     }
 

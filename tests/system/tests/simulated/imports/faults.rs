@@ -89,6 +89,44 @@ fn keys_that_minio_counts_but_does_not_list_are_reported() {
 }
 
 #[test]
+fn a_wrong_checksum_is_dropped_only_for_minio_and_its_hidden_keys_need_consent() {
+    on_stores(false, async |stores| {
+        stores.send("PUT /source/x", "1").await;
+        let lie_as = |server: &'static str| {
+            stores.source.misbehave(move |uri, response| {
+                let headers = response.headers_mut();
+                headers.insert("server", server.parse().unwrap());
+                headers.insert("x-amz-checksum-crc64nvme", "AAAAAAAAAAA=".parse().unwrap());
+                if uri.contains("minio/admin") {
+                    *response = error(403, "AccessDenied");
+                }
+            });
+        };
+        lie_as("other");
+        assert_eq!(stores.start().await.failed, 1);
+        lie_as("MinIO");
+        let info = stores.run(FINISH).await;
+        assert_eq!(
+            (info.state, info.copied.versions, info.failed),
+            (ImportState::Ready, 1, 1)
+        );
+        let asked = stores.reported(ImportSeverity::Failed).await;
+        assert!(asked[0].contains("--allow-hidden-keys"), "{asked:?}");
+
+        let consent = ImportConsent {
+            allows_hidden_keys: true,
+            ..ImportConsent::default()
+        };
+        assert_eq!(
+            stores.run_with(FINISH, &consent).await.state,
+            ImportState::Done
+        );
+        stores.source.recover();
+        stores.check_equal().await;
+    });
+}
+
+#[test]
 fn a_corrupt_version_keeps_the_buckets_closed_and_is_later_put_in_its_place() {
     on_stores(true, async |stores| {
         stores.send("PUT /source/a", "first").await;

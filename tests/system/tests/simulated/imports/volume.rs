@@ -114,6 +114,31 @@ fn everything_arrives_although_the_process_dies_in_each_phase() {
 }
 
 #[test]
+fn a_resumed_pass_asks_about_what_an_earlier_process_has_found() {
+    on_volume(async |stores, mut volume| {
+        forbid(&volume, Some("names/d/"));
+        volume.expect_missing("names/d/");
+        let outcome = volume.import(&stores.cluster).unwrap().inspect().await;
+        volume.attempt_ms = Some(1);
+        for (state, bucket) in [
+            (ImportState::Copying, Some("sealed")),
+            (ImportState::Comparing, None),
+        ] {
+            stores.reach(&volume, state, bucket).await;
+            stores.restart_gateways().await;
+        }
+        volume.consent = stores.refuse(&volume).await;
+        assert_eq!(
+            outcome.unwrap().missing_consent,
+            Some(volume.consent.clone())
+        );
+        let info = Imports(&stores.catalog()).info(VOLUME_IMPORT).await;
+        assert_eq!(info.unwrap().pass, 1);
+        stores.complete(&volume).await;
+    });
+}
+
+#[test]
 fn a_full_disk_is_an_error_that_no_consent_covers() {
     on_volume(async |stores, _| {
         let leave_free = |bytes: u64| {
