@@ -5,9 +5,10 @@ use crate::caller::{Caller, token_key};
 use crate::error::ApiError;
 use crate::people::why_paused;
 use axum::http::HeaderMap;
-use ringfort_access::authorization::identity::{self, IdentityDecision, StatementPosition};
+use ringfort_access::authorization::identity::{self, StatementPosition};
 use ringfort_access::authorization::{
-    AccessList, AccessRequest, Decision, Permission, RequestFacts, decide, granted, request_to,
+    AccessList, AccessRequest, Decision, Permission, RequestFacts, decide, granted, judge,
+    request_to,
 };
 use ringfort_admin_api::policy::{
     ExplainRequest, ExplainedStatement, Explanation, PostExplain, PostExplainSelf,
@@ -16,7 +17,7 @@ use ringfort_admin_api::rights::Right;
 use ringfort_catalog::{
     AccessKey, Bucket, CatalogError, IdentityKind, IdentityRef, NamedPolicy, check_key_id,
 };
-use ringfort_policy::{Effect, Policy, Request, Statement, Verdict};
+use ringfort_policy::{Effect, Policy, Request, Statement};
 use ringfort_s3::access_list::allows::is_by_object;
 use ringfort_s3::origin::Origin;
 use ringfort_s3::sigv4::SignatureInfo;
@@ -205,14 +206,15 @@ fn evaluate(
     let asked = request_to(permission, bucket, request.key.as_deref());
     let asked = asked.with(requester, &values);
     let rules = bucket.policy.as_ref().map(|policy| &policy.rules);
+    let (policy, own) = judge(bucket, requester, &asked);
     let is_by_list_of_object =
         bucket.sharing.has_lists() && request.key.is_some() && is_by_object(permission.name());
     let decision = decide(&AccessRequest {
         requester,
         permission,
         bucket,
-        policy: rules.map_or(Verdict::Silent, |rules| rules.judge(&asked)),
-        own: requester.map_or(IdentityDecision::ByRole, |key| identity::ask(key, &asked)),
+        policy,
+        own,
         access_list: &AccessList {
             owner: &bucket.owner,
             granted: if is_by_list_of_object {

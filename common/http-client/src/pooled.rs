@@ -164,7 +164,9 @@ impl PooledClient {
             is_secure: scheme == "https",
         };
         let headers = request.headers_mut();
-        headers.insert(USER_AGENT, HeaderValue::from_static(AGENT));
+        headers
+            .entry(USER_AGENT)
+            .or_insert(HeaderValue::from_static(AGENT));
         // Inside a tunnel, the header would reach the server.
         if !route.is_secure
             && let Some(credentials) = proxy.as_ref().and_then(|it| it.basic_auth())

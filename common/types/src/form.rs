@@ -101,6 +101,10 @@ extension_tags! {
     OBJECT_OWNERSHIP = 1 / 21, Copied;
     /// The policy of a bucket, as it was set.
     BUCKET_POLICY = 1 / 22, Copied;
+    /// The text in MinIO's dialect that a bucket's policy was translated from.
+    BUCKET_POLICY_SOURCE = 7 / 22, Copied;
+    /// Present if Ringfort has turned a bucket's versioning on for a purpose of its own, in an account with MinIO's policies.
+    UNASKED_VERSIONING = 7 / 23, Copied;
     /// The public access block of a bucket.
     PUBLIC_ACCESS_BLOCK = 1 / 23, Copied;
     /// The CORS rules of a bucket.

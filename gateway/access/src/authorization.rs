@@ -9,11 +9,12 @@ mod decision;
 mod granted;
 pub mod identity;
 pub mod minio_users;
+pub mod minio_versions;
 mod permission;
 mod request_keys;
 
 pub use context::{RequestFacts, request_to};
-pub use decision::{AccessList, AccessRequest, Decision, decide};
+pub use decision::{AccessList, AccessRequest, Decision, decide, judge};
 pub use granted::granted;
 pub use permission::{in_snapshot, needed};
 pub use request_keys::{

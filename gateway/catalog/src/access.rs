@@ -6,12 +6,20 @@ use super::bucket_register::{raising, register_name};
 use super::buckets::CreateOutcome;
 use super::error::CatalogError;
 use super::identities::{Identity, bindings};
-use super::model::bucket::{Bucket, BucketPolicy, Sharing};
-use super::record::{BucketRecord, RecordError};
+use super::model::bucket::{Bucket, BucketPolicy, PolicySource, Sharing};
+use super::record::{BucketRecord, RecordError, read_extension};
 use ringfort_policy::Policy;
 use ringfort_s3::names::BucketName;
+use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
+
+/// The hash of a policy's text, and what that text was translated from.
+const SOURCE: Extension<([u8; 32], PolicySource)> =
+    Extension::new(ExtensionTag::BUCKET_POLICY_SOURCE);
+
+#[cfg(test)]
+ringfort_pins::pin!("catalog-policy-source", types: [PolicySource], extensions: [SOURCE]);
 
 impl BucketRecord {
     /// The policy; `None`: there is none.
@@ -30,8 +38,24 @@ impl BucketRecord {
         Ok(Some(BucketPolicy { text, rules }))
     }
 
+    /// What the current policy was translated from.
+    ///
+    /// # Errors
+    /// If it cannot be decoded.
+    pub(super) fn policy_source(&self) -> Result<Option<PolicySource>, RecordError> {
+        let stored = read_extension(&self.extensions, SOURCE, "its policy's source")?;
+        let text = self.extensions.bytes(ExtensionTag::BUCKET_POLICY);
+        let text = String::from_utf8_lossy(text.unwrap_or_default());
+        let current = stored.filter(|(hash, _)| *hash == bindings::hash_of(&text));
+        Ok(current.map(|(_, source)| source))
+    }
+
     /// The record with this policy and its bindings; `None`: without one.
     pub(super) fn with_policy(mut self, policy: Option<&BucketPolicy>) -> Self {
+        if self.extensions.bytes(ExtensionTag::BUCKET_POLICY) != policy.map(|it| it.text.as_bytes())
+        {
+            self.extensions.set(SOURCE, None);
+        }
         match policy {
             Some(policy) => {
                 bindings::write(&mut self.extensions, &policy.text, policy.rules.bindings())
@@ -81,6 +105,31 @@ impl Catalog {
                 .policy()
                 .is_ok_and(|stored| stored.as_ref() == policy);
             Ok((!is_same).then(|| raising(record).with_policy(policy)))
+        })
+        .await
+    }
+
+    /// Replaces a bucket's policy with a translation. The same write stores its source, if the feature level allows that.
+    ///
+    /// # Errors
+    /// As [`Catalog::set_policy`].
+    #[boxed]
+    pub async fn set_translated_policy(
+        &self,
+        bucket: &Bucket,
+        policy: &BucketPolicy,
+        source: &PolicySource,
+    ) -> Result<(), CatalogError> {
+        if self.level() < Some(ExtensionTag::BUCKET_POLICY_SOURCE.level()) {
+            return self.set_policy(bucket, Some(policy)).await;
+        }
+        let stored = (bindings::hash_of(&policy.text), source.clone());
+        self.change_rules(bucket, &|record| {
+            let mut next = raising(record).with_policy(Some(policy));
+            next.extensions.set(SOURCE, Some(&stored));
+            let is_same =
+                next.policy() == record.policy() && next.policy_source() == record.policy_source();
+            Ok((!is_same).then_some(next))
         })
         .await
     }

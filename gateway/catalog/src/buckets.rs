@@ -356,6 +356,8 @@ pub(super) fn to_bucket(name: &BucketName, record: &BucketRecord) -> Result<Buck
         quota: record.quota().map_err(corrupt)?,
         rate_limit: record.rate_limit().map_err(corrupt)?,
         policy: record.policy().map_err(corrupt)?.map(Arc::new),
+        policy_source: record.policy_source().map_err(corrupt)?.map(Arc::new),
+        has_unasked_versions: record.has_unasked_versions(),
         pairing: record.pairing().map_err(corrupt)?,
         has_replicas: record
             .extensions

@@ -97,8 +97,8 @@ pub use key_rules::{check_owner as check_account, check_shown};
 pub use known_secrets::OfferedSecret;
 pub use mirror::{BucketAccess, IdentityRecord, MirrorWrite};
 pub use model::bucket::{
-    Bucket, BucketImport, BucketPairing, BucketPolicy, BucketRole, KeptCopy, RoleState, Sharing,
-    Term,
+    Bucket, BucketImport, BucketPairing, BucketPolicy, BucketRole, KeptCopy, PolicySource,
+    RoleState, Sharing, Term,
 };
 pub use model::dn::{dn_key, dn_name};
 pub use model::feed::{FeedState, LogPosition, Subscription};
@@ -109,7 +109,8 @@ pub use model::key::{
 pub use model::leading_slash::LeadingSlash;
 pub use model::limits::{Quota, RateLimit, SharedLimit};
 pub use model::person::{
-    Confirmation, GroupLink, PERSON_GROUPS_MAX, PERSON_TEXT_BYTES_MAX, Person, Provider, Suspension,
+    Confirmation, GroupLink, PERSON_GROUPS_MAX, PERSON_TEXT_BYTES_MAX, Person, Provider,
+    Suspension, TokenFacts,
 };
 pub use model::protections::{Protections, ProviderSettings};
 pub use model::snapshots::{

@@ -346,7 +346,9 @@ impl Catalog {
         }
         // A record that cannot be decoded would put the bucket out of reach.
         to_bucket(name, &record)?;
-        let body = Some(record::encode(&record).into());
+        let bytes = record::encode(&record);
+        self.check_settings_level(level_of(&bytes).unwrap_or_default())?;
+        let body = Some(bytes.into());
         Ok(MirrorWrite { write, body })
     }
 

@@ -60,7 +60,7 @@ impl Catalog {
             false => None,
         };
         if wanted.is_some() && bucket.versioning != Versioning::Enabled {
-            self.set_versioning(bucket, Versioning::Enabled).await?;
+            self.keep_versions(bucket).await?;
         } else if bucket.snapshots.notes.site_schedule == wanted {
             return Ok(found);
         }

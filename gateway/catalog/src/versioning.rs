@@ -9,8 +9,14 @@ use super::record::{BucketRecord, RecordError};
 use ringfort_s3::switched_off::MFA_DELETE;
 use ringfort_s3::versioning::Versioning;
 use ringfort_s3::xml::read_versioning::VersioningRequest;
+use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
+
+const UNASKED: Extension<()> = Extension::new(ExtensionTag::UNASKED_VERSIONING);
+
+#[cfg(test)]
+ringfort_pins::pin!("catalog-versioning", extensions: [UNASKED]);
 
 impl BucketRecord {
     /// The versioning state stored in the record.
@@ -26,6 +32,10 @@ impl BucketRecord {
                 "its versioning is unknown".to_owned(),
             )),
         }
+    }
+
+    pub(super) fn has_unasked_versions(&self) -> bool {
+        self.extensions.bytes(UNASKED.tag()).is_some()
     }
 
     pub(super) fn with_versioning(mut self, versioning: Versioning) -> Self {
@@ -57,6 +67,36 @@ impl Catalog {
             disables_mfa_delete: false,
         };
         self.configure_versioning(bucket, asked).await
+    }
+
+    /// Turns versioning on because a pair, a link or a schedule needs it. MinIO's policies imply rights to versions, but their
+    /// authors expect a deleted object to be gone. So where such policies may apply, the bucket first records that nobody asked.
+    ///
+    /// # Errors
+    /// As [`Catalog::set_versioning`].
+    #[boxed]
+    pub async fn keep_versions(&self, bucket: &Bucket) -> Result<(), CatalogError> {
+        if bucket.versioning != Versioning::Enabled
+            && self.level() >= Some(UNASKED.tag().level())
+            && self.may_have_minio_policies(bucket).await?
+        {
+            self.set_setting(bucket, UNASKED.tag(), Some(Vec::new()))
+                .await?;
+        }
+        self.set_versioning(bucket, Versioning::Enabled).await
+    }
+
+    /// A site at a lower feature level cannot follow a bucket with that record, so other buckets do without it.
+    async fn may_have_minio_policies(&self, bucket: &Bucket) -> Result<bool, CatalogError> {
+        if bucket.import.is_some() || bucket.policy_source.is_some() {
+            return Ok(true);
+        }
+        for policy in self.managed_policies(&bucket.owner).await? {
+            if policy.is_from_minio()? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Also remembers that MFA delete was switched off. `Unversioned` leaves the state as it is.

@@ -1,13 +1,11 @@
-//! `mc anonymous set`: replaces what a bucket's policy grants to everybody under one prefix, also after an import has translated it.
+//! `mc anonymous set`: replaces what a bucket's policy grants to everybody under one prefix.
 //!
 //! Denials, named principals, other conditions and the objects under other prefixes keep their statements.
 
 use crate::policy::document::{is_everyone, items};
-use crate::policy::{Holder, Translation};
 use serde_json::{Value, json};
 
 const PREFIXES: &str = "/Condition/StringEquals/s3:prefix";
-const CALLER: &str = "/Condition/StringEquals/aws:PrincipalType";
 
 /// Returns the new policy, or `None` if no statement is left. `policy` is null if the bucket has none. `grant` is the policy that
 /// would give the new access to the whole bucket: one statement for the bucket, and one for its objects.
@@ -21,7 +19,6 @@ pub fn set_anonymous(
     let arn = format!("arn:aws:s3:::{bucket}");
     let objects = format!("{arn}/{prefix}*");
     let mut statements = items(&policy["Statement"]).to_vec();
-    let is_imported = statements.iter().any(|it| it.pointer(CALLER).is_some());
 
     revoke(&mut statements, "/Resource", &objects);
     revoke(&mut statements, PREFIXES, prefix);
@@ -42,11 +39,6 @@ pub fn set_anonymous(
             listing["Condition"] = json!({"StringEquals": {"s3:prefix": [prefix]}});
             granted.push(listing);
         }
-    }
-    // An imported policy serves only anonymous requests. A script that runs again must not change that.
-    if is_imported {
-        let plain = json!({"Statement": granted});
-        granted = Translation::new(&plain, Holder::Bucket, "", &mut Vec::new()).statements;
     }
     granted.retain(|it| !statements.contains(it));
     statements.append(&mut granted);
@@ -77,16 +69,13 @@ fn revoke(statements: &mut Vec<Value>, list: &str, item: &str) {
     });
 }
 
-/// Whether a statement allows something to everybody, with no conditions but those that `mc` and the import write.
-fn is_public(statement: &Value) -> bool {
+/// Whether a statement allows something to everybody, with no conditions but those that `mc` writes.
+pub(crate) fn is_public(statement: &Value) -> bool {
     let operators = statement["Condition"].as_object().into_iter().flatten();
     let mut keys = operators.filter_map(|(_, keys)| keys.as_object()).flatten();
     statement["Effect"] == "Allow"
         && is_everyone(&statement["Principal"])
-        && statement
-            .pointer(CALLER)
-            .is_none_or(|it| items(it).contains(&json!("Anonymous")))
-        && keys.all(|(key, _)| key == "s3:prefix" || key == "aws:PrincipalType")
+        && keys.all(|(key, _)| key == "s3:prefix")
 }
 
 #[cfg(test)]
@@ -110,30 +99,12 @@ mod tests {
     }
 
     #[test]
-    fn an_imported_grant_can_be_repeated_and_revoked() {
+    fn a_grant_can_be_repeated_and_revoked() {
         for prefix in ["", "p/", "*"] {
-            let plain = open(Value::Null, prefix);
-            let imported = Translation::new(&plain, Holder::Bucket, "", &mut Vec::new());
-            for before in [plain, policy(&imported.statements)] {
-                assert_eq!(open(before.clone(), prefix), before);
-                assert_eq!(set_anonymous(before, "b", prefix, None), None);
-            }
+            let before = open(Value::Null, prefix);
+            assert_eq!(open(before.clone(), prefix), before);
+            assert_eq!(set_anonymous(before, "b", prefix, None), None);
         }
-    }
-
-    #[test]
-    fn an_imported_grant_can_be_revoked_after_mc_has_rewritten_it() {
-        let mut statements = [
-            allow("s3:GetBucketLocation", "b"),
-            allow("s3:ListBucket", "b"),
-            allow("s3:GetObject", "b/p/*"),
-        ];
-        for it in &mut statements {
-            it["Sid"] = json!("");
-            it["Condition"] = json!({"StringEquals": {"aws:PrincipalType": ["Anonymous"]}});
-        }
-        statements[1]["Condition"]["StringEquals"]["s3:prefix"] = json!(["p/"]);
-        assert_eq!(set_anonymous(policy(&statements), "b", "p/", None), None);
     }
 
     #[test]

@@ -6,7 +6,7 @@ pub(crate) mod element;
 mod lifecycle;
 
 use crate::Omission;
-use ringfort_catalog::{Bucket, BucketPolicy, Catalog, CatalogError, Quota, Sharing};
+use ringfort_catalog::{Bucket, BucketPolicy, Catalog, CatalogError, PolicySource, Quota, Sharing};
 use ringfort_kms::{KeyName, KmsError};
 use ringfort_policy::Effect;
 use ringfort_s3::encryption::BucketEncryption;
@@ -54,6 +54,8 @@ pub type BucketDocuments = BTreeMap<String, Vec<u8>>;
 pub enum Dialect {
     /// As MinIO does.
     Minio,
+    /// As MinIO's fork Silo does.
+    Silo,
     /// As AWS does.
     S3,
 }
@@ -86,6 +88,7 @@ pub struct BucketPlan {
     settings: Vec<(Setting, Option<Vec<u8>>)>,
     sharing: Sharing,
     policy: Option<BucketPolicy>,
+    policy_source: Option<PolicySource>,
     lifecycle: Option<Lifecycle>,
     /// `None`: the source has not told.
     quota: Option<Quota>,
@@ -113,12 +116,24 @@ impl BucketPlan {
         if let Some(encryption) = &mut encryption {
             source.check_key(catalog, encryption).await?;
         }
+        let lock = source.translate("object-lock", object_lock).flatten();
+        let stated = source.translate("versioning", versioning);
+        let versioning = lock
+            .map(|_| Versioning::Enabled)
+            .or(stated)
+            .unwrap_or_default();
+        let of_minio = source.document("policy").filter(|_| dialect != Dialect::S3);
+        let policy_source = of_minio.map(|document| PolicySource {
+            text: String::from_utf8_lossy(document).into_owned(),
+            covers_versions: versioning != Versioning::Unversioned,
+            is_silo: dialect == Dialect::Silo,
+        });
         let mut policy = match source.document("policy") {
             Some(document) => {
                 access::policy(
                     catalog,
                     bucket.as_str(),
-                    dialect,
+                    policy_source.as_ref(),
                     document,
                     &mut source.omissions,
                 )
@@ -147,16 +162,8 @@ impl BucketPlan {
             }
             settings.push((setting, parsed.map(|parsed| parsed.encoded)));
         }
-        let lock = source.translate("object-lock", object_lock).flatten();
-        let versioning = source
-            .translate("versioning", versioning)
-            .unwrap_or_default();
         let mut plan = Self {
-            versioning: if lock.is_some() {
-                Versioning::Enabled
-            } else {
-                versioning
-            },
+            versioning,
             has_lock: lock.is_some(),
             public_access: None,
             lock: lock.unwrap_or_default(),
@@ -168,6 +175,7 @@ impl BucketPlan {
             settings,
             sharing,
             policy,
+            policy_source,
             lifecycle: source
                 .translate("lifecycle", lifecycle::translate)
                 .flatten(),
@@ -268,13 +276,24 @@ impl BucketPlan {
                 .set_setting(bucket, setting.spec().tag, encoded.clone())
                 .await?;
         }
-        catalog.set_policy(bucket, self.policy.as_ref()).await?;
+        match (&self.policy, &self.policy_source) {
+            (Some(policy), Some(source)) => {
+                catalog
+                    .set_translated_policy(bucket, policy, source)
+                    .await?
+            }
+            (policy, _) => catalog.set_policy(bucket, policy.as_ref()).await?,
+        }
         catalog.set_sharing(bucket, &self.sharing).await?;
         catalog
             .set_lifecycle(bucket, self.lifecycle.as_ref())
             .await?;
         if let Some(quota) = self.quota {
+            // The quota is the account's own, so that `mc quota` can change it.
+            let mut limited = bucket.clone();
+            limited.quota = quota;
             catalog.set_bucket_quota(bucket, quota).await?;
+            catalog.mark_own_quota(&limited, true).await?;
         }
         if self.has_lock {
             catalog.set_object_lock(bucket, &self.lock).await?;

@@ -70,6 +70,10 @@ pub(crate) struct ServiceAccount {
     #[serde(default)]
     pub(crate) session_policy: Value,
     pub(crate) expiration: Option<String>,
+    pub(crate) name: Option<String>,
+    pub(crate) description: Option<String>,
+    /// The description, as releases before 2023 call it.
+    pub(crate) comment: Option<String>,
 }
 
 impl ServiceAccount {

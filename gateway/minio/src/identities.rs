@@ -27,6 +27,9 @@ use std::collections::BTreeSet;
 /// Marks the statement in [`INLINE_POLICY`] that stands for a group's being disabled.
 pub(crate) const DISABLED_GROUP_SID: &str = "DisabledGroup";
 
+/// The description of a policy that is read as the fork Silo reads it.
+pub(crate) const SILO_DESCRIPTION: &str = "Imported from Silo";
+
 /// Where the identities go.
 #[derive(Clone, Copy, Debug)]
 pub struct IamDestination<'a> {
@@ -38,6 +41,8 @@ pub struct IamDestination<'a> {
     pub source_key: &'a str,
     /// MinIO's release, which begins with its date.
     pub release: Option<&'a str>,
+    /// Whether to read the policies as MinIO's fork Silo does.
+    pub is_silo: bool,
     /// The imported buckets.
     pub buckets: &'a [String],
     /// The buckets that other imports have copied from the same MinIO. The identities are denied the account's remaining buckets.

@@ -7,14 +7,15 @@
 mod actions;
 mod admin_actions;
 pub(crate) mod built_in;
+mod claims;
 mod conditions;
-pub(crate) mod directory;
+mod directory;
 pub(crate) mod document;
 mod resources;
 mod validation;
 
 use crate::Omission;
-pub(crate) use actions::Listings;
+pub(crate) use actions::{Listings, is_derived};
 use actions::{Permission, Scope, permissions};
 use document::{Conditions, Effect, Statement};
 pub(crate) use resources::ARN;
@@ -34,14 +35,24 @@ pub(crate) enum Holder {
     Bucket,
 }
 
+/// How a policy is read. `mc`, imports and takeovers all begin with the default.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Reading {
+    /// Whether deleting a version needs an action of its own, as in the fork Silo since 2026-09.
+    pub(crate) is_silo: bool,
+    /// Whether the account has more than MinIO had. Then `admin:` actions deny their counterparts, but do not grant them.
+    pub(crate) shares_account: bool,
+}
+
 /// A translated policy.
 #[derive(Default)]
 pub(crate) struct Translation {
     pub(crate) statements: Vec<Value>,
     pub(crate) listings: Listings,
-    /// Whether MinIO's `admin:` actions grant their counterparts in the account. They always deny them.
-    administers: bool,
+    reading: Reading,
     allows_uploads: bool,
+    /// Whether it allows the deletion of versions where Silo would not.
+    exceeds_silo: bool,
 }
 
 impl Translation {
@@ -49,10 +60,11 @@ impl Translation {
     pub(crate) fn new(
         policy: &Value,
         holder: Holder,
+        reading: Reading,
         item: &str,
         omissions: &mut Vec<Omission>,
     ) -> Self {
-        Self::try_new(policy, holder, false, item, omissions).unwrap_or_else(|why| {
+        Self::try_new(policy, holder, reading, item, omissions).unwrap_or_else(|why| {
             let denies = document::items(&policy["Statement"])
                 .iter()
                 .any(|it| it["Effect"] != "Allow");
@@ -73,26 +85,39 @@ impl Translation {
         })
     }
 
-    /// Translates a policy that an administrator of the account sets now. The error says why it is refused.
+    /// Translates a policy that an administrator of the account sets now. The error says why it is refused. The answer has
+    /// no place for warnings, so the log names what allows less than in MinIO.
     pub(crate) fn of_request(
         policy: &Value,
         holder: Holder,
+        reading: Reading,
         item: &str,
-        omissions: &mut Vec<Omission>,
     ) -> Result<Self, String> {
         validation::check(policy)?;
-        Self::try_new(policy, holder, true, item, omissions)
+        let mut omissions = Vec::new();
+        let translation = Self::try_new(policy, holder, reading, item, &mut omissions)?;
+        for omission in omissions {
+            let omission = omission.to_string();
+            tracing::warn!(omission, "a policy means something else than in MinIO");
+        }
+        Ok(translation)
     }
 
     /// Translates a stored policy again.
     pub(crate) fn of_stored(policy: &Value) -> Self {
-        Self::new(policy, Holder::Identity, "", &mut Vec::new())
+        Self::new(
+            policy,
+            Holder::Identity,
+            Reading::default(),
+            "",
+            &mut Vec::new(),
+        )
     }
 
     fn try_new(
         policy: &Value,
         holder: Holder,
-        administers: bool,
+        reading: Reading,
         item: &str,
         omissions: &mut Vec<Omission>,
     ) -> Result<Self, String> {
@@ -102,19 +127,14 @@ impl Translation {
             ));
         }
         let mut translation = Self {
-            administers,
+            reading,
             ..Self::default()
         };
         for (index, written) in document::items(&policy["Statement"]).iter().enumerate() {
             let item = format!("{item}, statement {}", index + 1);
-            match directory::is_used(written) {
-                // Anonymous requests come from no person.
-                true if matches!(holder, Holder::Bucket) => {
-                    let statement = read_statement(&directory::for_others(written)?)?;
-                    translation.add(&statement, holder, &item, omissions);
-                }
-                true => translation.add_twice(written, holder, &item, omissions)?,
-                false => translation.add(&read_statement(written)?, holder, &item, omissions),
+            match claims::is_used(written) {
+                true => translation.add_with_claims(written, holder, &item, omissions)?,
+                false => translation.add_written(written, holder, &item, omissions)?,
             }
         }
         if matches!(holder, Holder::Bucket) {
@@ -132,6 +152,13 @@ impl Translation {
         Ok(translation)
     }
 
+    /// The report's note on a stored policy that Silo reads more narrowly. No volume and no export tells which server wrote it.
+    pub(crate) fn silo_note(&self, item: &str) -> Option<Omission> {
+        let reason = "s3:DeleteObject also allows the deletion of versions, as in MinIO. The fork Silo has not allowed that since \
+            2026-09. For its reading, deny s3:DeleteObjectVersion, or take the volume over with RINGFORT_TAKEOVER_SILO=true";
+        self.exceeds_silo.then(|| Omission::note(item, reason))
+    }
+
     /// The policy of an identity or a key.
     pub(crate) fn document(&self) -> String {
         if self.statements.is_empty() {
@@ -141,6 +168,45 @@ impl Translation {
             ]);
         }
         document::write(&self.statements)
+    }
+
+    /// Adds a statement once for those who have a token's claims, and once for everybody else.
+    fn add_with_claims(
+        &mut self,
+        written: &Value,
+        holder: Holder,
+        item: &str,
+        omissions: &mut Vec<Omission>,
+    ) -> Result<(), String> {
+        let of_others = claims::for_others(written)?;
+        // Anonymous requests have no token.
+        if matches!(holder, Holder::Bucket) {
+            return self.add_written(&of_others, holder, item, omissions);
+        }
+        omissions.push(Omission::note(item, claims::NOTE));
+        let exact = claims::only_for(written.clone(), true)?;
+        self.add_written(&exact, holder, item, omissions)?;
+        let cautious = claims::only_for(of_others, false)?;
+        self.add_written(&cautious, holder, item, &mut Vec::new())
+    }
+
+    fn add_written(
+        &mut self,
+        written: &Value,
+        holder: Holder,
+        item: &str,
+        omissions: &mut Vec<Omission>,
+    ) -> Result<(), String> {
+        match directory::is_used(written) {
+            // Anonymous requests come from no person.
+            true if matches!(holder, Holder::Bucket) => {
+                let statement = read_statement(&directory::for_others(written)?)?;
+                self.add(&statement, holder, item, omissions);
+            }
+            true => self.add_twice(written, holder, item, omissions)?,
+            false => self.add(&read_statement(written)?, holder, item, omissions),
+        }
+        Ok(())
     }
 
     /// Adds a statement once for people from the directory, and once for everybody else.
@@ -194,7 +260,7 @@ impl Translation {
         let mut inexact = BTreeSet::new();
         let resources = resources_of(statement, is_of_bucket, &mut inexact);
         let mut groups = BTreeMap::<Conditions, Vec<Permission>>::new();
-        for permission in permissions().filter(|it| statement.covers(*it, parent)) {
+        for permission in permissions().filter(|it| statement.covers(*it, parent, self.reading)) {
             // MinIO lets no anonymous request change a retention.
             if is_allow && is_of_bucket && permission.name == "PutObjectRetention" {
                 continue;
@@ -213,7 +279,8 @@ impl Translation {
         for (conditions, group) in &groups {
             self.write(statement, group, &resources, conditions);
         }
-        if !is_of_bucket && (self.administers || !is_allow) {
+        let administers = !is_of_bucket && !self.reading.shares_account;
+        if administers || !is_of_bucket && !is_allow {
             self.statements.extend(admin_actions::translate(statement));
         }
         if is_allow {
@@ -224,7 +291,17 @@ impl Translation {
                 }
             }
             let mut foreign = statement.foreign_actions();
-            foreign.retain(|it| !self.administers || !admin_actions::grants(statement, it));
+            foreign.retain(|it| !administers || !admin_actions::grants(statement, it));
+            // `consoleAdmin` names these. They manage the server, which is left to operators here.
+            let of_server =
+                Vec::from_iter(foreign.extract_if(.., |it| ["kms:*", "s3tables:*"].contains(it)));
+            if !of_server.is_empty() {
+                let reason = format!(
+                    "left out {}: only an operator manages the server",
+                    of_server.join(", ")
+                );
+                omissions.push(Omission::note(item, reason));
+            }
             if !foreign.is_empty() {
                 omissions.push(Omission::skipped(
                     item,
@@ -307,6 +384,9 @@ impl Translation {
     fn record_grants(&mut self, statement: &Statement) {
         self.listings.add(statement.listings());
         self.allows_uploads |= statement.names("PutObject");
+        self.exceeds_silo |= !self.reading.is_silo
+            && statement.names("DeleteObject")
+            && !statement.names("DeleteObjectVersion");
     }
 }
 

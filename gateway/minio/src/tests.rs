@@ -1,5 +1,6 @@
 //! The expected rights are those of a real MinIO, which `compat-tests/faults/test_minio_rights.py` compares against.
 
+mod bucket_policies;
 mod buckets;
 pub(crate) mod directory;
 mod exports;

@@ -66,6 +66,19 @@ impl RemoteStore {
             .await
     }
 
+    /// A bucket's policy as MinIO's clients see it.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    pub async fn minio_policy(&self, bucket: &str) -> Result<Option<Bytes>, RemoteError> {
+        self.setting(
+            S3Request::bucket(bucket)
+                .query("policy", "")
+                .of_minio_client(),
+        )
+        .await
+    }
+
     pub(crate) async fn setting(&self, request: S3Request) -> Result<Option<Bytes>, RemoteError> {
         match self.fetch(&request, parse_setting).await {
             // A proxy without a route answers so. The bucket must not pass for one without versions or locks.

@@ -95,6 +95,14 @@ impl S3Request {
         self
     }
 
+    /// Asks for MinIO's dialect, in which a bucket's policy has another text and another meaning.
+    pub(crate) fn of_minio_client(self) -> Self {
+        self.header(
+            "user-agent",
+            concat!("MinIO (compatible) ringfort/", env!("CARGO_PKG_VERSION")),
+        )
+    }
+
     /// Only for an object that is stored so: a proxy might compress any other.
     pub(crate) const fn accepting_gzip(mut self, accepts_gzip: bool) -> Self {
         self.accepts_gzip = accepts_gzip;

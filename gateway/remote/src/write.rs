@@ -280,7 +280,7 @@ impl RemoteStore {
         self.fetch(&request, Ok).await
     }
 
-    /// Any write that is safe to repeat. A path under `minio/admin/v3/` is a call to MinIO's admin API.
+    /// Any write that is safe to repeat, as one of MinIO's clients. A path under `minio/admin/v3/` is a call to MinIO's admin API.
     ///
     /// # Errors
     /// See [`RemoteError`].
@@ -291,7 +291,9 @@ impl RemoteStore {
         query: &[(&str, &str)],
         body: Vec<u8>,
     ) -> Result<(), RemoteError> {
-        let mut request = S3Request::path(path).with(method, Payload::of(body.clone()));
+        let mut request = S3Request::path(path)
+            .of_minio_client()
+            .with(method, Payload::of(body.clone()));
         request.admin_body = path.starts_with("minio/admin/v3/").then_some(body);
         for (name, value) in query {
             request = request.query(name, value);

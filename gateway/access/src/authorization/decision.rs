@@ -6,8 +6,9 @@
 //! can allow what a policy could, but only a bucket's own account decides who may use it.
 
 use super::identity::{self, GrantScope, IdentityDecision, StatementPosition};
+use super::minio_versions;
 use ringfort_catalog::{AccessKey, Bucket, Role};
-use ringfort_policy::{Audience, Grant, Permission, Verdict};
+use ringfort_policy::{Audience, Grant, Permission, Request, Verdict};
 
 /// The remote that leads to the paired site. The admin API, which this crate does not depend on, has the same name for it.
 const SITE_REMOTE: &str = "peer-site";
@@ -90,6 +91,28 @@ impl Decision {
                 | Self::AllowedByPolicy(_)
                 | Self::AllowedByList
         )
+    }
+}
+
+/// What the bucket's policy and the requester's own say about a request.
+pub fn judge(
+    bucket: &Bucket,
+    requester: Option<&AccessKey>,
+    asked: &Request<'_>,
+) -> (Verdict, IdentityDecision) {
+    let policy = bucket.policy.as_ref();
+    let policy = policy.map_or(Verdict::Silent, |it| it.rules.judge(asked));
+    let own = requester.map_or(IdentityDecision::ByRole, |key| identity::ask(key, asked));
+    match (requester, policy, own) {
+        (None, Verdict::Allowed(..), _) if minio_versions::withholds(bucket, None, asked) => {
+            (Verdict::Silent, own)
+        }
+        (Some(_), _, IdentityDecision::Allowed(_) | IdentityDecision::ByRole)
+            if minio_versions::withholds(bucket, requester, asked) =>
+        {
+            (policy, IdentityDecision::Silent)
+        }
+        _ => (policy, own),
     }
 }
 

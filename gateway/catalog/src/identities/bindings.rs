@@ -38,7 +38,7 @@ pub(crate) fn write(extensions: &mut Extensions, document: &str, bindings: &Bind
     extensions.set(BINDINGS, stored.as_ref());
 }
 
-fn hash_of(document: &str) -> [u8; 32] {
+pub(crate) fn hash_of(document: &str) -> [u8; 32] {
     blake3::hash(document.as_bytes()).into()
 }
 

@@ -49,6 +49,10 @@ pub struct Bucket {
     pub rate_limit: RateLimit,
     /// Its policy, if it has one.
     pub policy: Option<Arc<BucketPolicy>>,
+    /// What that policy was translated from, if that is known.
+    pub policy_source: Option<Arc<PolicySource>>,
+    /// Whether it keeps versions that MinIO would not have kept: see [`Catalog::keep_versions`](crate::Catalog::keep_versions).
+    pub has_unasked_versions: bool,
     /// Who else may use it.
     pub sharing: Sharing,
     /// What the pairing of its site has noted.
@@ -92,6 +96,17 @@ pub struct BucketPolicy {
     pub text: String,
     /// The parsed document.
     pub rules: Policy,
+}
+
+/// A bucket's policy as MinIO's clients read and edit it. Its layout is on disk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PolicySource {
+    /// The document in MinIO's dialect.
+    pub text: String,
+    /// Whether the bucket had versions when it got the policy. If not, the policy shows nobody an older version.
+    pub covers_versions: bool,
+    /// Whether it is read as the fork Silo reads it.
+    pub is_silo: bool,
 }
 
 /// How a bucket is shared with other accounts.

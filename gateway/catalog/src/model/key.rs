@@ -290,7 +290,7 @@ pub struct KeyNotes {
     pub description: String,
     /// The document that [`KeyTerms::policy`] was translated from.
     pub source: Option<String>,
-    /// For a key without a user, the id of the key that it was created for.
+    /// For a service account of a key without a user, such as MinIO's root key, the id of that key.
     pub parent: Option<String>,
 }
 

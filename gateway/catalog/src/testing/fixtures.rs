@@ -78,6 +78,8 @@ pub fn bucket(name: &str, owner: &str) -> Bucket {
         import: None,
         feed: Default::default(),
         snapshots: Default::default(),
+        policy_source: None,
+        has_unasked_versions: false,
         handed_over_ms: None,
         kept: None,
         snapshot_schedule: None,

@@ -4,9 +4,10 @@
 
 use super::RequestContext;
 use ringfort_access::authorization::identity::IdentityDecision;
+use ringfort_access::authorization::minio_versions::{IS_CURRENT, hides_versions};
 use ringfort_access::authorization::{
     AccessList, AccessRequest, Decision, Permission, RequestFacts, add_condition, add_parameters,
-    add_request_tags, decide, granted, identity, in_snapshot, needed, request_to,
+    add_request_tags, decide, granted, identity, in_snapshot, judge, needed, request_to,
 };
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{AccessKey, Bucket, CatalogError, Role, iam_arn};
@@ -296,10 +297,7 @@ impl RequestContext {
         let mut own = IdentityDecision::ByRole;
         if bucket.policy.is_some() || self.has_policies() {
             let asked = request_to(permission, bucket, access.key.map(ObjectKey::as_str));
-            let asked = asked.with(requester, context);
-            let rules = bucket.policy.as_ref().map(|policy| &policy.rules);
-            policy = rules.map_or(policy, |rules| rules.judge(&asked));
-            own = requester.map_or(own, |key| identity::ask(key, &asked));
+            (policy, own) = judge(bucket, requester, &asked.with(requester, context));
         }
 
         decide(&AccessRequest {
@@ -386,6 +384,11 @@ impl RequestContext {
         context.add("s3:ObjectCreationOperation", makes_object.to_string());
         if let Some(version) = access.version {
             context.add("s3:versionid", version.as_str());
+            if hides_versions(bucket, self.key.as_deref())
+                && self.names_current(bucket, access).await?
+            {
+                context.add(IS_CURRENT, "true");
+            }
         } else if let Some(key) = access.key.filter(|_| bucket.as_of.is_some()) {
             self.add_shown_version(bucket, key, &mut context).await?;
         }

@@ -8,16 +8,18 @@ use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, BucketPolicy, IdentityError};
+use ringfort_minio::bucket_policy as minio_policy;
 use ringfort_policy::Policy;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::xml::write_bucket::policy_status;
 
-/// Shows the policy as it was set.
-pub(super) fn get(bucket: &Bucket) -> Result<Response, OperationError> {
+/// Shows the policy as it was set. MinIO's clients get MinIO's text in place of its translation.
+pub(super) fn get(request: &RequestContext, bucket: &Bucket) -> Result<Response, OperationError> {
     let Some(policy) = &bucket.policy else {
         return Err(bucket_error(ErrorCode::NoSuchBucketPolicy, bucket).into());
     };
-    let mut response = Response::new(ResponseBody::Full(policy.text.clone().into()));
+    let text = minio_policy::shown(request.dialect, bucket).unwrap_or_else(|| policy.text.clone());
+    let mut response = Response::new(ResponseBody::Full(text.into()));
     let json = HeaderValue::from_static("application/json");
     response.headers_mut().insert(CONTENT_TYPE, json);
     Ok(response)
@@ -33,12 +35,22 @@ pub(super) async fn put(
     let text = std::str::from_utf8(document)
         .map_err(|error| malformed(format!("The policy is not UTF-8: {error}")))?;
     let tidied = ringfort_minio::documents::tidy_policy(request.dialect, document);
-    let text = tidied.as_deref().unwrap_or(text);
+    let written = tidied.as_deref().unwrap_or(text);
+    let follows_minio = request.gateway.config().translates_bucket_policies;
+    let translated = minio_policy::translate(request.dialect, bucket, written, follows_minio)
+        .map_err(malformed)?;
+    let text = translated
+        .as_ref()
+        .map_or(written, |it| it.document.as_str());
     let policy = Policy::parse(text, bucket.name.as_str())
         .map_err(|error| malformed(format!("The policy is not valid. {error}")))?;
 
     let previous = bucket.policy.as_ref().map(|policy| &policy.rules);
-    if let Some(why) = policy.new_dead_denial(previous) {
+    // MinIO accepts such a denial, and a translation can split one off from a sound statement.
+    if let Some(why) = policy
+        .new_dead_denial(previous)
+        .filter(|_| translated.is_none())
+    {
         return Err(malformed(format!("The policy is not valid. {why}")).into());
     }
     let block = bucket.access_block();
@@ -60,7 +72,14 @@ pub(super) async fn put(
         text: text.to_owned(),
         rules,
     };
-    catalog.set_policy(bucket, Some(&policy)).await?;
+    match &translated {
+        Some(it) => {
+            catalog
+                .set_translated_policy(bucket, &policy, &it.source)
+                .await?
+        }
+        None => catalog.set_policy(bucket, Some(&policy)).await?,
+    }
     request.audit_change(bucket, text);
     Ok(empty(StatusCode::NO_CONTENT))
 }

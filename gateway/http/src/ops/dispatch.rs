@@ -101,7 +101,7 @@ pub(super) fn dispatch<'a>(
         Operation::DeleteSetting(setting) => {
             bucket_settings::delete(request, bucket, setting).boxed()
         }
-        Operation::GetBucketPolicy => ready(bucket_policy::get(bucket)).boxed(),
+        Operation::GetBucketPolicy => ready(bucket_policy::get(request, bucket)).boxed(),
         Operation::PutBucketPolicy => bucket_policy::put(request, bucket, document).boxed(),
         Operation::DeleteBucketPolicy => bucket_policy::delete(request, bucket).boxed(),
         Operation::GetBucketPolicyStatus => {

@@ -9,7 +9,9 @@ use ringfort_access::authorization::{AccessList, Decision, Permission, request_t
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_policy::Context;
+use ringfort_s3::error::ErrorCode;
 use ringfort_types::id::ObjectKey;
+use ringfort_wire::task::boxed;
 
 impl RequestContext {
     /// Whether an upload or a copy may do without this permission.
@@ -59,6 +61,24 @@ impl RequestContext {
         match &self.key {
             Some(key) => key.owner == bucket.owner && has_minio_policy(key),
             None => self.asks_for(bucket, "aws:principaltype"),
+        }
+    }
+
+    /// Whether the access names the version that a request without a version id would reach.
+    #[boxed]
+    pub(super) async fn names_current(
+        &self,
+        bucket: &Bucket,
+        access: &RequestedAccess<'_>,
+    ) -> Result<bool, OperationError> {
+        let (Some(key), Some(version), None) = (access.key, access.version, bucket.as_of) else {
+            return Ok(false);
+        };
+        let object = self.gateway.objects().object(self, bucket, key);
+        match object.find(None, false).await {
+            Ok(found) => Ok(found.version.as_str() == version.as_str()),
+            Err(OperationError::Refused(error)) if error.code != ErrorCode::SlowDown => Ok(false),
+            Err(failure) => Err(failure),
         }
     }
 

@@ -5,7 +5,8 @@
 
 use super::call::Call;
 use super::{AdminError, AdminResult, Reply};
-use crate::policy::{Holder, Translation, built_in, document};
+use crate::identities::SILO_DESCRIPTION;
+use crate::policy::{Holder, Reading, Translation, built_in, document};
 use ringfort_catalog::audit::excerpt;
 use ringfort_catalog::identity_rules::check_policy_name;
 use ringfort_catalog::{
@@ -24,10 +25,11 @@ pub(super) struct Translated {
     pub(super) document: String,
 }
 
-/// Translates a policy. The API has no place for warnings, so the log names what allows less than it did in MinIO.
+/// Translates the policy in a call.
 pub(super) fn translate(
     policy: &Value,
     holder: Holder,
+    reading: Reading,
     item: &str,
 ) -> Result<Translated, IdentityError> {
     let policy = &document::with_usual_names(policy.clone());
@@ -36,13 +38,8 @@ pub(super) fn translate(
         let why = format!("it has more than {POLICY_BYTES_MAX} bytes");
         return Err(IdentityError::MalformedPolicy(why));
     }
-    let mut omissions = Vec::new();
-    let translation = Translation::of_request(policy, holder, item, &mut omissions)
+    let translation = Translation::of_request(policy, holder, reading, item)
         .map_err(IdentityError::MalformedPolicy)?;
-    for omission in omissions {
-        let omission = omission.to_string();
-        tracing::warn!(omission, "a policy means something else than in MinIO");
-    }
     Ok(Translated {
         source,
         document: translation.document(),
@@ -135,7 +132,12 @@ pub async fn create_built_in(
         return Ok(None);
     };
     let item = format!("policy {name}");
-    let translated = translate(&read(source.as_bytes())?, Holder::Identity, &item)?;
+    let translated = translate(
+        &read(source.as_bytes())?,
+        Holder::Identity,
+        Reading::default(),
+        &item,
+    )?;
     create(catalog, account, name, &translated).await.map(Some)
 }
 
@@ -176,9 +178,17 @@ pub(super) async fn put(call: &mut Call) -> AdminResult {
         return Err(AdminError::invalid(why));
     }
     let item = format!("policy {name}");
-    let translated = translate(&read(&call.request.body)?, Holder::Identity, &item)?;
+    let known = find(call, &name).await?;
+    // A script that creates the policy at every start must not undo the reading that the takeover was given.
+    let reading = Reading {
+        is_silo: known
+            .as_ref()
+            .is_some_and(|it| it.description == SILO_DESCRIPTION),
+        ..Reading::default()
+    };
+    let translated = translate(&read(&call.request.body)?, Holder::Identity, reading, &item)?;
     call.changes(&format!("policy/{name}"), &translated.source);
-    let (mut policy, is_new) = match find(call, &name).await? {
+    let (mut policy, is_new) = match known {
         Some(policy) => (policy, false),
         None => {
             require(call, &["iam:CreatePolicy"], &name, None)?;

@@ -7,7 +7,7 @@ use super::call::{Call, read_status, status_name};
 use super::policies::{self, Translated};
 use super::rights::{self, PolicyCache};
 use super::{AdminError, AdminResult, Reply, directory};
-use crate::policy::{Holder, Listings, built_in, document};
+use crate::policy::{Holder, Listings, Reading, built_in, document};
 use ringfort_catalog::{
     AccessKey, Identity, IdentityKind, KEYS_MAX, KeyNotes, KeyTerms, NewKey, Person, Provider,
     Role, SharedLimit, check_key_id, check_key_secret,
@@ -94,6 +94,7 @@ impl Change {
             Some(Some(policies::translate(
                 written,
                 Holder::ServiceAccount(listings),
+                Reading::default(),
                 &item,
             )?))
         };
@@ -224,7 +225,12 @@ impl Parent {
                         .as_ref()
                         .is_some_and(|it| it.parent.is_some())
             }
-            (Self::User(_), None) | (Self::Caller, Some(_)) => false,
+            // An import gives root's service accounts a user of their own.
+            (Self::Caller, Some(_)) => {
+                let parent = key.terms.notes.as_ref().and_then(|it| it.parent.as_deref());
+                key.owner == own.owner && parent == Some(standalone_name(own))
+            }
+            (Self::User(_), None) => false,
         }
     }
 

@@ -1,21 +1,22 @@
 //! Translates a bucket's policy and ACL. Grants to named accounts and users are left out: here, those names are somebody else's.
 
-use super::Dialect;
 use super::condition_keys::KeyReview;
 use super::element;
 use crate::Omission;
-use crate::policy::document::{is_everyone, items, write};
+use crate::bucket_policy::{document_of, reading_of};
+use crate::policy::document::{is_everyone, items};
 use crate::policy::{Holder, Translation};
-use ringfort_catalog::{BucketPolicy, Catalog, CatalogError, IdentityError};
+use ringfort_catalog::{BucketPolicy, Catalog, CatalogError, IdentityError, PolicySource};
 use ringfort_policy::Policy;
 use ringfort_s3::error::S3Error;
 use ringfort_types::access_list::{AccessList, Grant, Grantee, Permission};
 use serde_json::{Value, json};
 
+/// `of_minio`: the document with the way to read it, unless it follows AWS's rules.
 pub(super) async fn policy(
     catalog: &Catalog,
     bucket: &str,
-    dialect: Dialect,
+    of_minio: Option<&PolicySource>,
     document: &[u8],
     omissions: &mut Vec<Omission>,
 ) -> Result<Option<BucketPolicy>, CatalogError> {
@@ -27,17 +28,28 @@ pub(super) async fn policy(
         ));
         return Ok(None);
     };
-    let text = match dialect {
-        Dialect::Minio => {
-            let statements = Translation::new(&source, Holder::Bucket, &item, omissions).statements;
-            if statements.iter().any(|it| it["Effect"] == "Allow") {
-                let reason = "rewritten to serve only anonymous requests, as in MinIO. To revoke it, delete the policy, or run \
-                    `mc anonymous set none` with the mc of Ringfort's image: MinIO's own mc leaves it in force";
+    let text = match of_minio {
+        Some(stored) => {
+            let translation = Translation::new(
+                &source,
+                Holder::Bucket,
+                reading_of(stored),
+                &item,
+                omissions,
+            );
+            omissions.extend(translation.silo_note(&item));
+            if !stored.covers_versions
+                && translation
+                    .statements
+                    .iter()
+                    .any(|it| it["Effect"] == "Allow")
+            {
+                let reason = "the bucket has no versions. If it gets some, anonymous requests reach only the current ones";
                 omissions.push(Omission::note(&item, reason));
             }
-            (!statements.is_empty()).then(|| write(&statements))
+            Some(document_of(bucket, &translation))
         }
-        Dialect::S3 => {
+        None => {
             let statements =
                 portable_statements(catalog, bucket, &source, &item, omissions).await?;
             if statements == items(&source["Statement"]) {

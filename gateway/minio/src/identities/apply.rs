@@ -4,9 +4,10 @@ use super::existing::Existing;
 use super::keys::PlannedKey;
 use super::names::digest;
 use super::plan::{Plan, PlannedIdentity};
-use super::{INLINE_POLICY, IamDestination, boundary};
+use super::{INLINE_POLICY, IamDestination, SILO_DESCRIPTION, boundary};
 use crate::policy::document;
 use ringfort_catalog::audit::AuditEvent;
+use ringfort_catalog::identity_rules::SELF_SERVICE_TAG;
 use ringfort_catalog::{
     Catalog, CatalogError, Identity, IdentityError, IdentityKind, IdentityRef, IdentityRights,
     NewIdentity, NewKey, Role,
@@ -23,6 +24,11 @@ pub(super) async fn apply(
         catalog,
         account: destination.account,
         path: destination.path(),
+        description: if destination.is_silo {
+            SILO_DESCRIPTION
+        } else {
+            "Imported from MinIO"
+        },
         denials_policy: format!("minio-denials-{}", digest(destination.origin)),
         policies: BTreeMap::new(),
         groups: BTreeMap::new(),
@@ -39,6 +45,8 @@ struct Writer<'a> {
     catalog: &'a Catalog,
     account: &'a str,
     path: String,
+    /// That of each new policy.
+    description: &'static str,
     /// The name of the inline policy for [`Plan::denials`].
     denials_policy: String,
     /// What has been written, by name.
@@ -63,7 +71,7 @@ impl Writer<'_> {
                 }
                 None => {
                     catalog
-                        .create_policy(account, self.named(name), "Imported from MinIO", text)
+                        .create_policy(account, self.named(name), self.description, text)
                         .await?
                 }
             };
@@ -96,8 +104,12 @@ impl Writer<'_> {
                 }
                 // This leaves alone what a provider has said about a person since an earlier attempt.
                 _ => {
-                    let (kind, new) = (IdentityKind::User, self.named(name));
-                    catalog.put_identity(account, kind, new, rights).await?
+                    let mut new = self.named(name);
+                    new.tags
+                        .push((SELF_SERVICE_TAG.to_owned(), "true".to_owned()));
+                    catalog
+                        .put_identity(account, IdentityKind::User, new, rights)
+                        .await?
                 }
             };
             self.audit("ImportUser", name);

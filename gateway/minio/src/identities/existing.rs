@@ -19,6 +19,8 @@ pub(super) struct Existing {
     pub(super) policy_names: Names,
     pub(super) key_ids: BTreeSet<String>,
     pub(super) other_buckets: BTreeSet<String>,
+    /// Whether the account has users, groups or roles of others.
+    pub(super) has_other_identities: bool,
     /// The keys of their groups' links, each with a group's name.
     pub(super) links: BTreeMap<GroupLink, String>,
     /// The users of all people, by [`person_key`]. Their names count as taken, so that no local user replaces one.
@@ -49,6 +51,13 @@ impl Existing {
         let policies = catalog.managed_policies(account).await?;
         let mut keys = catalog.list_keys().await?;
         let buckets = catalog.list_buckets().await?;
+
+        let roles = catalog.identities(account, IdentityKind::Role).await?;
+        let has_other_identities = users
+            .iter()
+            .chain(&groups)
+            .chain(&roles)
+            .any(|it| it.path != path);
 
         let (mut people, mut links) = (BTreeMap::new(), BTreeMap::new());
         for user in &users {
@@ -118,6 +127,7 @@ impl Existing {
             ),
             key_ids: keys.into_iter().map(|key| key.id).collect(),
             other_buckets: buckets.filter(|name| !imported.contains(name)).collect(),
+            has_other_identities,
             links,
             people,
         })

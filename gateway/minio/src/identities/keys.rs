@@ -3,8 +3,9 @@
 use super::existing::Existing;
 use crate::Omission;
 use crate::export::ServiceAccount;
-use crate::policy::{Holder, Listings, Translation};
-use ringfort_catalog::{KeyTerms, check_key_id, check_key_secret};
+use crate::policy::{Holder, Listings, Reading, Translation};
+use ringfort_catalog::{KeyNotes, KeyTerms, check_key_id, check_key_secret};
+use ringfort_policy::POLICY_BYTES_MAX;
 use ringfort_s3::time::parse_iso8601;
 
 pub(super) struct PlannedKey {
@@ -46,6 +47,7 @@ pub(super) struct Parent<'a> {
 pub(super) fn service_terms(
     account: &ServiceAccount,
     parent: &Parent<'_>,
+    reading: Reading,
     item: &str,
     omissions: &mut Vec<Omission>,
 ) -> Result<KeyTerms, String> {
@@ -68,12 +70,27 @@ pub(super) fn service_terms(
         written["Statement"].is_null() && written["Version"].as_str().is_none_or(str::is_empty);
     let policy = (!inherits).then(|| {
         let holder = Holder::ServiceAccount(parent.listings);
-        Translation::new(written, holder, item, omissions).document()
+        let translation = Translation::new(written, holder, reading, item, omissions);
+        omissions.extend(translation.silo_note(item));
+        translation.document()
     });
     if parent.is_renamed && policy.as_deref().is_some_and(uses_user_name) {
         return Err("its policy depends on its user's name, which is different here".to_owned());
     }
+    let source = policy.as_ref().map(|_| written.to_string());
+    let description = account
+        .description
+        .iter()
+        .chain(&account.comment)
+        .find(|it| !it.is_empty());
+    let notes = KeyNotes {
+        name: account.name.clone().unwrap_or_default(),
+        description: description.cloned().unwrap_or_default(),
+        source: source.filter(|it| it.len() <= POLICY_BYTES_MAX),
+        parent: None,
+    };
     Ok(KeyTerms {
+        notes: Some(Box::new(notes)),
         is_inactive: !(account.status.is_enabled() && parent.is_enabled),
         expires_ms: expiry_ms(account.expiration.as_deref())?,
         policy,

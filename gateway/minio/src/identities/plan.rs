@@ -11,7 +11,7 @@ use super::keys::{Parent, PlannedKey, service_terms, uses_user_name};
 use super::names::Names;
 use super::{DISABLED_GROUP_SID, IamDestination, IamReport};
 use crate::export::{Mapping, ServiceAccount};
-use crate::policy::{Holder, Listings, Translation, directory, document};
+use crate::policy::{Holder, Listings, Reading, Translation, document};
 use crate::{IamExport, Omission};
 use people::External;
 use ringfort_catalog::{GroupLink, KEYS_MAX, KeyTerms, LINKS_MAX, Person};
@@ -75,7 +75,10 @@ impl Plan {
         }
         let external = External::new(export);
         let mut planner = Planner {
-            directory_policies: external.directory_policies(),
+            reading: Reading {
+                is_silo: destination.is_silo,
+                shares_account: existing.has_other_identities || !existing.other_buckets.is_empty(),
+            },
             export,
             destination,
             existing,
@@ -102,8 +105,7 @@ struct Planner<'a> {
     destination: &'a IamDestination<'a>,
     existing: &'a Existing,
     memberships: BTreeMap<&'a str, Vec<&'a str>>,
-    /// The policies that people from the directory get.
-    directory_policies: BTreeSet<&'a str>,
+    reading: Reading,
     user_names: Names,
     group_names: Names,
     policy_names: Names,
@@ -175,6 +177,7 @@ impl<'a> Planner<'a> {
 
     fn report_external(&mut self, external: &External<'a>) {
         let export = self.export;
+        let mut has_past_sign_ins = false;
         let users: BTreeSet<_> = export
             .user_policies
             .keys()
@@ -184,13 +187,15 @@ impl<'a> Planner<'a> {
             .into_iter()
             .filter(|name| !export.users.contains_key(*name) && !external.has_mapping(name))
         {
-            self.report("user", name, Err(EXTERNAL.to_owned()));
+            // MinIO keeps the policies of each sign-in. It names those by a certificate or a plugin so, and the others by a hash.
+            if matches!(name.split_once([':', '/']), Some(("tls" | "custom", _))) {
+                let why = "it signs in with a certificate or through a plugin: give it a key, or a role with `ringfort role`";
+                self.report("user", name, Err(why.to_owned()));
+            } else {
+                has_past_sign_ins = true;
+            }
         }
-        if !export
-            .external_policies
-            .keys()
-            .all(|it| external.has_mapping(it))
-        {
+        if has_past_sign_ins {
             let reason = "they need no import. With --oidc-policy-claim, a sign-in gives them the policies in their token";
             self.note("people", "from OpenID Connect without keys", reason);
         }
@@ -310,8 +315,15 @@ impl<'a> Planner<'a> {
 
     /// A user without a key of its own, to hold root's service accounts.
     fn add_root(&mut self, source: &'a str) -> Result<(), String> {
+        let mut actions = vec!["s3:*"];
+        if self.reading.shares_account {
+            let reason = "its service accounts cannot use `mc admin`, because the account also has other buckets or identities";
+            self.note("user", source, reason);
+        } else {
+            actions.push("iam:*");
+        }
         let planned = PlannedIdentity {
-            inline: vec![json!({"Effect": "Allow", "Action": "s3:*", "Resource": "*"})],
+            inline: vec![json!({"Effect": "Allow", "Action": actions, "Resource": "*"})],
             policies: self.boundary()?.into_iter().collect(),
             ..PlannedIdentity::default()
         };
@@ -367,12 +379,16 @@ impl<'a> Planner<'a> {
         if self.export.users.contains_key(id) {
             return Err("a user has the same key id".to_owned());
         }
-        let terms = service_terms(
+        let mut terms = service_terms(
             account,
             parent,
+            self.reading,
             &format!("service account {id}"),
             &mut self.plan.report.omissions,
         )?;
+        if self.root_user() == Some(account.parent.as_str()) {
+            terms.notes.get_or_insert_default().parent = Some(account.parent.clone());
+        }
         let keys = &mut self.plan.users.entry(user.to_owned()).or_default().keys;
         if keys.len() >= KEYS_MAX {
             return Err(format!("a user can have at most {KEYS_MAX} access keys"));
@@ -450,21 +466,12 @@ impl<'a> Planner<'a> {
         Ok(name)
     }
 
-    /// A person's user may have another name than their login, so their policies use the directory's keys instead.
     fn translate(&self, source: &str, omissions: &mut Vec<Omission>) -> Translation {
         let (written, item) = (&self.export.policies[source], format!("policy {source}"));
-        let renamed = self
-            .directory_policies
-            .contains(source)
-            .then(|| directory::for_people(written));
-        // The translation reports what cannot be renamed.
-        let renamed = renamed.and_then(Result::ok);
-        Translation::new(
-            renamed.as_ref().unwrap_or(written),
-            Holder::Identity,
-            &item,
-            omissions,
-        )
+        let translation =
+            Translation::new(written, Holder::Identity, self.reading, &item, omissions);
+        omissions.extend(translation.silo_note(&item));
+        translation
     }
 
     /// A policy for "all buckets" meant MinIO's, not those that the account already has.

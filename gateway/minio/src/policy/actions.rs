@@ -1,5 +1,6 @@
 //! For each of Ringfort's permissions, the actions that MinIO checks for the same requests.
 
+use super::Reading;
 use super::document::{Effect, Statement};
 use ringfort_policy::{ResourceType, matches_wildcards};
 
@@ -99,6 +100,12 @@ pub(super) fn permissions() -> impl Iterator<Item = Permission> {
     }])
 }
 
+/// Whether a translation grants this action for the sake of others that MinIO checks instead.
+pub(crate) fn is_derived(action: &str) -> bool {
+    let mut derived = permissions().filter(|it| !matches!(it.counterpart, Counterpart::Same));
+    derived.any(|it| action.strip_prefix("s3:") == Some(it.name))
+}
+
 impl Permission {
     fn checked_as(&self) -> &[&'static str] {
         match self.counterpart {
@@ -148,11 +155,19 @@ impl Statement {
     }
 
     /// Whether the translation names this permission. `parent` describes the policies of a service account's user.
-    pub(super) fn covers(&self, permission: Permission, parent: Listings) -> bool {
+    pub(super) fn covers(
+        &self,
+        permission: Permission,
+        parent: Listings,
+        reading: Reading,
+    ) -> bool {
         let mut checked = permission.checked_as().iter();
         if self.effect == Effect::Deny {
             return checked.any(|action| self.names(action))
                 || includes(&self.action, permission.name);
+        }
+        if reading.is_silo && permission.name == "DeleteObjectVersion" {
+            return self.names(permission.name);
         }
         let lists_alike = || {
             let own = self.listings();

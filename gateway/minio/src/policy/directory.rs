@@ -8,14 +8,16 @@ use serde_json::Value;
 /// Only people from the directory have this key.
 pub(super) const DN_KEY: &str = "ldap:user";
 
-/// Whether a statement may use one of the directory's keys.
+/// Whether a statement may use one of the directory's keys, or a name that the directory gives.
 pub(super) fn is_used(statement: &Value) -> bool {
     let text = statement.to_string();
-    text.contains("${ldap:") || text.contains("\"ldap:")
+    let is_named =
+        |key: &&str| text.contains(&format!("${{{key}")) || text.contains(&format!("\"{key}"));
+    ["ldap:", "aws:username", "aws:userid"].iter().any(is_named)
 }
 
 /// What a policy or a statement says about a person from the directory.
-pub(crate) fn for_people(written: &Value) -> Result<Value, String> {
+pub(super) fn for_people(written: &Value) -> Result<Value, String> {
     let names = [("aws:username", "ldap:username"), ("aws:userid", DN_KEY)];
     rename(written, &names)
 }
@@ -32,7 +34,7 @@ pub(super) fn for_others(written: &Value) -> Result<Value, String> {
 }
 
 /// Renames variables and the keys of conditions.
-fn rename(written: &Value, names: &[(&str, &str)]) -> Result<Value, String> {
+pub(super) fn rename(written: &Value, names: &[(&str, &str)]) -> Result<Value, String> {
     let mut text = written.to_string();
     for (old, new) in names {
         text = text.replace(&format!("${{{old}}}"), &format!("${{{new}}}"));

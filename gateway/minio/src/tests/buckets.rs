@@ -8,7 +8,7 @@ use ringfort_s3::versioning::Versioning;
 use serde_json::json;
 use std::sync::Arc;
 
-async fn import(
+pub(super) async fn import(
     catalog: &Catalog,
     dialect: Dialect,
     documents: &[(&str, &str)],
@@ -25,13 +25,14 @@ async fn import(
     (plan, bucket(catalog, "one").await)
 }
 
-fn policy(statements: &[(&str, &str)]) -> String {
+pub(super) fn policy(statements: &[(&str, &str)]) -> String {
     let with_principal = |(principal, written): &(&str, &str)| {
         let mut statement = statement(written);
         statement["Principal"] = json!({"AWS": [principal]});
         statement
     };
-    json!({"Statement": statements.iter().map(with_principal).collect::<Vec<_>>()}).to_string()
+    let statements = Vec::from_iter(statements.iter().map(with_principal));
+    json!({"Version": "2012-10-17", "Statement": statements}).to_string()
 }
 
 #[tokio::test(start_paused = true)]

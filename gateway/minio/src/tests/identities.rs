@@ -3,12 +3,13 @@ use super::{bucket, iam_files, pack, skipped, with_request};
 use crate::{
     IamDestination, IamExport, IamReport, apply_identities, correct_boundaries, plan_identities,
 };
-use ringfort_access::authorization::identity::{IdentityDecision, ask};
+use ringfort_access::authorization::identity::{IdentityDecision, ask, may_administer};
 use ringfort_access::authorization::minio_users::is_from_minio;
 use ringfort_access::people::PeopleConfig;
 use ringfort_catalog::identity_rules::INITIATOR_ACTIONS;
 use ringfort_catalog::testing::OneNode;
-use ringfort_catalog::{Catalog, IdentityKind};
+use ringfort_catalog::{Catalog, IdentityKind, NewIdentity};
+use ringfort_policy::{Context, Request};
 use serde_json::{Value, json};
 use std::sync::LazyLock;
 
@@ -43,6 +44,7 @@ pub(super) fn destination<'a>(origin: &'a str, buckets: &'a [String]) -> IamDest
         origin,
         source_key: "admin",
         release: Some("2025-01-20T14:49:07Z"),
+        is_silo: false,
         buckets,
         earlier_buckets: &[],
         source_buckets: &[],
@@ -284,4 +286,46 @@ async fn a_user_whose_rights_depend_on_its_name_is_not_renamed() {
     tables["policies"]["put"]["Statement"] = statement("Allow s3:* !new/${aws:username}/*");
     assert!(skipped(&import(&catalog, "one", &tables).await.omissions).contains(&"user bob"));
     assert!(catalog.access_key("bob").await.unwrap().is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn administrators_administer_only_an_account_that_is_all_minios() {
+    let mut tables = source();
+    let built_in = crate::policy::built_in::source("consoleAdmin").unwrap();
+    tables["policies"]["consoleAdmin"] = built_in.parse().unwrap();
+    tables["user_mappings"]["bob"] = json!({"policy": "consoleAdmin"});
+    for other in ["nothing", "bucket", "user"] {
+        let catalog = OneNode::default().catalog();
+        if other == "bucket" {
+            bucket(&catalog, "old").await;
+        } else if other == "user" {
+            let new = NewIdentity {
+                name: "native".to_owned(),
+                ..NewIdentity::default()
+            };
+            catalog
+                .create_identity("root", IdentityKind::User, new)
+                .await
+                .unwrap();
+        }
+        let report = import(&catalog, "one", &tables).await;
+        let is_lost = skipped(&report.omissions).contains(&"policy consoleAdmin, statement 1");
+        assert_eq!(is_lost, other != "nothing");
+        for (id, is_administrator) in [("bob", !is_lost), ("of-root", !is_lost), ("reader", false)]
+        {
+            let key = catalog.access_key(id).await.unwrap().unwrap();
+            let context = &Context::default();
+            let request = Request {
+                caller: None,
+                action: "iam:CreateUser",
+                resource: "*",
+                context,
+            };
+            assert_eq!(
+                may_administer(&key, &request),
+                is_administrator,
+                "{id} beside {other}"
+            );
+        }
+    }
 }

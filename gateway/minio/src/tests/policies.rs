@@ -1,5 +1,5 @@
 use super::with_request;
-use crate::policy::{Holder, Translation};
+use crate::policy::{Holder, Reading, Translation};
 use ringfort_policy::{AccessLevel, Permission, Policy, ResourceType, Verdict};
 use serde_json::{Value, json};
 
@@ -37,6 +37,7 @@ fn check_as(holder: Holder, tested: Value, requests: &str) -> usize {
     let text = Translation::new(
         &json!({"Statement": statements}),
         holder,
+        Reading::default(),
         "p",
         &mut omissions,
     )
@@ -87,7 +88,7 @@ fn actions_cover_the_requests_that_minio_checks_them_for() {
             json!({"Effect": "Allow", "Action": "admin:*"}),
             "-GetObject b/k"
         ),
-        1
+        0
     );
 }
 
@@ -217,8 +218,28 @@ fn what_has_no_translation_allows_less_and_is_named() {
         (when("Allow s3:* *", "NumericLessThan", "s3:signatureAge", "9"), "-GetObject b/k s3:signatureAge=1"),
         (when("Allow s3:* *", "StringEquals", "s3:ExistingObjectTag/a", "1"), tagged),
         (when("Deny s3:PutObject b/*", "Resembles", "s3:prefix", "a"), "-GetObject c/k"),
-        (statement("Allow s3:* b/${jwt:sub}/*,c/*"), "-GetObject b/ann/k jwt:sub=ann, +GetObject c/k"),
+        (statement("Allow s3:* b/${aws:groups}/*,c/*"), "-GetObject b/ann/k aws:groups=ann, +GetObject c/k"),
         (statement("Deny s3:* b/${aws:groups}/*"), "-GetObject b/staff/k, +GetObject c/k"),
+    ];
+    for (tested, requests) in cases {
+        assert_eq!(check(tested, requests), 1, "{requests}");
+    }
+}
+
+/// `jwt:present` marks a requester with claims. Release 0.6.0 judges everybody as one without.
+#[test]
+fn claims_count_for_those_who_have_them_and_spare_nobody_else() {
+    let guest = "jwt:present=true jwt:groups=staff jwt:groups=guests";
+    let staff = "jwt:present=true jwt:groups=staff";
+    let by_group = format!("-GetObject b/k {guest}, +GetObject b/k {staff}, -GetObject b/k");
+    #[rustfmt::skip]
+    let cases = [
+        (statement("Allow s3:* b/${jwt:sub}/*,c/*"),
+            "+GetObject b/ann/k jwt:present=true jwt:sub=ann, -GetObject b/jo/k jwt:present=true jwt:sub=ann, +GetObject c/k"),
+        (statement("Deny s3:* b/${jwt:sub}/*"),
+            "-GetObject b/ann/k jwt:present=true jwt:sub=ann, +GetObject b/jo/k jwt:present=true jwt:sub=ann, -GetObject b/jo/k"),
+        (when("Deny s3:* *", "StringEquals", "jwt:groups", "guests"), &by_group),
+        (when("Allow s3:* *", "ForAnyValue:StringNotEquals", "jwt:groups", "guests"), &by_group),
     ];
     for (tested, requests) in cases {
         assert_eq!(check(tested, requests), 1, "{requests}");
@@ -232,7 +253,14 @@ fn an_untranslatable_policy_with_a_denial_denies_everything() {
         let mut unreadable = statement(written);
         unreadable["Unknown"] = json!("element");
         let (policy, mut omissions) = (json!({"Statement": [unreadable]}), Vec::new());
-        let text = Translation::new(&policy, Holder::Identity, "p", &mut omissions).document();
+        let text = Translation::new(
+            &policy,
+            Holder::Identity,
+            Reading::default(),
+            "p",
+            &mut omissions,
+        )
+        .document();
         let policy = Policy::parse_of_identity(&text).unwrap();
         let expected = if is_denied {
             Verdict::Denied(0)
@@ -251,7 +279,14 @@ fn an_untranslatable_policy_with_a_denial_denies_everything() {
 fn a_service_account_lists_versions_only_by_an_action_that_its_parent_has() {
     let policy = json!({"Statement": statement("Allow s3:ListBucket b")});
     let holder = Holder::ServiceAccount(
-        Translation::new(&policy, Holder::Identity, "p", &mut Vec::new()).listings,
+        Translation::new(
+            &policy,
+            Holder::Identity,
+            Reading::default(),
+            "p",
+            &mut Vec::new(),
+        )
+        .listings,
     );
     check_as(
         holder,
@@ -278,7 +313,14 @@ fn a_buckets_policy_never_names_the_forced_deletion() {
         let mut tested = statement(written);
         tested["Principal"] = json!("*");
         let policy = json!({"Statement": tested});
-        let text = Translation::new(&policy, Holder::Bucket, "p", &mut Vec::new()).document();
+        let text = Translation::new(
+            &policy,
+            Holder::Bucket,
+            Reading::default(),
+            "p",
+            &mut Vec::new(),
+        )
+        .document();
         assert!(!text.contains("Force") && !text.contains("[]"), "{text}");
     }
 }
@@ -332,7 +374,14 @@ fn a_buckets_policy_gets_none_of_the_directorys_keys() {
     );
     written["Principal"] = json!("*");
     let policy = json!({"Statement": written});
-    let text = Translation::new(&policy, Holder::Bucket, "p", &mut Vec::new()).document();
+    let text = Translation::new(
+        &policy,
+        Holder::Bucket,
+        Reading::default(),
+        "p",
+        &mut Vec::new(),
+    )
+    .document();
     assert!(
         text.contains("Deny") && Policy::parse(&text, "b").is_ok(),
         "{text}"

@@ -92,7 +92,9 @@ impl Pass {
         if let Some(export) = export {
             export.add_to(name.as_str(), &mut documents);
         }
-        let dialect = if self.is_minio() {
+        let dialect = if self.source.is_silo() {
+            Dialect::Silo
+        } else if self.is_minio() {
             Dialect::Minio
         } else {
             Dialect::S3

@@ -76,6 +76,7 @@ impl Pass {
             origin: &format!("{} {}", self.job.source, self.job.started_ms),
             source_key: &self.request.access_key,
             release: source.server.release(),
+            is_silo: self.source.is_silo(),
             buckets: &self.own_names(names).await?,
             earlier_buckets: &earlier,
             source_buckets: &source_buckets,

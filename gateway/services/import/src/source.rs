@@ -16,6 +16,11 @@ pub(crate) enum Source {
 }
 
 impl Source {
+    /// Whether the operator has said that MinIO's fork Silo wrote it.
+    pub(crate) fn is_silo(&self) -> bool {
+        matches!(self, Self::Volume(volume) if volume.is_silo)
+    }
+
     /// The client for what a listing does not tell. A volume's listing tells everything.
     pub(crate) fn remote(&self) -> Result<&RemoteStore, RemoteError> {
         match self {

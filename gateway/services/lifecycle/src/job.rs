@@ -459,6 +459,8 @@ mod tests {
                 role: None,
                 import: None,
                 feed: Default::default(),
+                policy_source: None,
+                has_unasked_versions: false,
                 handed_over_ms: None,
                 kept: None,
                 snapshot_schedule: None,

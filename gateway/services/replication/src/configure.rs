@@ -86,8 +86,7 @@ impl Replicator {
         let rules = with_rule(&bucket, &destination, request)?;
         let link = self.prepare_destination(&bucket, &destination).await?;
         link.test(&rules).await?;
-        let enabled = self.catalog.set_versioning(&bucket, Versioning::Enabled);
-        enabled.await?;
+        self.catalog.keep_versions(&bucket).await?;
         self.note_writer(&bucket, &destination, true).await?;
         self.store_rules(&bucket, Some(rules)).await?;
         self.start_over(&bucket, &destination).await

@@ -41,7 +41,7 @@ const SETTINGS: &[(Kept, &str, &str)] = &[
     (No, "data FOLDER", "they name the store; the welcome, `status` and the console announce a new one"),
     (No, "config", "it only holds other settings, each of which is judged by itself"),
     (No, "certs-dir config-dir", "they only find --tls-cert"),
-    (No, "check quiet join join-file moved-from takeover-consent", "they concern one start; without consent, a start refuses"),
+    (No, "check quiet join join-file moved-from takeover-consent takeover-silo", "they concern one start; without consent, a start refuses"),
     (No, "store-id", "it describes what is outside the folder, so no folder can keep it"),
     (No, "listen admin-listen address console-address",
         "nodes and gateways keep them in settings.json; a server takes its documented address, and checks every request alike"),

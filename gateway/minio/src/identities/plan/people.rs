@@ -8,8 +8,9 @@ use crate::IamExport;
 use crate::export::{Mapping, ServiceAccount};
 use crate::identities::keys::{Parent, uses_user_name};
 use crate::identities::{DISABLED_GROUP_SID, boundary};
-use crate::policy::{Listings, directory, document};
+use crate::policy::{Listings, Translation, built_in, document};
 use ringfort_access::oidc::Issuer;
+use ringfort_catalog::identity_rules::substitute_policy_name;
 use ringfort_catalog::{GroupLink, PERSON_GROUPS_MAX, Person, Provider, dn_key, dn_name};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -91,12 +92,6 @@ impl<'a> External<'a> {
         external
     }
 
-    /// The policies that people from the directory get.
-    pub(super) fn directory_policies(&self) -> BTreeSet<&'a str> {
-        let holders = self.groups.values().chain(self.of_directory.values());
-        holders.flat_map(Exported::policy_names).collect()
-    }
-
     /// Whether [`Planner::add_people`] deals with the policies that MinIO has stored under this name.
     pub(super) fn has_mapping(&self, name: &str) -> bool {
         dn_key(name).is_some() || self.of_openid.contains_key(name)
@@ -129,28 +124,42 @@ impl<'a> Planner<'a> {
             let added = self.add_from_openid(person);
             self.report_person(person, added);
         }
-        self.confine_newcomers();
+        self.prepare_for_newcomers();
         self.report_providers();
     }
 
     /// An export lacks the people from OpenID Connect who have no key. Their first sign-in attaches the boundary, if their claim names
-    /// a policy of this import. So the boundary and MinIO's built-in policies must arrive, even if no user has them.
-    fn confine_newcomers(&mut self) {
+    /// a policy of this import. So the boundary and MinIO's built-in policies must arrive, even if no user has them. So must a built-in
+    /// policy that somebody has replaced, or a sign-in would create the original.
+    fn prepare_for_newcomers(&mut self) {
         let config = self.destination.people;
         let has_claim = (config.openid.as_ref()).is_some_and(|it| it.policy_claim.is_some());
-        let is_exposed =
-            config.account == self.destination.account && !self.existing.other_buckets.is_empty();
-        if !has_claim || !is_exposed {
+        if !has_claim || config.account != self.destination.account {
             return;
         }
-        let added = self.boundary().map(drop);
-        self.report("policy", boundary::NAME, added);
-        for name in ["readonly", "readwrite", "writeonly"] {
-            if self.export.policies.contains_key(name) && self.policy_names.is_free(name) {
+        let is_exposed = !self.existing.other_buckets.is_empty();
+        if is_exposed {
+            let added = self.boundary().map(drop);
+            self.report("policy", boundary::NAME, added);
+        }
+        for name in built_in::NAMES {
+            let needs_boundary =
+                is_exposed && ["readonly", "readwrite", "writeonly"].contains(&name);
+            if self.export.policies.contains_key(name)
+                && self.policy_names.is_free(name)
+                && (needs_boundary || self.is_replaced(name))
+            {
                 let added = self.add_policy(name).map(drop);
                 self.report("policy", name, added);
             }
         }
+    }
+
+    /// Whether the export's policy of this name differs in its effect from the built-in one.
+    fn is_replaced(&self, name: &str) -> bool {
+        let effect = |policy: &Value| Translation::of_stored(policy).statements;
+        let original = built_in::source(name).and_then(|it| it.parse::<Value>().ok());
+        original.as_ref().map(effect) != self.export.policies.get(name).map(effect)
     }
 
     fn add_linked_group(&mut self, group: &Exported<'a>) -> Result<(), String> {
@@ -218,7 +227,7 @@ impl<'a> Planner<'a> {
     /// The policies stay in the person's record, so that the claim of their next token replaces them.
     fn add_from_openid(&mut self, exported: &Exported<'a>) -> Result<(), String> {
         let export = self.export;
-        let issuer: Issuer = exported.claim("iss").unwrap_or_default().parse()?;
+        let issuer = Issuer::parse(exported.claim("iss").unwrap_or_default(), true)?;
         let subject = exported.claim("sub").ok_or("its keys name no subject")?;
         let mut policies = match export.external_policies.get(exported.name) {
             Some(mapping) => Vec::from_iter(mapping.names()),
@@ -229,23 +238,25 @@ impl<'a> Planner<'a> {
                 .collect(),
         };
         policies.retain(|it| export.policies.contains_key(*it));
-        policies.sort_unstable();
+        let mut names = BTreeSet::new();
         for policy in &policies {
-            if self.add_policy(policy)? != *policy {
+            let name = self.add_policy(policy)?;
+            if name != *policy && name != substitute_policy_name(policy) {
                 return Err(format!(
                     "its tokens name the policy {policy}, which is another one here"
                 ));
             }
-            if uses_user_name(&self.plan.policies[*policy]) {
+            if uses_user_name(&self.plan.policies[&name]) {
                 return Err(format!(
                     "its policy {policy} depends on its name, which is different here"
                 ));
             }
+            names.insert(name);
         }
         let provider = Provider::OpenId(issuer.name().to_owned());
         let login = exported.claim("email").unwrap_or(subject).to_owned();
         let person = Person {
-            policies: policies.iter().map(|&it| it.to_owned()).collect(),
+            policies: Vec::from_iter(names),
             ..Person::unconfirmed(provider, Some(subject.to_owned()), login)
         };
         let planned = PlannedIdentity {
@@ -351,11 +362,7 @@ impl<'a> Planner<'a> {
             .users
             .insert(name.clone(), PlannedIdentity { person, ..planned });
         for &(id, key) in &exported.keys {
-            let mut key = key.clone();
-            if is_of_directory && let Ok(policy) = directory::for_people(&key.session_policy) {
-                key.session_policy = policy;
-            }
-            let added = self.add_key(id, &key, &name, &parent);
+            let added = self.add_key(id, key, &name, &parent);
             self.report("service account", id, added);
         }
     }
@@ -386,7 +393,8 @@ impl<'a> Planner<'a> {
                 Provider::OpenId(_) => (
                     "their owner signs in, and then last for the period of --oidc-keys-last",
                     (config.openid.as_ref())
-                        .is_none_or(|it| it.issuer.name() != name || it.policy_claim.is_none())
+                        .filter(|it| it.issuer.name() == name || it.issuer.is_located())
+                        .is_none_or(|it| it.policy_claim.is_none())
                         .then_some("that --oidc-issuer, and --oidc-policy-claim"),
                 ),
             };

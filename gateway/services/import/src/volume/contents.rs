@@ -17,6 +17,7 @@ const IAM_FOLDER: &str = "config/iam/";
 pub(crate) struct VolumeSource {
     pub(super) volume: Volume,
     pub(crate) root_user: String,
+    pub(crate) is_silo: bool,
     buckets: BTreeMap<String, io::Result<Option<BucketSettings>>>,
     pub(crate) identities: IamExport,
     /// The report's items that belong to no bucket.
@@ -54,6 +55,7 @@ impl VolumeSource {
             buckets: buckets.collect(),
             volume,
             root_user,
+            is_silo: false,
             identities,
             items,
             reported: Arc::default(),

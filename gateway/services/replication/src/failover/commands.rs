@@ -10,7 +10,6 @@ use ringfort_admin_api::replication::{AddReplication, LinkAction};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, RoleState, Term};
 use ringfort_s3::replication::{Replication, ReplicationDestination};
-use ringfort_s3::versioning::Versioning;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
 use std::time::Duration;
@@ -246,8 +245,7 @@ impl Replicator {
             };
             return self.store_rules(bucket, Some(rules.clone())).await;
         };
-        let enabled = self.catalog.set_versioning(bucket, Versioning::Enabled);
-        enabled.await?;
+        self.catalog.keep_versions(bucket).await?;
         self.note_writer(bucket, peer, true).await?;
         let bucket = self.same_bucket(bucket).await?;
         let mut rules = rules_with(&bucket, peer)?;

@@ -75,6 +75,8 @@ impl Settings {
             region: _,
             created_ms: _,
             pairing: _,
+            policy_source: _,
+            has_unasked_versions: _,
             has_replicas: _,
             role: _,
             handed_over_ms: _,
