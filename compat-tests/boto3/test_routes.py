@@ -159,6 +159,7 @@ S3 = [
 # The status for an anonymous caller, a plain user, another account, a read-only key and an admin key.
 STS = {
     "AssumeRole": [403, 403, 403, 403, 200],
+    "AssumeRoleWithClientGrants": [400, 400, 400, 400, 400],  # No key replaces the token of a provider.
     "AssumeRoleWithLDAPIdentity": [400, 400, 400, 400, 400],  # No key replaces a password, and this store has no directory.
     "AssumeRoleWithWebIdentity": [400, 400, 400, 400, 400],  # No key replaces the token of a provider.
     "GetCallerIdentity": [403, 200, 200, 200, 200],

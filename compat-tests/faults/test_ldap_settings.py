@@ -37,7 +37,7 @@ def variables(address: str) -> dict[str, str]:
         "MINIO_IDENTITY_OPENID_CONFIG_URL": f"http://{address}/.well-known/openid-configuration",
         "MINIO_IDENTITY_OPENID_CLIENT_ID": "store",
         "MINIO_IDENTITY_OPENID_CLIENT_SECRET": READER_PASSWORD,
-        "MINIO_IDENTITY_OPENID_CLAIM_USERINFO": "on",
+        "MINIO_IDENTITY_OPENID_DISPLAY_NAME": "Staff",
     }
 
 
@@ -73,7 +73,7 @@ def test_a_store_that_was_created_with_the_variables_keeps_using_them(tmp_path: 
     store, env = as_minio(tmp_path), variables(nowhere)
     assert has_providers(store, env)
     ignored = [it for it in store.process.log_path.read_text().splitlines() if "ignoring MINIO_IDENTITY" in it]
-    assert len(ignored) == 1 and "CLAIM_USERINFO" in ignored[0]
+    assert len(ignored) == 1 and "DISPLAY_NAME" in ignored[0]
     assert has_providers(store, env)
     assert not has_providers(store, env, "--minio-identity=false")
 

@@ -110,9 +110,9 @@ class SharedSecret:
 
 
 class Provider:
-    """Serves its configuration and its keys, and counts how often those are asked for."""
+    """Serves its configuration and its keys, and counts how often those are asked for. Its tokens name `issuer`, or else its URL."""
 
-    def __init__(self):
+    def __init__(self, tls=None, issuer=None):
         provider = self
         self.keys, self.asked = [], 0
 
@@ -124,13 +124,16 @@ class Provider:
                 pass
 
         self.server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        self.url = f"http://127.0.0.1:{self.server.server_port}/realm"
-        self.name = self.url.removeprefix("http://")
+        if tls:
+            self.server.socket = tls.wrap_socket(self.server.socket, server_side=True)
+        self.name = f"127.0.0.1:{self.server.server_port}/realm"
+        self.url = f"{'https' if tls else 'http'}://{self.name}"
+        self.issuer = issuer
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
 
     def answer(self, request):
         documents = {
-            "/realm/.well-known/openid-configuration": {"issuer": self.url, "jwks_uri": f"{self.url}/keys"},
+            "/realm/.well-known/openid-configuration": {"issuer": self.issuer or self.url, "jwks_uri": f"{self.url}/keys"},
             "/realm/keys": {"keys": [key.public for key in self.keys]},
         }
         self.asked += request.path == "/realm/keys"
@@ -145,7 +148,7 @@ class Provider:
     def token(self, key, header=None, **claims):
         """A good token, but for what is given; a claim of None is left out."""
         now = int(time.time())
-        claims = {"iss": self.url, "aud": "store", "sub": "ann", "iat": now, "exp": now + 3600, **claims}
+        claims = {"iss": self.issuer or self.url, "aud": "store", "sub": "ann", "iat": now, "exp": now + 3600, **claims}
         claims = {name: value for name, value in claims.items() if value is not None}
         header = {"alg": key.algorithm, "kid": key.kid, **(header or {})}
         message = b64(json.dumps(header).encode()) + "." + b64(json.dumps(claims).encode())

@@ -63,6 +63,7 @@ with_gateway_settings! { with_nothing_else! {
         /// An address to try for nodes that have moved, HOST:PORT (repeatable); needed only if most of them have
         #[arg(long, env = "RINGFORT_PEER", value_delimiter = ',')]
         #[serde(skip_serializing_if = "Vec::is_empty")]
+        #[serde(deserialize_with = "crate::settings::read_names")]
         peer: Vec<String>,
         /// The join token; needed only to join a cluster
         #[arg(long, env = "RINGFORT_JOIN", hide_env_values = true)]

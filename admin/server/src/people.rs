@@ -98,9 +98,15 @@ async fn stored_evidence(state: &AdminState) -> Result<PeopleEvidence, CatalogEr
     let mut known = state.catalog.effective_people(&users.await?).await?;
     known.retain(|(user, _)| !user.is_disabled());
     let mut missing = BTreeSet::new();
-    for name in BTreeSet::from_iter(known.iter().flat_map(|(_, it)| it.policies.clone())) {
-        let policy = state.catalog.claimed_policy(&account, &name).await?;
-        missing.extend(policy.is_none().then_some(name));
+    // A missing policy suspends whoever has it.
+    for (_, person) in &known {
+        if person.suspension.is_none() {
+            continue;
+        }
+        for name in &person.policies {
+            let policy = state.catalog.claimed_policy(&account, person, name).await?;
+            missing.extend(policy.is_none().then(|| name.clone()));
+        }
     }
     let known = known.into_iter().map(|(user, person)| {
         let is_ldap = person.provider == Provider::Ldap;

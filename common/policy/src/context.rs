@@ -1,5 +1,6 @@
 //! What is known about a request beyond who asks for what: the values of condition keys.
 
+use crate::names::{CLAIM_PREFIX, HAS_CLAIMS_KEY};
 use std::collections::HashMap;
 
 /// Condition keys that are followed by the key of an object tag.
@@ -25,6 +26,8 @@ pub struct Context {
     waived: &'static [&'static str],
     /// Keys that have a value, but nobody knows which. In lower case.
     unknown: Vec<&'static str>,
+    /// Whether the requester has signed in with a token.
+    has_token: bool,
 }
 
 impl Context {
@@ -41,6 +44,17 @@ impl Context {
         for (name, value) in claims {
             self.add(&format!("{provider}:{name}"), value);
             self.add(&format!("{provider}/:{name}"), value);
+        }
+    }
+
+    /// Adds the claims of the token with which the requester has signed in, as `jwt:NAME`. A provider may omit any claim, so one
+    /// that is missing here is [unknown](Self::mark_unknown), and not absent.
+    pub fn add_token<'a>(&mut self, claims: impl Iterator<Item = (&'a str, &'a [String])>) {
+        self.has_token = true;
+        self.add(HAS_CLAIMS_KEY, "true");
+        for (name, values) in claims {
+            let known = self.values.entry(format!("{CLAIM_PREFIX}{name}"));
+            known.or_default().extend_from_slice(values);
         }
     }
 
@@ -71,11 +85,20 @@ impl Context {
     }
 
     pub(crate) fn has_unknown(&self) -> bool {
-        !self.unknown.is_empty()
+        !self.unknown.is_empty() || self.has_token
     }
 
     pub(crate) fn is_unknown(&self, key: &str) -> bool {
-        self.unknown.contains(&key)
+        self.unknown.contains(&key) || self.is_claim(key) && !self.values.contains_key(key)
+    }
+
+    /// Whether a variable with this key could stand for any text. So could a claim that lists no value, or several.
+    pub(crate) fn is_unknown_variable(&self, key: &str) -> bool {
+        self.is_unknown(key) || self.is_claim(key) && self.get(key).len() != 1
+    }
+
+    fn is_claim(&self, key: &str) -> bool {
+        self.has_token && key.starts_with(CLAIM_PREFIX)
     }
 
     pub(crate) fn spellings(&self, key: &str, value: &str) -> &[String] {

@@ -25,7 +25,9 @@ pub use binding::{Bindings, PrincipalName};
 pub use context::Context;
 pub use diagnostics::Diagnostics;
 pub use json::PolicyError;
-pub use names::{FORCE_DELETE_BUCKET, ResourceType, SESSION_CLAIMS};
+pub use names::{
+    CLAIM_PREFIX, FORCE_DELETE_BUCKET, HAS_CLAIMS_KEY, POLICY_CLAIMS, ResourceType, SESSION_CLAIMS,
+};
 pub use network::Network;
 pub use pattern::matches_wildcards;
 pub use permission::{AccessLevel, Audience, KeyGroup, Permission};

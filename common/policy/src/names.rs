@@ -279,6 +279,18 @@ pub const FORCE_DELETE_BUCKET: &str = "s3:ForceDeleteBucket";
 /// The claims of an identity provider's token that a session keeps. Policies name them `PROVIDER:CLAIM`.
 pub const SESSION_CLAIMS: [&str; 3] = ["amr", "aud", "sub"];
 
+/// How the condition keys for the claims of a person's token begin.
+pub const CLAIM_PREFIX: &str = "jwt:";
+/// The condition key that every requester with such claims has. MinIO lacks it, so no policy of its own can test it.
+pub const HAS_CLAIMS_KEY: &str = "jwt:present";
+/// The claims that policies can name after [`CLAIM_PREFIX`]. They are MinIO's, without `jti` and `scope`: those describe one token,
+/// but all of a person's credentials have the claims of their last one.
+#[rustfmt::skip]
+pub const POLICY_CLAIMS: [&str; 20] = [
+    "address", "aud", "birthdate", "client_id", "email", "family_name", "gender", "given_name", "groups", "iss", "middle_name",
+    "name", "nickname", "phone_number", "picture", "preferred_username", "profile", "sub", "upn", "website",
+];
+
 /// Permissions for objects that do not have "object" in their names.
 const OTHER_OBJECT_ACTIONS: &[&str] = &[
     "abortmultipartupload",

@@ -105,7 +105,7 @@ impl Template {
                 resolved.push(part.clone());
                 continue;
             };
-            if context.is_unknown(name) {
+            if context.is_unknown_variable(name) {
                 resolved.push(Part::Many);
                 continue;
             }
@@ -138,7 +138,7 @@ impl Template {
         let mut parts = self.0.iter();
         context.has_unknown()
             && parts
-                .any(|part| matches!(part, Part::Variable { name, .. } if context.is_unknown(name)))
+                .any(|part| matches!(part, Part::Variable { name, .. } if context.is_unknown_variable(name)))
     }
 
     fn has_variables(&self) -> bool {

@@ -2,6 +2,7 @@
 
 use crate::pem::{self, Unfit};
 use crate::provider;
+use parking_lot::Mutex;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::server::ParsedCertificate;
@@ -14,6 +15,9 @@ use std::sync::Arc;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+
+/// The authorities that this process counts among the machine's.
+static ADDED_TO_SYSTEM: Mutex<Vec<CertificateDer<'static>>> = Mutex::new(Vec::new());
 
 /// Which servers a client believes.
 #[derive(Clone)]
@@ -36,12 +40,23 @@ impl Trust {
         Self::of(pem::certificates(pem)?, true)
     }
 
+    /// Counts these certificates among the machine's authorities, in every later [`Trust::system_and`] of this process.
+    ///
+    /// # Errors
+    /// Nothing in the file can be trusted.
+    pub fn add_to_system(pem: &[u8]) -> Result<(), Unfit> {
+        let certificates = pem::certificates(pem)?;
+        ADDED_TO_SYSTEM.lock().extend(certificates);
+        Ok(())
+    }
+
     /// Trusts the machine's authorities, and the given certificates.
     ///
     /// # Errors
     /// There is nothing to trust, neither on the machine nor in the file.
     pub fn system_and(pem: Option<&[u8]>) -> Result<Self, Unfit> {
         let mut trusted = rustls_native_certs::load_native_certs().certs;
+        trusted.extend_from_slice(&ADDED_TO_SYSTEM.lock());
         if let Some(pem) = pem {
             // The stored definition of a remote or a target can hold UTF-16 that was appended to UTF-8.
             let pem: Vec<u8> = pem.iter().copied().filter(|byte| *byte != 0).collect();

@@ -17,6 +17,7 @@ mod testing;
 pub(crate) use code_flow::encode_form;
 pub use code_flow::{CodeFlow, CodeFlowError};
 pub use issuer::Issuer;
+pub(crate) use jwt::{DISTRIBUTED_CLAIMS, WRONG_AUDIENCE};
 use jwt::{ProviderKey, UnverifiedClaims};
 use keys::{KeyLookup, KeySetCache};
 pub use kubernetes::Kubernetes;
@@ -32,9 +33,15 @@ const WAITING_MAX: usize = 64;
 /// A user whom a provider vouches for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WebIdentity {
-    /// The provider's URL without the scheme.
+    /// The URL of the token's issuer, without the scheme.
     pub provider: String,
-    /// Those of the token's audiences that the gateway accepts; at least one.
+    /// The name of the configured provider whose key has signed it. Only that of a located provider can differ from `provider`.
+    pub verified_by: String,
+    /// The client to which the token was issued, if it says so. The console and STS act for a person only if that is their own.
+    pub client: Option<String>,
+    /// The claims that policies know as `jwt:NAME`.
+    pub policy_claims: Vec<(String, Vec<String>)>,
+    /// Those of the token's audiences that the gateway accepts.
     pub audiences: Vec<String>,
     /// The other claims by name; a list has an entry for each value.
     pub claims: Vec<(String, String)>,
@@ -80,6 +87,8 @@ pub struct Providers {
 
 struct Provider {
     issuer: Issuer,
+    /// The issuer that its tokens must name, as the discovery document that led to its keys has it.
+    named_issuer: Mutex<Issuer>,
     /// Its tokens must name one of these.
     audiences: Vec<String>,
     /// Where its keys come from instead of the issuer's URL.
@@ -141,6 +150,7 @@ impl Providers {
         let token = token.trim_start_matches('\u{feff}').trim();
         let hint = UnverifiedClaims::read(token)?;
         let provider = self.all().find(|provider| provider.issuer.is(&hint.issuer));
+        let provider = provider.or_else(|| self.all().find(|it| it.issuer.is_located()));
         let provider = provider.ok_or(TokenError::Invalid(
             "No OpenIDConnect provider is configured for the issuer of the token",
         ))?;
@@ -149,24 +159,23 @@ impl Providers {
             "The identity provider has no key with the token's kid",
         ))?;
         let claims = jwt::verify(token, &key)?;
-        jwt::judge(
-            &claims,
-            &provider.issuer,
-            &provider.audiences,
-            now_ms / 1_000,
-        )?;
+        let issuer = provider.named_issuer.lock().clone();
+        jwt::judge(&claims, &issuer, &provider.audiences, now_ms / 1_000)?;
         let is_empty = |value: &serde_json::Value| value.as_array().is_some_and(Vec::is_empty);
         let empty = claims.iter().filter(|(_, value)| is_empty(value));
         let empty_claims = empty.map(|(name, _)| name.clone()).collect();
-        let (named, claims): (Vec<_>, Vec<_>) = jwt::texts(&claims)
+        let (named, texts): (Vec<_>, Vec<_>) = jwt::texts(&claims)
             .into_iter()
             .partition(|(name, _)| name == "aud");
         let mut audiences = provider.audiences.clone();
         audiences.retain(|audience| named.iter().any(|(_, value)| value == audience));
         Ok(WebIdentity {
-            provider: provider.issuer.name().to_owned(),
+            provider: issuer.name().to_owned(),
+            verified_by: provider.issuer.name().to_owned(),
+            client: jwt::client(&claims).map(str::to_owned),
+            policy_claims: jwt::policy_claims(&claims),
             audiences,
-            claims,
+            claims: texts,
             empty_claims,
         })
     }
@@ -176,6 +185,7 @@ impl Provider {
     fn new(issuer: &Issuer, audiences: &[String]) -> Self {
         Self {
             issuer: issuer.clone(),
+            named_issuer: Mutex::new(issuer.clone()),
             audiences: audiences.to_vec(),
             kubernetes: None,
             http: Arc::new(PooledClient::default()),
@@ -219,7 +229,7 @@ impl Provider {
 
         let answer = match &self.kubernetes {
             Some(cluster) => cluster.keys().await,
-            None => fetch::keys(self.http.as_ref(), &self.issuer).await,
+            None => self.fetch_keys().await,
         };
         self.keys.lock().note_answer(began);
         match answer {
@@ -233,6 +243,12 @@ impl Provider {
                 self.without_asking(known)
             }
         }
+    }
+
+    async fn fetch_keys(&self) -> Result<Vec<ProviderKey>, fetch::Failed> {
+        let (named, keys) = fetch::keys(self.http.as_ref(), &self.issuer).await?;
+        *self.named_issuer.lock() = named;
+        Ok(keys)
     }
 
     fn without_asking(

@@ -8,6 +8,7 @@ mod claims;
 mod config;
 mod ldap;
 mod openid;
+mod policy_claim;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests;

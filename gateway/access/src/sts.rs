@@ -14,6 +14,7 @@ mod sign_in;
 mod token;
 mod web_identity;
 
+pub use people::{DURATION_KEY, SIGN_IN_ACTION};
 pub use requester::signer;
 pub use sign_in::{Credentials, WebSignIn, sign_in, sign_in_with_password};
 
@@ -28,6 +29,8 @@ pub const ACTIONS: &[Action] = &[
     ("AssumeRole", &["RoleArn", "RoleSessionName", "DurationSeconds", "Policy", "PolicyArns", "ExternalId",
         "ProvidedContexts", "SerialNumber", "SourceIdentity", "Tags", "TokenCode"],
         |call| async { assume::assume_role(call, signed(call)?).await }.boxed()),
+    ("AssumeRoleWithClientGrants", &["Token", "DurationSeconds", "Policy", "PolicyArns"],
+        |call| people::assume_with_token(call, "Token", "SubjectFromToken").boxed()),
     ("AssumeRoleWithLDAPIdentity", &["LDAPUsername", "LDAPPassword", "DurationSeconds", "Policy", "PolicyArns"],
         |call| people::assume_with_password(call).boxed()),
     ("AssumeRoleWithWebIdentity", &["RoleArn", "RoleSessionName", "DurationSeconds", "Policy", "PolicyArns",

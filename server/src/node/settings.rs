@@ -58,6 +58,7 @@ with_gateway_settings! { with_storage_settings! {
         /// An address to try for nodes that have moved, HOST:PORT (repeatable); needed only if most of them have
         #[arg(long, env = "RINGFORT_PEER", value_delimiter = ',')]
         #[serde(skip_serializing_if = "Vec::is_empty")]
+        #[serde(deserialize_with = "crate::settings::read_names")]
         pub peer: Vec<String>,
         /// Confirm that this node has left that address and is no clone, HOST:PORT; needed only if most nodes have moved or are down
         #[arg(long, env = "RINGFORT_MOVED_FROM")]
@@ -65,6 +66,7 @@ with_gateway_settings! { with_storage_settings! {
         pub moved_from: Option<String>,
         /// A folder for a disk (repeatable); later starts can add more [default: disk1 in --data]
         #[arg(long, env = "RINGFORT_DISK", value_delimiter = ',')]
+        #[serde(deserialize_with = "crate::settings::read_names")]
         pub disk: Vec<PathBuf>,
         /// The join token; needed only to join a cluster
         #[arg(long, env = "RINGFORT_JOIN", hide_env_values = true)]

@@ -34,9 +34,11 @@ macro_rules! with_gateway_settings {
             /// A PEM file with the TLS certificate for the S3 and admin ports, and the intermediate certificates (repeatable:
             /// clients get the certificate for the host name that they request). Remembered; `none` turns TLS off
             #[arg(long, env = "RINGFORT_TLS_CERT", value_delimiter = ',')]
+            #[serde(deserialize_with = "crate::settings::read_names")]
             tls_cert: Vec<std::path::PathBuf>,
             /// The private key of each --tls-cert [default: in the same file]
             #[arg(long, env = "RINGFORT_TLS_KEY", value_delimiter = ',')]
+            #[serde(deserialize_with = "crate::settings::read_names")]
             tls_key: Vec<std::path::PathBuf>,
             /// Serve TLS with a certificate that is generated in --data, for trying it out. Remembered; `=false` turns it off
             #[arg(long, env = "RINGFORT_TLS_SELF_SIGNED")]
@@ -45,6 +47,7 @@ macro_rules! with_gateway_settings {
             /// A proxy from which X-Forwarded-For, X-Forwarded-Proto and Forwarded are accepted: an address, or a network
             /// such as 10.0.0.0/8 (repeatable)
             #[arg(long, env = "RINGFORT_TRUSTED_PROXY", value_delimiter = ',')]
+            #[serde(deserialize_with = "crate::settings::read_names")]
             trusted_proxy: Vec<String>,
             /// The region in the signatures of clients; the store records it [default: as recorded, or else us-east-1]
             #[arg(long, env = "RINGFORT_REGION", value_parser = clap::builder::NonEmptyStringValueParser::new())]
@@ -60,9 +63,11 @@ macro_rules! with_gateway_settings {
             /// An origin whose web pages may use the buckets that have no CORS rules; `*` stands for any text (repeatable)
             /// [default: none]
             #[arg(long, env = "RINGFORT_CORS_ORIGIN", value_delimiter = ',')]
+            #[serde(deserialize_with = "crate::settings::read_names")]
             cors_origin: Vec<String>,
             /// A domain for virtual-host-style requests, to `<bucket>.<domain>` (repeatable). Remembered; `none` removes them
             #[arg(long, env = "RINGFORT_BASE_DOMAIN", value_delimiter = ',')]
+            #[serde(deserialize_with = "crate::settings::read_names")]
             base_domain: Vec<String>,
             /// Also accept Signature Version 2, which is less secure
             #[arg(long, env = "RINGFORT_ALLOW_SIGNATURE_V2")]
@@ -82,6 +87,7 @@ macro_rules! with_gateway_settings {
             website_listen: Option<std::net::SocketAddr>,
             /// A domain under which `<bucket>.<domain>` is the bucket's website (repeatable)
             #[arg(long, env = "RINGFORT_WEBSITE_DOMAIN", value_delimiter = ',')]
+            #[serde(deserialize_with = "crate::settings::read_names")]
             website_domain: Vec<String>,
             /// The object ownership of new buckets: BucketOwnerEnforced, BucketOwnerPreferred or ObjectWriter. The last two
             /// enable access control lists [default: BucketOwnerEnforced]
@@ -95,10 +101,16 @@ macro_rules! with_gateway_settings {
             setup_key_file: Option<std::path::PathBuf>,
             /// The issuer URL of an OpenID Connect provider; its users can get temporary credentials (repeatable)
             #[arg(long, env = "RINGFORT_OIDC_ISSUER", value_delimiter = ',')]
+            #[serde(deserialize_with = "crate::settings::read_names")]
             oidc_issuer: Vec<String>,
             /// This cluster's client id at the OpenID Connect provider; tokens must be issued for it (repeatable)
             #[arg(long, env = "RINGFORT_OIDC_AUDIENCE", value_delimiter = ',')]
+            #[serde(deserialize_with = "crate::settings::read_names")]
             oidc_audience: Vec<String>,
+            /// Let OpenID Connect providers on other machines use plain HTTP. Whoever can change that traffic can sign in as anybody
+            #[arg(long, env = "RINGFORT_OIDC_ALLOW_HTTP")]
+            #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+            oidc_allow_http: Option<bool>,
             /// A file with the console's client secret at the first --oidc-issuer; a public client needs none
             #[arg(long, env = "RINGFORT_OIDC_CLIENT_SECRET_FILE")]
             oidc_client_secret_file: Option<std::path::PathBuf>,
@@ -108,10 +120,10 @@ macro_rules! with_gateway_settings {
             /// Make users of the provider's people, whose policies are named in this claim of their tokens
             #[arg(long, env = "RINGFORT_OIDC_POLICY_CLAIM", value_name = "CLAIM")]
             oidc_policy_claim: Option<String>,
-            /// Further scopes that the console asks for to get those claims, separated by commas
+            /// Further scopes that the console asks for, separated by commas. A list with `openid` replaces the usual ones
             #[arg(long, env = "RINGFORT_OIDC_SCOPES", value_name = "SCOPES")]
             oidc_scopes: Option<String>,
-            /// The --oidc-issuer whose people become users, if there are several. Their tokens must name the first
+            /// The --oidc-issuer whose people become users, if there are several. Their tokens must be issued to the first
             /// --oidc-audience. The store records it; `none` removes the provider
             #[arg(long, env = "RINGFORT_OIDC_PEOPLE_ISSUER", value_name = "URL")]
             oidc_people_issuer: Option<String>,
@@ -335,6 +347,22 @@ mod tests {
             serde_json::to_string(&GatewayFlags::default()).unwrap(),
             "{}"
         );
+    }
+
+    #[test]
+    fn every_list_also_takes_one_value() {
+        fn check<T: clap::Args + serde::de::DeserializeOwned>() {
+            let command = T::augment_args(clap::Command::new("test"));
+            for flag in command.get_arguments() {
+                let is_list = matches!(flag.get_action(), clap::ArgAction::Append);
+                if let Some(key) = flag.get_long().filter(|_| is_list) {
+                    assert_eq!(parse::<T>(&format!("{key} = 'a'")).err(), None);
+                }
+            }
+        }
+        check::<ServerArgs>();
+        check::<NodeArgs>();
+        check::<GatewayArgs>();
     }
 
     #[test]

@@ -6,16 +6,18 @@
 use crate::failure::Failure;
 use crate::settings::gateway::GatewayFlags;
 use crate::settings::minio_variables::MinioVariables;
+use ringfort_access::oidc::Issuer;
 
 const LDAP: &str = "MINIO_IDENTITY_LDAP_";
 const OPENID: &str = "MINIO_IDENTITY_OPENID_";
-const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
 
-/// The secrets that Ringfort's own settings take only from files.
+/// What no flag can hold. Ringfort's own settings take secrets only from files.
 #[derive(Default)]
-pub(crate) struct ProviderSecrets {
+pub(crate) struct ProviderExtras {
     pub(crate) bind_password: Option<String>,
     pub(crate) client_secret: Option<String>,
+    /// Where the discovery document of the first `--oidc-issuer` is.
+    pub(crate) discovery_url: Option<String>,
 }
 
 /// Whether there are any such variables.
@@ -27,10 +29,10 @@ pub(crate) fn are_set(variables: &MinioVariables) -> bool {
 pub(crate) fn take(
     flags: &mut GatewayFlags,
     variables: &mut MinioVariables,
-) -> Result<ProviderSecrets, Failure> {
-    Ok(ProviderSecrets {
+) -> Result<ProviderExtras, Failure> {
+    Ok(ProviderExtras {
         bind_password: take_ldap(flags, variables)?,
-        client_secret: take_openid(flags, variables)?,
+        ..take_openid(flags, variables)?
     })
 }
 
@@ -98,9 +100,9 @@ fn take_ldap(
 fn take_openid(
     flags: &mut GatewayFlags,
     variables: &mut MinioVariables,
-) -> Result<Option<String>, Failure> {
+) -> Result<ProviderExtras, Failure> {
     if !flags.oidc_issuer.is_empty() {
-        return Ok(None);
+        return Ok(ProviderExtras::default());
     }
     let has_roles = variables.suffixes(&format!("{OPENID}ROLE_POLICY"));
     for suffix in variables.suffixes(&format!("{OPENID}CONFIG_URL")) {
@@ -108,15 +110,15 @@ fn take_openid(
         if has_roles.contains(&suffix) || !is_enabled(variables, &name("ENABLE"))? {
             continue;
         }
+        // Without those claims, people would lose their policies, and policies their denials.
+        if variables.take_switch(&name("CLAIM_USERINFO"))? {
+            return Err(Failure::usage(format!(
+                "Ringfort reads claims only from tokens: let the provider put them there, and then unset {}",
+                name("CLAIM_USERINFO")
+            )));
+        }
         let url = variables.take(&name("CONFIG_URL")).unwrap_or_default();
-        let issuer = url.trim_end_matches('/').strip_suffix(DISCOVERY_PATH);
-        let issuer = issuer.ok_or_else(|| {
-            Failure::usage(format!(
-                "{} must end in {DISCOVERY_PATH}",
-                name("CONFIG_URL")
-            ))
-        })?;
-        flags.oidc_issuer.push(issuer.to_owned());
+        flags.oidc_issuer.push(Issuer::url_in(&url).to_owned());
         flags
             .oidc_audience
             .splice(..0, variables.take(&name("CLIENT_ID")));
@@ -131,11 +133,15 @@ fn take_openid(
         let scopes = flags.oidc_scopes.take();
         flags.oidc_scopes = scopes.or_else(|| variables.take(&name("SCOPES")));
         let has_file = flags.oidc_client_secret_file.is_some();
-        return Ok((!has_file)
-            .then(|| variables.take(&name("CLIENT_SECRET")))
-            .flatten());
+        return Ok(ProviderExtras {
+            bind_password: None,
+            client_secret: (!has_file)
+                .then(|| variables.take(&name("CLIENT_SECRET")))
+                .flatten(),
+            discovery_url: Some(url),
+        });
     }
-    Ok(None)
+    Ok(ProviderExtras::default())
 }
 
 /// A provider is on unless its switch says otherwise.
@@ -150,12 +156,14 @@ mod tests {
     use super::*;
     use crate::settings::parse;
 
+    const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
+
     /// The flags, the secrets, and the names of the variables that are left.
     fn read(
         settings: &str,
         prefix: &str,
         lines: &str,
-    ) -> Result<(GatewayFlags, ProviderSecrets, Vec<String>), Failure> {
+    ) -> Result<(GatewayFlags, ProviderExtras, Vec<String>), Failure> {
         let lines = String::from_iter(lines.split(' ').map(|it| format!("{prefix}{it}\n")));
         let mut variables = MinioVariables::of_lines(&lines).unwrap();
         let mut flags = parse(settings).unwrap();
@@ -214,6 +222,19 @@ mod tests {
                 .client_secret
                 .is_none()
         );
+    }
+
+    #[test]
+    fn claims_from_userinfo_are_refused() {
+        let lines = format!("CONFIG_URL_A=https://a{DISCOVERY_PATH} CLAIM_USERINFO_A=");
+        assert!(
+            read("", OPENID, &format!("{lines}off"))
+                .unwrap()
+                .2
+                .is_empty()
+        );
+        let refusal = read("", OPENID, &format!("{lines}on")).err().unwrap();
+        assert!(refusal.message.contains("CLAIM_USERINFO_A"));
     }
 
     #[test]

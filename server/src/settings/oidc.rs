@@ -16,8 +16,10 @@ use std::time::Duration;
 const POD_FOLDER: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 /// Reads `--oidc-issuer`, and refuses settings that would have no effect.
-pub(crate) fn issuers(given: &[String], audiences: &[String]) -> Result<Vec<Issuer>, Failure> {
-    let issuers = given.iter().map(|text| text.trim().parse());
+pub(crate) fn issuers(flags: &GatewayFlags) -> Result<Vec<Issuer>, Failure> {
+    let (given, audiences) = (&flags.oidc_issuer, &flags.oidc_audience);
+    let allows_http = flags.oidc_allow_http.unwrap_or_default();
+    let issuers = given.iter().map(|it| Issuer::parse(it.trim(), allows_http));
     let issuers: Result<Vec<Issuer>, String> = issuers.collect();
     let issuers = issuers.map_err(|why| Failure::usage(format!("--oidc-issuer: {why}")))?;
     match (issuers.is_empty(), audiences.is_empty()) {
@@ -73,6 +75,8 @@ pub(crate) fn people(
         audience: audience.clone(),
         groups_claim: flags.oidc_groups_claim.clone(),
         policy_claim: flags.oidc_policy_claim.clone(),
+        // Only MinIO's variables locate a provider.
+        has_minio_names: issuer.is_located(),
         scopes: scopes
             .filter(|it| !it.is_empty())
             .map(str::to_owned)
@@ -150,7 +154,7 @@ mod tests {
         let read = |settings: &str| {
             let flags: GatewayFlags =
                 parse(&format!("oidc-audience = ['console', 'ci']\n{settings}")).unwrap();
-            let issuers = issuers(&flags.oidc_issuer, &flags.oidc_audience).unwrap();
+            let issuers = issuers(&flags).unwrap();
             let found = people(&flags, &issuers).map_err(|failure| failure.message);
             found.map(|it| it.map(|it| format!("{} {}", it.issuer, it.audience)))
         };
@@ -212,7 +216,12 @@ mod tests {
     fn a_provider_needs_an_audience() {
         let read = |issuer: &[&str], audience: &[&str]| {
             let owned = |texts: &[&str]| texts.iter().map(ToString::to_string).collect::<Vec<_>>();
-            issuers(&owned(issuer), &owned(audience)).map_err(|failure| failure.message)
+            let flags = GatewayFlags {
+                oidc_issuer: owned(issuer),
+                oidc_audience: owned(audience),
+                ..GatewayFlags::default()
+            };
+            issuers(&flags).map_err(|failure| failure.message)
         };
         assert!(read(&[], &[]).unwrap().is_empty());
         assert_eq!(read(&["https://idp.example"], &["store"]).unwrap().len(), 1);

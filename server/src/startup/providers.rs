@@ -4,7 +4,7 @@ use super::Plan;
 use crate::failure::Failure;
 use crate::secrets::{self, read_spellings};
 use crate::settings::gateway::GatewayFlags;
-use crate::settings::minio_identity::{self, ProviderSecrets};
+use crate::settings::minio_identity::{self, ProviderExtras};
 use crate::settings::minio_variables::MinioVariables;
 use crate::settings::{ldap, oidc, protections};
 use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
@@ -24,8 +24,8 @@ impl Plan {
                 "MINIO_IDENTITY_LDAP_* or MINIO_IDENTITY_OPENID_*",
             )?;
         } else if choice.unwrap_or(is_made_with) {
-            let secrets = minio_identity::take(&mut self.flags, variables);
-            secrets.and_then(|it| self.set_providers(it)).map_err(|mut failure| {
+            let extras = minio_identity::take(&mut self.flags, variables);
+            extras.and_then(|it| self.set_providers(it)).map_err(|mut failure| {
                 failure.message += " (MINIO_IDENTITY_* sets flags here; --minio-identity=false ignores those variables)";
                 failure
             })?;
@@ -35,24 +35,32 @@ impl Plan {
                 "MINIO_IDENTITY_* counts only for a store that was created with it: to use it here, give --minio-identity"
             );
         }
-        self.set_providers(ProviderSecrets::default())
+        self.set_providers(ProviderExtras::default())
             .map(|()| false)
     }
 
-    fn set_providers(&mut self, secrets: ProviderSecrets) -> Result<(), Failure> {
+    fn set_providers(&mut self, extras: ProviderExtras) -> Result<(), Failure> {
         let flags = &self.flags;
-        let issuers = oidc::issuers(&flags.oidc_issuer, &flags.oidc_audience)?;
+        let mut issuers = oidc::issuers(flags)?;
+        if let Some((issuer, url)) = issuers.first_mut().zip(extras.discovery_url) {
+            issuer.locate_by(url);
+        }
         if issuers.is_empty() {
-            let others = ["oidc-client-", "oidc-groups-", "oidc-policy-"];
+            let others = [
+                "oidc-allow-",
+                "oidc-client-",
+                "oidc-groups-",
+                "oidc-policy-",
+            ];
             flags.refuse_any(&others, "--oidc-issuer, the URL of the provider")?;
         }
         self.admin.oidc_client_secret = match &flags.oidc_client_secret_file {
             Some(path) => Some(read_spellings(path)?.into()),
-            None => secrets.client_secret.map(|it| [it].into()),
+            None => extras.client_secret.map(|it| [it].into()),
         };
 
         let people = &mut self.gateway.people;
-        people.ldap = ldap::people(flags, secrets.bind_password, &self.environment)?;
+        people.ldap = ldap::people(flags, extras.bind_password, &self.environment)?;
         people.openid = oidc::people(flags, &issuers)?;
         if people.ldap.is_none() && people.openid.is_none() {
             flags.refuse_any(
@@ -135,6 +143,7 @@ mod tests {
         for settings in [
             "minio-identity = true",
             "people-account = 'a'",
+            "oidc-allow-http = true",
             "oidc-groups-claim = 'a'",
             "oidc-client-secret-file = 'a'",
             "oidc-kubernetes-folder = 'a'",

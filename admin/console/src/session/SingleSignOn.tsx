@@ -25,6 +25,9 @@ async function leaveForProvider({ issuer, role }: { issuer: string; role?: strin
 
 async function returnFromProvider(reply: URLSearchParams) {
   history.replaceState(null, "", location.pathname + (sessionStorage.getItem("view") ?? ""));
+  if (reply.get("error") === "invalid_scope") {
+    throw new Error("The provider refused a scope. List those of this client in --oidc-scopes, such as openid,email.");
+  }
   if (reply.has("error")) throw new Error(`The provider refused the sign-in: ${reply.get("error")}`);
   const iss = reply.get("iss");
   await signIn({ method: "oidc", code: reply.get("code") ?? "", state: reply.get("state") ?? "", iss });

@@ -334,6 +334,6 @@ async fn a_deleted_policy_in_a_claim_shows_as_a_suspension() {
     assert_eq!(company.change(delete).await.status, 200);
     for person in shown().await {
         assert_eq!(person["is_paused"], true, "{person}");
-        says(&person["suspension"], "unknown policy");
+        says(&person["suspension"], "deleted policy");
     }
 }

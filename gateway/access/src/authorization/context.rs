@@ -4,7 +4,7 @@
 use super::identity::{caller, principal_of};
 use http::{HeaderMap, HeaderValue};
 use ringfort_catalog::{AccessKey, Bucket, Provider};
-use ringfort_policy::{Context, Permission, Request};
+use ringfort_policy::{CLAIM_PREFIX, Context, Permission, Request};
 use ringfort_s3::origin::Origin;
 use ringfort_s3::sigv4::SignatureInfo;
 use ringfort_s3::time::iso8601;
@@ -101,6 +101,12 @@ impl RequestFacts<'_> {
                 && let Some(provider) = &role.provider
             {
                 context.add_claims(provider, &role.claims);
+                context.add_token(role.claims.iter().filter_map(|(name, value)| {
+                    Some((
+                        name.strip_prefix(CLAIM_PREFIX)?,
+                        std::slice::from_ref(value),
+                    ))
+                }));
             }
         }
         let person = principal.and_then(|principal| principal.person.as_deref());
@@ -110,6 +116,10 @@ impl RequestFacts<'_> {
             for group in &person.groups {
                 context.add("ldap:groups", group.as_str());
             }
+        }
+        if let Some(person) = person.filter(|person| person.provider != Provider::Ldap) {
+            let claims = person.token.iter().flat_map(|token| &token.claims);
+            context.add_token(claims.map(|(name, values)| (name.as_str(), values.as_slice())));
         }
         for (name, value) in principal.map_or(&[][..], |principal| &principal.tags) {
             context.add(&format!("aws:PrincipalTag/{name}"), value.as_str());

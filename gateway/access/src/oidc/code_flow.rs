@@ -1,6 +1,7 @@
 //! The authorization code flow with PKCE (OpenID Connect Core 3.1, RFC 7636), by which people sign in to the console. The client
 //! id is the first configured audience.
 
+use super::issuer::NEEDS_HTTPS;
 use super::{Provider, TokenError, WebIdentity, fetch};
 use crate::IdentityService;
 use base64::Engine as _;
@@ -64,6 +65,23 @@ pub(super) struct Discovery {
     token_endpoint_auth_methods_supported: Vec<String>,
 }
 
+impl Discovery {
+    /// The scopes to ask for. An operator's list with `openid` is complete: a provider may offer a scope that it refuses to this client.
+    fn scopes<'a>(&self, given: &'a [String]) -> Vec<&'a str> {
+        let is_complete = given.iter().any(|it| it == "openid");
+        let is_offered = |scope: &&str| self.scopes_supported.iter().any(|it| it == scope);
+        let usual = ["email", "profile", "groups"].into_iter();
+        let usual = usual.filter(|it| !is_complete && is_offered(it));
+        let mut scopes = vec!["openid"];
+        for scope in usual.chain(given.iter().map(String::as_str)) {
+            if !scopes.contains(&scope) {
+                scopes.push(scope);
+            }
+        }
+        scopes
+    }
+}
+
 #[derive(Deserialize)]
 struct TokenResponse {
     id_token: Option<String>,
@@ -90,23 +108,11 @@ impl CodeFlow {
                 .fill(&mut random);
             URL_SAFE_NO_PAD.encode(random)
         });
-        let mut scopes = vec!["openid", "email", "profile", "groups"];
-        scopes.retain(|scope| {
-            *scope == "openid"
-                || discovery
-                    .scopes_supported
-                    .iter()
-                    .any(|known| known == scope)
-        });
         let people = service
             .people
             .openid()
             .filter(|it| it.issuer == provider.issuer);
-        for scope in people.iter().flat_map(|it| &it.scopes) {
-            if !scopes.contains(&scope.as_str()) {
-                scopes.push(scope);
-            }
-        }
+        let scopes = discovery.scopes(people.map_or(&[][..], |it| &it.scopes));
         let query = encode_form(&[
             ("response_type", "code"),
             ("client_id", client_id),
@@ -148,11 +154,10 @@ impl CodeFlow {
     ) -> Result<WebIdentity, CodeFlowError> {
         let (provider, client_id) = client_at(service, &self.issuer)?;
         // A provider could send the browser on to another one, to receive that one's code (RFC 9207).
-        let sends_iss = provider
-            .discovery()
-            .await?
-            .authorization_response_iss_parameter_supported;
-        if iss.map_or(sends_iss, |iss| !provider.issuer.is(iss)) {
+        let discovery = provider.discovery().await?;
+        let sends_iss = discovery.authorization_response_iss_parameter_supported;
+        let own = discovery.issuer.trim_end_matches('/');
+        if iss.map_or(sends_iss, |iss| iss.trim_end_matches('/') != own) {
             return Err(CodeFlowError::Rejected(
                 "the code comes from another provider".to_owned(),
             ));
@@ -179,13 +184,8 @@ impl CodeFlow {
                     CodeFlowError::Rejected(refusal.to_string())
                 }
             })?;
-        let is_for_client = identity
-            .audiences
-            .iter()
-            .any(|audience| audience == client_id)
-            && identity.claim("azp").is_none_or(|party| party == client_id);
-        if !is_for_client
-            || identity.provider != provider.issuer.name()
+        if identity.client.as_deref() != Some(client_id)
+            || identity.verified_by != provider.issuer.name()
             || identity.claim("nonce") != Some(&self.nonce)
         {
             return Err(CodeFlowError::Rejected(
@@ -271,13 +271,12 @@ impl Provider {
         let discovery: Discovery =
             serde_json::from_slice(&document).map_err(|error| self.unusable(&error))?;
         let is_safe = |url: &str| url.parse().is_ok_and(|uri| issuer.may_have_keys_at(&uri));
-        if !issuer.is(&discovery.issuer)
-            || !is_safe(&discovery.authorization_endpoint)
-            || !is_safe(&discovery.token_endpoint)
-        {
-            return Err(self.unusable(
-                &"its discovery document names another issuer, or an endpoint without https://",
-            ));
+        let named = issuer.accept(&discovery.issuer);
+        named.map_err(|why| self.unusable(&why))?;
+        for endpoint in [&discovery.authorization_endpoint, &discovery.token_endpoint] {
+            if !is_safe(endpoint) {
+                return Err(self.unusable(&format!("its endpoint {endpoint:?} {NEEDS_HTTPS}")));
+            }
         }
         Ok(discovery)
     }
@@ -312,4 +311,26 @@ pub(crate) fn encode_form(fields: &[(&str, &str)]) -> String {
         .iter()
         .map(|(name, value)| format!("{name}={}", encode(value)));
     pairs.collect::<Vec<_>>().join("&")
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scopes_with_openid_replace_the_usual_ones() {
+        let document = serde_json::json!({
+            "issuer": "", "authorization_endpoint": "", "token_endpoint": "", "scopes_supported": ["openid", "email", "groups"],
+        });
+        let discovery: Discovery = serde_json::from_value(document).unwrap();
+        for (given, asked) in [
+            ("", "openid email groups"),
+            ("s3 email", "openid email groups s3"),
+            ("email openid", "openid email"),
+        ] {
+            let given = Vec::from_iter(given.split_whitespace().map(str::to_owned));
+            assert_eq!(discovery.scopes(&given).join(" "), asked);
+        }
+    }
 }

@@ -1,5 +1,6 @@
 //! Fetches a provider's keys: two small documents, bounded in size and time. Redirects are not followed.
 
+use super::issuer::NEEDS_HTTPS;
 use super::jwt::{ProviderKey, read_keys};
 use crate::oidc::Issuer;
 use bytes::Bytes;
@@ -17,39 +18,33 @@ pub(super) const LIMITS: Limits = Limits {
 
 pub(super) type Failed = Box<dyn Error + Send + Sync>;
 
-/// The keys that the provider signs with now.
+/// The issuer that the provider's tokens name, and the keys that it signs them with now.
 pub(super) async fn keys(
     http: &dyn HttpClient,
     issuer: &Issuer,
-) -> Result<Vec<ProviderKey>, Failed> {
+) -> Result<(Issuer, Vec<ProviderKey>), Failed> {
     let about = document(http, issuer, &issuer.discovery(), None).await?;
-    let keys = document(http, issuer, &keys_url(issuer, &about)?, None).await?;
-    keys_in(issuer, &keys)
+    let (named, keys_url) = read_discovery(issuer, &about)?;
+    let keys = document(http, issuer, &keys_url, None).await?;
+    Ok((named, keys_in(issuer, &keys)?))
 }
 
-/// Where a discovery document says that the keys are, if it is this issuer's.
-pub(super) fn keys_url(issuer: &Issuer, about: &[u8]) -> Result<String, Failed> {
+/// The issuer that a discovery document names, and the URL of its keys, if the document is this provider's.
+pub(super) fn read_discovery(issuer: &Issuer, about: &[u8]) -> Result<(Issuer, String), Failed> {
     #[derive(Deserialize)]
     struct Discovery {
         issuer: String,
         jwks_uri: String,
     }
     let about: Discovery = serde_json::from_slice(about)?;
-    if !issuer.is(&about.issuer) {
-        return Err(format!(
-            "its discovery document names another issuer, {:?}",
-            about.issuer
-        )
-        .into());
-    }
-    Ok(about.jwks_uri)
+    Ok((issuer.accept(&about.issuer)?, about.jwks_uri))
 }
 
 pub(super) fn keys_in(issuer: &Issuer, document: &[u8]) -> Result<Vec<ProviderKey>, Failed> {
     let keys = read_keys(document)?;
     // An empty list is an answer, not an outage: the provider has withdrawn its keys.
     if keys.is_empty() {
-        tracing::warn!(%issuer, "an identity provider has no key for RS256 or ES256");
+        tracing::warn!(%issuer, "an identity provider has no key for RSA, P-256 or P-384");
     }
     Ok(keys)
 }
@@ -72,7 +67,7 @@ async fn get(
 ) -> Result<Bytes, Failed> {
     let uri: Uri = url.parse()?;
     if !issuer.may_have_keys_at(&uri) {
-        return Err("it does not begin with https://".into());
+        return Err(format!("it {NEEDS_HTTPS}").into());
     }
     let mut request =
         Request::get(uri).header(ACCEPT, "application/json, application/jwk-set+json");

@@ -5,39 +5,27 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-/// A provider's URL. Invariants: it is `https://`, or `http://` on this machine; nothing follows the path.
+/// Why a provider's URL is refused, after that URL.
+pub(super) const NEEDS_HTTPS: &str = "must begin with https://, because the provider's keys decide who gets in. If you trust the network \
+    to it, set RINGFORT_OIDC_ALLOW_HTTP=true or --oidc-allow-http";
+const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
+
+/// A provider's URL. Invariants: nothing follows the path; it is `https://`, unless it is on this machine or plain HTTP is allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Issuer {
     /// Without a trailing slash.
     url: String,
+    /// The URL of its discovery document, if `url` only locates that. The document then says which issuer its tokens name.
+    located_by: Option<String>,
+    /// Whether the operator trusts the network between here and the provider.
+    allows_http: bool,
 }
 
 impl FromStr for Issuer {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || {
-            format!(
-                "{text:?} is not a valid issuer: give the provider's URL, such as https://idp.example.com/realm"
-            )
-        };
-        let url = text.trim_end_matches('/');
-        if url.contains('#') {
-            return Err(wrong());
-        }
-        let uri: Uri = url.parse().map_err(|_| wrong())?;
-        let authority = uri.authority().ok_or_else(wrong)?;
-        if uri.query().is_some() || authority.as_str().contains('@') {
-            return Err(wrong());
-        }
-        match is_safe(&uri) {
-            true => Ok(Self {
-                url: url.to_owned(),
-            }),
-            false => Err(format!(
-                "{text:?} must begin with https://: its keys decide who gets in (http:// is for providers on this machine)"
-            )),
-        }
+        Self::parse(text, false)
     }
 }
 
@@ -54,6 +42,67 @@ fn is_safe(uri: &Uri) -> bool {
 }
 
 impl Issuer {
+    /// Reads a provider's URL.
+    ///
+    /// # Errors
+    /// Why it is refused.
+    pub fn parse(text: &str, allows_http: bool) -> Result<Self, String> {
+        let wrong = || {
+            format!(
+                "{text:?} is not a valid issuer: give the provider's URL, such as https://idp.example.com/realm"
+            )
+        };
+        let url = text.trim_end_matches('/');
+        if url.contains('#') {
+            return Err(wrong());
+        }
+        let uri: Uri = url.parse().map_err(|_| wrong())?;
+        let authority = uri.authority().ok_or_else(wrong)?;
+        if uri.query().is_some() || authority.as_str().contains('@') {
+            return Err(wrong());
+        }
+        let issuer = Self {
+            url: url.to_owned(),
+            located_by: None,
+            allows_http,
+        };
+        match issuer.may_have_keys_at(&uri) {
+            true => Ok(issuer),
+            false => Err(format!("{text:?} {NEEDS_HTTPS}")),
+        }
+    }
+
+    /// The provider's URL within that of its discovery document.
+    #[must_use]
+    pub fn url_in(discovery: &str) -> &str {
+        let url = discovery.split('?').next().unwrap_or(discovery);
+        let url = url.trim_end_matches('/');
+        url.strip_suffix(DISCOVERY_PATH).unwrap_or(url)
+    }
+
+    /// Reads the discovery document from this URL, and believes the issuer that it names, as MinIO does.
+    pub fn locate_by(&mut self, discovery: String) {
+        self.located_by = Some(discovery);
+    }
+
+    /// Whether its tokens may name another URL than this one: see [`Issuer::locate_by`].
+    #[must_use]
+    pub const fn is_located(&self) -> bool {
+        self.located_by.is_some()
+    }
+
+    /// The issuer of its tokens, given the one in its discovery document.
+    pub(crate) fn accept(&self, named: &str) -> Result<Self, String> {
+        match self.is(named) {
+            true => Ok(self.clone()),
+            // Nothing is fetched from that URL.
+            false if self.is_located() => Self::parse(named, true),
+            false => Err(format!(
+                "its discovery document names another issuer, {named:?}"
+            )),
+        }
+    }
+
     /// What policies call it: the URL without the scheme.
     #[must_use]
     pub fn name(&self) -> &str {
@@ -68,13 +117,17 @@ impl Issuer {
     /// Whether its documents may come from there. Only a provider on this machine can send the gateway to something on this
     /// machine that has no certificate.
     pub(crate) fn may_have_keys_at(&self, uri: &Uri) -> bool {
+        if self.allows_http && uri.scheme_str() == Some("http") {
+            return true;
+        }
         let scheme = self.url.split(':').next().unwrap_or_default();
         is_safe(uri) && (uri.scheme_str() == Some("https") || scheme.eq_ignore_ascii_case("http"))
     }
 
     /// The URL of its discovery document.
     pub(crate) fn discovery(&self) -> String {
-        format!("{}/.well-known/openid-configuration", self.url)
+        let usual = || format!("{}{DISCOVERY_PATH}", self.url);
+        self.located_by.clone().unwrap_or_else(usual)
     }
 }
 
@@ -129,6 +182,26 @@ mod tests {
         assert!(may("http://localhost:1", "http://127.0.0.1:2/a"));
         assert!(may("http://localhost:1", "https://keys.example/a"));
         assert!(!may("http://localhost:1", "http://keys.example/a"));
+    }
+
+    #[test]
+    fn plain_http_elsewhere_needs_the_setting_that_the_refusal_names() {
+        let refusal = "http://keycloak:8080/a".parse::<Issuer>().unwrap_err();
+        assert!(refusal.contains("--oidc-allow-http"), "{refusal}");
+        let issuer = Issuer::parse("http://keycloak:8080/a", true).unwrap();
+        assert!(issuer.may_have_keys_at(&"http://keycloak:8080/keys".parse().unwrap()));
+        assert!(Issuer::parse("ftp://keycloak", true).is_err());
+    }
+
+    #[test]
+    fn only_a_located_provider_may_name_another_issuer() {
+        let discovery = format!("https://inner/a{DISCOVERY_PATH}?appid=1");
+        let mut issuer: Issuer = Issuer::url_in(&discovery).parse().unwrap();
+        assert_eq!(issuer.accept("https://inner/a/").unwrap().name(), "inner/a");
+        assert!(issuer.accept("https://outer/a").is_err());
+        issuer.locate_by(discovery.clone());
+        assert_eq!(issuer.accept("https://outer/a").unwrap().name(), "outer/a");
+        assert_eq!(issuer.discovery(), discovery);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! What a token says, and whether its provider said so. Pure: keys and time are handed in.
 //!
-//! The key decides which algorithm counts, never the token: RS256 for RSA keys, ES256 for those on P-256, and nothing else.
+//! The key decides which algorithms count, never the token: RS256, RS384 and RS512 for RSA keys, ES256 and ES384 for their curves.
 
 use super::TokenError;
 use crate::oidc::Issuer;
@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, PublicKeyUse};
 use jsonwebtoken::{Algorithm, DecodingKey, crypto};
-use ringfort_policy::SESSION_CLAIMS;
+use ringfort_policy::{POLICY_CLAIMS, SESSION_CLAIMS};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -19,12 +19,19 @@ const TOKEN_BYTES_MAX: usize = 20_000;
 const KEYS_MAX: usize = 64;
 /// How far a provider's clock may be ahead.
 const SKEW_S: u64 = 60;
+/// The claims that name the client to which a token was issued: by OpenID Connect, by RFC 9068, at Okta and at Entra ID.
+const CLIENT_CLAIMS: [&str; 4] = ["azp", "client_id", "cid", "appid"];
+/// Lists the claims that a provider keeps elsewhere (OpenID Connect Core 5.6.2).
+pub(crate) const DISTRIBUTED_CLAIMS: &str = "_claim_names";
+
+/// The refusal of a token that is meant for somebody else.
+pub(crate) const WRONG_AUDIENCE: TokenError = TokenError::Invalid("Incorrect token audience");
 
 /// A public key of a provider.
 #[derive(Clone)]
 pub(super) struct ProviderKey {
     pub(super) id: Option<String>,
-    algorithm: Algorithm,
+    algorithms: &'static [Algorithm],
     key: DecodingKey,
 }
 
@@ -35,7 +42,7 @@ pub(super) struct UnverifiedClaims {
 }
 
 const MALFORMED: TokenError =
-    TokenError::Invalid("The ID Token provided is not a valid JWT signed with RS256 or ES256");
+    TokenError::Invalid("The ID Token provided is not a valid JWT signed with RSA or ECDSA");
 
 /// A token whose signature has not been checked (RFC 7515).
 struct UnverifiedToken<'a> {
@@ -109,10 +116,13 @@ pub(super) fn read_keys(document: &[u8]) -> Result<Vec<ProviderKey>, serde_json:
 
 fn read_key(value: Value) -> Option<ProviderKey> {
     let jwk: Jwk = serde_json::from_value(value).ok()?;
-    let algorithm = match &jwk.algorithm {
-        AlgorithmParameters::RSA(_) => Algorithm::RS256,
-        AlgorithmParameters::EllipticCurve(curve) if curve.curve == EllipticCurve::P256 => {
-            Algorithm::ES256
+    let algorithms: &[Algorithm] = match &jwk.algorithm {
+        AlgorithmParameters::RSA(_) => &[Algorithm::RS256, Algorithm::RS384, Algorithm::RS512],
+        AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P256 => {
+            &[Algorithm::ES256]
+        }
+        AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P384 => {
+            &[Algorithm::ES384]
         }
         _ => return None,
     };
@@ -121,20 +131,23 @@ fn read_key(value: Value) -> Option<ProviderKey> {
     Some(ProviderKey {
         key: DecodingKey::from_jwk(&jwk).ok().filter(|_| signs)?,
         id: jwk.common.key_id,
-        algorithm,
+        algorithms,
     })
 }
 
 /// What a token says, if this key has signed it.
 pub(super) fn verify(token: &str, key: &ProviderKey) -> Result<Map<String, Value>, TokenError> {
     let token = UnverifiedToken::read(token)?;
+    if !key.algorithms.contains(&token.algorithm) {
+        return Err(MALFORMED);
+    }
     match crypto::verify(
         token.signature,
         token.signed.as_bytes(),
         &key.key,
-        key.algorithm,
+        token.algorithm,
     ) {
-        Ok(true) if token.algorithm == key.algorithm => Ok(token.claims),
+        Ok(true) => Ok(token.claims),
         Ok(_) | Err(_) => Err(MALFORMED),
     }
 }
@@ -158,18 +171,11 @@ pub(super) fn judge(
     if !text("iss").is_some_and(|url| issuer.is(url)) {
         return Err(TokenError::Invalid("Incorrect token issuer"));
     }
-    let is_for_us = |value: &Value| {
-        value
-            .as_str()
-            .is_some_and(|name| audiences.iter().any(|audience| audience == name))
-    };
-    let is_for_us = match claims.get("aud") {
-        Some(Value::Array(names)) => names.iter().any(is_for_us),
-        Some(name) => is_for_us(name),
-        None => false,
-    };
-    if !is_for_us {
-        return Err(TokenError::Invalid("Incorrect token audience"));
+    // Keycloak's access tokens name the client only in `azp`.
+    let (named, client) = (audiences_in(claims), client(claims));
+    let mut ours = audiences.iter().map(String::as_str);
+    if !ours.any(|it| named.contains(&it) || client == Some(it)) {
+        return Err(WRONG_AUDIENCE);
     }
     if text("sub").is_none_or(str::is_empty) {
         return Err(TokenError::Invalid("The token has no subject"));
@@ -189,7 +195,45 @@ pub(super) fn judge(
     Ok(())
 }
 
-/// What policies can ask of a token, by name: texts, numbers and lists of them.
+fn audiences_in(claims: &Map<String, Value>) -> Vec<&str> {
+    match claims.get("aud") {
+        Some(Value::Array(names)) => names.iter().filter_map(Value::as_str).collect(),
+        other => Vec::from_iter(other.and_then(Value::as_str)),
+    }
+}
+
+/// The client to which a token was issued; `None` if the token leaves that open.
+///
+/// A provider may add every application that a person uses to the audiences, so an audience counts only if it is the only one.
+pub(super) fn client(claims: &Map<String, Value>) -> Option<&str> {
+    let audiences = audiences_in(claims);
+    let mut named = CLIENT_CLAIMS.into_iter();
+    match named.find_map(|name| Some((name, claims.get(name)?.as_str()))) {
+        Some(("azp", client)) => client.filter(|_| !audiences.is_empty()),
+        // A token for another service's API must not open this one.
+        Some((_, client)) => client.filter(|it| audiences.contains(it)),
+        None => audiences.first().copied().filter(|_| audiences.len() == 1),
+    }
+}
+
+/// The claims that policies know as `jwt:NAME`. As in MinIO, only `groups` can be a list, and only texts count. An empty text would
+/// widen a pattern, so it counts as missing.
+pub(super) fn policy_claims(claims: &Map<String, Value>) -> Vec<(String, Vec<String>)> {
+    let text = |value: &Value| Some(value.as_str().filter(|it| !it.is_empty())?.to_owned());
+    let values = |name: &str| -> Option<Vec<String>> {
+        match claims.get(name)? {
+            Value::Array(values) if name == "groups" => values.iter().map(text).collect(),
+            value => Some(vec![text(value)?]),
+        }
+    };
+    let names = POLICY_CLAIMS.into_iter();
+    let mut found = Vec::from_iter(names.filter_map(|it| Some((it.to_owned(), values(it)?))));
+    // Providers list groups in any order, and a sign-in that changes nothing must write nothing.
+    found.iter_mut().for_each(|(_, values)| values.sort());
+    found
+}
+
+/// What trust policies can ask of a token, by name: texts, numbers and lists of them.
 pub(super) fn texts(claims: &Map<String, Value>) -> Vec<(String, String)> {
     let text = |value: &Value| match value {
         Value::String(text) => Some(text.clone()),
@@ -208,6 +252,9 @@ pub(super) fn texts(claims: &Map<String, Value>) -> Vec<(String, String)> {
         }
         let values = match value {
             Value::Array(values) => values.iter().filter_map(text).collect(),
+            Value::Object(sources) if name == DISTRIBUTED_CLAIMS => {
+                sources.keys().cloned().collect()
+            }
             other => Vec::from_iter(text(other)),
         };
         found.extend(values.into_iter().map(|value| (name.clone(), value)));
@@ -220,7 +267,7 @@ impl ProviderKey {
     pub(super) fn for_test(id: &str) -> Self {
         Self {
             id: Some(id.to_owned()),
-            algorithm: Algorithm::ES256,
+            algorithms: &[Algorithm::ES256],
             key: DecodingKey::from_ec_der(&[4]),
         }
     }

@@ -48,7 +48,7 @@ impl Kubernetes {
         let [about, keys] = ["/.well-known/openid-configuration", "/openid/v1/jwks"]
             .map(|path| format!("{}{path}", self.api_server));
         let about = fetch::document(&*self.http, &self.issuer, &about, Some(&token)).await?;
-        fetch::keys_url(&self.issuer, &about)?;
+        fetch::read_discovery(&self.issuer, &about)?;
         let keys = fetch::document(&*self.http, &self.issuer, &keys, Some(&token)).await?;
         fetch::keys_in(&self.issuer, &keys)
     }

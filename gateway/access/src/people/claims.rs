@@ -3,8 +3,8 @@
 use super::OpenIdPeople;
 use super::config::millis;
 use super::ldap::sorted;
-use crate::oidc::WebIdentity;
-use ringfort_catalog::{LINKS_MAX, PERSON_GROUPS_MAX, PERSON_TEXT_BYTES_MAX, Person, Provider};
+use crate::oidc::{DISTRIBUTED_CLAIMS, WebIdentity};
+use ringfort_catalog::{PERSON_GROUPS_MAX, PERSON_TEXT_BYTES_MAX, Person, Provider, TokenFacts};
 
 /// A sign-in that changes nothing else is stored only once it adds this part of the keys' period. Every write makes all gateways
 /// read their keys again, and SDKs sign in every hour.
@@ -25,6 +25,10 @@ pub(super) fn identify(web: &WebIdentity, config: &OpenIdPeople, now_ms: u64) ->
         suspension: None,
         signed_in_ms: issued_s.map_or(now_ms, |it| it.saturating_mul(1_000).min(now_ms)),
         keys_last_ms: millis(config.keys_last),
+        token: Some(TokenFacts {
+            claims: web.policy_claims.clone(),
+            names_aws_policy: false,
+        }),
         ..Person::unconfirmed(
             provider,
             Some(subject.to_owned()),
@@ -33,7 +37,7 @@ pub(super) fn identify(web: &WebIdentity, config: &OpenIdPeople, now_ms: u64) ->
     })
 }
 
-/// The groups and the policies that the token names.
+/// The values of the groups claim and of the policy claim.
 ///
 /// # Errors
 /// A sentence for the person. Leaving anything out could lose a denial.
@@ -51,9 +55,9 @@ pub(super) fn rights(
             .map(str::to_owned)
             .collect(),
     );
-    if groups.len() > PERSON_GROUPS_MAX || policies.len() > LINKS_MAX {
+    if groups.len().max(policies.len()) > PERSON_GROUPS_MAX {
         return Err(format!(
-            "A token can name at most {PERSON_GROUPS_MAX} groups and {LINKS_MAX} policies"
+            "A claim can have at most {PERSON_GROUPS_MAX} values"
         ));
     }
     Ok((groups, policies))
@@ -64,10 +68,21 @@ fn values(web: &WebIdentity, claim: Option<&str>) -> Result<Vec<String>, String>
     let Some(claim) = claim else {
         return Ok(Vec::new());
     };
-    let values = web.values(claim).ok_or_else(|| {
-        format!("The token has no claim {claim:?}: ask an administrator to add it at the provider")
-    })?;
-    Ok(sorted(values))
+    if let Some(values) = web.values(claim) {
+        return Ok(sorted(values));
+    }
+    // These are Entra ID's two ways to say that a person has too many groups.
+    let distributed = web.values(DISTRIBUTED_CLAIMS).unwrap_or_default();
+    let is_too_long = distributed.iter().any(|it| it == claim)
+        || claim == "groups" && web.claim("hasgroups").is_some();
+    Err(match is_too_long {
+        true => format!(
+            "Your claim {claim:?} is too long for a token: ask an administrator to let the provider send only the groups assigned to the application"
+        ),
+        false => format!(
+            "The token has no claim {claim:?}: ask an administrator to add it at the provider"
+        ),
+    })
 }
 
 /// Whether a sign-in must replace the stored person.

@@ -57,13 +57,15 @@ impl fmt::Debug for LdapPeople {
 pub struct OpenIdPeople {
     /// The one issuer whose tokens sign in without a role.
     pub issuer: Issuer,
-    /// The one audience that such a token must name.
+    /// The one client to which such a token must have been issued.
     pub audience: String,
     /// The claim whose values groups can link to.
     pub groups_claim: Option<String>,
     /// The claim whose values name managed policies.
     pub policy_claim: Option<String>,
-    /// The scopes that the console must ask for, besides the usual ones, to get those claims.
+    /// Whether those values mean what they did in MinIO: their case counts, and they never name one of AWS's policies.
+    pub has_minio_names: bool,
+    /// The scopes that the console must ask for to get those claims. With `openid`, they replace the usual ones.
     pub scopes: Vec<String>,
     /// How long a person's keys work after their last sign-in.
     pub keys_last: Duration,

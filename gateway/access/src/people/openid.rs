@@ -1,22 +1,24 @@
 //! Signs people in with a token of the OpenID Connect provider. Ringfort cannot ask that provider about them in between, so their
 //! keys last only for a period after each sign-in.
 
+use super::policy_claim::PolicyClaim;
 use super::{People, SignInError, SignedIn, claims, has_same_rights, until_written};
 use crate::oidc::WebIdentity;
 use ringfort_catalog::audit::excerpt;
-use ringfort_catalog::{Identity, Person, ProviderSettings, Suspension};
+use ringfort_catalog::{Identity, LINKS_MAX, Person, ProviderSettings, Suspension};
+use ringfort_policy::CLAIM_PREFIX;
 use ringfort_wire::task::boxed;
 
 /// How far the clocks of two gateways may differ.
 const CLOCK_SKEW_MS: u64 = 5 * 60_000;
 
 impl People {
-    /// Whether a token comes from the one issuer, and names the one audience, whose people become users. Other tokens, such as those
-    /// of workloads, can only assume roles.
+    /// Whether a token comes from the one issuer whose people become users, and was issued to their client. Other tokens, such as
+    /// those of workloads and of other applications, can only assume roles.
     #[must_use]
     pub fn is_for_people(&self, web: &WebIdentity) -> bool {
         self.openid().is_some_and(|config| {
-            config.issuer.name() == web.provider && web.audiences.contains(&config.audience)
+            config.issuer.name() == web.verified_by && web.client.as_ref() == Some(&config.audience)
         })
     }
 
@@ -28,7 +30,7 @@ impl People {
     pub async fn sign_in_with_token(&self, web: &WebIdentity) -> Result<SignedIn, SignInError> {
         let config = self.openid().filter(|_| self.is_for_people(web));
         let config = config.ok_or(SignInError::Off(
-            "Tokens of this issuer and audience need a RoleArn",
+            "The token was not issued to the client with which people sign in here, so it needs a RoleArn",
         ))?;
         self.require_settings(ProviderSettings::OPENID).await?;
         let denied = |why: &str| SignInError::Denied(why.to_owned());
@@ -43,41 +45,46 @@ impl People {
 
         // A claim can create one of MinIO's policies, and that would create the account.
         self.require_account().await?;
-        let fault = match claims::rights(web, config) {
-            Ok(rights) => {
-                (person.groups, person.policies) = rights;
-                self.unknown_policy(&person).await?
-            }
-            Err(fault) => Some(fault),
+        let (groups, values, mut fault) = match claims::rights(web, config) {
+            Ok((groups, values)) => (groups, values, None),
+            Err(fault) => (Vec::new(), Vec::new(), Some(fault)),
         };
+        let mut claim = self.read_policy_claim(config, &values).await?;
+        if claim.found.len() > LINKS_MAX {
+            claim = PolicyClaim::default();
+            fault = Some(format!("A token can name at most {LINKS_MAX} policies"));
+        }
+        person.groups = groups;
         // Some providers omit the claim of a person who has left their last group. So the keys must stop, not only the sign-in.
         person.suspension = fault.as_ref().map(|_| Suspension::BadClaims);
-        let user = until_written(|| self.user_of_token(&person)).await;
-        match (user.and_then(|it| SignedIn::new(it, until_ms)), fault) {
+        let user = until_written(|| self.user_of_token(&person, &claim)).await;
+        let outcome = user.and_then(|it| SignedIn::new(it, until_ms));
+
+        let mut policies = outcome.iter().flat_map(|it| &it.person.policies);
+        if let Some(deleted) = policies.find(|it| claim.is_deleted(it)) {
+            fault.get_or_insert(format!(
+                "The token names the policy {deleted:?}, which has been deleted: ask an administrator to create it, or to correct the claim"
+            ));
+        } else if claim.found.is_empty() && !values.is_empty() && config.groups_claim.is_none() {
+            fault.get_or_insert(format!(
+                "The token names no policy that exists: ask an administrator to create one of [{}]",
+                excerpt(&values.join("; "))
+            ));
+        }
+        match (outcome, fault) {
             (Ok(_) | Err(SignInError::Denied(_)), Some(fault)) => Err(denied(&fault)),
             (outcome, _) => outcome,
         }
     }
 
-    /// Describes the first policy in the person's claim that does not exist.
-    async fn unknown_policy(&self, person: &Person) -> Result<Option<String>, SignInError> {
-        let account = self.account();
-        for name in &person.policies {
-            let exists = self.catalog.claimed_policy(account, name).await?.is_some()
-                || !self.hooks.is_following().await?
-                    && self.hooks.create_built_in(account, name).await?;
-            if !exists {
-                return Ok(Some(format!(
-                    "The token names the policy {:?}, which does not exist: ask an administrator to create it, or to correct the claim",
-                    excerpt(name)
-                )));
-            }
-        }
-        Ok(None)
-    }
-
-    async fn user_of_token(&self, current: &Person) -> Result<Identity, SignInError> {
-        let Some((user, stored)) = self.catalog.find_person(self.account(), current).await? else {
+    async fn user_of_token(
+        &self,
+        person: &Person,
+        claim: &PolicyClaim,
+    ) -> Result<Identity, SignInError> {
+        let found = self.catalog.find_person(self.account(), person).await?;
+        let current = &claim.apply(person, found.as_ref().map(|(_, stored)| stored));
+        let Some((user, stored)) = found else {
             if let Some(why) = current.suspension {
                 return Err(SignInError::Denied(why.to_string()));
             }
@@ -87,7 +94,9 @@ impl People {
         // A gateway whose clock was ahead must not block every later sign-in.
         let is_misdated = stored.signed_in_ms > self.now_ms().saturating_add(CLOCK_SKEW_MS);
         if !is_misdated && !claims::supersedes(current, &stored)
-            || has_same_rights(&stored, current) && self.hooks.is_following().await?
+            || has_same_rights(&stored, current)
+                && self.hooks.is_following().await?
+                && (stored.token == current.token || !self.depends_on_claims(&user).await?)
         {
             return Ok(user);
         }
@@ -95,5 +104,12 @@ impl People {
         let user = self.update(&user, current).await?;
         self.catalog.settle_keys().await?;
         Ok(user)
+    }
+
+    /// Whether one of a user's policies uses a claim.
+    async fn depends_on_claims(&self, user: &Identity) -> Result<bool, SignInError> {
+        let principal = self.catalog.principal_of_user(user.clone()).await?;
+        let mut policies = principal.policies.iter();
+        Ok(policies.any(|it| it.rules.asks_for(CLAIM_PREFIX)))
     }
 }

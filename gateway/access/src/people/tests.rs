@@ -1,5 +1,6 @@
 //! Sign-ins and checks through STS and IAM, against a directory in memory and a clock that the tests move.
 
+mod claims;
 mod directory;
 mod ldap;
 mod openid;
@@ -88,6 +89,10 @@ impl Company {
     }
 
     async fn with_people_in(account: &str) -> Self {
+        Self::with(account, false).await
+    }
+
+    async fn with(account: &str, has_minio_names: bool) -> Self {
         let (node, directory) = (OneNode::default(), Arc::new(FakeDirectory::default()));
         let (layout, known) = watch::channel(Some(Arc::new(layout(Level::NEWEST))));
         let environment =
@@ -110,6 +115,7 @@ impl Company {
                 audience: "store".to_owned(),
                 groups_claim: Some("groups".to_owned()),
                 policy_claim: Some("policy".to_owned()),
+                has_minio_names,
                 scopes: Vec::new(),
                 keys_last: HOUR,
             }),

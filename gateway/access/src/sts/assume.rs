@@ -7,7 +7,7 @@ use crate::authorization::identity::{IdentityDecision, ask, caller, principal_of
 use crate::query_api::{QueryError, QueryParameters, QueryRequest, Reply};
 use ringfort_catalog::audit::{AuditEvent, excerpt};
 use ringfort_catalog::{AccessKey, Identity, IdentityKind, Role, read_role_arn};
-use ringfort_policy::{Grant, Request, SESSION_CLAIMS, Verdict, account_id};
+use ringfort_policy::{Grant, Request, Verdict, account_id};
 use std::ops::RangeInclusive;
 
 pub(super) const DEFAULT_S: u64 = 3_600;
@@ -183,12 +183,7 @@ pub(super) async fn issue(
                 None => Some(fingerprint(&key, starter)),
             };
         }
-        Requester::Person { claims, .. } => {
-            let kept = claims
-                .iter()
-                .filter(|(name, _)| SESSION_CLAIMS.contains(&name.as_str()));
-            trailer.provider_claims = kept.cloned().collect();
-        }
+        Requester::Person { claims, .. } => trailer.provider_claims = claims.to_vec(),
     }
     let issued_ms = call.now_ms();
     let key_ends_ms = match requester {

@@ -3,10 +3,13 @@
 
 use super::assume::{AssumeRoleParameters, Issued, Requester};
 use super::people;
-use crate::oidc::{TokenError, WebIdentity};
+use crate::oidc::{TokenError, WRONG_AUDIENCE, WebIdentity};
 use crate::query_api::{QueryError, QueryRequest, Reply};
 use ringfort_catalog::{Identity as Role, IdentityKind, read_role_arn};
-use ringfort_policy::{Caller, Grant, Request, Verdict, Who};
+use ringfort_policy::{CLAIM_PREFIX, Caller, Grant, Request, SESSION_CLAIMS, Verdict, Who};
+
+/// How much of a session's token the claims for `jwt:` keys may take.
+const POLICY_CLAIMS_BYTES_MAX: usize = 1_024;
 
 impl From<TokenError> for QueryError {
     fn from(refusal: TokenError) -> Self {
@@ -24,7 +27,8 @@ pub(super) async fn assume_role(call: &QueryRequest) -> Result<Reply, QueryError
     // AWS's SDKs insist on the parameter, so MinIO's users pass an ARN that is no role's.
     let names_role = call.form.get("RoleArn").and_then(read_role_arn).is_some();
     if !names_role && call.service.people.openid().is_some() {
-        return people::assume_with_token(call).await;
+        let subject = "SubjectFromWebIdentityToken";
+        return people::assume_with_token(call, "WebIdentityToken", subject).await;
     }
     let wanted = AssumeRoleParameters::read(&call.form)?;
     if call.form.get("ProviderId").is_some() {
@@ -35,6 +39,9 @@ pub(super) async fn assume_role(call: &QueryRequest) -> Result<Reply, QueryError
     let token = call.form.require("WebIdentityToken")?;
     let providers = &call.service.oidc_providers;
     let person = providers.identify(token, call.now_ms()).await?;
+    if person.audiences.is_empty() {
+        return Err(WRONG_AUDIENCE.into());
+    }
     let denied = || QueryError::denied("Not authorized to perform sts:AssumeRoleWithWebIdentity");
     let role = wanted.role(call).await?.ok_or_else(denied)?;
     let claims = admitted_claims(call, &role, &person, wanted.session)?.ok_or_else(denied)?;
@@ -98,8 +105,24 @@ pub(super) async fn issue(
     let most_s = u64::from(role.role_terms()?.session_max_s);
     let requester = Requester::Person {
         provider: &person.provider,
-        claims,
+        claims: &kept_claims(person, claims),
         subject: person.claim("sub").unwrap_or_default(),
     };
     wanted.issue(call, role, most_s, requester).await
+}
+
+/// The claims that a role's session keeps. A claim that does not fit is left out whole, so policies treat it as unknown.
+fn kept_claims(person: &WebIdentity, admitted: &[(String, String)]) -> Vec<(String, String)> {
+    let mut kept = admitted.to_vec();
+    kept.retain(|(name, _)| SESSION_CLAIMS.contains(&name.as_str()));
+    let mut bytes_left = POLICY_CLAIMS_BYTES_MAX;
+    for (name, values) in &person.policy_claims {
+        let key = format!("{CLAIM_PREFIX}{name}");
+        let bytes: usize = values.iter().map(|it| key.len() + it.len()).sum();
+        if let Some(left) = bytes_left.checked_sub(bytes) {
+            bytes_left = left;
+            kept.extend(values.iter().map(|it| (key.clone(), it.clone())));
+        }
+    }
+    kept
 }

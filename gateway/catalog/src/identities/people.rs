@@ -9,7 +9,7 @@ use super::imported::IdentityRights;
 use super::record::{Identity, IdentityKind};
 use super::role::SessionSeed;
 use super::rules::{LINKS_MAX, NewIdentity, SELF_SERVICE_TAG, check_name, name_bytes_max};
-use crate::model::person::{GroupLink, Person, Provider};
+use crate::model::person::{GroupLink, Person, Provider, TokenFacts};
 use crate::record::read_extension;
 use crate::{Catalog, CatalogError};
 use ringfort_types::extensions::Extension;
@@ -20,10 +20,19 @@ use std::sync::Arc;
 
 /// With the seed from which the secret keys of the person's sessions are derived.
 const PERSON: Extension<(Person, SessionSeed)> = Extension::new(ExtensionTag::PERSON);
+/// With the person's `signed_in_ms`. A release before 0.7.0 stores a later sign-in without replacing this, which then does not count.
+const TOKEN_FACTS: Extension<(u64, TokenFacts)> = Extension::new(ExtensionTag::optional(52));
 const GROUP_LINKS: Extension<Vec<GroupLink>> = Extension::new(ExtensionTag::GROUP_LINKS);
 
 #[cfg(test)]
 ringfort_pins::pin!("catalog-people", types: [Person, GroupLink], extensions: [PERSON, GROUP_LINKS]);
+
+#[cfg(test)]
+mod token_pin {
+    use super::{TOKEN_FACTS, TokenFacts};
+
+    ringfort_pins::pin!("catalog-people-token", types: [TokenFacts], extensions: [TOKEN_FACTS]);
+}
 
 /// The groups of an account that have links, each with the [keys](GroupLink::key) of those.
 pub struct LinkedGroups(Vec<(Identity, Vec<GroupLink>)>);
@@ -68,7 +77,19 @@ impl Identity {
     /// # Errors
     /// If it cannot be decoded.
     pub fn person_with_seed(&self) -> Result<Option<(Person, SessionSeed)>, CatalogError> {
-        self.extension(PERSON, "its provider")
+        let Some((mut person, seed)) = self.extension(PERSON, "its provider")? else {
+            return Ok(None);
+        };
+        let facts = self.extension(TOKEN_FACTS, "its claims")?;
+        let facts = facts.filter(|(signed_in_ms, _)| *signed_in_ms == person.signed_in_ms);
+        person.token = facts.map(|(_, facts)| facts);
+        Ok(Some((person, seed)))
+    }
+
+    fn put_person(&mut self, person: &Person, seed: SessionSeed) {
+        self.extensions.set(PERSON, Some(&(person.clone(), seed)));
+        let facts = person.token.clone().map(|it| (person.signed_in_ms, it));
+        self.extensions.set(TOKEN_FACTS, facts.as_ref());
     }
 
     /// The provider's groups whose members are in this group.
@@ -133,13 +154,15 @@ impl Catalog {
             let Some(mut person) = user.person()? else {
                 continue;
             };
+            let mut found = 0;
             for name in &person.policies {
-                if !exists.contains_key(name) {
-                    let link = self.claimed_policy(&user.account, name).await?;
-                    exists.insert(name.clone(), link.is_some());
+                let key = (name.clone(), person.may_name_aws_policy());
+                if !exists.contains_key(&key) {
+                    let link = self.claimed_policy(&user.account, &person, name).await?;
+                    exists.insert(key.clone(), link.is_some());
                 }
+                found += usize::from(exists[&key]);
             }
-            let found = person.policies.iter().filter(|it| exists[*it]).count();
             person.require_policies(found);
             people.push((user.clone(), person));
         }
@@ -199,7 +222,7 @@ impl Catalog {
             user.inline.clone_from(&rights.inline);
             user.attached.clone_from(&rights.attached);
             user.groups.clone_from(&rights.groups);
-            user.extensions.set(PERSON, Some(&(person.clone(), seed)));
+            user.put_person(person, seed);
             match self.insert_person(&user, person).await {
                 Err(taken @ IdentityError::AlreadyExists(_)) => refusal = taken,
                 inserted => return inserted.map(|()| user),
@@ -255,7 +278,7 @@ impl Catalog {
         let before = user.person()?;
         let change = |stored: &mut Identity| match stored.person_with_seed()? {
             Some((known, seed)) if Some(&known) == before.as_ref() => {
-                stored.extensions.set(PERSON, Some(&(person.clone(), seed)));
+                stored.put_person(person, seed);
                 Ok(())
             }
             _ => Err(CatalogError::Busy.into()),

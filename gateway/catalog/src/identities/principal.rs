@@ -135,7 +135,7 @@ impl Catalog {
     ) -> Result<Vec<NamedPolicy>, CatalogError> {
         let mut policies = Vec::new();
         for name in &person.policies {
-            if let Some(link) = self.claimed_policy(&user.account, name).await? {
+            if let Some(link) = self.claimed_policy(&user.account, person, name).await? {
                 let name = format!(
                     "the managed policy {name:?} in the claim of user {}",
                     user.name
@@ -146,20 +146,32 @@ impl Catalog {
         Ok(policies)
     }
 
-    /// The policy that a value of the policy claim means: the account's of that name, or else AWS's.
+    /// The policy that a name among a person's `policies` means: the account's of that name, or else perhaps AWS's.
     #[boxed]
     pub async fn claimed_policy(
         &self,
         account: &str,
+        person: &Person,
         name: &str,
     ) -> Result<Option<IdentityRef>, CatalogError> {
+        let own = self.find_policy(account, name).await?.map(|it| it.link());
+        Ok(own.or_else(|| managed::link_to(name).filter(|_| person.may_name_aws_policy())))
+    }
+
+    /// The account's policy of this name, in any case. The name may be any text.
+    #[boxed]
+    pub async fn find_policy(
+        &self,
+        account: &str,
+        name: &str,
+    ) -> Result<Option<ManagedPolicy>, CatalogError> {
         if check_policy_name(name).is_err() {
             return Ok(None);
         }
         match self.managed_policy(account, name).await {
-            Ok(policy) => Ok(Some(policy.link())),
+            Ok(policy) => Ok(Some(policy)),
             Err(IdentityError::Catalog(error)) => Err(error),
-            Err(_) => Ok(managed::link_to(name)),
+            Err(_) => Ok(None),
         }
     }
 

@@ -108,6 +108,24 @@ pub fn check_policy_name(name: &str) -> Result<(), IdentityError> {
     )))
 }
 
+/// The name that an import gives to something whose `wanted` name is invalid or taken here. `refused` is the name that it tried last.
+#[must_use]
+pub fn substitute_name(wanted: &str, refused: &str, bytes_max: usize) -> String {
+    const DIGEST_CHARS: usize = 8;
+    let stem = wanted
+        .chars()
+        .map(|c| if is_name_char(c) { c } else { '_' });
+    let stem: String = stem.take(bytes_max - DIGEST_CHARS - 1).collect();
+    let digest = blake3::hash(refused.as_bytes()).to_hex();
+    format!("{stem}-{}", &digest[..DIGEST_CHARS])
+}
+
+/// The name that an import gives to a policy that cannot keep its own. Tokens go on naming it by that one.
+#[must_use]
+pub fn substitute_policy_name(name: &str) -> String {
+    substitute_name(name, name, POLICY_NAME_BYTES_MAX)
+}
+
 /// Whether the name of a user, a group or a policy can contain this character.
 pub fn is_name_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || "_+=,.@-".contains(c)

@@ -36,7 +36,7 @@ pub enum Suspension {
     Disabled,
     /// The person is in too many groups to store them all.
     TooManyGroups,
-    /// The person's last token lacked a claim, or named an unknown policy.
+    /// The person's last token lacked a claim, or a policy that it named has been deleted.
     BadClaims,
 }
 
@@ -64,6 +64,18 @@ pub struct Person {
     pub signed_in_ms: u64,
     /// With OpenID Connect, how long their keys work after that.
     pub keys_last_ms: u64,
+    /// What else that token said. It is stored beside the other fields. `None` if an import or a release before 0.7.0 stored those.
+    #[serde(skip)]
+    pub token: Option<TokenFacts>,
+}
+
+/// What a person's last token said, besides their groups and policies.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TokenFacts {
+    /// The claims that policies can use, each with its values.
+    pub claims: Vec<(String, Vec<String>)>,
+    /// Whether the person's policies include one of AWS's.
+    pub names_aws_policy: bool,
 }
 
 /// Names one of the provider's groups. Its members are in the group that has this link.
@@ -114,6 +126,7 @@ impl Person {
             policies: Vec::new(),
             signed_in_ms: 0,
             keys_last_ms: 0,
+            token: None,
         }
     }
 
@@ -125,6 +138,12 @@ impl Person {
                 (Some(own), Some(others)) => own == others,
                 _ => dn_key(&self.dn).is_some_and(|own| Some(own) == dn_key(&other.dn)),
             }
+    }
+
+    /// Whether a name in `policies` can mean one of AWS's. If not, deleting the account's policy of such a name gives no right.
+    #[must_use]
+    pub fn may_name_aws_policy(&self) -> bool {
+        self.token.as_ref().is_none_or(|it| it.names_aws_policy)
     }
 
     /// Suspends the person unless all policies in their claim were `found`. A deleted policy may have denied something, and it would
@@ -226,7 +245,7 @@ impl fmt::Display for Suspension {
             Self::Missing => "not found in the directory",
             Self::Disabled => "disabled in the directory",
             Self::TooManyGroups => "in too many groups",
-            Self::BadClaims => "the last token lacked a claim, or named an unknown policy",
+            Self::BadClaims => "the last token lacked a claim, or named a deleted policy",
         })
     }
 }

@@ -134,7 +134,7 @@ impl PolicyCache {
             for name in &person.policies {
                 holders[0]
                     .attached
-                    .extend(catalog.claimed_policy(&user.account, name).await?);
+                    .extend(catalog.claimed_policy(&user.account, &person, name).await?);
             }
             let linked = catalog.linked_groups(&user.account).await?;
             holders.extend(linked.matching(&person, &person.groups));

@@ -1,5 +1,6 @@
 //! Finds free names. IAM's ignore case, and allow fewer characters than MinIO's.
 
+use ringfort_catalog::identity_rules::substitute_name;
 use ringfort_catalog::is_name_char;
 use std::collections::BTreeSet;
 
@@ -55,11 +56,7 @@ impl Names {
         }
         let mut name = wanted.to_owned();
         while !self.is_free(&name) {
-            let stem = wanted
-                .chars()
-                .map(|c| if is_name_char(c) { c } else { '_' });
-            let stem: String = stem.take(self.bytes_max - DIGEST_CHARS - 1).collect();
-            name = format!("{stem}-{}", digest(&name));
+            name = substitute_name(wanted, &name, self.bytes_max);
         }
         self.reserve(&name);
         self.count += 1;

@@ -3,6 +3,7 @@
 //! The operators compare alike. The stores differ in which requests have a key, and in the result for those that do not.
 
 use super::actions::Permission;
+use super::claims;
 use super::document::{Conditions, Effect, Statement, strings};
 use ringfort_policy::{KeyGroup, matches_wildcards};
 use std::collections::BTreeSet;
@@ -45,6 +46,7 @@ fn presence(key: &str, permission: Permission) -> Option<Presence> {
         | "s3:object-lock-legal-hold" | "s3:object-lock-mode" | "s3:object-lock-retain-until-date" | "s3:x-amz-copy-source"
         | "s3:x-amz-metadata-directive" | "s3:x-amz-server-side-encryption" | "s3:x-amz-server-side-encryption-aws-kms-key-id"
         | "s3:x-amz-server-side-encryption-customer-algorithm" | "s3:x-amz-storage-class" | "ldap:groups" => Presence::Same,
+        _ if claims::is_key(key) => Presence::Same,
         _ => return None,
     })
 }
@@ -113,10 +115,9 @@ fn one(
         .iter()
         .map(|value| variables(value))
         .collect::<Option<_>>()?;
-    let (qualifier, name) = operator.split_once(':').unwrap_or(("", operator));
-    let (is_for_all, is_negated) = (qualifier == "ForAllValues", name.contains("Not"));
-    let asks_for_absence = name.ends_with("IfExists")
-        || name == "Null" && values.iter().any(|it| it.eq_ignore_ascii_case("true"));
+    let name = operator.split_once(':').map_or(operator, |(_, name)| name);
+    let is_negated = name.contains("Not");
+    let asks_for_absence = tests_absence(name, &values);
     let has_value = matches!(presence, Presence::Always | Presence::SometimesEmpty);
     if name == "Null" && has_value {
         return Some(if asks_for_absence {
@@ -125,16 +126,13 @@ fn one(
             Translated::Tests(Vec::new())
         });
     }
-    let is_text = name.starts_with("String") || name == "BinaryEquals";
+    let is_text = compares_text(name);
     let matches_empty =
         |value: &String| value.is_empty() || name.contains("Like") && matches_wildcards(value, "");
-    // MinIO negates the whole test, with its qualifier.
     let holds_if_absent = if has_value && is_text {
         values.iter().any(matches_empty) != is_negated
-    } else if is_text || name == "NotIpAddress" {
-        is_for_all != is_negated
     } else {
-        asks_for_absence
+        holds_without_value(operator, &values)
     };
     // A value that MinIO did not see may only take rights away.
     let may_be_unseen = matches!(presence, Presence::Rarer | Presence::SometimesEmpty);
@@ -151,7 +149,11 @@ fn one(
         "Null" => name,
         _ => return None,
     };
-    let tests = if is_text && matches!(key, "s3:RequestObjectTagKeys" | "ldap:groups") {
+    let tests = if is_text
+        && matches!(
+            key,
+            "s3:RequestObjectTagKeys" | "ldap:groups" | "jwt:groups"
+        ) {
         let qualifier = if holds_if_absent {
             "ForAllValues"
         } else {
@@ -171,13 +173,35 @@ fn one(
     Some(Translated::Tests(tests))
 }
 
+/// Whether MinIO lets a test hold for a request that lacks its key.
+pub(super) fn holds_without_value(operator: &str, values: &[String]) -> bool {
+    let (qualifier, name) = operator.split_once(':').unwrap_or(("", operator));
+    if compares_text(name) || name == "NotIpAddress" {
+        // MinIO negates the whole test, with its qualifier.
+        (qualifier == "ForAllValues") != name.contains("Not")
+    } else {
+        tests_absence(name, values)
+    }
+}
+
+fn compares_text(operator: &str) -> bool {
+    operator.starts_with("String") || operator == "BinaryEquals"
+}
+
+fn tests_absence(operator: &str, values: &[String]) -> bool {
+    operator.ends_with("IfExists")
+        || operator == "Null" && values.iter().any(|it| it.eq_ignore_ascii_case("true"))
+}
+
 /// The text with its variables translated; `None`: one has another value here. In MinIO, a user's id is its name.
 pub(super) fn variables(text: &str) -> Option<String> {
     let text = text.replace("${aws:userid}", "${aws:username}");
-    let known = ["aws:username}", "ldap:username}", "ldap:user}"];
+    let is_known = |key: &str| {
+        ["aws:username", "ldap:username", "ldap:user"].contains(&key) || claims::is_key(key)
+    };
     let is_exact = text
         .split("${")
         .skip(1)
-        .all(|rest| known.iter().any(|it| rest.starts_with(it)));
+        .all(|rest| rest.split_once('}').is_some_and(|(key, _)| is_known(key)));
     is_exact.then_some(text)
 }

@@ -309,7 +309,8 @@ async fn keys_from_openid_wait_for_a_sign_in_whose_claim_decides() {
     };
     let mut tables = json!({
         "policies": {"all": policy("Allow s3:* *"), "home": policy("Allow s3:* new/${aws:userid}/*"), "taken": policy("Deny s3:* *")},
-        "stsuser_mappings": {"ann": {"policy": "all"}, "bob": {"policy": "home"}, "eve": {"policy": "all,taken"}},
+        "stsuser_mappings": {"ann": {"policy": "all"}, "bob": {"policy": "home"}, "eve": {"policy": "all,taken"},
+            "without-keys": {"policy": "all"}, "tls:app": {"policy": "all"}},
         "svcaccts": {"of-ann": key("ann"), "of-bob": key("bob"), "of-eve": key("eve"), "of-role": key("zoe")},
     });
     tables["svcaccts"]["of-role"]["claims"]["roleArn"] = json!("arn:minio:iam:::role/x");
@@ -322,7 +323,7 @@ async fn keys_from_openid_wait_for_a_sign_in_whose_claim_decides() {
     let report = company.import("one", &tables).await;
     assert_eq!(
         skipped(&report.omissions).join(", "),
-        "service account of-role, service account of-bob, user bob, service account of-eve, user eve, people from idp.test/realm"
+        "service account of-role, service account of-bob, user bob, people from idp.test/realm, user tls:app"
     );
     assert!(allowed(catalog, "GetObject new/k").await.is_empty());
 
@@ -349,13 +350,16 @@ async fn an_import_without_users_prepares_the_boundary_for_newcomers() {
             audience: "store".to_owned(),
             groups_claim: None,
             policy_claim: Some("policy".to_owned()),
+            has_minio_names: false,
             scopes: Vec::new(),
             keys_last: OpenIdPeople::KEYS_LAST,
         }),
         ..PeopleConfig::default()
     };
     let all = policy("Allow s3:* *");
-    let export = export(&json!({"policies": {"all": all, "readwrite": all}}));
+    let policies =
+        json!({"all": all, "readwrite": all, "consoleAdmin": policy("Allow s3:GetObject *")});
+    let export = export(&json!({ "policies": policies }));
     let destination = IamDestination {
         people: &people,
         ..destination("one", &[])
@@ -363,7 +367,8 @@ async fn an_import_without_users_prepares_the_boundary_for_newcomers() {
     let applied = apply_identities(&catalog, &export, &destination).await;
     assert!(skipped(&applied.unwrap().omissions).is_empty());
 
-    for claimed in ["all", "readwrite"] {
+    // Somebody has replaced `consoleAdmin`, so a sign-in must not create the original.
+    for claimed in ["all", "readwrite", "consoleAdmin"] {
         let provider = Provider::OpenId("idp.test/realm".to_owned());
         let person = Person {
             policies: vec![claimed.to_owned()],

@@ -162,7 +162,7 @@ impl Reader {
                 continue;
             };
             for claimed in &person.policies {
-                let link = catalog.claimed_policy(account, claimed).await?;
+                let link = catalog.claimed_policy(account, &person, claimed).await?;
                 let name = link.and_then(|it| self.name_of(account, &it));
                 described.policies.get_or_insert_default().extend(name);
             }

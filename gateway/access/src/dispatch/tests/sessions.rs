@@ -149,6 +149,11 @@ async fn tokens_are_read_as_providers_and_clients_send_them() {
         ),
         (
             json!({}),
+            json!({"aud": "account", "azp": "store"}),
+            Some("InvalidIdentityToken"),
+        ),
+        (
+            json!({}),
             json!({"aud": "other", "AUD": "store"}),
             Some("AccessDenied"),
         ),
@@ -187,6 +192,28 @@ async fn the_policies_of_a_role_see_the_subject() {
                 .err(),
             code
         );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_policies_of_a_role_see_the_claims_that_fit_into_its_token() {
+    let account = Account::new().await;
+    let own = "arn:aws:iam::*:group/${jwt:nickname}";
+    let own = json!({"Effect": "Allow", "Action": "*", "Resource": own});
+    let guests = only_if("Deny", "jwt:groups", "guests");
+    account.give_role(json!([own, guests])).await;
+    let many = Vec::from_iter((0..1_000).map(|n| n.to_string()));
+    for (nickname, groups, is_allowed) in [
+        ("target", json!(["staff"]), true),
+        ("other", json!(["staff"]), false),
+        ("target", json!(["staff", "guests"]), false),
+        ("target", json!(many), false),
+    ] {
+        let token = account.token(json!({}), &json!({"nickname": nickname, "groups": groups}));
+        let reply = account.log_in(&token).await.unwrap();
+        let session = account.credentials(&reply).await.unwrap();
+        let outcome = account.ask(&session, "GetGroup&GroupName=target").await;
+        assert_eq!(outcome.is_ok(), is_allowed, "{nickname}");
     }
 }
 

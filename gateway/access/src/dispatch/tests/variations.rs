@@ -205,8 +205,8 @@ async fn requester(
 async fn no_variation_turns_a_denial_into_a_success() {
     let mut count = 0;
     for &(action, taken, _) in iam::ACTIONS.iter().chain(sts::ACTIONS) {
-        // A password decides this one, not a policy. The tests of `people` cover it.
-        if action == "AssumeRoleWithLDAPIdentity" {
+        // A password or a token decides these, not a policy. The tests of `people` cover them.
+        if ["AssumeRoleWithLDAPIdentity", "AssumeRoleWithClientGrants"].contains(&action) {
             continue;
         }
         let account = Account::new().await;

@@ -4,7 +4,7 @@ use super::*;
 use ringfort_catalog::identity_rules::{BOUNDARY_POLICY, IMPORT_PATH_PREFIX};
 
 impl Company {
-    async fn key_by_token(&self, claims: Value) -> String {
+    pub(super) async fn key_by_token(&self, claims: Value) -> String {
         let session = self.present(claims).await.unwrap();
         self.create_key(&session).await.unwrap()
     }
@@ -62,7 +62,6 @@ async fn a_token_that_may_hide_a_denial_fails_and_stops_the_keys() {
         json!({"groups": null}),
         json!({"groups": {"source": "elsewhere"}}),
         json!({"groups": many}),
-        json!({"policy": "AmazonS3FullAccess, unknown"}),
     ] {
         let key = company.key_by_token(json!({})).await;
         assert_eq!(company.present(claims).await, Err("AccessDenied"));
@@ -151,7 +150,7 @@ async fn tokens_for_another_audience_become_no_users() {
         .identify(&web, company.service.now_ms())
         .await
         .unwrap();
-    web.provider = "kubernetes.default.svc".to_owned();
+    web.verified_by = "kubernetes.default.svc".to_owned();
     assert!(
         company
             .service
@@ -161,6 +160,51 @@ async fn tokens_for_another_audience_become_no_users() {
             .is_err()
     );
     assert!(company.user_names().await.is_empty());
+}
+
+/// A provider adds to `aud` every client in which a person has a role. Another application's token must not act as the person.
+#[tokio::test(start_paused = true)]
+async fn only_a_token_that_was_issued_to_the_peoples_client_counts() {
+    let company = Company::new().await;
+    let key = company.key_by_token(json!({})).await;
+    for mut claims in [
+        json!({"aud": ["store", "account"], "azp": "wiki"}),
+        json!({"aud": ["store", "wiki"]}),
+        json!({"azp": "wiki"}),
+        json!({"azp": "ci"}),
+        json!({"azp": 7}),
+        json!({"client_id": "wiki"}),
+        json!({"aud": "wiki", "client_id": "store"}),
+        json!({"aud": null, "azp": "store"}),
+    ] {
+        claims["groups"] = json!([]);
+        assert!(company.present(claims.clone()).await.is_err(), "{claims}");
+        assert!(company.reads(&key, "plain").await, "{claims}");
+    }
+    for claims in [
+        json!({"aud": "account", "azp": "store"}),
+        json!({"aud": ["store", "project"], "client_id": "store"}),
+    ] {
+        let token = company.token(claims);
+        let form = [("Action", "AssumeRoleWithClientGrants"), ("Token", &token)];
+        let session = company.send(None, &form).await.unwrap();
+        assert!(company.reads(&session, "plain").await);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_person_with_too_many_groups_for_a_token_is_told_so() {
+    let company = Company::new().await;
+    for claims in [
+        json!({"groups": null, "_claim_names": {"groups": "src1"}}),
+        json!({"groups": null, "hasgroups": true}),
+    ] {
+        let (service, token) = (&company.service, company.token(claims));
+        let web = service.oidc_providers.identify(&token, service.now_ms());
+        let web = web.await.unwrap();
+        let refusal = service.people.sign_in_with_token(&web).await.err();
+        assert!(refusal.unwrap().to_string().contains("assigned to the"));
+    }
 }
 
 #[tokio::test(start_paused = true)]

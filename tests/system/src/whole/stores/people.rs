@@ -96,6 +96,7 @@ pub fn people_config(directory: &Arc<SimulatedDirectory>, keys_last: Duration) -
             audience: AUDIENCE.to_owned(),
             groups_claim: Some("groups".to_owned()),
             policy_claim: None,
+            has_minio_names: false,
             scopes: Vec::new(),
             keys_last,
         }),

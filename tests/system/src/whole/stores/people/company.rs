@@ -281,6 +281,9 @@ fn web_identity(person: usize, token: Spell) -> WebIdentity {
     }
     WebIdentity {
         provider: ISSUER.to_owned(),
+        verified_by: ISSUER.to_owned(),
+        client: Some(AUDIENCE.to_owned()),
+        policy_claims: Vec::new(),
         audiences: vec![AUDIENCE.to_owned()],
         claims: Vec::from_iter(claims.into_iter().map(|it| (it.0.to_owned(), it.1))),
         empty_claims: Vec::new(),

@@ -26,7 +26,7 @@ pub(super) const NOT_DRAWN: &[(&str, &[&str])] = &[
         "POST /site/invitation", "DELETE /site/mirror", "PUT /site/mirror", "DELETE /site/schedule", "PUT /site/schedule", "POST /site/sync",
     ]),
     ("each site has its own sessions", &[
-        "AssumeRole", "AssumeRoleWithWebIdentity", "POST /oidc", "DELETE /session", "POST /session",
+        "AssumeRole", "AssumeRoleWithClientGrants", "AssumeRoleWithWebIdentity", "POST /oidc", "DELETE /session", "POST /session",
     ]),
     ("it needs a directory, and the feature People draws it at both sites", &["AssumeRoleWithLDAPIdentity"]),
     ("each site has its own KMS keys, targets, tiers and remotes", &[
