@@ -10,7 +10,6 @@ import shutil
 from dataclasses import dataclass, field
 
 import pytest
-from harness.containers import IMAGE
 from harness.minio_volume import consent
 from harness.packages import is_dynamic
 from harness.peers import minio, program
@@ -218,9 +217,10 @@ def test_huly_has_no_root_password_and_is_told_which_to_set(engine, tmp_path):
 def test_ente_keeps_its_stored_origins_and_region_after_the_clean_up(engine, tmp_path):
     settings = ["api cors_allow_origin=http://photos.test,http://museum.test", "site region=eu-central-2"]
     fill_volume(engine, tmp_path, *(f"admin config set peer {it}" for it in settings))
-    variables = shlex.join(f"--env={name}={value}" for name, value in root_key().items())
-    for step in "run", "clean-up":
-        engine.run(f"docker run --rm {HOST_FOLDER} {variables} {IMAGE} takeover {step} /data")
+    for step, last in ("run", "the takeover is complete"), ("clean-up", "MinIO's files are deleted"):
+        engine.start(f"takeover {step} /data", HOST_FOLDER, **root_key())
+        engine.wait_for_log(last)
+        engine.remove()
     engine.start(WITH_CONSOLE, HOST_FOLDER, **root_key(), MINIO_BROWSER_REDIRECT_URL="https://console.test")
     assert_taken_over(engine, tmp_path, MC_READY)
     assert "eu-central-2" in engine.run("cat /run/store.log")
