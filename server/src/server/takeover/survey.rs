@@ -19,6 +19,7 @@ pub(super) struct Survey {
     pub(super) started_ms: u64,
     /// The last bucket and key that it has counted. `None` until it has read the settings.
     pub(super) cursor: Option<(String, String)>,
+    pub(super) is_complete: bool,
     /// Without the versions that cannot be copied, if the survey is for a copy.
     pub(super) total: ImportAmount,
     /// The bytes in objects that are too small for an erasure code.
@@ -42,6 +43,9 @@ impl Survey {
         is_for_copy: bool,
         mut after_key: impl FnMut(&Self),
     ) -> io::Result<()> {
+        if self.is_complete {
+            return Ok(());
+        }
         if self.cursor.is_none() {
             self.add_settings(volume)?;
         }
@@ -57,6 +61,7 @@ impl Survey {
                 after_key(self);
             }
         }
+        self.is_complete = true;
         Ok(())
     }
 
