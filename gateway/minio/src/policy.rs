@@ -12,6 +12,7 @@ mod conditions;
 mod directory;
 pub(crate) mod document;
 mod resources;
+mod sign_in;
 mod validation;
 
 use crate::Omission;
@@ -280,8 +281,12 @@ impl Translation {
             self.write(statement, group, &resources, conditions);
         }
         let administers = !is_of_bucket && !self.reading.shares_account;
-        if administers || !is_of_bucket && !is_allow {
+        let denies_beyond_s3 = !is_of_bucket && !is_allow && resources.cover_store();
+        if administers && is_allow || denies_beyond_s3 {
             self.statements.extend(admin_actions::translate(statement));
+        }
+        if denies_beyond_s3 {
+            self.statements.extend(sign_in::translate(statement));
         }
         if is_allow {
             self.record_grants(statement);

@@ -3,6 +3,7 @@
 //! For identities, MinIO matches a request to a bucket as `bucket/`, or literally as `bucket`. So `bucket/*` includes the bucket.
 
 use super::actions::Scope;
+use ringfort_policy::matches_wildcards;
 use std::collections::BTreeSet;
 
 pub(crate) const ARN: &str = "arn:aws:s3:::";
@@ -30,6 +31,11 @@ impl Resources {
             }
         };
         self.patterns.iter().flat_map(each).collect()
+    }
+
+    /// Whether the patterns match a request without a bucket, such as a sign-in or a call of the admin API. MinIO matches it as `/`.
+    pub(super) fn cover_store(&self) -> bool {
+        self.patterns.iter().any(|it| matches_wildcards(it, "/")) != self.is_negated
     }
 
     /// One list for all scopes, if the patterns stand for whole buckets with all their objects.

@@ -16,6 +16,15 @@ use ringfort_s3::names::BucketName;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 
+/// What no translation allows, whatever the policies say. The reference lists the same kinds in the same words.
+const DENIED_HERE: &str = "these requests worked in MinIO, and are denied here: anonymous copies and multipart uploads; an upload or a \
+    copy with tags, if it is anonymous or tags are denied; an upload that turns a legal hold on, or shortening a governance retention, \
+    without all of its actions; a forced removal of a bucket, without the right to delete its objects; a request for a version, if its \
+    own action is denied; listing versions, if either way of listing is denied; reading a version's attributes, if s3:GetObject is \
+    denied; deleting one version, under a condition on s3:versionid; older versions in a bucket where MinIO kept none; an object's \
+    ACL, if the bucket's name has a wildcard; a call of mc admin, if a Deny has a condition or covers a similar call; changes with mc \
+    admin by a key with a policy or an expiry. See \"What happens to rights\" in the reference \"Differences from MinIO\"";
+
 type ExportReader<T> = fn(&[u8]) -> Result<T, ExportError>;
 
 /// Reads an export as a request carries it.
@@ -106,6 +115,7 @@ impl Pass {
             items.push(item(ImportSeverity::Skipped, message));
         }
         items.extend(report.omissions.iter().map(item_of_omission));
+        items.push(item(ImportSeverity::Note, DENIED_HERE.to_owned()));
         if report.users + report.groups + report.service_accounts > 0 {
             let when = if is_opening {
                 "imported"
@@ -113,8 +123,7 @@ impl Pass {
                 "to be imported when the buckets open"
             };
             let message = format!(
-                "identities {when}: {} users, {} groups, {} service accounts, {} policies. A few rare requests need more rights \
-                 here than in MinIO: see \"What happens to rights\" in the guide \"Move from MinIO\"",
+                "identities {when}: {} users, {} groups, {} service accounts, {} policies",
                 report.users, report.groups, report.service_accounts, report.policies
             );
             items.push(item(ImportSeverity::Note, message));
