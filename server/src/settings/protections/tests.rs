@@ -54,7 +54,7 @@ const SETTINGS: &[(Kept, &str, &str)] = &[
         "the catalog records the source of each key, and requests fail rather than use another"),
     (No, "vault-master-key", "each generation records its key, and only a command makes a new one"),
     (No, "kms-cache-time", "it only delays how soon a key that its source has withdrawn stops working, by five minutes at most"),
-    (No, "oidc-issuer oidc-audience oidc-client-secret-file oidc-scopes oidc-kubernetes oidc-kubernetes-folder",
+    (No, "oidc-issuer oidc-allow-http oidc-audience oidc-client-secret-file oidc-scopes oidc-kubernetes oidc-kubernetes-folder",
         "fewer tokens are accepted, and one without its claims is refused"),
     (No, "ldap-user-base ldap-user-filter ldap-group-base ldap-bind-password-file",
         "a recorded setting needs them, so the start refuses"),
