@@ -33,8 +33,17 @@ pub fn shown(dialect: Dialect, bucket: &Bucket) -> Option<String> {
         return Some(source.text.clone());
     }
     let statements = statements_of(&bucket.policy.as_ref()?.text);
-    let has_translation = statements.iter().any(is_translated);
-    has_translation.then(|| write(&Vec::from_iter(statements.into_iter().map(translate_back))))
+    if !statements.iter().any(is_translated) {
+        return None;
+    }
+    // An `mc` that was shown the translation may have repeated its grants. Of a statement that it gets twice, it leaves a part.
+    let mut distinct = Vec::new();
+    for statement in statements.into_iter().map(translate_back) {
+        if !distinct.contains(&statement) {
+            distinct.push(statement);
+        }
+    }
+    Some(write(&distinct))
 }
 
 /// Translates the policy that a client sends; `None`: it follows AWS's rules. `follows_minio` decides for a bucket without a policy.

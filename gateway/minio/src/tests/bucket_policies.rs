@@ -140,6 +140,9 @@ async fn mc_can_revoke_a_translation_without_a_source() {
     let back: Value = shown(Minio, &old).unwrap().parse().unwrap();
     assert_eq!(back, download().parse::<Value>().unwrap());
 
+    let repeated = without_source(&catalog, Some(back["Statement"][0].clone())).await;
+    assert_eq!(shown(Minio, &repeated), shown(Minio, &old));
+
     let old = without_source(&catalog, Some(for_everyone("Allow s3:GetObject one/*"))).await;
     let back = shown(Minio, &old).unwrap().parse().unwrap();
     assert_eq!(set_anonymous(back, "one", "", None), None);
