@@ -273,7 +273,10 @@ impl Translation {
             } else {
                 &mut inexact
             };
-            if let Some(conditions) = conditions::translate(statement, permission, inexact) {
+            let translated = conditions::translate(statement, permission, inexact).into_iter();
+            for conditions in
+                translated.flat_map(|it| conditions::with_copies(statement, permission, it))
+            {
                 groups.entry(conditions).or_default().push(permission);
             }
         }

@@ -163,7 +163,10 @@ impl Statement {
     ) -> bool {
         let mut checked = permission.checked_as().iter();
         if self.effect == Effect::Deny {
+            // MinIO looks for a denial of this action, also by `NotAction`, although it needs no `Allow`.
+            let is_checked_too = permission.name == "DeleteObjectVersion";
             return checked.any(|action| self.names(action))
+                || is_checked_too && self.names(permission.name)
                 || includes(&self.action, permission.name);
         }
         if reading.is_silo && permission.name == "DeleteObjectVersion" {

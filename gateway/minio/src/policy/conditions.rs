@@ -104,6 +104,43 @@ pub(super) fn translate(
     Some(conditions)
 }
 
+/// Splits a permission's translated conditions so that they decide a copy as MinIO does, which sees no tags on a copy's source.
+pub(super) fn with_copies(
+    statement: &Statement,
+    permission: Permission,
+    conditions: Conditions,
+) -> Vec<Conditions> {
+    let is_tag = |key: &str| key.starts_with("s3:ExistingObjectTag");
+    let holds_without_tags = statement
+        .condition
+        .iter()
+        .flatten()
+        .all(|(operator, keys)| {
+            let mut tests = keys.iter().filter(|(key, _)| is_tag(key));
+            tests.all(|(_, values)| holds_without_value(operator, &strings(values)))
+        });
+    let is_allow = statement.effect == Effect::Allow;
+    let has_tags = conditions.values().flatten().any(|(key, _)| is_tag(key));
+    let is_read = matches!(permission.name, "GetObject" | "GetObjectVersion");
+    if !is_read || !has_tags || holds_without_tags == is_allow {
+        return vec![conditions];
+    }
+
+    // An `Allow` now excludes copies. A `Deny` gets a twin for all copies, whatever their tags.
+    let mut changed = conditions.clone();
+    let no_copy = vec![is_allow.to_string()];
+    let null = changed.entry("Null".to_owned()).or_default();
+    let earlier = null.insert("s3:x-amz-copy-source".to_owned(), no_copy.clone());
+    if is_allow {
+        return Vec::from_iter(earlier.is_none_or(|it| it == no_copy).then_some(changed));
+    }
+    changed.retain(|_, keys| {
+        keys.retain(|key, _| !is_tag(key));
+        !keys.is_empty()
+    });
+    vec![conditions, changed]
+}
+
 fn one(
     operator: &str,
     key: &str,

@@ -70,6 +70,7 @@ fn actions_cover_the_requests_that_minio_checks_them_for() {
         ("Deny s3:GetObjectVersion b/*", "-GetObject b/k"),
         ("Allow s3:GetObjectVersion* b/*", "-GetObjectVersion b/k"),
         ("Allow !s3:DeleteObject b/*", "-DeleteObjectVersion b/k, +GetObjectVersion b/k"),
+        ("Deny !s3:DeleteObject b/*", "+DeleteObject b/k, -DeleteObjectVersion b/k"),
         ("Deny !s3:GetObject b/*", "+GetObjectVersion b/k, -PutObject b/k, -ListBucket b"),
         ("Allow s3:PutObject* b/*", "+PutObjectTagging b/k, -PutObjectAcl b/k"),
         ("Deny s3:PutBucketPolicy b", "-PutBucketAcl b, -PutObjectAcl b/k, -PutBucketWebsite b, +PutObject b/k"),
@@ -386,4 +387,19 @@ fn a_buckets_policy_gets_none_of_the_directorys_keys() {
         text.contains("Deny") && Policy::parse(&text, "b").is_ok(),
         "{text}"
     );
+}
+
+#[test]
+fn the_source_of_a_copy_has_no_tags() {
+    let requests = "+GetObject b/k s3:ExistingObjectTag/a=1, -GetObject b/k s3:ExistingObjectTag/a=2, \
+        -GetObject b/k s3:ExistingObjectTag/a=1 s3:x-amz-copy-source=b/k";
+    for (written, operator) in [
+        ("Allow s3:GetObject b/*", "StringEquals"),
+        ("Deny s3:GetObject b/*", "StringNotEquals"),
+    ] {
+        check(
+            when(written, operator, "s3:ExistingObjectTag/a", "1"),
+            requests,
+        );
+    }
 }
