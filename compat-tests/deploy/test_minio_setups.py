@@ -225,7 +225,9 @@ def test_ente_keeps_its_stored_origins_and_region_after_the_clean_up(engine, tmp
     assert_taken_over(engine, tmp_path, MC_READY)
     assert "eu-central-2" in engine.run("cat /run/store.log")
     for origin, is_allowed in ("http://photos.test", True), ("http://other.test", False):
-        answer = engine.run(f"curl -si -X OPTIONS -H 'Origin: {origin}' -H 'Access-Control-Request-Method: PUT' http://127.0.0.1:9000/files/b")
+        answer = engine.run(
+            f"curl -si -X OPTIONS -H 'Origin: {origin}' -H 'Access-Control-Request-Method: PUT' http://127.0.0.1:9000/files/b"
+        )
         assert (f"Access-Control-Allow-Origin: {origin}" in answer) == is_allowed
 
 

@@ -20,7 +20,9 @@ def assert_serves(volume):
         assert volume.s3.get_object(Bucket="files", Key=key)["Body"].read() == body
 
 
-@pytest.mark.parametrize(("drives", "parity", "serving", "keeping"), [(2, 1, 0, 0), (4, 2, 1, 2), (5, 2, 2, 2), (8, 4, 2, 4), (16, 4, 2, 4)])
+@pytest.mark.parametrize(
+    ("drives", "parity", "serving", "keeping"), [(2, 1, 0, 0), (4, 2, 1, 2), (5, 2, 2, 2), (8, 4, 2, 4), (16, 4, 2, 4)]
+)
 def test_the_store_survives_what_both_questions_say(tmp_path, drives, parity, serving, keeping):
     volume = Volume(tmp_path, drives, has_kms=False)
     volume.env |= {"RINGFORT_TAKEOVER_CONSENT": "", "RINGFORT_DISK_RESERVE_MIB": "16"}
@@ -40,7 +42,9 @@ def test_the_store_survives_what_both_questions_say(tmp_path, drives, parity, se
         if serving < parity:
             files = volume.minios_files()
             log = volume.takeover(command, code=4)
-            numbers = rf"with {parity} of its {drives} drives lost\. This store serves with at most {serving} .* With {keeping + 1} disks? lost"
+            numbers = (
+                rf"with {parity} of its {drives} drives lost\. This store serves with at most {serving} .* With {keeping + 1} disks? lost"
+            )
             assert re.search(numbers, log) and volume.minios_files() == files, log
             volume.env |= consent(log)
         volume.takeover(command)
