@@ -9,7 +9,7 @@ const PROCESSES: [&str; 3] = ["server", "node", "gateway"];
 const SETTINGS: &str = "# Settings
 
 The settings of `ringfort server`, `node` and `gateway`. A flag wins over its variable, which wins over the TOML file of `--config`.
-In the file, a key is the flag without `--`. [Configure](../guide/configure.md) has examples, and the variables that hold secrets.
+In the file, a key is the flag without `--`, and a repeatable one takes a value or a list. [Configure](../guide/configure.md) has examples, and the variables that hold secrets.
 A node takes the settings for S3 together with `--s3-listen`. [Logging](commands.md#options-of-all-commands) has no keys in the file.
 ";
 
