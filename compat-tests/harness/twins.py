@@ -38,6 +38,7 @@ class Twin(Peer):
         self.trust = {"SSL_CERT_FILE": self.ca_file, "NODE_EXTRA_CA_CERTS": self.ca_file} if self.ca_file else {}
         self.env |= {"MINIO_ROOT_USER": self.access_key, "MINIO_ROOT_PASSWORD": self.secret_key, **self.trust}
         self.s3 = self.client(verify=self.ca_file, response_checksum_validation="when_required")
+        self.minio_client = self.client(verify=self.ca_file, user_agent="MinIO (linux; x64) twin")
 
     @contextmanager
     def serving(self, remote: Peer, webhook: str) -> Iterator[None]:
@@ -132,7 +133,9 @@ class Twin(Peer):
         return found
 
     def read(self, operation: str, **parameters: str) -> Any:
+        # Only MinIO's clients get a policy as one of them has written it.
+        s3 = self.minio_client if operation == "get_bucket_policy" else self.s3
         try:
-            return getattr(self.s3, operation)(**parameters) | {"ResponseMetadata": None}
+            return getattr(s3, operation)(**parameters) | {"ResponseMetadata": None}
         except ClientError as error:
             return error.response["Error"]["Code"]
