@@ -203,7 +203,15 @@ fn the_fingerprint_is_stable() {
     let machine = Machine::with("single");
     machine.run("takeover run 0", 0, "");
     let record = fs::read_to_string(machine.at("0/.ringfort/takeover.json")).unwrap();
-    for hash in ["2199343759870840542", "10340693937320934822"] {
+    for hash in [
+        "2199343759870840542",
+        "10340693937320934822",
+        r#"locked/.metadata.bin": 5213165586791860121"#,
+        r#"config.json": 4680463602530379163"#,
+        r#"policy.json": 17700351128096484377"#,
+        r#"identity.json": 12816965296859590249"#,
+        r#"history/": 11472477777073149029"#,
+    ] {
         assert!(record.contains(hash), "{record}");
     }
 }

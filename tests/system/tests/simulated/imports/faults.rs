@@ -110,8 +110,8 @@ fn a_wrong_checksum_is_dropped_only_for_minio_and_its_hidden_keys_need_consent()
             (info.state, info.copied.versions, info.failed),
             (ImportState::Ready, 1, 1)
         );
-        let asked = stores.reported(ImportSeverity::Failed).await;
-        assert!(asked[0].contains("--allow-hidden-keys"), "{asked:?}");
+        // The question about hidden keys names no key.
+        assert_eq!(stores.reported(ImportSeverity::Failed).await, [""]);
 
         let consent = ImportConsent {
             allows_hidden_keys: true,
