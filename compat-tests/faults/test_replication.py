@@ -233,6 +233,20 @@ def test_minio_is_not_asked_to_unpack_a_replica(first, tmp_path):
         assert (found["Body"].read(), list(found["Metadata"].values())) == (archive, ["red"])
 
 
+def test_metadata_outside_ascii_goes_to_minio_and_back_unchanged(first, second, tmp_path):
+    metadata = {"name": "=?UTF-8?B?R3LDvMOfZQ==?="}
+    with peers.minio(tmp_path / "minio") as minio:
+        first.s3().create_bucket(Bucket="names")
+        add_remote(first, "minio", minio.address, minio)
+        first.ringfort("replication", "add", "names", "--to", "minio")
+        first.s3().put_object(Bucket="names", Key="a", Metadata=metadata)
+        catch_up(first)
+        source = (minio.endpoint, "--source-access-key", minio.access_key)
+        second.run_import("start", *source, "--finish", RINGFORT_SOURCE_SECRET_KEY=minio.secret_key)
+        for s3 in (first.s3(), minio.client(), second.s3()):
+            assert list(s3.head_object(Bucket="names", Key="a")["Metadata"].values()) == [metadata["name"]]
+
+
 def test_encrypting_a_bucket_names_the_replicas_that_stay_unencrypted(first, second):
     first.s3().create_bucket(Bucket="plain")
     add_remote(first, "dr", second.endpoint, second.keys())
