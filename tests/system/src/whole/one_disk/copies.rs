@@ -130,7 +130,7 @@ async fn back_up_twice(
         owner.work(OBJECTS).await?;
         if is_last {
             stale_kit.locked = &owner.encrypted - &earlier;
-            compact(cluster).await?;
+            compact(cluster, owner.random.chance(700)).await?;
             owner.note("has compacted");
             due = owner.contents().await?;
         }
@@ -167,19 +167,29 @@ fn no_problem(problems: Vec<String>) -> Outcome {
 }
 
 /// Waits until the tombstones are dropped, and lets compaction free all that it can.
-async fn compact(cluster: &Cluster) -> Outcome {
+///
+/// With `forgets`, it moves every segment, as it does in time on a busy disk. Only that drops the records of the deletions too.
+async fn compact(cluster: &Cluster, forgets: bool) -> Outcome {
     let garbage = &cluster.world.limits.garbage;
     sleep(garbage.tombstone_age + garbage.every * 3).await;
     let engine = cluster.machines[0].lock().engine_at(0);
     let engine = engine.ok_or("the disk is not open")?;
-    loop {
-        engine.want_room();
-        engine.checkpoint().await?;
-        if !engine.compact_once(u64::MAX).await?.has_more {
-            return Ok(());
+    // The first pass may copy those records, because older segments are left.
+    for _ in 0..2 {
+        if forgets {
+            let all = Vec::from_iter(0..=engine.newest_segment());
+            engine.leave_segments(&all).await?;
         }
-        sleep(Duration::from_millis(10)).await;
+        loop {
+            engine.want_room();
+            engine.checkpoint().await?;
+            if !engine.compact_once(u64::MAX).await?.has_more {
+                break;
+            }
+            sleep(Duration::from_millis(10)).await;
+        }
     }
+    Ok(())
 }
 
 /// In most seeds, tries a few new objects, and returns those that were acknowledged.
