@@ -37,10 +37,10 @@ class Host:
         self._mount(self.folder / name, "--bind", device)
         return self.folder / name
 
-    def mount_new_ext4(self, name, image):
+    def mount_new(self, name, image, kind="ext4"):
         with (self.folder / image).open("wb") as file:
             file.truncate(1 << 30)
-        subprocess.run(["mkfs.ext4", "-q", self.folder / image], check=True)
+        subprocess.run([f"mkfs.{kind}", "-q", self.folder / image], check=True)
         self._mount(self.folder / name, "-o", "loop", self.folder / image)
 
     def _mount(self, point, *words):
@@ -126,7 +126,7 @@ def test_a_server_waits_for_its_disk_and_an_override_counts_once(host, data):
     assert buckets(store) == ["kept"]
 
     host.unmount("my disk")
-    host.mount_new_ext4("my disk", "image")
+    host.mount_new("my disk", "image")
     (disk / "inner").mkdir()
     override(assert_refused(store.process.argv, FROM_RECORD))
     assert buckets(store) == []
@@ -135,10 +135,10 @@ def test_a_server_waits_for_its_disk_and_an_override_counts_once(host, data):
 
 
 def test_another_disk_of_the_same_type_is_noticed(host):
-    host.mount_new_ext4("disk", "first")
+    host.mount_new("disk", "first")
     store = fill(host.store("disk/data"))
     host.unmount("disk")
-    host.mount_new_ext4("disk", "second")
+    host.mount_new("disk", "second")
     assert_refused(store.process.argv, FROM_RECORD)
 
 
@@ -334,3 +334,16 @@ def test_a_server_starts_only_with_the_store_that_it_expects(tmp_path, monkeypat
         assert not store.data.exists()
     finally:
         store.process.kill()
+
+
+def test_doctor_names_a_dead_first_disk_and_the_way_on(host):
+    host.mount_new("a", "a.img", "xfs")
+    store = host.store("a/store", "b", "c").start()
+    subprocess.run(["xfs_io", "-x", "-c", "shutdown", host.folder / "a"], check=True)
+
+    def doctor(folder):
+        return subprocess.run([store.binary, "doctor", "--data", folder], capture_output=True, text=True, check=False)
+
+    said = doctor(store.data).stderr
+    assert "has probably failed" in said and "one of their folders as --data" in said, said
+    wait_until(lambda: "a/store" in doctor(store.disks[1]).stdout, "a report of the dead disk", 60)

@@ -258,6 +258,27 @@ def test_a_server_comes_back_from_its_disk_alone(store_in: Callable[..., Store])
 
 
 @pytest.mark.long
+def test_one_printed_command_gives_up_all_missing_disks(store_in: Callable[..., Store]) -> None:
+    store, restored = store_in("live", "three-disks").start(), store_in("copy", "three-disks")
+    fill(store.s3())
+    wait_until(lambda: len({(it["rows"], it["chunks"]) for it in store.ringfort("status")["nodes"][0]["disks"]}) == 1, "equal disks", 60)
+    store.stop()
+    copy(store.data, restored.data)
+    said = restore(restored, code=INCOMPLETE)
+    (command,) = set(re.findall("`ringfort (unsafe-recover [^`]*)`", said))
+    assert command.count("--give-up") == 2
+
+    for line in re.findall("`(mkdir [^`]*)`", restored.refuses_to_start()[1]):
+        subprocess.run(line, shell=True, check=True)
+    restored.process.start()
+    wait_until(lambda: not restored.process.is_alive or http_status(f"http://{restored.admin}/admin/v1/status") == 401, "the admin API", 60)
+    cluster = restored.ringfort("status", codes=(0, 1))["cluster_id"]
+    restored.ringfort(*shlex.split(command), "--confirm", cluster)
+    restored.wait_ready()
+    check(restored.s3())
+
+
+@pytest.mark.long
 def test_a_copy_needs_no_index_folder_and_leaves_its_originals_alone(tmp_path: Path) -> None:
     (tmp_path / "ssd").mkdir()
     store, restored = Store(tmp_path, "a", ("--partitions", "16", "--index-dir", tmp_path / "ssd")), Store(tmp_path, "b")
