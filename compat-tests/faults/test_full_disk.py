@@ -90,6 +90,13 @@ class Scene:
         """The finding that says what works, and how to make room."""
         return wait_until(lambda: self.problems().get("writes-refused"), "a finding", 60, 0.5)
 
+    def await_promise_of_deletes(self):
+        """A compaction that is under way has the first claim on the reserve, and `doctor` says so until it ends."""
+        wait_until(lambda: "until compaction" not in self.refusal()["risk"], "the end of compaction", 60, 0.5)
+        finding = self.refusal()
+        assert "other deletes still work" in finding["risk"], finding
+        assert "delete versions by their ids" in finding["steps"][0]["text"], finding
+
     def add_disk(self):
         assert "add a disk" in self.refusal()["steps"][1]["text"]
         self.store.stop()
@@ -127,17 +134,12 @@ def scene(request, tmp_path, monkeypatch):
         yield Scene(tmp_path, request.param, undo)
 
 
-def assert_deletes_are_promised(finding):
-    assert "other deletes still work" in finding["risk"], finding
-    assert "delete versions by their ids" in finding["steps"][0]["text"], finding
-
-
 @pytest.mark.parametrize("scene", FILE_SYSTEMS, indirect=True)
 def test_filled_with_objects(scene):
     scene.put_until_refused(lambda number: f"k{number}")
     for is_crash in False, True, False:
         scene.restart_at_zero(is_crash)
-    assert_deletes_are_promised(scene.refusal())
+    scene.await_promise_of_deletes()
     assert scene.store.ringfort("backup", "pin", "--for", "1h")["problems"] == []
     assert scene.store.ringfort("backup", "unpin")["problems"] == []
 
@@ -162,7 +164,7 @@ def test_filled_with_versions_and_markers(scene):
     markers = [{"Key": it["Key"], "VersionId": it["DeleteMarkerVersionId"]} for it in mark()["Deleted"]]
     scene.put_until_refused(lambda number: f"k{number % 7}")
     scene.restart_at_zero()
-    assert_deletes_are_promised(scene.refusal())
+    scene.await_promise_of_deletes()
     refused = mark()["Errors"]
     assert len(refused) == len(keys) and "delete versions by their ids" in refused[0]["Message"], refused[0]
 
@@ -180,7 +182,7 @@ def test_filled_by_another_program(scene):
     leaked = [scene.store.ringfort("key", "create", "--name", name, "--role", "read-only")["access_key"] for name in "ab"]
     for is_crash in True, False:
         scene.restart_at_zero(is_crash)
-        assert_deletes_are_promised(scene.refusal())
+        scene.await_promise_of_deletes()
         scene.delete(list(scene.kept)[:10])
     scene.clutter()
     scene.store.ringfort("key", "disable", leaked[0])
