@@ -12,12 +12,16 @@ use super::closing::Closing;
 use super::fault::Fault;
 use super::part::Run;
 use super::promise::Promise;
+use super::restore::Outcome;
 use super::run::Report;
 use super::settings::Bias;
 use super::theme::Theme;
 use crate::random::{Random, mix};
 use owner::Owner;
+use ringfort_engine::disk::simulated::SimulatedDisk;
+use ringfort_engine::salvage::{LogItem, LogReader, LogRecord};
 use ringfort_wire::task::boxed;
+use std::sync::Arc;
 
 /// Sets these draws apart from the others of a seed.
 const ONE_DISK: u64 = 0x6f6e_6564_6973;
@@ -109,6 +113,21 @@ pub(super) async fn check(run: Run<'_>, report: &mut Report) -> Result<(), Strin
     }
     report.operations += owner.operations;
     Ok(())
+}
+
+/// The records that a power cut would leave in a log.
+fn records_of(platter: &SimulatedDisk) -> Outcome<Vec<LogRecord>> {
+    let log = LogReader::open(Arc::new(platter.copy_of_synced()))?.ok_or("a disk has no log")?;
+    let mut records = Vec::new();
+    for segment in log.segments() {
+        log.scan(segment, &mut |item| {
+            if let LogItem::Record(record) = item {
+                records.push(record);
+            }
+            true
+        })?;
+    }
+    Ok(records)
 }
 
 /// A broken promise, and what shows it.

@@ -2,7 +2,7 @@
 //! every trace of them, and the master key is rotated. The last copy must bring back exactly what the store had then.
 
 use super::owner::{Contents, Owner, PLAIN, Version};
-use super::{Breach, Keeps as _};
+use super::{Breach, Keeps as _, records_of};
 use crate::clients::inventory::Bodies;
 use crate::whole::cluster::Cluster;
 use crate::whole::fault::Fault;
@@ -15,7 +15,9 @@ use crate::whole::restore::{Backup, Outcome, await_service, insist};
 use ringfort_admin_api::backup_pin::{DeleteBackupPin, PinRequest, PostBackupPin};
 use ringfort_control::keyring;
 use ringfort_control::layout_store::LayoutStore;
+use ringfort_engine::Engine;
 use ringfort_engine::restore::{CopyKind, DiskCopy, PinChoice, Refusal, Selection};
+use ringfort_engine::salvage::{Entry, LogRecord};
 use ringfort_kms::{KeyName, OfflineKeys, SecretKey};
 use ringfort_storage_node::restore::PreparedDisk;
 use ringfort_wire::task::boxed;
@@ -26,6 +28,8 @@ use tokio::time::sleep;
 
 /// Enough to fill a few segments in each round.
 const OBJECTS: usize = 45;
+/// A pass of compaction keeps the records of deletions while older segments are left, and tombstones until they are collected.
+const PASSES_MAX: usize = 8;
 
 /// Keys that `backup check` is given.
 #[derive(Default)]
@@ -130,7 +134,12 @@ async fn back_up_twice(
         owner.work(OBJECTS).await?;
         if is_last {
             stale_kit.locked = &owner.encrypted - &earlier;
-            compact(cluster, owner.random.chance(700)).await?;
+            let garbage = &cluster.world.limits.garbage;
+            sleep(garbage.tombstone_age + garbage.every * 3).await;
+            compact(cluster).await?;
+            if kind == Fault::MirrorCopy || owner.random.chance(500) {
+                forget_deletions(owner).await?;
+            }
             owner.note("has compacted");
             due = owner.contents().await?;
         }
@@ -166,30 +175,46 @@ fn no_problem(problems: Vec<String>) -> Outcome {
         .map_or(Ok(()), |it| Err(it.into()))
 }
 
-/// Waits until the tombstones are dropped, and lets compaction free all that it can.
-///
-/// With `forgets`, it moves every segment, as it does in time on a busy disk. Only that drops the records of the deletions too.
-async fn compact(cluster: &Cluster, forgets: bool) -> Outcome {
-    let garbage = &cluster.world.limits.garbage;
-    sleep(garbage.tombstone_age + garbage.every * 3).await;
-    let engine = cluster.machines[0].lock().engine_at(0);
-    let engine = engine.ok_or("the disk is not open")?;
-    // The first pass may copy those records, because older segments are left.
-    for _ in 0..2 {
-        if forgets {
-            let all = Vec::from_iter(0..=engine.newest_segment());
-            engine.leave_segments(&all).await?;
+/// Lets compaction free all that it can.
+async fn compact(cluster: &Cluster) -> Outcome {
+    let engine = engine_of(cluster)?;
+    loop {
+        engine.want_room();
+        engine.checkpoint().await?;
+        if !engine.compact_once(u64::MAX).await?.has_more {
+            return Ok(());
         }
-        loop {
-            engine.want_room();
-            engine.checkpoint().await?;
-            if !engine.compact_once(u64::MAX).await?.has_more {
-                break;
-            }
-            sleep(Duration::from_millis(10)).await;
-        }
+        sleep(Duration::from_millis(10)).await;
     }
-    Ok(())
+}
+
+/// Has compaction move every segment, as it does in time on a busy disk, until the log no longer names the deleted objects. Only
+/// then can an old segment in a copy bring them back.
+async fn forget_deletions(owner: &Owner<'_>) -> Outcome {
+    let cluster = owner.cluster;
+    let platter = cluster.machines[0].lock().disk.platter.clone();
+    let is_deleted = |record: &LogRecord| match &*record.entry {
+        Entry::Row { key, .. } | Entry::DropRow { key, .. } => {
+            (owner.deleted).contains(&format!("/{PLAIN}/{}", key.key.as_str()))
+        }
+        _ => false,
+    };
+    for _ in 0..PASSES_MAX {
+        let engine = engine_of(cluster)?;
+        let all = Vec::from_iter(0..=engine.newest_segment());
+        engine.leave_segments(&all).await?;
+        compact(cluster).await?;
+        if !records_of(&platter)?.iter().any(is_deleted) {
+            return Ok(());
+        }
+        sleep(cluster.world.limits.garbage.every).await;
+    }
+    Err("deleted objects never leave the log".into())
+}
+
+fn engine_of(cluster: &Cluster) -> Outcome<Engine> {
+    let engine = cluster.machines[0].lock().engine_at(0);
+    Ok(engine.ok_or("the disk is not open")?)
 }
 
 /// In most seeds, tries a few new objects, and returns those that were acknowledged.

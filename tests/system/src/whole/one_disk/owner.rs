@@ -76,6 +76,8 @@ pub(super) struct Owner<'a> {
     pub(super) operations: u64,
     /// The versions that it has written or read, and that were encrypted then.
     pub(super) encrypted: BTreeSet<Version>,
+    /// The paths at which it has deleted a version.
+    pub(super) deleted: BTreeSet<String>,
     clients: &'a Clients,
     client: Client,
     /// The ids of all keys that it has ever created.
@@ -92,6 +94,7 @@ impl<'a> Owner<'a> {
             random: Random::new(mix(cluster.world.seed ^ 0x6f77_6e65)),
             operations: 0,
             encrypted: BTreeSet::new(),
+            deleted: BTreeSet::new(),
             clients,
             client: Client::new(clients, PATIENCE),
             keys: Vec::new(),
@@ -168,7 +171,9 @@ impl<'a> Owner<'a> {
             query: &query[..usize::from(id != "null")],
             ..Request::new(Method::DELETE, path)
         };
-        self.demand(request).await.map(drop)
+        self.demand(request).await?;
+        self.deleted.insert(path.clone());
+        Ok(())
     }
 
     /// Deletes without naming a version. In the versioned bucket, that adds the marker which this returns.

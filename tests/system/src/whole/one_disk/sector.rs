@@ -1,7 +1,7 @@
 //! One sector of the only disk fails. That may cost the objects with a record in it, and nothing else.
 
 use super::owner::Owner;
-use super::{Breach, Keeps as _};
+use super::{Breach, Keeps as _, records_of};
 use crate::whole::damage::{FOLIO_BYTES, SECTOR_BYTES};
 use crate::whole::fault::Fault;
 use crate::whole::obedient::Obedient;
@@ -11,13 +11,12 @@ use crate::whole::run::Report;
 use ringfort_admin_api::finding::FindingCode;
 use ringfort_engine::disk::Disk as _;
 use ringfort_engine::disk::simulated::SimulatedDisk;
-use ringfort_engine::salvage::{Entry, LogItem, LogReader, LogRecord};
+use ringfort_engine::salvage::{Entry, LogReader, LogRecord};
 use ringfort_engine::segment::location::Location;
 use ringfort_types::id::BucketId;
 use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -186,18 +185,4 @@ fn spoil(
         "loses {file} at {at}; unreadable: {is_unreadable}"
     ));
     Ok(Spot { file, bytes })
-}
-
-fn records_of(platter: &SimulatedDisk) -> Outcome<Vec<LogRecord>> {
-    let log = LogReader::open(Arc::new(platter.copy_of_synced()))?.ok_or("a disk has no log")?;
-    let mut records = Vec::new();
-    for segment in log.segments() {
-        log.scan(segment, &mut |item| {
-            if let LogItem::Record(record) = item {
-                records.push(record);
-            }
-            true
-        })?;
-    }
-    Ok(records)
 }
