@@ -98,7 +98,7 @@ fn a_wrong_checksum_is_dropped_only_for_minio_and_its_hidden_keys_need_consent()
                 headers.insert("server", server.parse().unwrap());
                 headers.insert("x-amz-checksum-crc64nvme", "AAAAAAAAAAA=".parse().unwrap());
                 if uri.contains("minio/admin") {
-                    *response = error(403, "AccessDenied");
+                    *response = error(403, "AccessDenied", "Access Denied");
                 }
             });
         };
