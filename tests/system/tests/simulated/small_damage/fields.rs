@@ -12,13 +12,14 @@ const FORMATS: &str = include_str!("../../../../../docs/internals/formats.md");
 pub(super) const HEAD_LEN: u64 = 64;
 pub(super) const SECTOR_LEN: u64 = 4_096;
 /// The files of a disk that are empty, are never read by a node, or belong to a real server.
-const UNSWEPT: [&str; 11] = [
+const UNSWEPT: [&str; 12] = [
     "restore-holes",
     "restore-lost-rows",
     "member/running",
     "index-doubt",
     "index-renewed",
     "unpinned-segment-…",
+    "stale-segment-…",
     "probe",
     "reserve",
     "new-disk",
