@@ -17,19 +17,21 @@ use ringfort_control::keyring;
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_engine::Engine;
 use ringfort_engine::restore::{CopyKind, DiskCopy, PinChoice, Refusal, Selection};
-use ringfort_engine::salvage::{Entry, LogRecord};
+use ringfort_engine::salvage::Entry;
 use ringfort_kms::{KeyName, OfflineKeys, SecretKey};
 use ringfort_storage_node::restore::PreparedDisk;
 use ringfort_wire::task::boxed;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
 /// Enough to fill a few segments in each round.
 const OBJECTS: usize = 45;
-/// A pass of compaction keeps the records of deletions while older segments are left, and tombstones until they are collected.
-const PASSES_MAX: usize = 8;
+/// A pass of compaction keeps the records of deletions while older segments are left.
+const PASSES_MAX: usize = 4;
+/// How many rounds of garbage collection the tombstones get, once they are old enough.
+const COLLECTIONS_MAX: usize = 30;
 
 /// Keys that `backup check` is given.
 #[derive(Default)]
@@ -193,23 +195,36 @@ async fn compact(cluster: &Cluster) -> Outcome {
 async fn forget_deletions(owner: &Owner<'_>) -> Outcome {
     let cluster = owner.cluster;
     let platter = cluster.machines[0].lock().disk.platter.clone();
-    let is_deleted = |record: &LogRecord| match &*record.entry {
-        Entry::Row { key, .. } | Entry::DropRow { key, .. } => {
-            (owner.deleted).contains(&format!("/{PLAIN}/{}", key.key.as_str()))
+    // The deleted objects that the log names, each with whether its tombstone has been dropped.
+    let named = || -> Outcome<BTreeMap<String, bool>> {
+        let mut named = BTreeMap::new();
+        for record in records_of(&platter)? {
+            if let Entry::Row { key, .. } | Entry::DropRow { key, .. } = &*record.entry {
+                let path = format!("/{PLAIN}/{}", key.key.as_str());
+                *named.entry(path).or_default() |= matches!(*record.entry, Entry::DropRow { .. });
+            }
         }
-        _ => false,
+        named.retain(|path, _| owner.deleted.contains(path));
+        Ok(named)
     };
-    for _ in 0..PASSES_MAX {
-        let engine = engine_of(cluster)?;
-        let all = Vec::from_iter(0..=engine.newest_segment());
-        engine.leave_segments(&all).await?;
-        compact(cluster).await?;
-        if !records_of(&platter)?.iter().any(is_deleted) {
-            return Ok(());
+    let mut passes = 0;
+    for _ in 0..COLLECTIONS_MAX {
+        match named()? {
+            left if left.is_empty() => return Ok(()),
+            left if left.values().any(|is_dropped| !is_dropped) => {
+                sleep(cluster.world.limits.garbage.every).await;
+            }
+            _ if passes == PASSES_MAX => break,
+            _ => {
+                let engine = engine_of(cluster)?;
+                let all = Vec::from_iter(0..=engine.newest_segment());
+                engine.leave_segments(&all).await?;
+                compact(cluster).await?;
+                passes += 1;
+            }
         }
-        sleep(cluster.world.limits.garbage.every).await;
     }
-    Err("deleted objects never leave the log".into())
+    Err(format!("deleted objects never leave the log: {:?}", named()?).into())
 }
 
 fn engine_of(cluster: &Cluster) -> Outcome<Engine> {
