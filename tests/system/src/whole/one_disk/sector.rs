@@ -97,7 +97,7 @@ async fn strike_and_compare(owner: &mut Owner<'_>, fault: Fault, report: &mut Re
             Entry::Chunk { owner, .. } | Entry::Link { owner, .. } => (owner.bucket, &owner.key),
             _ => return None,
         };
-        Some(format!("/{}/{}", buckets.get(&bucket)?, key.as_str()))
+        Some(format!("/{}/{}", buckets.get(&bucket)?, key.split().0))
     }));
     owner.note(&format!("may lose {at_stake:?}"));
     let due = before.clone().without(&at_stake);
