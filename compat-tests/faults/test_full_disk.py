@@ -197,6 +197,21 @@ def test_filled_by_another_program(scene):
 
 
 @pytest.mark.parametrize("scene", FILE_SYSTEMS, indirect=True)
+def test_filled_by_plain_writes_while_the_server_is_down(scene):
+    """The start then spends several steps of the reserve on one segment."""
+    for number in range(30):
+        scene.put(f"k{number}", 2 * MIB)
+    scene.store.stop()
+    for _ in range(2):
+        subprocess.run("cat /dev/zero >> other; sync -f .", shell=True, cwd=scene.disk, capture_output=True, check=True)
+    scene.store.start()
+    scene.await_promise_of_deletes()
+    scene.delete(list(scene.kept)[:3])
+    scene.add_disk()
+    scene.assert_kept()
+
+
+@pytest.mark.parametrize("scene", FILE_SYSTEMS, indirect=True)
 def test_without_a_reserve_reads_go_on(scene):
     """So it is after an upgrade, or if a snapshot or root's own share of the file system gets what the file gives back."""
     for number in range(40):

@@ -15,7 +15,7 @@ use ringfort_admin_api::health::Finding;
 use ringfort_admin_api::message::{ClusterStatus, DiskState, NodeState};
 use ringfort_admin_api::step::Step;
 use ringfort_ring::id::DiskId;
-use ringfort_wire::message::{DiskFault, DiskNote, ProcessState};
+use ringfort_wire::message::{DiskFault, DiskNote, PinState, ProcessState};
 use ringfort_wire::scrub_trouble::is_beyond_repair;
 
 const FEWER_COPIES: &str = "Its data has one replica or fragment less until it is back or rebuilt.";
@@ -195,12 +195,16 @@ pub(super) fn make_room(status: &ClusterStatus) -> Vec<Step> {
     if is_noted(status, DiskNote::NoRoomToDelete) {
         return vec![manual(format!("{FREE}. {OR_ENLARGE}"))];
     }
+    let pinned = match status.pins.iter().any(|it| it.state == PinState::Held) {
+        true => " No delete frees space until the backup's pin ends: see that finding.",
+        false => "",
+    };
     if super::processes::running(status)
         .any(|it| it.report.folder_error.is_some() && !it.report.nodes.is_empty())
     {
-        return vec![manual(format!("{FREE}, {DELETE} {OR_ENLARGE}"))];
+        return vec![manual(format!("{FREE}, {DELETE}{pinned} {OR_ENLARGE}"))];
     }
-    before_plan(manual(format!("{FREE}, {DELETE}")), status)
+    before_plan(manual(format!("{FREE}, {DELETE}{pinned}")), status)
 }
 
 /// A replacement inherits the weight of the old disk, however large it is.

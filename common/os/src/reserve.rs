@@ -28,7 +28,8 @@ pub fn retry_spending<T, E>(
     lacks_space: impl Fn(&E) -> bool,
     release: impl Fn(u64) -> bool,
 ) -> Result<T, E> {
-    let mut left = len_bytes.saturating_add(SURPLUS_BYTES_MAX);
+    // Spend whole steps. Btrfs needs free space to change the length of a file that ends inside a block.
+    let mut left = (len_bytes + SURPLUS_BYTES_MAX).next_multiple_of(STEP_BYTES);
     let mut bytes = STEP_BYTES;
     loop {
         match write() {

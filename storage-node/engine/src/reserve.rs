@@ -86,7 +86,9 @@ impl Store {
                 tracing::debug!(%error, disk = %self.disk_id, "cannot fill a disk's reserve file");
             }
         }
-        self.ask_free_bytes();
+        if self.ask_free_bytes() >= self.last_part_bytes().saturating_add(FILE_BYTES_MIN) {
+            self.counters.is_out_of_space.store(false, Relaxed);
+        }
     }
 }
 
@@ -96,7 +98,8 @@ impl Engine {
     pub fn delete_room(&self) -> DeleteRoom {
         let store = &self.inner.store;
         let free = store.counters.free_bytes.load(Relaxed);
-        if free < store.left_by_small_rows(false) {
+        // Spending the file frees nothing if a snapshot shares its blocks, or another program takes them at once.
+        if free < store.left_by_small_rows(false) || store.counters.is_out_of_space.load(Relaxed) {
             DeleteRoom::Spent
         } else if free < store.left_by_small_rows(store.counters.is_reclaiming.load(Relaxed)) {
             DeleteRoom::AfterCompaction

@@ -129,6 +129,8 @@ pub(crate) struct Counters {
     pub(crate) is_index_away: AtomicBool,
     /// Whether the disk has opened without the room to finish its recovery, and has written no record since.
     pub(crate) is_postponed: AtomicBool,
+    /// Whether a write has found no space in spite of the reserve file, and neither a commit nor new room has followed.
+    pub(crate) is_out_of_space: AtomicBool,
     /// How many bytes the reserve file should hold.
     pub(crate) reserve_file_bytes: AtomicU64,
     pub commits: AtomicU64,

@@ -538,6 +538,7 @@ impl Writer {
             *self.store.synced.lock() = synced;
         }
         let counters = &self.store.counters;
+        counters.is_out_of_space.store(false, Ordering::Relaxed);
         counters.commits.fetch_add(1, Ordering::Relaxed);
         counters
             .bytes_appended

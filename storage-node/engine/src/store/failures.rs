@@ -6,6 +6,7 @@ use crate::disk::{is_full, is_transient};
 use crate::index::{IndexError, TRIES};
 use crate::types::EngineError;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 impl Store {
     /// Converts an index failure to the caller's error. Suspected damage is recorded for the next start.
@@ -80,6 +81,7 @@ impl Store {
     /// error is transient, only this write fails. After any other error, the disk accepts no more writes.
     pub fn refuse(&self, what: &str, error: &std::io::Error) -> EngineError {
         if is_full(error) {
+            self.counters.is_out_of_space.store(true, Ordering::Relaxed);
             EngineError::Full
         } else if is_transient(error) {
             EngineError::Io {

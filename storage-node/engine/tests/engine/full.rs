@@ -100,6 +100,14 @@ fn one_write_does_not_spend_the_whole_reserve() {
     disk.set_capacity(Some(0));
     assert_eq!(now(engine.checkpoint()), Err(EngineError::Full));
     assert!((2 * MIB..4 * MIB).contains(&held(&disk)), "{}", held(&disk));
+
+    // The file still has bytes, but they are of no use.
+    let delete = |time| write(&engine, row(&object("deleted"), time, 0));
+    assert!((11..100_000).any(|time| delete(time) == Err(EngineError::Full)));
+    assert_eq!(engine.delete_room(), DeleteRoom::Spent);
+    disk.set_capacity(None);
+    now(engine.probe(false)).unwrap();
+    assert_eq!(engine.delete_room(), DeleteRoom::Enough);
 }
 
 /// The removals of a drained disk's rows need more room than it has, and so does one checkpoint for all of them.
