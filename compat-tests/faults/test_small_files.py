@@ -4,6 +4,7 @@ import os
 
 import pytest
 from harness.clients import s3_client
+from harness.made import made_bytes
 from harness.ports import free_ports
 from harness.store import Store
 
@@ -18,6 +19,7 @@ def flip(content, at, bit):
 
 
 DAMAGE = [
+    lambda content: made_bytes(1, len(content)),
     lambda content: flip(content, len(content) // 2, 1),
     lambda content: flip(content, 0, 128),
     lambda content: bytes(min(len(content), 4096)) + content[4096:],

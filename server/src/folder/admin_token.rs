@@ -104,15 +104,13 @@ pub(crate) fn of_server(
     settle(data, kept)
 }
 
-/// Gives a server a new token if its file has a bad sector, is wiped, or is no longer text by one byte. Clients' objects must not wait
+/// Gives a server a new token if its file has a bad sector, or is no longer text. Clients' objects must not wait
 /// for an operator to do that. The last start's hash is no substitute, because a command may have replaced that token since.
 fn replace_if_rotten(data: &Path, environment: &Environment) -> Result<(), Failure> {
     let path = folder::admin_token_path(data);
     let is_rotten = match file::read(&path) {
-        Ok(Some(bytes)) if !bytes.is_empty() => {
-            let odd = bytes.iter().filter(|it| !it.is_ascii() || **it == 0);
-            (odd.count() == 1 && secrets::read_line(&path).is_err())
-                || bytes.iter().all(|it| *it == 0)
+        Ok(Some(bytes)) => {
+            bytes.iter().any(|it| !it.is_ascii() || *it == 0) && secrets::read_line(&path).is_err()
         }
         read => read.is_err_and(|error| folder::is_medium_error(&error)),
     };
