@@ -19,7 +19,7 @@ def flip(content, at, bit):
 
 
 DAMAGE = [
-    lambda content: made_bytes(1, len(content)),
+    lambda content: made_bytes(1, min(len(content), 4096)) + content[4096:],
     lambda content: flip(content, len(content) // 2, 1),
     lambda content: flip(content, 0, 128),
     lambda content: bytes(min(len(content), 4096)) + content[4096:],
