@@ -55,6 +55,10 @@ def obey_doctor(store):
             if kind == "release" and finding["code"] == "bucket-vanished":
                 done = store.run(*shlex.split(step["command"])[1:])
                 assert done.returncode == 0, (step, done.stderr)
+            # Or the object's row has survived, and its body has not.
+            if len(store.disks) == 2 and (step.get("command") or "").startswith("ringfort damage accept"):
+                done = store.run(*shlex.split(step["command"])[1:])
+                assert done.returncode == 0, (step, done.stderr)
     return False
 
 
