@@ -322,7 +322,7 @@ fn rot(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<Fin
         return Some(note(FindingCode::RotUnmended, &disk.id, what, remedy));
     }
     let is_needed_by_none = disk.backlog.as_ref().is_some_and(|it| it.lost_chunks == 0);
-    if is_needed_by_none && is_beyond_repair(&why, left) {
+    if is_needed_by_none && (last.trouble.as_ref()).is_some_and(|it| is_beyond_repair(it, left)) {
         let remedy = "Wait: no object is known to need these chunks, and another scrub cannot repair them. Garbage collection deletes \
                       them once they are older than --orphan-age, and their upload has ended.";
         let finding = problem(FindingCode::RotUnmended, &disk.id, what, wait(None, remedy));

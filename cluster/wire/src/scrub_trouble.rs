@@ -43,7 +43,10 @@ pub fn unmended(left: u64, unrecoverable: u64, pinned: u64) -> String {
 /// Whether all `left` [unmended] places are chunks that no other disk has, or lie beside those. No scrub can repair them.
 #[must_use]
 pub fn is_beyond_repair(trouble: &str, left: u64) -> bool {
-    trouble.contains(&without_copy(left)) || trouble.contains(ONLY_PINNED)
+    // The pass may have left more places, of which garbage collection has deleted some since.
+    let left_by_pass = trouble.split(' ').next().and_then(|it| it.parse().ok());
+    let are_chunks = |places| trouble.contains(&without_copy(places));
+    are_chunks(left) || left_by_pass.is_some_and(are_chunks) || trouble.contains(ONLY_PINNED)
 }
 
 fn without_copy(chunks: u64) -> String {
@@ -68,5 +71,11 @@ mod tests {
             |left, chunks, pinned| is_beyond_repair(&unmended(left, chunks, pinned), left);
         assert!(is_final(2, 2, 0) && is_final(3, 1, 2));
         assert!(!is_final(1, 0, 0) && !is_final(2, 1, 0) && !is_final(3, 1, 1));
+    }
+
+    #[test]
+    fn damage_stays_beyond_repair_while_its_chunks_are_deleted() {
+        assert!(is_beyond_repair(&unmended(2, 2, 0), 1));
+        assert!(!is_beyond_repair(&unmended(3, 2, 0), 1));
     }
 }
