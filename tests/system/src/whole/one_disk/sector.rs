@@ -2,17 +2,20 @@
 
 use super::owner::Owner;
 use super::{Breach, Keeps as _, records_of};
+use crate::whole::cluster::{Bay, Cluster};
 use crate::whole::damage::{FOLIO_BYTES, SECTOR_BYTES};
 use crate::whole::fault::Fault;
 use crate::whole::obedient::Obedient;
 use crate::whole::promise::Promise::SectorCostsItsObjects;
 use crate::whole::restore::Outcome;
 use crate::whole::run::Report;
+use crate::whole::settings::PARTITIONS;
 use ringfort_admin_api::finding::FindingCode;
 use ringfort_engine::disk::Disk as _;
 use ringfort_engine::disk::simulated::SimulatedDisk;
 use ringfort_engine::salvage::{Entry, LogReader, LogRecord};
 use ringfort_engine::segment::location::Location;
+use ringfort_ring::placement::partition_of_key;
 use ringfort_types::id::BucketId;
 use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,12 +83,12 @@ async fn strike_and_compare(owner: &mut Owner<'_>, fault: Fault, report: &mut Re
     {
         engine.checkpoint().await?;
     }
+    let bay = bay_of_catalog(cluster).ok_or("no disk has the catalog")?;
     if owner.random.chance(700) {
         owner.stop_somehow().await;
     }
 
     // Nothing waits from here on, or compaction could move the records.
-    let bay = *cluster.bays().last().ok_or("there is no disk")?;
     let platter = cluster.disk_in(bay).platter;
     let records = records_of(&platter)?;
     let spot = spoil(owner, &platter, &records, fault)?;
@@ -137,6 +140,14 @@ async fn strike_and_compare(owner: &mut Owner<'_>, fault: Fault, report: &mut Re
     owner.stop_somehow().await;
     owner.start().await?;
     Ok(due.expect(&owner.contents_without(&at_stake).await?)?)
+}
+
+/// The advice for a full disk may have added another, and may have moved the data there.
+fn bay_of_catalog(cluster: &Cluster) -> Option<Bay> {
+    let partition = partition_of_key(BucketId::SYSTEM.0, b"", 1, PARTITIONS);
+    let holder = cluster.layout()?.rule(partition)?.members().pop()?;
+    let mut bays = cluster.bays().into_iter();
+    bays.find(|it| cluster.id_in(*it) == Some(holder.disk))
 }
 
 /// Makes a sector unreadable, or flips one of its bits. Returns the sector.
