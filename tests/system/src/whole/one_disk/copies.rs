@@ -2,7 +2,7 @@
 //! every trace of them, and the master key is rotated. The last copy must bring back exactly what the store had then.
 
 use super::owner::{Contents, Owner, PLAIN, Version};
-use super::{Breach, Keeps as _};
+use super::{Breach, Keeps as _, records_of};
 use crate::clients::inventory::Bodies;
 use crate::whole::cluster::Cluster;
 use crate::whole::fault::Fault;
@@ -15,17 +15,23 @@ use crate::whole::restore::{Backup, Outcome, await_service, insist};
 use ringfort_admin_api::backup_pin::{DeleteBackupPin, PinRequest, PostBackupPin};
 use ringfort_control::keyring;
 use ringfort_control::layout_store::LayoutStore;
+use ringfort_engine::Engine;
 use ringfort_engine::restore::{CopyKind, DiskCopy, PinChoice, Refusal, Selection};
+use ringfort_engine::salvage::Entry;
 use ringfort_kms::{KeyName, OfflineKeys, SecretKey};
 use ringfort_storage_node::restore::PreparedDisk;
 use ringfort_wire::task::boxed;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
 /// Enough to fill a few segments in each round.
 const OBJECTS: usize = 45;
+/// A pass of compaction keeps the records of deletions while older segments are left.
+const PASSES_MAX: usize = 4;
+/// How many rounds of garbage collection the tombstones get, once they are old enough.
+const COLLECTIONS_MAX: usize = 30;
 
 /// Keys that `backup check` is given.
 #[derive(Default)]
@@ -130,7 +136,12 @@ async fn back_up_twice(
         owner.work(OBJECTS).await?;
         if is_last {
             stale_kit.locked = &owner.encrypted - &earlier;
+            let garbage = &cluster.world.limits.garbage;
+            sleep(garbage.tombstone_age + garbage.every * 3).await;
             compact(cluster).await?;
+            if kind == Fault::MirrorCopy || owner.random.chance(500) {
+                forget_deletions(owner).await?;
+            }
             owner.note("has compacted");
             due = owner.contents().await?;
         }
@@ -166,12 +177,9 @@ fn no_problem(problems: Vec<String>) -> Outcome {
         .map_or(Ok(()), |it| Err(it.into()))
 }
 
-/// Waits until the tombstones are dropped, and lets compaction free all that it can.
+/// Lets compaction free all that it can.
 async fn compact(cluster: &Cluster) -> Outcome {
-    let garbage = &cluster.world.limits.garbage;
-    sleep(garbage.tombstone_age + garbage.every * 3).await;
-    let engine = cluster.machines[0].lock().engine_at(0);
-    let engine = engine.ok_or("the disk is not open")?;
+    let engine = engine_of(cluster)?;
     loop {
         engine.want_room();
         engine.checkpoint().await?;
@@ -180,6 +188,48 @@ async fn compact(cluster: &Cluster) -> Outcome {
         }
         sleep(Duration::from_millis(10)).await;
     }
+}
+
+/// Has compaction move every segment, as it does in time on a busy disk, until the log no longer names the deleted objects. Only
+/// then can an old segment in a copy bring them back.
+async fn forget_deletions(owner: &Owner<'_>) -> Outcome {
+    let cluster = owner.cluster;
+    let platter = cluster.machines[0].lock().disk.platter.clone();
+    // The deleted objects that the log names, each with whether its tombstone has been dropped.
+    let named = || -> Outcome<BTreeMap<String, bool>> {
+        let mut named = BTreeMap::new();
+        for record in records_of(&platter)? {
+            if let Entry::Row { key, .. } | Entry::DropRow { key, .. } = &*record.entry {
+                let path = format!("/{PLAIN}/{}", key.key.as_str());
+                *named.entry(path).or_default() |= matches!(*record.entry, Entry::DropRow { .. });
+            }
+        }
+        named.retain(|path, _| owner.deleted.contains(path));
+        Ok(named)
+    };
+    let mut passes = 0;
+    for _ in 0..COLLECTIONS_MAX {
+        match named()? {
+            left if left.is_empty() => return Ok(()),
+            left if left.values().any(|is_dropped| !is_dropped) => {
+                sleep(cluster.world.limits.garbage.every).await;
+            }
+            _ if passes == PASSES_MAX => break,
+            _ => {
+                let engine = engine_of(cluster)?;
+                let all = Vec::from_iter(0..=engine.newest_segment());
+                engine.leave_segments(&all).await?;
+                compact(cluster).await?;
+                passes += 1;
+            }
+        }
+    }
+    Err(format!("deleted objects never leave the log: {:?}", named()?).into())
+}
+
+fn engine_of(cluster: &Cluster) -> Outcome<Engine> {
+    let engine = cluster.machines[0].lock().engine_at(0);
+    Ok(engine.ok_or("the disk is not open")?)
 }
 
 /// In most seeds, tries a few new objects, and returns those that were acknowledged.
