@@ -27,13 +27,6 @@ const GROUP_LINKS: Extension<Vec<GroupLink>> = Extension::new(ExtensionTag::GROU
 #[cfg(test)]
 ringfort_pins::pin!("catalog-people", types: [Person, GroupLink], extensions: [PERSON, GROUP_LINKS]);
 
-#[cfg(test)]
-mod token_pin {
-    use super::{TOKEN_FACTS, TokenFacts};
-
-    ringfort_pins::pin!("catalog-people-token", types: [TokenFacts], extensions: [TOKEN_FACTS]);
-}
-
 /// The groups of an account that have links, each with the [keys](GroupLink::key) of those.
 pub struct LinkedGroups(Vec<(Identity, Vec<GroupLink>)>);
 
@@ -374,4 +367,11 @@ fn valid_names(person: &Person) -> impl Iterator<Item = String> + use<> {
     let bytes_max = name_bytes_max(IdentityKind::User);
     let names = person.user_names().into_iter();
     names.filter(move |name| check_name("user", name, bytes_max).is_ok())
+}
+
+#[cfg(test)]
+mod token_pin {
+    use super::{TOKEN_FACTS, TokenFacts};
+
+    ringfort_pins::pin!("catalog-people-token", types: [TokenFacts], extensions: [TOKEN_FACTS]);
 }

@@ -136,6 +136,17 @@ impl Call {
         may_administer(self.key(), &request)
     }
 
+    /// Whether a `Deny` of the caller covers an action of IAM.
+    pub(super) fn is_denied(&self, action: &str, resource: &str, context: &Context) -> bool {
+        let request = Request {
+            caller: None,
+            action,
+            resource,
+            context,
+        };
+        matches!(ask(self.key(), &request), IdentityDecision::Denied(_))
+    }
+
     /// Requires all of these actions on a resource.
     pub(super) fn require(
         &self,

@@ -210,6 +210,47 @@ async fn admin_actions_govern_only_the_account() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_rights_to_add_and_remove_users_reach_no_service_account() {
+    let store = Store::new().await;
+    let both = json!({"Effect": "Allow", "Action": ["admin:CreateUser", "admin:DeleteUser"]});
+    assert_eq!(store.put_policy("users", both).await, 200);
+    store.give_ann("users").await;
+    // After a takeover, such a user holds the service accounts of root.
+    let holder = NewIdentity {
+        name: "admin".to_owned(),
+        ..NewIdentity::default()
+    };
+    let catalog = &store.catalog;
+    let created = catalog.create_identity("root", IdentityKind::User, holder);
+    created.await.unwrap();
+    let (new, terms) = (NewKey::drawn(Role::ByPolicy), KeyTerms::default());
+    let held = catalog.create_user_key("root", "admin", new, terms);
+    let held = held.await.unwrap().id;
+
+    let ann = catalog.access_key("ann").await.unwrap().unwrap();
+    let body = json!({"secretKey": "chosen-secret", "status": "enabled", "targetUser": "admin"});
+    let body = cipher::encrypt(
+        &ann.secret,
+        [0; cipher::HEADER_BYTES],
+        body.to_string().as_bytes(),
+    );
+    for (call, status) in [
+        ("add-user?accessKey=bob", 200),
+        ("add-user?accessKey=bob", 200),
+        ("set-user-status?accessKey=bob&status=disabled", 403),
+        ("remove-user?accessKey=bob", 200),
+        ("add-user?accessKey=admin", 403),
+        ("remove-user?accessKey=admin", 403),
+        ("add-service-account", 403),
+        (&format!("update-service-account?accessKey={held}"), 403),
+        (&format!("delete-service-account?accessKey={held}"), 403),
+    ] {
+        let got = store.call(&ann, call, body.clone().unwrap()).await;
+        assert_eq!(got, status, "{call}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_initiators_rights_follow_a_changed_policy() {
     let store = Store::new().await;
     for (action, is_denied) in [

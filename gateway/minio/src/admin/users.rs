@@ -20,6 +20,10 @@ const ADD: [&str; 3] = [
     "iam:CreateAccessKey",
     "iam:UpdateAccessKey",
 ];
+const REMOVE: [&str; 2] = ["iam:DeleteUser", "iam:DeleteAccessKey"];
+/// What MinIO's `admin:CreateUser` and `admin:DeleteUser` grant. They reach only [ordinary](is_ordinary) users, and only by these calls.
+const ADD_ORDINARY: [&str; 2] = ["iam:CreateUser", "iam:MinioSetMainKey"];
+const REMOVE_ORDINARY: [&str; 2] = ["iam:DeleteUser", "iam:MinioRemoveWithKeys"];
 const SET_OWN_SECRET: [&str; 2] = ["iam:CreateUser", "iam:UpdateAccessKey"];
 const DESCRIBE: [&str; 2] = ["iam:ListAttachedUserPolicies", "iam:ListGroupsForUser"];
 
@@ -43,7 +47,9 @@ pub(super) async fn add(call: &mut Call) -> AdminResult {
         Some(user) => (user.arn(KIND), call.context_of(&user.tags)),
         None => (call.arn(&format!("user/{name}")), call.context.clone()),
     };
-    if let Err(refusal) = entitled.and_then(|()| call.require(&ADD, &arn, &context)) {
+    if let Err(refusal) =
+        entitled.and_then(|()| require(call, known.as_ref(), &arn, &ADD_ORDINARY, &ADD))
+    {
         let is_main_key = known.is_some_and(|user| call.is_caller(&user)) && call.key().id == name;
         let is_undenied =
             |action: &&str| call.serves_itself(action, &arn) || call.may(action, &arn, &context);
@@ -86,6 +92,31 @@ pub(super) async fn add(call: &mut Call) -> AdminResult {
     Ok(Reply::empty(200))
 }
 
+/// Whether MinIO would know this identity as a user. It would not if it is a person, or holds the service accounts of root.
+fn is_ordinary(user: &Identity) -> bool {
+    user.keys.contains(&user.name) || user.keys.is_empty() && matches!(user.person(), Ok(None))
+}
+
+/// Requires the actions `for_any` on a user who may be missing. Those `for_ordinary` do too, for such a user, unless one of the
+/// others is denied.
+fn require(
+    call: &Call,
+    user: Option<&Identity>,
+    arn: &str,
+    for_ordinary: &[&str],
+    for_any: &[&str],
+) -> AdminResult<()> {
+    let context = call.context_of(user.map_or(&[], |it| &it.tags));
+    let is_denied = for_any.iter().any(|it| call.is_denied(it, arn, &context));
+    if !is_denied
+        && user.is_none_or(is_ordinary)
+        && call.require(for_ordinary, arn, &context).is_ok()
+    {
+        return Ok(());
+    }
+    call.require(for_any, arn, &context)
+}
+
 /// It leaves the status alone, so that it cannot undo an administrator's concurrent disabling.
 #[boxed]
 async fn set_own_secret(call: &mut Call) -> AdminResult {
@@ -116,7 +147,7 @@ async fn create(call: &Call, name: &str) -> AdminResult<Identity> {
         // The same script may be running twice.
         Err(error @ IdentityError::AlreadyExists(_)) => {
             let user = call.find(KIND, name).await?.ok_or(error)?;
-            call.require_on(&ADD, &user, KIND)?;
+            require(call, Some(&user), &user.arn(KIND), &ADD_ORDINARY, &ADD)?;
             Ok(user)
         }
         created => Ok(created?),
@@ -182,8 +213,14 @@ async fn switch(
 pub(super) async fn remove(call: &mut Call) -> AdminResult {
     let name = call.parameter("accessKey");
     call.changes(&format!("user/{name}"), "");
-    let actions = ["iam:DeleteUser", "iam:DeleteAccessKey"];
-    let user = rights::to_remove(call, KIND, &name, &actions).await?;
+    let user = rights::to_remove(call, KIND, &name, &["iam:DeleteUser"]).await?;
+    require(
+        call,
+        Some(&user),
+        &user.arn(KIND),
+        &REMOVE_ORDINARY,
+        &REMOVE,
+    )?;
     refuse_self(call, &user)?;
     let catalog = call.catalog.pinned_to(&user, KIND);
     catalog.purge_identity(&user.account, KIND, &name).await?;

@@ -7,38 +7,47 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const ALL: &str = "admin:*";
 
-/// MinIO's action, the IAM actions that the same calls need, and whether allowing it grants them. It does not where IAM's would
-/// also allow calls that need another of MinIO's actions.
+/// Which IAM actions an `Allow` of one of MinIO's actions grants.
+enum Grant {
+    /// Those that the same calls need.
+    Same,
+    /// These instead, because the usual ones would also reach other people's service accounts.
+    Only(&'static [&'static str]),
+    /// None, because they would allow calls that need another of MinIO's actions.
+    Nothing,
+}
+
+/// MinIO's action, the IAM actions that the same calls need, and what allowing it grants.
 #[rustfmt::skip]
-const COUNTERPARTS: &[(&str, &[&str], bool)] = &[
-    ("AddUserToGroup", &["AddUserToGroup", "CreateGroup"], true),
-    ("AttachUserOrGroupPolicy", ATTACHING, true),
-    ("CreatePolicy", &["CreatePolicy", "CreatePolicyVersion"], true),
-    ("CreateServiceAccount", &["CreateAccessKey"], true),
-    // Whoever may set any user's secret can act as that user.
-    ("CreateUser", &["CreateUser", "CreateAccessKey", "UpdateAccessKey"], true),
-    ("DataUsageInfo", &["MinioDataUsageInfo"], true),
-    ("DeletePolicy", &["DeletePolicy"], true),
-    ("DeleteUser", &["DeleteUser", "DeleteAccessKey"], true),
-    ("DisableGroup", &["PutGroupPolicy"], false),
-    ("DisableUser", &["UpdateAccessKey"], false),
-    ("EnableGroup", &["PutGroupPolicy", "DeleteGroupPolicy"], false),
-    ("EnableUser", &["UpdateAccessKey"], false),
-    ("GetBucketQuota", &["MinioGetBucketQuota"], true),
-    ("GetGroup", &["GetGroup", "ListAttachedGroupPolicies"], true),
-    ("GetPolicy", &["GetPolicy", "GetPolicyVersion"], true),
-    ("GetUser", &["GetUser", "ListAttachedUserPolicies", "ListGroupsForUser"], true),
-    ("ListGroups", &["ListGroups"], true),
-    ("ListServiceAccounts", &["ListAccessKeys"], true),
+const COUNTERPARTS: &[(&str, &[&str], Grant)] = &[
+    // MinIO checks only this action, also for removing a member or a group.
+    ("AddUserToGroup", &["AddUserToGroup", "CreateGroup", "RemoveUserFromGroup", "DeleteGroup"], Grant::Same),
+    ("AttachUserOrGroupPolicy", ATTACHING, Grant::Same),
+    ("CreatePolicy", &["CreatePolicy", "CreatePolicyVersion"], Grant::Same),
+    ("CreateServiceAccount", &["CreateAccessKey"], Grant::Same),
+    ("CreateUser", &["CreateUser", "CreateAccessKey", "UpdateAccessKey"], Grant::Only(&["CreateUser", "MinioSetMainKey"])),
+    ("DataUsageInfo", &["MinioDataUsageInfo"], Grant::Same),
+    ("DeletePolicy", &["DeletePolicy"], Grant::Same),
+    ("DeleteUser", &["DeleteUser", "DeleteAccessKey"], Grant::Only(&["DeleteUser", "MinioRemoveWithKeys"])),
+    ("DisableGroup", &["PutGroupPolicy"], Grant::Nothing),
+    ("DisableUser", &["UpdateAccessKey"], Grant::Nothing),
+    ("EnableGroup", &["PutGroupPolicy", "DeleteGroupPolicy"], Grant::Nothing),
+    ("EnableUser", &["UpdateAccessKey"], Grant::Nothing),
+    ("GetBucketQuota", &["MinioGetBucketQuota"], Grant::Same),
+    ("GetGroup", &["GetGroup", "ListAttachedGroupPolicies"], Grant::Same),
+    ("GetPolicy", &["GetPolicy", "GetPolicyVersion"], Grant::Same),
+    ("GetUser", &["GetUser", "ListAttachedUserPolicies", "ListGroupsForUser"], Grant::Same),
+    ("ListGroups", &["ListGroups"], Grant::Same),
+    ("ListServiceAccounts", &["ListAccessKeys"], Grant::Same),
     ("ListUserPolicies", &["ListPolicies", "GetPolicyVersion", "ListEntitiesForPolicy", "ListAttachedGroupPolicies",
-        "ListAttachedUserPolicies"], true),
-    ("ListUsers", &["ListUsers", "ListAttachedUserPolicies", "ListGroupsForUser"], true),
-    ("RemoveServiceAccount", &["DeleteAccessKey"], false),
-    ("RemoveUserFromGroup", &["RemoveUserFromGroup", "DeleteGroup"], true),
-    ("ServerInfo", &["MinioServerInfo"], true),
-    ("SetBucketQuota", &["MinioSetBucketQuota"], true),
-    ("UpdatePolicyAssociation", ATTACHING, true),
-    ("UpdateServiceAccount", &["UpdateAccessKey"], false),
+        "ListAttachedUserPolicies"], Grant::Same),
+    ("ListUsers", &["ListUsers", "ListAttachedUserPolicies", "ListGroupsForUser"], Grant::Same),
+    ("RemoveServiceAccount", &["DeleteAccessKey"], Grant::Nothing),
+    ("RemoveUserFromGroup", &["RemoveUserFromGroup", "DeleteGroup"], Grant::Nothing),
+    ("ServerInfo", &["MinioServerInfo"], Grant::Same),
+    ("SetBucketQuota", &["MinioSetBucketQuota"], Grant::Same),
+    ("UpdatePolicyAssociation", ATTACHING, Grant::Same),
+    ("UpdateServiceAccount", &["UpdateAccessKey"], Grant::Nothing),
 ];
 
 const ATTACHING: &[&str] = &[
@@ -63,8 +72,13 @@ pub(super) fn translate(statement: &Statement) -> Option<Value> {
         }
     };
     let mut actions = BTreeSet::new();
-    for (action, counterparts, is_granted) in COUNTERPARTS {
-        if (is_deny || *is_granted) && names(&format!("admin:{action}")) {
+    for (action, needed, grant) in COUNTERPARTS {
+        let counterparts = match (is_deny, grant) {
+            (true, _) | (false, Grant::Same) => needed,
+            (false, Grant::Only(granted)) => granted,
+            (false, Grant::Nothing) => continue,
+        };
+        if names(&format!("admin:{action}")) {
             actions.extend(counterparts.iter().map(|it| format!("iam:{it}")));
         }
     }
@@ -78,7 +92,9 @@ pub(super) fn translate(statement: &Statement) -> Option<Value> {
 
 /// Whether this action of an `Allow` grants anything here.
 pub(super) fn grants(statement: &Statement, pattern: &str) -> bool {
-    let mut granted = COUNTERPARTS.iter().filter(|(.., is_granted)| *is_granted);
+    let mut granted = COUNTERPARTS
+        .iter()
+        .filter(|(.., grant)| !matches!(grant, Grant::Nothing));
     is_granting(statement, pattern)
         && granted.any(|(action, ..)| matches_wildcards(pattern, &format!("admin:{action}")))
 }
