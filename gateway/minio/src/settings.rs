@@ -34,7 +34,7 @@ const TABLE: &[(&str, Class, &str)] = &[
     ("IDENTITY_PLUGIN_URL* IDENTITY_TLS_ENABLE", Protective("off"), PROVIDER),
     ("IDENTITY_OPENID_ROLE_POLICY*", Protective(""), "that provider's people need --oidc-issuer and `ringfort role create`"),
     ("IDENTITY_OPENID_VENDOR*", Protective(""), "Keycloak is not asked who has left, so keys work until --oidc-keys-last"),
-    ("IDENTITY_OPENID_REDIRECT_URI*", Protective(""),
+    ("IDENTITY_OPENID_REDIRECT_URI*", Protective("off"),
         "people can sign in to the console only once the provider also accepts the console's address, which ends in /console/"),
     ("STS_DURATION BROWSER_SESSION_DURATION", Protective(""), "sessions have Ringfort's own durations"),
     ("KMS_KES_ENDPOINT KMS_SERVER KMS_VAULT_ENDPOINT KMS_MASTER_KEY", Protective(""),
