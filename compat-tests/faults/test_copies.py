@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -177,3 +178,87 @@ def test_a_restore_asks_before_it_undoes_writes_to_the_copy(tmp_path: Path, stac
     # The copy has run without a restore, so nothing tells what it lacked.
     ringfort("cluster", "restore", "--pin", "none", "--data", copy.data, code=4)
     assert contents(copy.start().s3())["of-the-copy"] == b"new"
+
+
+def put(store: Store, key: str) -> None:
+    s3 = store.s3()
+    if not s3.list_buckets()["Buckets"]:
+        s3.create_bucket(Bucket="data")
+    s3.put_object(Bucket="data", Key=key, Body=b"x")
+
+
+def restored_keys(copy: Store, *flags: str) -> set[str]:
+    ringfort("backup", "check", *flags, copy.data)
+    ringfort("cluster", "restore", *flags, "--data", copy.data)
+    return set(contents(copy.start().s3()))
+
+
+def erase_notes(store: Store) -> None:
+    """Leaves the inventory as 0.6.0 writes it, without a record of the last start."""
+    count_at = 49
+    for path in store.data.glob("disk1/inventory*"):
+        old = path.read_bytes()
+        count = int.from_bytes(old[count_at : count_at + 4], "little")
+        path.write_bytes(old[: count_at + 4 + 8 * count + 4].ljust(len(old), b"\0"))
+
+
+def test_a_start_by_an_earlier_release_needs_consent_too(tmp_path: Path, stack: ExitStack) -> None:
+    live, copy = stores(tmp_path, stack)
+    put(live.start(), "old")
+    live.ringfort("backup", "pin", "--for", "1h")
+    # These fill more than one segment, so a new segment alone does not prove a start.
+    for n in range(3):
+        live.s3().put_object(Bucket="data", Key="of-the-original", Body=made_bytes(n, 4 << 20))
+    live.process.kill()
+    shell(tmp_path, TOOLS["cp"])
+    erase_notes(copy)
+    ringfort("backup", "check", copy.data)
+
+    put(copy.start(), "of-the-copy")
+    copy.stop()
+    erase_notes(copy)
+    ringfort("backup", "check", copy.data, code=2)
+    assert '"of-the-copy"' in ringfort("cluster", "restore", "--data", copy.data, code=2)
+
+
+def test_rsync_sees_a_write_in_the_second_of_its_earlier_pass(tmp_path: Path, stack: ExitStack) -> None:
+    live, copy = stores(tmp_path, stack)
+    put(live.start(), "first")
+    shell(tmp_path, TOOLS["rsync"])
+    put(live, "last")
+    # As if the pass had run in the second of that write.
+    newest = f"disk1/{max(segments(live))}"
+    second = int((live.data / newest).stat().st_mtime)
+    os.utime(copy.data / newest, (second, second))
+    live.stop()
+    shell(tmp_path, TOOLS["rsync-delete"])
+    assert restored_keys(copy) == {"first", "last"}
+
+
+@pytest.mark.parametrize("is_same_store", [True, False])
+def test_a_trial_in_the_mirror_does_not_spoil_the_next_backup(tmp_path: Path, stack: ExitStack, is_same_store: bool) -> None:
+    live, copy = stores(tmp_path, stack)
+    put(live.start(), "old")
+    live.stop()
+    shell(tmp_path, TOOLS["rsync"])
+    assert restored_keys(copy) == {"old"}
+    copy.stop()
+
+    if not is_same_store:
+        shutil.rmtree(live.data)
+    put(live.start(), "new")
+    live.stop()
+    shell(tmp_path, "rsync -a --checksum live/data copy/")
+    assert restored_keys(copy) == ({"old", "new"} if is_same_store else {"new"})
+
+
+def test_the_command_that_unpin_prints_works_after_a_restart(tmp_path: Path, stack: ExitStack) -> None:
+    live, copy = stores(tmp_path, stack)
+    put(live.start(), "old")
+    live.ringfort("backup", "pin", "--for", "1h")
+    live.stop()
+    put(live.start(), "later")
+    shell(tmp_path, TOOLS["rsync"])
+    said = ringfort("backup", "unpin", "--data", live.data, "--admin-endpoint", f"http://{live.admin}")
+    (flags,) = re.findall(r"`ringfort cluster restore(.*?)`", said)
+    assert restored_keys(copy, *flags.split()) == {"old"}

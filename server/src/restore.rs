@@ -159,7 +159,7 @@ impl Plan {
     ) -> Result<Self, Failure> {
         // Reading the records may take hours, so every other refusal comes first.
         let layout = newest_layout(&folders.homes, &folders.disks)?;
-        let selections = select_all(request, &folders.disks, open)?;
+        let selections = select_all(request, &folders.disks, &layout, open)?;
         let node = own_files::owner(
             &folders.data,
             &layout,
@@ -371,12 +371,14 @@ fn newest_layout(homes: &[PathBuf], disks: &[PathBuf]) -> Result<Layout, Failure
 fn select_all(
     request: &RestoreRequest,
     disks: &[PathBuf],
+    layout: &Layout,
     open: OpenDisk<'_>,
 ) -> Result<Vec<Selection>, Failure> {
     let mut selections: Vec<Selection> = Vec::new();
     for folder in disks {
         let disk = open(folder).map_err(|error| failed_at(folder, &error))?;
         let selection = Selection::read(disk, request.kind)
+            .and_then(|it| it.check_starts(layout).map(|()| it))
             .map_err(|why| refusals::of_selection(request, folder, &why))?;
         if selections
             .iter()

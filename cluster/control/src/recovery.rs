@@ -7,7 +7,7 @@
 
 use crate::checksummed;
 use crate::file::{self, FileError, Kind, Secrecy};
-use crate::layout_store::LayoutStore;
+use crate::layout_store::{LayoutStore, look_at_layout};
 use ringfort_ring::control::place;
 use ringfort_ring::id::Era;
 use ringfort_ring::layout::Layout;
@@ -103,7 +103,7 @@ impl RecoveryStore {
                 layout: request.layout.clone(),
                 base: request.base,
             });
-            self.write(&next)?;
+            write(&self.path, &next)?;
             *state = next;
             tracing::warn!(
                 era = request.layout.era.0,
@@ -136,7 +136,7 @@ impl RecoveryStore {
         next.accounts.push(account.clone());
         let over = next.accounts.len().saturating_sub(ACCOUNTS_MAX);
         next.accounts.drain(..over);
-        self.write(&next)?;
+        write(&self.path, &next)?;
         self.accounts.lock().clone_from(&next.accounts);
         *state = next;
         tracing::warn!(
@@ -153,12 +153,26 @@ impl RecoveryStore {
     pub fn accounts(&self) -> Vec<RecoveryAccount> {
         self.accounts.lock().clone()
     }
+}
 
-    fn write(&self, state: &State) -> Result<(), FileError> {
-        let body = postcard::to_vec(state).expect("the state is plain data");
-        let framed = file::frame(Kind::Recovery, FORMAT_VERSION, &body);
-        checksummed::write(&self.path, &framed, Secrecy::Plain)
-    }
+/// Makes a restored folder forget the recoveries that its layout has not seen. A trial, or another store, may have left them in
+/// the place of the backup, and they would block the restore's own. Blocks.
+pub(crate) fn forget_foreign(folder: &Path) -> Result<(), FileError> {
+    let path = folder.join(FILE_NAME);
+    let state = checksummed::look(&path, |bytes| decode(&path, bytes));
+    let (Ok(Some(mut state)), Ok(Some(own))) = (state, look_at_layout(folder)) else {
+        return Ok(());
+    };
+    let taken = state.taken.take();
+    let is_own_store = taken.is_none_or(|it| it.layout.cluster == own.cluster);
+    (state.accounts).retain(|it| is_own_store && it.era <= own.era.0);
+    write(&path, &state)
+}
+
+fn write(path: &Path, state: &State) -> Result<(), FileError> {
+    let body = postcard::to_vec(state).expect("the state is plain data");
+    let framed = file::frame(Kind::Recovery, FORMAT_VERSION, &body);
+    checksummed::write(path, &framed, Secrecy::Plain)
 }
 
 /// Whether a recovery may be taken by a node that knows `current` to be chosen and has taken `taken`.

@@ -2,7 +2,7 @@
 
 use crate::acceptor::ControlAcceptor;
 use crate::file::{self, FileError};
-use crate::{checksummed, horizons};
+use crate::{checksummed, horizons, recovery};
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::Layout;
 use ringfort_wire::message::{Preparation, RestoreMark};
@@ -15,6 +15,7 @@ use std::path::Path;
 /// I/O errors.
 pub fn mark(folder: &Path) -> Result<(), FileError> {
     ControlAcceptor::mark_lost(folder)?;
+    recovery::forget_foreign(folder)?;
     let horizons = folder.join(horizons::FILE_NAME);
     file::remove(&horizons)?;
     file::remove(&file::beside(&horizons, checksummed::SECOND)).map(drop)

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! The inventory is written at each start and clean stop, and before a segment is deleted. It has two copies, which are overwritten in place,
-//! one after the other. An update therefore needs no free space.
+//! one after the other. An update therefore needs no free space. A stop cuts off the last zero, so that rsync sees each start and stop.
 //!
 //! A crash between the two writes leaves one copy old and one new. A reader may use either, because the engine acts on an update,
 //! for example by deleting a segment, only after both copies are written.
@@ -122,7 +122,8 @@ impl Inventory {
     pub(crate) fn write(&self, disk: &dyn Disk) -> Result<(), EngineError> {
         let mut names = INVENTORY_NAMES;
         let mut bytes = self.encode();
-        bytes.resize(bytes.len().next_multiple_of(PAGE_BYTES), 0);
+        bytes.resize((bytes.len() + 1).next_multiple_of(PAGE_BYTES), 0);
+        let is_stopped = self.notes.as_ref().is_some_and(|it| it.is_stopped);
         // If only one copy is intact, overwrite it last, so that a crash cannot destroy both.
         names.sort_by_key(|name| Some(Self::read_copy(disk, name).ok()??.notes.is_some()));
         let write_copy = |name| {
@@ -131,6 +132,10 @@ impl Inventory {
                 opened => opened?,
             };
             file.write_all_at(0, &[IoSlice::new(&bytes)])?;
+            let len = file.len()?;
+            if is_stopped || len % PAGE_BYTES as u64 > 0 {
+                file.set_len(len.next_multiple_of(PAGE_BYTES as u64) - u64::from(is_stopped))?;
+            }
             file.sync()
         };
         match names.into_iter().try_for_each(write_copy) {

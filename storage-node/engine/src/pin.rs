@@ -18,6 +18,7 @@ use crate::restore::lost_rows::LOST_ROWS_NAME;
 use crate::store::Store;
 use crate::types::EngineError;
 use ringfort_ring::hlc::Timestamp;
+use ringfort_ring::id::ClusterId;
 use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_types::extensions::encode;
 use ringfort_wire::locks::{Mutex, MutexGuard};
@@ -42,6 +43,15 @@ pub(crate) struct PinFile {
 #[cfg(test)]
 ringfort_pins::pin!("file-pin", types: [(PinStatus, Timestamp, Vec<u64>, Option<Layout>)]);
 
+/// What a disk's other files say about its log. A pin that contradicts them is left over from an earlier copy.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LogFacts {
+    pub(crate) cluster: ClusterId,
+    pub(crate) start: Option<RecordedStart>,
+    /// The log's last segment, if strays lie beyond it.
+    pub(crate) end: Option<u64>,
+}
+
 impl PinFile {
     /// Whether a disk with these files has a pin, even a damaged one.
     pub(crate) fn is_among(names: &[String]) -> bool {
@@ -58,22 +68,20 @@ impl PinFile {
         Ok(None)
     }
 
-    /// Whether the disk has started without this pin after it was taken. The file is then left over from an earlier copy.
-    pub(crate) fn is_stale(&self, start: Option<RecordedStart>) -> bool {
+    /// Whether the pin is another store's, or the log has ended before it, or the disk has since started without it.
+    pub(crate) fn is_stale(&self, log: LogFacts) -> bool {
         // The pin itself has begun the segment after its last one.
-        start
-            .zip(self.segments.last())
-            .is_some_and(|(start, last)| {
-                start.pin_at_ms != Some(self.status.at_ms) && start.segment > last + 1
-            })
+        let begun = self.segments.last().map(|last| last + 1);
+        let is_without = |it: &RecordedStart| it.pin_at_ms != Some(self.status.at_ms);
+        let restarted = log.start.filter(is_without).map(|it| it.segment);
+        (self.layout.as_ref()).is_some_and(|it| it.cluster != log.cluster)
+            || log.end.is_some_and(|end| Some(end) < begun)
+            || begun.is_some_and(|begun| restarted > Some(begun))
     }
 
     /// Returns the segments of the disk's pin, if that is held.
-    pub(crate) fn held_segments(
-        disk: &dyn Disk,
-        start: Option<RecordedStart>,
-    ) -> io::Result<Vec<u64>> {
-        let is_held = |it: &Self| it.status.state == PinState::Held && !it.is_stale(start);
+    pub(crate) fn held_segments(disk: &dyn Disk, log: LogFacts) -> io::Result<Vec<u64>> {
+        let is_held = |it: &Self| it.status.state == PinState::Held && !it.is_stale(log);
         let held = Self::read(disk)?.filter(is_held);
         Ok(held.map(|it| it.segments).unwrap_or_default())
     }
@@ -107,6 +115,17 @@ impl PinFile {
         // The copy changes first, so that it never holds a pin that has ended.
         replace_file(disk, COPY_NAME, &bytes)?;
         replace_file(disk, PIN_NAME, &bytes)
+    }
+
+    /// Ends whatever pin the disk has.
+    pub(crate) fn dismiss(disk: &dyn Disk) -> io::Result<()> {
+        let ended = Self::ended(PinStatus {
+            at_ms: 0,
+            until_ms: 0,
+            disks: 0,
+            state: PinState::Dismissed,
+        });
+        ended.write(disk).or_else(|_| Self::remove(disk))
     }
 
     fn remove(disk: &dyn Disk) -> io::Result<()> {
@@ -149,14 +168,14 @@ impl PinSlot {
     pub(crate) fn load(
         disk: &dyn Disk,
         names: &[String],
-        start: Option<RecordedStart>,
+        log: LogFacts,
     ) -> Result<Self, EngineError> {
         let has_file = PinFile::is_among(names);
         let pin = has_file.then(|| PinFile::read(disk)).transpose();
         let pin = pin.map_err(io_failure("read a pin"))?;
         let status = pin
             .flatten()
-            .filter(|it| !it.is_stale(start))
+            .filter(|it| !it.is_stale(log))
             .map(|it| it.status);
         // If the disk was just restored from a backup, end the backup's pin. Otherwise an operator could restore to that
         // pin a second time, which would undo all writes made from now on.
@@ -165,14 +184,7 @@ impl PinSlot {
         let has_holes = names.iter().any(|it| it == RECORDED_HOLES_NAME);
         let status = status.filter(|_| !has_holes);
         if has_file && status.is_none() {
-            let ended = PinFile::ended(PinStatus {
-                at_ms: 0,
-                until_ms: 0,
-                disks: 0,
-                state: PinState::Dismissed,
-            });
-            let written = ended.write(disk).or_else(|_| PinFile::remove(disk));
-            written.map_err(io_failure("end a pin"))?;
+            PinFile::dismiss(disk).map_err(io_failure("end a pin"))?;
         }
         let is_of_restore =
             |it: &&String| [LOST_ROWS_NAME, RECORDED_HOLES_NAME].contains(&it.as_str());

@@ -28,7 +28,7 @@ use crate::hole_list::HOLES_NAME;
 use crate::index::place::forget_index;
 use crate::index::redb_index::INDEX_NAME;
 use crate::inventory::{Notes, read_file};
-use crate::pin::{remove_if_there, replace_file};
+use crate::pin::{PinFile, remove_if_there, replace_file};
 use crate::recovery::wiped_after;
 use crate::salvage::LogItem;
 use crate::segment::file::{HEADER_LEN, SegmentFile, segment_name};
@@ -456,6 +456,7 @@ impl DiskCopy {
         let there = self.selection.log.segments();
         let mut previous = there
             .last()
+            .max(self.selection.kept.last())
             .max(self.selection.missing.last())
             .copied()
             .unwrap_or(0);
@@ -516,6 +517,9 @@ impl DiskCopy {
         if self.preparation() == Preparation::AutoWithHoles {
             replace_file(disk, RECORDED_HOLES_NAME, self.holes.join("\n").as_bytes())?;
             self.lost.save(disk)?;
+        }
+        if self.selection.has_stale_pin {
+            PinFile::dismiss(disk)?;
         }
         let Some(mut pin) = self.selection.pin.clone() else {
             return Ok(());

@@ -103,6 +103,8 @@ impl LogReader {
         let strays = strays::find(&*disk, (disk_id, cluster), anchored, inventory.as_ref(), &numbers().collect())
             .inspect_err(|error| tracing::warn!(%error, "cannot tell which segments are left over from earlier copies"))
             .unwrap_or_default();
+        // An anchor that points into a stray is left over too.
+        let anchored = anchored.filter(|it| !strays.contains(&it.segment));
         let own = segments.values().filter(|it| !strays.contains(&it.number));
         let noted = inventory.as_ref().and_then(|it| it.notes.as_ref());
         let noted = noted.map(|it| Position {

@@ -33,7 +33,7 @@ pub(super) async fn pin(args: &PinArgs) -> Result<ExitCode, Failure> {
 pub(super) async fn unpin(admin: &AdminArgs) -> Result<ExitCode, Failure> {
     let report = admin.call(DeleteBackupPin {}).await?;
     let good = format!(
-        "The pin has held. `ringfort cluster restore` returns its copy to {}.",
+        "The pin has held. `ringfort cluster restore --pin {}` returns its copy to that moment.",
         moment(report.at_ms)
     );
     let bad = "A copy of these disks may NOT be whole: pin and copy again.";

@@ -21,7 +21,7 @@ use crate::index::place::IndexPlace;
 use crate::index::redb_index::{INDEX_NAME, RENEWED_NAME, RedbIndex};
 use crate::index::table::Memtable;
 use crate::inventory::{Inventory, RecordedStart};
-use crate::pin::{PinFile, PinSlot, remove_if_there};
+use crate::pin::{LogFacts, PinFile, PinSlot, remove_if_there};
 use crate::scrub::{CorruptLocation, check_small_index};
 use crate::segment::file::{HEADER_LEN, SegmentFile, segment_name, segment_number};
 use crate::segment::location::Position;
@@ -52,7 +52,6 @@ impl Recovery {
         } = anchor.facts;
         let mut numbers = BTreeSet::from_iter(names.iter().filter_map(|it| segment_number(it)));
         let inventory = Inventory::read(&**disk)?;
-        let start = inventory.as_ref().and_then(Inventory::start);
         let anchored = Some(anchor.facts.synced);
         let mut strays = strays::find(
             &**disk,
@@ -64,6 +63,11 @@ impl Recovery {
         .map_err(io_failure("find the segments of the log"))?;
         let newest = numbers.difference(&strays).max().copied();
         numbers.retain(|it| Some(*it) <= newest);
+        let log = LogFacts {
+            cluster,
+            start: inventory.as_ref().and_then(Inventory::start),
+            end: newest.filter(|it| strays.last() > Some(it)),
+        };
         let mut listed_holes =
             hole_list::read(&**disk).map_err(io_failure("read the list of holes"))?;
 
@@ -84,8 +88,7 @@ impl Recovery {
 
         if !strays.is_empty() {
             // The inventory may omit a segment that is garbage now, although the last checkpoint or a backup's pin still needs it.
-            let pinned =
-                PinFile::held_segments(&**disk, start).map_err(io_failure("read a pin"))?;
+            let pinned = PinFile::held_segments(&**disk, log).map_err(io_failure("read a pin"))?;
             let listed = stored.iter().flat_map(|it| it.segments.keys());
             let needed = BTreeSet::from_iter(listed.chain(&old_index.listed).chain(&pinned));
             // A replay takes any gap for a hole. Compaction deletes nothing that the checkpoint has not passed.
@@ -168,7 +171,7 @@ impl Recovery {
             inventory: Mutex::new(inventory),
             tombstone_runs: Mutex::default(),
             gate: WriteGate::new(),
-            pin: PinSlot::load(&**disk, names, start)?,
+            pin: PinSlot::load(&**disk, names, log)?,
             counters: Default::default(),
             syncs: Default::default(),
             gone,

@@ -5,7 +5,7 @@ use super::{CopyKind, SET_ASIDE_PREFIX};
 use crate::disk::Disk;
 use crate::disk::sectors::confirming;
 use crate::inventory::{Inventory, Notes};
-use crate::pin::PinFile;
+use crate::pin::{LogFacts, PinFile};
 use crate::salvage::{Entry, LogItem, LogReader};
 use crate::segment::file::segment_number;
 use crate::segment::location::Position;
@@ -99,6 +99,8 @@ pub struct Selection {
     /// The pin that a restore could return to, even if this one does not.
     pub(super) pin: Option<PinFile>,
     uses_pin: bool,
+    /// Whether the file `pin` is left over from an earlier copy.
+    pub(super) has_stale_pin: bool,
     /// Whether the disk had stopped cleanly when it was copied.
     pub(super) is_stopped: bool,
 }
@@ -115,8 +117,13 @@ impl Selection {
         let names = disk.list()?;
         let pin = PinFile::read(&*disk)?;
         let is_pin_damaged = pin.is_none() && PinFile::is_among(&names);
-        let start = log.inventory.as_ref().and_then(Inventory::start);
-        let pin = pin.filter(|it| (is_held(it) || has_lapsed(it)) && !it.is_stale(start));
+        let facts = LogFacts {
+            cluster: log.ids().1,
+            start: log.inventory.as_ref().and_then(Inventory::start),
+            end: (log.segments().pop()).filter(|it| log.strays.last() > Some(it)),
+        };
+        let has_stale_pin = pin.as_ref().is_some_and(|it| it.is_stale(facts));
+        let pin = pin.filter(|it| (is_held(it) || has_lapsed(it)) && !has_stale_pin);
 
         let uses_pin = match (kind, &pin) {
             (CopyKind::Atomic, _) if log.synced().is_none() => return Err(Refusal::NoAnchor),
@@ -137,7 +144,7 @@ impl Selection {
                 true
             }
             (CopyKind::Pinned | CopyKind::Auto(PinChoice::Held), Some(pin)) => {
-                check_is_current(pin, &log)?;
+                check_is_current(pin, &log, false)?;
                 true
             }
         };
@@ -158,7 +165,25 @@ impl Selection {
             kind,
             pin,
             uses_pin,
+            has_stale_pin,
         })
+    }
+
+    /// Looks for a start that the inventory does not record, because an earlier release made it. Each start gives the disk a new id
+    /// in the layout before clients can write, so the pin's layout then differs from `newest`.
+    ///
+    /// # Errors
+    /// `NeedsChoice` if the pin would undo what clients have written since such a start; `Io`.
+    pub fn check_starts(&self, newest: &Layout) -> Result<(), Refusal> {
+        let boot = |layout: &Layout| layout.disk(self.ids().0)?.1.boot;
+        let is_recorded = self.notes().is_some_and(|it| it.start.is_some());
+        let is_chosen = matches!(self.kind, CopyKind::Auto(PinChoice::At(_)));
+        match self.used_pin().filter(|_| !is_recorded && !is_chosen) {
+            Some(pin) if pin.layout.as_ref().and_then(boot) != boot(newest) => {
+                check_is_current(pin, &self.log, true)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Returns the ids of the disk and of its cluster.
@@ -253,10 +278,10 @@ fn existing_and_missing(pin: &PinFile, log: &LogReader) -> (Vec<u64>, Vec<u64>) 
 }
 
 /// Refuses a pin that may be much older than the copy, or that would undo what clients wrote to the copy itself.
-fn check_is_current(pin: &PinFile, log: &LogReader) -> Result<(), Refusal> {
+fn check_is_current(pin: &PinFile, log: &LogReader, has_started: bool) -> Result<(), Refusal> {
     let why = if !is_held(pin) {
         "its pin had ended when it was copied".to_owned()
-    } else if let Some(preview) = preview_own_writes(pin, log)? {
+    } else if let Some(preview) = preview_own_writes(pin, log, has_started)? {
         preview
     } else {
         return Ok(());
@@ -273,10 +298,16 @@ fn check_is_current(pin: &PinFile, log: &LogReader) -> Result<(), Refusal> {
 ///
 /// Such a disk is a copy that has booted, or an original that has restarted: nothing tells them apart. What the original wrote
 /// between the pin and that start does not count.
-fn preview_own_writes(pin: &PinFile, log: &LogReader) -> io::Result<Option<String>> {
+fn preview_own_writes(
+    pin: &PinFile,
+    log: &LogReader,
+    has_started: bool,
+) -> io::Result<Option<String>> {
     let (first, after_ms) = match log.inventory.as_ref().and_then(Inventory::start) {
         Some(start) if start.pin_at_ms == Some(pin.status.at_ms) => (start.segment, None),
         Some(_) => return Ok(None),
+        // The pin has begun one segment, and a start begins another.
+        None if has_started => (pin.segments.last().map_or(0, |it| it + 2), None),
         // Earlier releases record no start. But only a start keeps a pin held beyond its deadline.
         None => (0, Some(pin.status.until_ms)),
     };

@@ -16,6 +16,7 @@ use crate::repair::{
     Scrubber, SweepPlan, SweepReport, SweepScope, Sweeper, collect_disk, judge_unfetchable,
     sweep_disk,
 };
+use crate::replica::live_copy::outdate_copies;
 use crate::replica::{Basis, DiskReplica};
 use futures_util::future::BoxFuture;
 use ringfort_control::announce::announce_disks;
@@ -238,6 +239,9 @@ impl Node {
             if let Err(error) = noted.and_then(|it| it.map_err(|error| error.to_string())) {
                 tracing::warn!(%error, disk = %disk.id(), "cannot record the stop, so a copy of this disk looks like one after a crash");
             }
+            let own = DiskReplica::clone(disk);
+            let dated = spawn_blocking(move || own.start().folder().map(outdate_copies));
+            drop(tokio::time::timeout(LAST_NOTE, disk.engine().while_available(dated)).await);
         });
         tokio::select! {
             biased;

@@ -7,8 +7,9 @@
 //! All functions here block.
 
 use ringfort_control::file::{self, Secrecy};
+use std::io::ErrorKind;
 use std::path::Path;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 const NOTE: &str = "member/running";
 /// An empty file whose creation time reveals whether the disk's folder was copied.
@@ -59,5 +60,21 @@ pub(super) fn note_running(disk: &Path, is_running: bool) {
     // Only log a failure, because a disk that is too full for these files must still be able to start and stop.
     if let Err(error) = written {
         tracing::warn!(%error, "cannot note on a disk whether it runs");
+    }
+}
+
+/// Dates the files that change in place one second later. rsync skips a file whose size and whole second are unchanged, so a pass
+/// after the stop would miss writes that followed an earlier pass within its second. Closing a segment changes its size.
+#[allow(clippy::disallowed_methods, reason = "no content is read or written")]
+pub(crate) fn outdate_copies(disk: &Path) {
+    let names = file::names_in(disk).ok().flatten().unwrap_or_default();
+    let names = names.iter().filter_map(|it| it.to_str());
+    let newest = names.filter(|it| it.starts_with("segment-")).max();
+    for name in newest.into_iter().chain(["anchor", "catalog"]) {
+        let dated = std::fs::File::open(disk.join(name))
+            .and_then(|it| it.set_modified(it.metadata()?.modified()? + Duration::from_secs(1)));
+        if let Some(error) = dated.err().filter(|it| it.kind() != ErrorKind::NotFound) {
+            tracing::warn!(%error, name, "cannot change a file's time: copy this disk with rsync's --checksum");
+        }
     }
 }

@@ -218,6 +218,47 @@ fn the_pin_of_an_earlier_copy_undoes_nothing() {
     );
 }
 
+/// A stopped backup is copied over a folder that has crashed while pinned. The folder keeps its pin and its later segments.
+#[test]
+fn a_pin_beyond_the_end_of_the_log_is_left_over() {
+    let (disk, engine) = with_inventory();
+    stop(engine);
+    let backup = disk.copy_of_synced();
+    let engine = open(&disk).unwrap();
+    write_rows(&engine, ROWS..2 * ROWS);
+    now(engine.pin(1, u64::MAX, None));
+    let folder = disk.copy_of_synced();
+    // Within one second, rsync tells files apart only by their size.
+    let with_old_anchor = folder.copy_of_synced();
+    let has_other_size =
+        |it: &str| backup.bytes(it).map(|it| it.len()) != disk.bytes(it).map(|it| it.len());
+    update_some(&with_old_anchor, &backup, has_other_size);
+    assert!(verify(&with_old_anchor).is_whole());
+
+    update(&folder, &backup);
+    assert_eq!(open(&folder.copy_of_synced()).unwrap().booted_pin(), None);
+    for operations in 0.. {
+        let copy = folder.copy_of_synced();
+        copy.crash_after(operations);
+        let is_finished = restore(&copy, AUTO).is_ok();
+        copy.crash();
+        assert_eq!(select(&copy, AUTO).unwrap().returns_to_ms(), None);
+        if is_finished {
+            assert!(verify(&copy).is_whole());
+            assert_eq!(open(&copy).unwrap().stats().rows, u64::from(ROWS));
+            break;
+        }
+    }
+}
+
+#[test]
+fn the_pin_of_another_store_undoes_nothing() {
+    let (disk, engine) = with_inventory();
+    let other = Layout::new(ClusterId([3; 16]), 1);
+    now(engine.pin(1, u64::MAX, Some(other)));
+    assert_eq!(select(&disk, AUTO).unwrap().returns_to_ms(), None);
+}
+
 #[test]
 fn only_writes_after_a_start_with_the_pin_need_consent() {
     let (disk, engine) = with_inventory();
