@@ -15,12 +15,13 @@ use ringfort_admin_api::health::Diagnosis;
 use ringfort_admin_api::identity::{KeyStatus, PutKeyStatus};
 use ringfort_admin_api::message::{DeleteKey, PostKeySecret, ReplaceSecret};
 use ringfort_catalog::Protections;
+use ringfort_gateway::Gateway;
 use ringfort_gateway::config::GatewayConfig;
 use ringfort_server::input::setup_file::LoadedSetup;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -56,11 +57,23 @@ struct Life {
     refused: Option<Instant>,
 }
 
+/// An answer that one process has given without a break.
+struct Streak {
+    process: Weak<Gateway>,
+    secret: Option<String>,
+    since: Instant,
+}
+
 #[derive(Default)]
 pub(super) struct Restarts {
     /// For each key, every secret that a file or the operator has given it.
     secrets: RefCell<[Vec<String>; 2]>,
     lives: RefCell<BTreeMap<(usize, String), Life>>,
+    /// By gateway and key.
+    streaks: RefCell<BTreeMap<(usize, usize), Streak>>,
+    /// For each key, whether its last revocation is under way or has failed. Its record may then have changed while other gateways
+    /// have not been told, and keep their caches.
+    is_half_revoked: [Cell<bool>; 2],
     /// Whether a start has turned the default encryption off.
     may_be_plain: Cell<bool>,
     /// How often each gateway was given other settings.
@@ -190,6 +203,7 @@ impl Restarts {
             let admin = run.cluster.admin(random.index(run.clients.gateways()));
             let key = random.index(KEYS.len());
             let id = KEYS[key].to_owned();
+            self.is_half_revoked[key].set(true);
             let outcome = match random.below(3) {
                 0 => admin.call(DeleteKey { id }).await.map(drop),
                 1 => {
@@ -206,6 +220,7 @@ impl Restarts {
                     rotated.map(|it| self.secrets.borrow_mut()[key].push(it.secret_key))
                 }
             };
+            self.is_half_revoked[key].set(outcome.is_err());
             let told = || format!("{}: {outcome:?}", KEYS[key]);
             run.cluster.world.trace.note("revocation", &[], told);
         }
@@ -229,7 +244,13 @@ impl Restarts {
             )
             .await;
             let secret = found.ok()?.ok()?.map(|it| it.secret.clone());
-            self.judge_answer(key, secret.as_deref(), began);
+            let since = self.note_answer((number, key), &gateway, secret.as_deref(), began);
+            // A process that was never told has not brought the secret back. Its answer is as old as its streak.
+            let read_at = match secret.is_some() && self.is_half_revoked[key].get() {
+                true => since,
+                false => began,
+            };
+            self.judge_answer(key, secret.as_deref(), read_at);
             Some((key, secret))
         };
         let questions = (0..run.clients.gateways()).flat_map(|number| [(number, 0), (number, 1)]);
@@ -238,6 +259,29 @@ impl Restarts {
             .into_iter()
             .flatten()
             .collect()
+    }
+
+    /// Returns since when this process has given this answer.
+    fn note_answer(
+        &self,
+        asked: (usize, usize),
+        gateway: &Arc<Gateway>,
+        secret: Option<&str>,
+        began: Instant,
+    ) -> Instant {
+        let new = Streak {
+            process: Arc::downgrade(gateway),
+            secret: secret.map(str::to_owned),
+            since: began,
+        };
+        let mut streaks = self.streaks.borrow_mut();
+        match streaks.get(&asked) {
+            Some(old) if old.process.ptr_eq(&new.process) && old.secret == new.secret => old.since,
+            _ => {
+                streaks.insert(asked, new);
+                began
+            }
+        }
     }
 
     /// A secret that has worked and then stopped must never work again.
