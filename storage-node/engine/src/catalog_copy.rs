@@ -369,8 +369,14 @@ impl Engine {
         }
     }
 
-    /// Has the next [`Engine::keep_catalog_copy`] write the copy anew, which ends any rot in it.
-    pub fn doubt_catalog_copy(&self) {
+    /// Has the next [`Engine::keep_catalog_copy`] write the copy anew, which ends any rot in it. A disk without one is left alone.
+    pub fn refresh_catalog_copy(&self) {
+        if self.inner.store.is_alone.load(Relaxed) {
+            self.doubt_catalog_copy();
+        }
+    }
+
+    fn doubt_catalog_copy(&self) {
         let copy = &self.inner.store.catalog_copy;
         copy.is_complete.store(false, Relaxed);
     }

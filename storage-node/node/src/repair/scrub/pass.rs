@@ -286,7 +286,7 @@ impl Pass<'_> {
 
     async fn check_anchor(&mut self) {
         // Writing the catalog's second copy anew costs no more than checking it.
-        self.engine().doubt_catalog_copy();
+        self.engine().refresh_catalog_copy();
         let is_damaged = self.engine().check_anchor(self.is_mending()).await;
         if self.tolerate(is_damaged) {
             tracing::warn!(disk = %self.disk.id(), "a slot of the anchor is damaged");
