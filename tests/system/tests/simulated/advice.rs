@@ -93,7 +93,7 @@ fn a_full_disk_is_named_with_its_folder() {
 
 /// The advice was a recovery that had "nothing to do".
 #[test]
-fn a_flipped_bit_on_the_only_disk_costs_only_its_record() {
+fn a_damaged_byte_on_the_only_disk_costs_only_its_record() {
     for breakage in [Breakage::DamagedHeader, Breakage::DamagedBody] {
         on_cluster_with(3, store(1, 1, ""), async move |cluster| {
             let steps = steps_after(&cluster, &[breakage]).await;

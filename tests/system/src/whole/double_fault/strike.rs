@@ -197,11 +197,12 @@ impl Strike {
                 Breakage::DamagedHeader => random.below(HEAD_BYTES),
                 _ => HEAD_BYTES + u64::from(at.meta_len) + random.below(at.payload_len.into()),
             };
-            platter.flip_bit(
-                &LogReader::file_name(at.position.segment),
-                at.position.offset + within,
-                0,
-            );
+            // A sole replica would correct one flipped bit in a header.
+            let name = LogReader::file_name(at.position.segment);
+            let bits = 1 + u8::from(self.breakage == Breakage::DamagedHeader);
+            for bit in 0..bits {
+                platter.flip_bit(&name, at.position.offset + within, bit);
+            }
         }
         Ok(IndexCopy::default().put_on(platter)?)
     }
