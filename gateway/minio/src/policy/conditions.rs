@@ -176,6 +176,12 @@ fn one(
     if may_be_unseen && holds_if_absent == (effect == Effect::Deny) {
         return None;
     }
+    // A source matches with all its versions here. In MinIO, only a final wildcard covers a version's id.
+    let has_versions = |it: &String| name.contains("Like") && it.ends_with('*');
+    let is_match_a_right = is_text && is_negated == (effect == Effect::Deny);
+    if key == "s3:x-amz-copy-source" && is_match_a_right && !values.iter().all(has_versions) {
+        return None;
+    }
     // MinIO spells a DN in its own way: it changes the case of attributes, and escapes other characters.
     let is_plain = |dn: &String| dn.is_ascii() && !dn.contains('\\');
     let name = match name {

@@ -403,3 +403,24 @@ fn the_source_of_a_copy_has_no_tags() {
         );
     }
 }
+
+#[test]
+fn a_condition_on_a_copys_source_admits_no_further_versions() {
+    let (key, copy) = (
+        "s3:x-amz-copy-source",
+        "PutObject b/k s3:x-amz-copy-source=b/a",
+    );
+    for (written, operator) in [
+        ("Allow s3:PutObject b/*", "StringLike"),
+        ("Deny s3:PutObject b/*", "StringNotLike"),
+    ] {
+        assert_eq!(
+            check(when(written, operator, key, "b/*"), &format!("+{copy}")),
+            0
+        );
+        assert_eq!(
+            check(when(written, operator, key, "b/a"), &format!("-{copy}")),
+            1
+        );
+    }
+}

@@ -24,8 +24,9 @@ const DENIED_HERE: &str = "these requests worked in MinIO, and are denied here: 
     denied; deleting one version, under a condition on s3:versionid; older versions in a bucket where MinIO kept none; an object's \
     ACL, if the bucket's name has a wildcard; a call of mc admin, if a Deny has a condition or covers a similar call; changes with mc \
     admin by a key with a policy or an expiry; some calls of mc admin about keys, statuses and attachments, without admin:*; \
-    anonymous requests for a bucket's policy, or to change its encryption or \
-    replication; a copy, if a condition on the source's tags forbids reading it. See \"What happens to rights\" in the reference \"Differences from MinIO\"";
+    a call of mc admin that only NotAction or * allows; anonymous requests for a bucket's policy, or to change its encryption or \
+    replication; anonymous requests to create a bucket; a copy, if a condition on the source's tags forbids reading it. \
+    See \"What happens to rights\" in the reference \"Differences from MinIO\"";
 
 type ExportReader<T> = fn(&[u8]) -> Result<T, ExportError>;
 
