@@ -57,9 +57,10 @@ class Case:
         denials = [it for _, _, it in self.statements if it["Effect"] == "Deny"]
         return any(names(it, own) and "Condition" in it or names(it, *SIMILAR_CALLS.get(own, [])) for it in denials)
 
-    def spells_out_admin(self) -> bool:
-        """Whether an `Allow` of this call has an action that begins with `admin:`."""
-        return any(it["Effect"] == "Allow" and '"admin:' in json.dumps(it.get("Action")) for _, _, it in self.deciding())
+    def needs_wide_allow(self) -> bool:
+        """Whether the user's policies, or the key's own, allow this call only without an action that begins with `admin:`."""
+        are_wide = ['"admin:' not in json.dumps(it.get("Action")) for _, _, it in self.deciding() if it["Effect"] == "Allow"]
+        return any(are_wide) and (all(are_wide) or bool(self.caller.own_policy))
 
     def mentions(self, pattern: str) -> bool:
         return any(re.search(pattern, json.dumps(it)) for _, _, it in self.deciding())
@@ -79,7 +80,7 @@ KINDS: dict[str, Callable[[Case], bool]] = {
     ),
     "anonymous requests for a bucket's policy": lambda it: it.is_anonymous and it.is_kind("get policy"),
     "anonymous requests to create a bucket": lambda it: it.is_anonymous and it.is_kind("create bucket"),
-    "a call of mc admin that only NotAction or * allows": lambda it: it.is_kind("admin") and not it.spells_out_admin(),
+    "a call of mc admin that only NotAction or * allows": lambda it: it.is_kind("admin") and it.needs_wide_allow(),
     "an upload or a copy with tags": lambda it: it.is_kind("put tagged", "copy") and (it.is_anonymous or it.denies(*TAG_ACTIONS)),
     "a request for a version, if its own action is denied": lambda it: (
         it.request.names_version and it.denies(*(action for action in it.request.actions.split() if "Version" in action))

@@ -16,17 +16,19 @@ use ringfort_s3::names::BucketName;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 
-/// What no translation allows, whatever the policies say. The reference lists the same kinds in the same words.
-const DENIED_HERE: &str = "these requests worked in MinIO, and are denied here: anonymous copies and multipart uploads; an upload or a \
-    copy with tags, if it is anonymous or tags are denied; an upload that turns a legal hold on, or shortening a governance retention, \
-    without all of its actions; a forced removal of a bucket, without the right to delete its objects; a request for a version, if its \
-    own action is denied; listing versions, if either way of listing is denied; reading a version's attributes, if s3:GetObject is \
-    denied; deleting one version, under a condition on s3:versionid; older versions in a bucket where MinIO kept none; an object's \
-    ACL, if the bucket's name has a wildcard; a call of mc admin, if a Deny has a condition or covers a similar call; changes with mc \
-    admin by a key with a policy or an expiry; some calls of mc admin about keys, statuses and attachments, without admin:*; \
-    a call of mc admin that only NotAction or * allows; anonymous requests for a bucket's policy, or to change its encryption or \
-    replication; anonymous requests to create a bucket; a copy, if a condition on the source's tags forbids reading it. \
-    See \"What happens to rights\" in the reference \"Differences from MinIO\"";
+/// What no translation allows, whatever the policies say. The reference lists the same kinds in the same words. Each text must
+/// fit into one item of the report.
+const DENIED_HERE: [&str; 2] = [
+    "anonymous copies and multipart uploads; an upload or a copy with tags, if it is anonymous or tags are denied; an upload that turns \
+     a legal hold on, or shortening a governance retention, without all of its actions; a request for a version, if its own action is \
+     denied; listing versions, if either way of listing is denied; reading a version's attributes, if s3:GetObject is denied; deleting \
+     one version, under a condition on s3:versionid; older versions in a bucket where MinIO kept none; an object's ACL, if the bucket's \
+     name has a wildcard; a copy, if a condition on the source's tags forbids reading it",
+    "a forced removal of a bucket, without the right to delete its objects; anonymous requests to create a bucket; anonymous requests \
+     for a bucket's policy, or to change its encryption or replication; a call of mc admin, if a Deny has a condition or covers a \
+     similar call; a call of mc admin that only NotAction or * allows; changes with mc admin by a key with a policy or an expiry; some \
+     calls of mc admin about keys, statuses and attachments, without admin:*",
+];
 
 type ExportReader<T> = fn(&[u8]) -> Result<T, ExportError>;
 
@@ -118,7 +120,13 @@ impl Pass {
             items.push(item(ImportSeverity::Skipped, message));
         }
         items.extend(report.omissions.iter().map(item_of_omission));
-        items.push(item(ImportSeverity::Note, DENIED_HERE.to_owned()));
+        for kinds in DENIED_HERE {
+            let message = format!(
+                "these requests worked in MinIO, and are denied here: {kinds}. See \"What happens to rights\" in the reference \
+                 \"Differences from MinIO\""
+            );
+            items.push(item(ImportSeverity::Note, message));
+        }
         if report.users + report.groups + report.service_accounts > 0 {
             let when = if is_opening {
                 "imported"
