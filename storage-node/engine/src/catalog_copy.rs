@@ -117,6 +117,27 @@ pub(crate) fn find(
     found
 }
 
+/// Adds the copy of the log's record at `at` to `bytes`. Returns `None` if a length does not fit the format.
+pub(crate) fn push_copy(
+    bytes: &mut Vec<u8>,
+    (disk_id, cluster): (DiskId, ClusterId),
+    entry: &Entry,
+    sequence: u64,
+    at: Position,
+    [first, second]: [&[u8]; 2],
+) -> Option<()> {
+    let order = LogOrder {
+        sequence,
+        is_copy: true,
+        synced: at,
+    };
+    let salt = crate::segment::file::salt(disk_id, cluster, 0);
+    let record = encode(&salt, entry, &entry.encode_fields(), order, first, second)?;
+    bytes.extend([&record.front[..], first, second].concat());
+    bytes.resize(bytes.len().next_multiple_of(to_usize(RECORD_ALIGN)), 0);
+    Some(())
+}
+
 /// Writes `bytes` behind the file's contents, and returns its new length. They start a sector, so that a torn write cannot damage
 /// earlier records.
 fn append(file: &dyn DiskFile, bytes: &[u8]) -> io::Result<u64> {
@@ -142,24 +163,22 @@ impl Store {
         entry: &Entry,
         sequence: u64,
         at: Position,
-        [first, second]: [&[u8]; 2],
+        payload: [&[u8]; 2],
     ) {
         let is_of_catalog =
             matches!(entry, Entry::Row { key, .. } if key.bucket == BucketId::SYSTEM);
         if !is_of_catalog || !self.is_alone.load(Relaxed) {
             return;
         }
-        let order = LogOrder {
-            sequence,
-            is_copy: true,
-            synced: at,
-        };
-        let salt = crate::segment::file::salt(self.disk_id, self.cluster, 0);
         // The original has the same lengths, so they fit the format.
-        if let Some(record) = encode(&salt, entry, &entry.encode_fields(), order, first, second) {
-            bytes.extend([&record.front[..], first, second].concat());
-            bytes.resize(bytes.len().next_multiple_of(to_usize(RECORD_ALIGN)), 0);
-        }
+        let _ = push_copy(
+            bytes,
+            (self.disk_id, self.cluster),
+            entry,
+            sequence,
+            at,
+            payload,
+        );
     }
 
     /// Durably appends the copies of rows that the index already shows. A failure refuses no write, because the log has the rows,

@@ -4,10 +4,9 @@
 //! their positions, so damage there would bring them back.
 
 use super::Selection;
-use crate::catalog_copy::{self, NAME};
+use crate::catalog_copy::{self, NAME, push_copy};
 use crate::pin::replace_file;
-use crate::segment::file::{HEADER_LEN, salt};
-use crate::segment::record_format::{LogOrder, RECORD_ALIGN, encode};
+use crate::segment::file::HEADER_LEN;
 use crate::segment::scan::Record;
 use crate::segment::window::to_usize;
 use std::io;
@@ -24,26 +23,12 @@ pub(super) fn drop_later_rows(selection: &Selection) -> io::Result<()> {
         return Ok(());
     }
 
-    let salt = salt(ids.0, ids.1, 0);
     let mut bytes = vec![0; to_usize(HEADER_LEN)];
     for row in catalog_copy::find(disk, ids, &|_, _, it| is_kept(it)).into_values() {
-        let entry = &row.record.entry;
-        let order = LogOrder {
-            sequence: row.record.head.sequence,
-            is_copy: true,
-            synced: row.record.location.position,
-        };
-        let record = encode(
-            &salt,
-            entry,
-            &entry.encode_fields(),
-            order,
-            &row.payload,
-            &[],
-        );
-        bytes.extend(record.ok_or(io::ErrorKind::InvalidInput)?.front);
-        bytes.extend(row.payload);
-        bytes.resize(bytes.len().next_multiple_of(to_usize(RECORD_ALIGN)), 0);
+        let (entry, sequence) = (&row.record.entry, row.record.head.sequence);
+        let (at, payload) = (row.record.location.position, [&row.payload[..], &[]]);
+        push_copy(&mut bytes, ids, entry, sequence, at, payload)
+            .ok_or(io::ErrorKind::InvalidInput)?;
     }
     replace_file(disk, NAME, &bytes)
 }
