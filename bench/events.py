@@ -68,9 +68,6 @@ class Run:
         if has_rules:
             self.put(f"/{name}", RULES, (("notification", ""),))
 
-    def cpu_seconds(self) -> float:
-        return float(sum(process.cpu_seconds() for process in self.server.running))
-
     def gateway_mib(self, field: str) -> float:
         return float(self.server.running[-1].memory()[field] / (1 << 20))
 
@@ -108,19 +105,19 @@ class Run:
     def puts(self) -> None:
         for bucket, has_rules in (("plain", False), ("with-webhook", True)):
             self.create_bucket(bucket, has_rules)
-            before, began = self.cpu_seconds(), time.monotonic()
+            before, began = self.server.cpu_seconds(), time.monotonic()
             rate = self.load(bucket)
             if has_rules:
                 self.wait_for_events(bucket, self.options.requests)
-            cpu_ms = (self.cpu_seconds() - before) * 1000 / self.options.requests
+            cpu_ms = (self.server.cpu_seconds() - before) * 1000 / self.options.requests
             self.report(f"put, {bucket}", puts_per_s=rate, cpu_ms_per_put=cpu_ms, seconds_until_done=time.monotonic() - began)
 
     def idle(self) -> None:
         def percent_of_core() -> float:
             time.sleep(self.options.seconds / 2)
-            before = self.cpu_seconds()
+            before = self.server.cpu_seconds()
             time.sleep(self.options.seconds)
-            return float((self.cpu_seconds() - before) * 100 / self.options.seconds)
+            return float((self.server.cpu_seconds() - before) * 100 / self.options.seconds)
 
         before = percent_of_core()
         with ThreadPoolExecutor(8) as pool:

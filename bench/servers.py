@@ -60,6 +60,9 @@ class Server:
     def __init__(self, name, target):
         self.name, self.target = name, target
 
+    def cpu_seconds(self) -> float:
+        return float(sum(process.cpu_seconds() for process in self.running))
+
     @property
     def running(self):
         return [process for process in self.processes if process.is_alive]
@@ -199,6 +202,25 @@ class Peer(Server):
         shutil.rmtree(self.folder)
 
 
+class OneDisk(Peer):
+    """`ringfort server` with one disk."""
+
+    is_peer = False
+
+    def start_processes(self) -> None:
+        address, self.admin_address = (f"127.0.0.1:{port}" for port in free_ports(2))
+        flags = ["--data", self.folder / "server", "--listen", address, "--admin-listen", self.admin_address]
+        if self.tls:
+            flags += ["--tls-cert", self.tls / "public.crt", "--tls-key", self.tls / "private.key"]
+        keys = {"RINGFORT_ACCESS_KEY": self.keys.access_key, "RINGFORT_SECRET_KEY": self.keys.secret_key}
+        self.nodes, self.endpoint = [self.spawn("server", "server", *flags, **keys)], f"{self.scheme}://{address}"
+        self.wait_for(f"{self.endpoint}/health/ready")
+
+    def admin(self, *words: str | Path) -> None:
+        at = ["--data", self.folder / "server", "--admin-endpoint", f"{self.scheme}://{self.admin_address}"]
+        subprocess.run([self.target, *words, *at], check=True, stdout=subprocess.DEVNULL)
+
+
 class Minio(Peer):
     """Three nodes with one drive each: two data shards and one parity shard."""
 
@@ -207,6 +229,8 @@ class Minio(Peer):
     def start_processes(self):
         addresses = [f"{self.host}:{port}" for port in free_ports(self.node_count)]
         drives = [f"{self.scheme}://{address}{self.folder}/n{i}" for i, address in enumerate(addresses)]
+        if self.node_count == 1:
+            drives = [f"{self.folder}/n0"]
         variables = {
             "MINIO_ROOT_USER": self.keys.access_key,
             "MINIO_ROOT_PASSWORD": self.keys.secret_key,
@@ -221,6 +245,12 @@ class Minio(Peer):
         self.endpoint = f"{self.scheme}://{addresses[0]}"
         for address in addresses:
             self.wait_for(f"{self.scheme}://{address}/minio/health/cluster")
+
+
+class MinioOneDisk(Minio):
+    """MinIO with one drive."""
+
+    node_count = 1
 
 
 class Garage(Peer):
@@ -268,21 +298,42 @@ class Seaweed(Peer):
             port, grpc = free_ports(2)
             return port, grpc, ["-ip=127.0.0.1", "-ip.bind=127.0.0.1", f"-port={port}", f"-port.grpc={grpc}"]
 
-        port, grpc, flags = listener()
-        master = f"127.0.0.1:{port}.{grpc}"
+        master_port, grpc, flags = listener()
+        master = f"127.0.0.1:{master_port}.{grpc}"
         self.spawn("master", "master", *flags, f"-mdir={self.folder}/master", "-defaultReplication=002", "-peers=none", "-telemetry=false")
-        self.wait_for(f"http://127.0.0.1:{port}/cluster/healthz")
+        self.wait_for(f"http://127.0.0.1:{master_port}/cluster/healthz")
         self.nodes = []
         for name in ("v1", "v2", "v3"):
             port, _, flags = listener()
             self.nodes.append(self.spawn(name, "volume", *flags, f"-dir={self.folder}/{name}", f"-master={master}", "-max=64"))
             self.wait_for(f"http://127.0.0.1:{port}/healthz")
-        credentials = [{"accessKey": self.keys.access_key, "secretKey": self.keys.secret_key}]
-        identities = self.folder / "s3.json"
-        identities.write_text(json.dumps({"identities": [{"name": "compare", "credentials": credentials, "actions": ["Admin"]}]}))
         port, grpc = free_ports(2)
         filer = ["-ip=127.0.0.1", "-ip.bind=127.0.0.1", f"-port={free_filer_port()}"]
-        s3 = ["-s3", f"-s3.port={port}", f"-s3.port.grpc={grpc}", "-s3.port.iceberg=0", f"-s3.config={identities}"]
+        s3 = ["-s3", f"-s3.port={port}", f"-s3.port.grpc={grpc}", "-s3.port.iceberg=0", f"-s3.config={self.write_identities()}"]
         self.spawn("filer", "filer", *filer, f"-master={master}", f"-defaultStoreDir={self.folder}/filer", *s3)
         self.endpoint = f"http://127.0.0.1:{port}"
+        self.wait_until_writable(master_port)
+
+    def wait_until_writable(self, master_port: int) -> None:
+        """S3 answers before the volume servers have reported to the master."""
         self.wait_for(self.endpoint, 403)
+        self.wait_for(f"http://127.0.0.1:{master_port}/dir/assign")
+
+    def write_identities(self) -> Path:
+        credentials = [{"accessKey": self.keys.access_key, "secretKey": self.keys.secret_key}]
+        file = self.folder / "s3.json"
+        file.write_text(json.dumps({"identities": [{"name": "compare", "credentials": credentials, "actions": ["Admin"]}]}))
+        return file
+
+
+class SeaweedOneDisk(Seaweed):
+    """SeaweedFS in one process, with one copy. It does not fsync."""
+
+    def start_processes(self) -> None:
+        names = ["master.port", "master.port.grpc", "volume.port", "volume.port.grpc", "s3.port.grpc", "s3.port"]
+        ports = dict(zip(names, free_ports(len(names)), strict=True)) | {"filer.port": free_filer_port(), "s3.port.iceberg": 0}
+        flags = [f"-dir={self.folder}/server", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.peers=none", "-master.telemetry=false"]
+        flags += [f"-{name}={port}" for name, port in ports.items()]
+        self.nodes = [self.spawn("server", "server", *flags, "-volume.max=64", "-s3", f"-s3.config={self.write_identities()}")]
+        self.endpoint = f"http://127.0.0.1:{ports['s3.port']}"
+        self.wait_until_writable(ports["master.port"])

@@ -4,7 +4,6 @@
 //! first eight bytes. So no two bodies are equal, and a checked GET costs one comparison of memory.
 
 use bytes::{Bytes, BytesMut};
-use std::ops::Range;
 
 const BLOCK_BYTES: usize = 1 << 20;
 
@@ -48,18 +47,6 @@ impl Bodies {
         }
         pieces
     }
-}
-
-/// A range of the pieces' concatenation.
-pub(crate) fn cut(pieces: &[Bytes], range: Range<usize>) -> Vec<Bytes> {
-    let mut at = 0;
-    let within = pieces.iter().filter_map(|piece| {
-        let start = range.start.saturating_sub(at);
-        let end = range.end.saturating_sub(at).min(piece.len());
-        at += piece.len();
-        (start < end).then(|| piece.slice(start..end))
-    });
-    within.collect()
 }
 
 /// `extend_from_within` for the one place that needs it.

@@ -3,10 +3,12 @@
 use bytes::Bytes;
 use http::response::Parts;
 use ringfort_bench::connection;
+use ringfort_bench::payload::Payload;
 use ringfort_bench::sign::Signer;
 
 use crate::body::Checker;
 use crate::endpoint::Endpoint;
+use crate::scenario::Client;
 
 pub(crate) use ringfort_bench::connection::Call;
 
@@ -17,9 +19,17 @@ impl Connection {
         endpoint: &str,
         signer: Signer,
         is_payload_signed: bool,
+        client: Client,
     ) -> Result<Self, String> {
+        let has_tls = endpoint.starts_with("https:");
         let endpoint = Endpoint::parse(endpoint)?;
-        let connection = connection::Connection::new(endpoint, signer, is_payload_signed);
+        let mut connection = connection::Connection::new(endpoint, signer, is_payload_signed);
+        match client {
+            Client::Plain => {}
+            Client::Signing => connection.upload_as(Payload::SignedChunks),
+            Client::AwsCli if has_tls => connection.upload_as(Payload::Trailer),
+            Client::AwsCli => connection.upload_as(Payload::Signed),
+        }
         Ok(Self(connection))
     }
 

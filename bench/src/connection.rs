@@ -22,7 +22,8 @@ use time::OffsetDateTime;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
-use crate::sign::{EMPTY_PAYLOAD, Signer, UNSIGNED_PAYLOAD, Unsigned, sha256_hex};
+use crate::payload::{self, Payload};
+use crate::sign::{EMPTY_PAYLOAD, Signer, UNSIGNED_PAYLOAD, Unsigned};
 
 const AMZ_DATE: HeaderName = HeaderName::from_static("x-amz-date");
 const CONTENT_SHA256: HeaderName = HeaderName::from_static("x-amz-content-sha256");
@@ -109,6 +110,8 @@ pub struct Connection<C> {
     connect: C,
     signer: Signer,
     is_payload_signed: bool,
+    /// The form of a PUT's body, if it differs from that of other requests.
+    upload: Option<Payload>,
     sender: Option<SendRequest<Body>>,
 }
 
@@ -119,8 +122,14 @@ impl<C: Connect> Connection<C> {
             connect,
             signer,
             is_payload_signed,
+            upload: None,
             sender: None,
         }
+    }
+
+    /// Sends the body of every PUT in this form.
+    pub fn upload_as(&mut self, payload: Payload) {
+        self.upload = Some(payload);
     }
 
     /// Sends, and reads the whole answer.
@@ -167,41 +176,69 @@ impl<C: Connect> Connection<C> {
     }
 
     fn request(&mut self, call: Call<'_>, now: OffsetDateTime) -> Result<Request<Body>, String> {
-        let length: usize = call.pieces.iter().map(Bytes::len).sum();
-        let payload_hash = if length == 0 {
-            EMPTY_PAYLOAD.to_owned()
-        } else if self.is_payload_signed {
-            sha256_hex(&call.pieces.concat())
-        } else {
-            UNSIGNED_PAYLOAD.to_owned()
+        let length = payload::length(&call.pieces);
+        let form = match self.upload {
+            Some(form) if call.method == Method::PUT && length > 0 => form,
+            _ if self.is_payload_signed => Payload::Signed,
+            _ => Payload::Unsigned,
         };
+        let payload_hash = match form {
+            _ if length == 0 => EMPTY_PAYLOAD.to_owned(),
+            Payload::Unsigned => UNSIGNED_PAYLOAD.to_owned(),
+            Payload::Signed => payload::sha256_of(&call.pieces),
+            Payload::SignedChunks => "STREAMING-AWS4-HMAC-SHA256-PAYLOAD".to_owned(),
+            Payload::Trailer => "STREAMING-UNSIGNED-PAYLOAD-TRAILER".to_owned(),
+        };
+
+        let (mut headers, mut pieces) = (call.headers.to_vec(), call.pieces);
+        let decoded_length = length.to_string();
+        if matches!(form, Payload::SignedChunks | Payload::Trailer) {
+            headers.push(("content-encoding", "aws-chunked"));
+            headers.push(("x-amz-decoded-content-length", &decoded_length));
+        }
+        if form == Payload::Trailer {
+            let at = headers
+                .iter()
+                .position(|it| it.0.starts_with("x-amz-checksum-"));
+            let checksum = headers.remove(at.ok_or("a trailer needs a checksum header")?);
+            headers.push(("x-amz-trailer", checksum.0));
+            pieces = payload::with_trailer(&pieces, checksum);
+        }
+
         let host = self.connect.host();
         let unsigned = Unsigned {
             method: call.method.as_str(),
             host: &host,
             path: call.path,
             query: call.query,
-            headers: call.headers,
+            headers: &headers,
             payload_hash: &payload_hash,
         };
         let signed = self.signer.sign(&unsigned, now);
+        if form == Payload::SignedChunks {
+            let sign = self.signer.chunk_signer(signed.signature, now);
+            pieces = payload::signed_chunks(&pieces, sign);
+        }
+
         let uri = if call.query.is_empty() {
             call.path.to_owned()
         } else {
             format!("{}?{}", call.path, call.query)
         };
-        let frames = call.pieces.into_iter().map(|piece| Ok(Frame::data(piece)));
         let mut request = Request::builder()
             .method(call.method)
             .uri(uri)
             .header(HOST, host)
             .header(AMZ_DATE, signed.amz_date)
             .header(CONTENT_SHA256, payload_hash)
-            .header(AUTHORIZATION, signed.authorization)
-            .header(CONTENT_LENGTH, length);
-        for (name, value) in call.headers {
-            request = request.header(*name, value.as_bytes());
+            .header(AUTHORIZATION, signed.authorization);
+        if form != Payload::Trailer {
+            request = request.header(CONTENT_LENGTH, payload::length(&pieces));
         }
+        for (name, value) in headers {
+            request = request.header(name, value.as_bytes());
+        }
+        let frames = pieces.into_iter().map(|piece| Ok(Frame::data(piece)));
         request
             .body(StreamBody::new(stream::iter(frames)).boxed())
             .map_err(|e| format!("making a request: {e}"))

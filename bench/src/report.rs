@@ -35,7 +35,7 @@ pub(crate) fn print(reports: &[Report], is_json: bool) {
         return;
     }
     println!(
-        "{:<10} {:>6} {:>9} {:>7} {:>10} {:>9} {:>9} {:>9} {:>9} {:>11}",
+        "{:<16} {:>6} {:>9} {:>7} {:>10} {:>9} {:>9} {:>9} {:>9} {:>11}",
         "scenario",
         "conns",
         "requests",
@@ -52,7 +52,7 @@ pub(crate) fn print(reports: &[Report], is_json: bool) {
             .server_cpu_ms_per_request
             .map_or_else(|| "-".to_owned(), |ms| format!("{ms:.3}"));
         println!(
-            "{:<10} {:>6} {:>9} {:>7} {:>10.1} {:>9.1} {:>9.2} {:>9.2} {:>9.2} {:>11}",
+            "{:<16} {:>6} {:>9} {:>7} {:>10.1} {:>9.1} {:>9.2} {:>9.2} {:>9.2} {:>11}",
             r.scenario,
             r.concurrency,
             r.requests,

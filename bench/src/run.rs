@@ -147,7 +147,7 @@ async fn drive(
                     return Ok((worker, seen));
                 };
                 let outcome = match phase {
-                    Phase::Prepare => worker.put(number).await,
+                    Phase::Prepare => worker.prepare(number).await,
                     Phase::Load(_) => worker.request().await,
                     Phase::CleanUp => worker.delete_batch(number).await,
                 };

@@ -8,8 +8,6 @@ pub(crate) const KEYS_PER_DELETE: u64 = 100;
 
 /// The size of the aws CLI's parts.
 pub(crate) const PART_BYTES: usize = 8 * MIB;
-/// Parts of one upload that are sent at once.
-pub(crate) const PARTS_AT_ONCE: usize = 4;
 pub(crate) const RANGE_BYTES: usize = 64 * KIB;
 
 /// What a request of a scenario is.
@@ -19,6 +17,8 @@ pub(crate) enum Kind {
     /// A whole multipart upload.
     Parts,
     Get,
+    /// A HEAD, and then the whole object in ranges of [`PART_BYTES`].
+    Download,
     /// A GET of [`RANGE_BYTES`] from anywhere in an object.
     Range,
     Head,
@@ -30,16 +30,37 @@ pub(crate) enum Kind {
     Mixed,
 }
 
+/// The program that a scenario imitates.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Client {
+    Plain,
+    /// MinIO's client without TLS, which signs each 64 KiB of an upload.
+    Signing,
+    /// The aws CLI, which sends a CRC32 with each part. Without TLS, it also signs the part's SHA-256.
+    AwsCli,
+}
+
+impl Client {
+    /// The parts or ranges of one object that travel at once.
+    pub(crate) fn parts_at_once(self) -> usize {
+        match self {
+            Self::Plain | Self::Signing => 4,
+            Self::AwsCli => 10,
+        }
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Scenario {
     pub(crate) name: &'static str,
     pub(crate) kind: Kind,
+    pub(crate) client: Client,
     pub(crate) size_bytes: usize,
     /// How many keys it uses in turn.
     pub(crate) keys: u64,
 }
 
-const ALL: [Scenario; 12] = [
+const ALL: [Scenario; 20] = [
     Scenario::new("put-4k", Kind::Put, 4 * KIB, u64::MAX),
     Scenario::new("get-4k", Kind::Get, 4 * KIB, 1000),
     Scenario::new("head", Kind::Head, 4 * KIB, 1000),
@@ -52,6 +73,14 @@ const ALL: [Scenario; 12] = [
     Scenario::new("list-10k", Kind::List, 0, 10_000),
     Scenario::new("delete-100", Kind::Delete, KIB, 10_000),
     Scenario::new("mixed-64k", Kind::Mixed, 64 * KIB, 500),
+    Scenario::new("put-8m", Kind::Put, 8 * MIB, 4096),
+    Scenario::new("put-10m", Kind::Put, 10 * MIB, 4096),
+    Scenario::new("put-10m-signed", Kind::Put, 10 * MIB, 4096).by(Client::Signing),
+    Scenario::new("get-10m", Kind::Get, 10 * MIB, 25),
+    Scenario::new("mixed-10m", Kind::Mixed, 10 * MIB, 21),
+    Scenario::new("mixed-10m-signed", Kind::Mixed, 10 * MIB, 21).by(Client::Signing),
+    Scenario::new("cli-upload", Kind::Parts, 160 * MIB, 16).by(Client::AwsCli),
+    Scenario::new("cli-download", Kind::Download, 160 * MIB, 2).by(Client::AwsCli),
 ];
 
 /// The length of the number that ends a key.
@@ -62,9 +91,14 @@ impl Scenario {
         Self {
             name,
             kind,
+            client: Client::Plain,
             size_bytes,
             keys,
         }
+    }
+
+    const fn by(self, client: Client) -> Self {
+        Self { client, ..self }
     }
 
     /// How many objects have to exist before it starts.

@@ -52,6 +52,8 @@ pub struct Signed {
     pub amz_date: String,
     /// `authorization`.
     pub authorization: String,
+    /// The end of `authorization`, from which the signatures of chunks go on.
+    pub signature: String,
 }
 
 impl Signer {
@@ -146,6 +148,24 @@ impl Signer {
         Signed {
             amz_date,
             authorization,
+            signature,
+        }
+    }
+
+    /// Signs the chunks of a request whose signature is `previous`. The function takes the SHA-256 of each chunk in turn.
+    pub fn chunk_signer(
+        &mut self,
+        mut previous: String,
+        now: OffsetDateTime,
+    ) -> impl FnMut(&str) -> String {
+        self.set_time(now);
+        move |hash| {
+            let (date, scope) = (&self.amz_date, &self.scope);
+            let text = format!(
+                "AWS4-HMAC-SHA256-PAYLOAD\n{date}\n{scope}\n{previous}\n{EMPTY_PAYLOAD}\n{hash}"
+            );
+            previous = hex::encode(self.key.clone().chain_update(text).finalize().into_bytes());
+            previous.clone()
         }
     }
 }

@@ -1,8 +1,9 @@
 //! One connection's requests, each with its answer checked.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -10,13 +11,14 @@ use bytes::Bytes;
 use http::response::Parts;
 use http::{Method, StatusCode};
 use md5::{Digest as _, Md5};
+use ringfort_bench::payload::cut;
 use ringfort_bench::sign::Signer;
 
 use crate::Options;
-use crate::body::{Bodies, Checker, cut};
+use crate::body::{Bodies, Checker};
 use crate::client::{Call, Connection};
 use crate::parts;
-use crate::scenario::{KEYS_PER_DELETE, Kind, PARTS_AT_ONCE, RANGE_BYTES, Scenario};
+use crate::scenario::{KEYS_PER_DELETE, Kind, RANGE_BYTES, Scenario};
 
 const KEYS_PER_PAGE: u64 = 1000;
 
@@ -28,6 +30,8 @@ pub(crate) struct Shared {
     requests_begun: AtomicU64,
     /// No key with this number or a higher one has been written.
     keys_used: AtomicU64,
+    /// What a mixed scenario has written, and will delete.
+    written: Mutex<VecDeque<u64>>,
 }
 
 impl Shared {
@@ -38,11 +42,16 @@ impl Shared {
             bodies: Bodies::new(),
             requests_begun: AtomicU64::new(0),
             keys_used: AtomicU64::new(scenario.prepared()),
+            written: Mutex::default(),
         })
     }
 
     pub(crate) fn keys_used(&self) -> u64 {
         self.keys_used.load(Ordering::Relaxed)
+    }
+
+    fn written(&self) -> MutexGuard<'_, VecDeque<u64>> {
+        self.written.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn path(&self, number: u64) -> String {
@@ -54,12 +63,10 @@ impl Shared {
 pub(crate) struct Worker {
     shared: Arc<Shared>,
     connection: Connection,
-    /// For the parts of an upload. A connection opens when it is first used.
+    /// For the parts or ranges of an object. A connection opens when it is first used.
     more_connections: Vec<Connection>,
     /// The number of the first key of its next page.
     listed: u64,
-    /// What it has written in a mixed scenario, and will delete.
-    written: VecDeque<u64>,
 }
 
 impl Worker {
@@ -69,18 +76,18 @@ impl Worker {
         index: usize,
     ) -> Result<Self, String> {
         let endpoint = &options.endpoint[index % options.endpoint.len()];
+        let client = shared.scenario.client;
         let connection = || {
             let signer = Signer::new(&options.access_key, &options.secret_key, &options.region);
-            Connection::new(endpoint, signer, options.signed_payload)
+            Connection::new(endpoint, signer, options.signed_payload, client)
         };
         Ok(Self {
             shared: Arc::clone(shared),
             connection: connection()?,
-            more_connections: (1..PARTS_AT_ONCE)
+            more_connections: (1..client.parts_at_once())
                 .map(|_| connection())
                 .collect::<Result<_, _>>()?,
             listed: 0,
-            written: VecDeque::new(),
         })
     }
 
@@ -110,6 +117,7 @@ impl Worker {
             }
             Kind::Range => self.get_range(turn, number).await,
             Kind::Get => self.get(number).await,
+            Kind::Download => self.download(number).await,
             Kind::Head => self.plain(Method::HEAD, number).await,
             Kind::List => self.list_page().await,
             Kind::Delete => self.delete_batch(turn).await,
@@ -123,18 +131,28 @@ impl Worker {
             0..9 => return self.get(number).await,
             9..15 => return self.plain(Method::HEAD, number).await,
             15..17 => {
-                if let Some(old) = self.written.pop_front() {
+                let old = self.shared.written().pop_front();
+                if let Some(old) = old {
                     return self.plain(Method::DELETE, old).await;
                 }
             }
             _ => {}
         }
         let new = self.shared.keys_used.fetch_add(1, Ordering::Relaxed);
-        self.written.push_back(new);
-        self.put(new).await
+        let size = self.put(new).await?;
+        self.shared.written().push_back(new);
+        Ok(size)
     }
 
-    pub(crate) async fn put(&mut self, number: u64) -> Result<usize, String> {
+    /// Stores an object that the scenario needs, as its client would.
+    pub(crate) async fn prepare(&mut self, number: u64) -> Result<usize, String> {
+        match self.shared.scenario.kind {
+            Kind::Download => self.put_in_parts(number).await,
+            _ => self.put(number).await,
+        }
+    }
+
+    async fn put(&mut self, number: u64) -> Result<usize, String> {
         let (path, size) = (self.shared.path(number), self.shared.scenario.size_bytes);
         let call = Call {
             pieces: self.shared.bodies.pieces(number, size),
@@ -161,17 +179,18 @@ impl Worker {
         let start = turn.wrapping_mul(0x9e37_79b1) % (size - RANGE_BYTES) as u64;
         let start = usize::try_from(start).unwrap_or(0);
         let pieces = self.shared.bodies.pieces(number, size);
-        let mut checker = Checker::new(cut(&pieces, start..start + RANGE_BYTES));
-        let range = format!("bytes={start}-{}", start + RANGE_BYTES - 1);
-        let call = Call {
-            headers: &[("range", &range)],
-            ..Call::new(Method::GET, &path)
-        };
-        succeed(&mut self.connection, call, Some(&mut checker)).await?;
-        if !checker.is_complete() {
-            return Err(format!("GET {path}, {range}: not the bytes that were put"));
-        }
+        let range = start..start + RANGE_BYTES;
+        get_range(&mut self.connection, &path, &pieces, range).await?;
         Ok(RANGE_BYTES)
+    }
+
+    async fn download(&mut self, number: u64) -> Result<usize, String> {
+        let (path, size) = (self.shared.path(number), self.shared.scenario.size_bytes);
+        let pieces = self.shared.bodies.pieces(number, size);
+        self.plain(Method::HEAD, number).await?;
+        let connections = std::iter::once(&mut self.connection).chain(&mut self.more_connections);
+        parts::download(connections.collect(), &path, &pieces).await?;
+        Ok(size)
     }
 
     async fn put_in_parts(&mut self, number: u64) -> Result<usize, String> {
@@ -182,6 +201,7 @@ impl Worker {
             &mut self.more_connections,
             &path,
             &pieces,
+            self.shared.scenario.client,
         )
         .await?;
         Ok(size)
@@ -244,6 +264,26 @@ impl Worker {
         }
         Ok(body.len())
     }
+}
+
+/// Gets a range of the object at `path`, and compares it with that range of its pieces.
+pub(crate) async fn get_range(
+    connection: &mut Connection,
+    path: &str,
+    pieces: &[Bytes],
+    range: Range<usize>,
+) -> Result<(), String> {
+    let header = format!("bytes={}-{}", range.start, range.end - 1);
+    let mut checker = Checker::new(cut(pieces, range));
+    let call = Call {
+        headers: &[("range", &header)],
+        ..Call::new(Method::GET, path)
+    };
+    succeed(connection, call, Some(&mut checker)).await?;
+    if !checker.is_complete() {
+        return Err(format!("GET {path}, {header}: not the bytes that were put"));
+    }
+    Ok(())
 }
 
 /// The answer, if that is a success.

@@ -30,6 +30,18 @@ def test_every_kind_of_request_succeeds_with_a_node_down():
         assert rate > 0 and cpu_ms > 0, rows[case]
 
 
+@pytest.mark.parametrize("tls, rows", [("off", ["put-10m-signed", "cli-upload"]), ("on", ["cli-download"])])
+def test_the_server_takes_the_bodies_of_the_imitated_clients(tls, rows):
+    argv = command()[:4]
+    argv[1] = COMPARE.with_name("leads.py")
+    argv += ["--ringfort", BINARY, "--layout", "one-disk", "--tls", tls, "--scale", "0.01", "--row", *rows]
+    done = subprocess.run(argv, capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
+    for line, row in zip(done.stdout.splitlines()[-len(rows) :], rows, strict=True):
+        name, cpu_ms = line.strip("| ").split(" | ")
+        assert name.startswith(row) and float(cpu_ms.replace(",", "")) > 0
+
+
 def test_a_terminated_run_leaves_nothing_behind(tmp_path):
     argv = command("--sse", BINARY, "--case", "head", "--seconds", "60")
     env = {**os.environ, "TMPDIR": str(tmp_path)}
