@@ -123,8 +123,8 @@ def builds(asked: argparse.Namespace, layout: str) -> list[Contender]:
 
 def peers(asked: argparse.Namespace, layout: str, has_tls: bool) -> list[Contender]:
     _, minio, seaweed = LAYOUTS[layout]
-    named = [Contender("minio", minio, asked.minio), Contender("seaweedfs", seaweed, None if has_tls else asked.seaweedfs)]
-    return [it for it in named if it.binary]
+    named = [("minio", minio, asked.minio), ("seaweedfs", seaweed, None if has_tls else asked.seaweedfs)]
+    return [Contender(name, kind, binary) for name, kind, binary in named if binary]
 
 
 def batches(names: list[str]) -> Iterator[list[str]]:
@@ -193,9 +193,9 @@ def print_tables(asked: argparse.Namespace, results: Results) -> None:
     figures = {key: medians(rounds) for key, rounds in results.items()}
     columns = [(layout, it) for layout in asked.layout for it in builds(asked, layout)]
     compare.heading("Best peer's CPU to ours (MiB/s; the fastest peer's)", *(f"{layout}: {it.name}" for layout, it in columns))
-    for case in asked.cases:
-        others = {layout: [figures[*case, it] for it in peers(asked, layout, case[1])] for layout in asked.layout}
-        compare.row(label(*case), *(lead(figures[*case, it], others[layout]) for layout, it in columns))
+    for name, has_tls in asked.cases:
+        others = {layout: [figures[name, has_tls, it] for it in peers(asked, layout, has_tls)] for layout in asked.layout}
+        compare.row(label(name, has_tls), *(lead(figures[name, has_tls, it], others[layout]) for layout, it in columns))
 
     columns = [(layout, it) for layout in asked.layout for it in builds(asked, layout) + peers(asked, layout, False)]
     compare.heading("CPU ms per GiB", *(f"{layout}: {it.name}" for layout, it in columns))

@@ -37,7 +37,7 @@ class Cost(NamedTuple):
     objects_per_second: float
 
 
-def link(source: servers.Server, copy: servers.Server, mc: str) -> None:
+def link(source: servers.Peer, copy: servers.Peer, mc: str) -> None:
     """Has `source` replicate its bucket to `copy`."""
     keys = copy.keys
     if isinstance(source, servers.OneDisk):
@@ -57,7 +57,7 @@ def listed(s3: Any) -> dict[str, str]:
     return {it["Key"]: it["ETag"] for page in pages for it in page.get("Contents", [])}
 
 
-def measure(asked: argparse.Namespace, kind: type[servers.Server], name: str, binary: str) -> Cost:
+def measure(asked: argparse.Namespace, kind: type[servers.Peer], name: str, binary: str) -> Cost:
     sides = [kind(name, binary), kind(name, binary)]
     with contextlib.ExitStack() as stack:
         for side in sides:
@@ -67,7 +67,7 @@ def measure(asked: argparse.Namespace, kind: type[servers.Server], name: str, bi
         for s3 in clients:
             s3.create_bucket(Bucket=BUCKET)
             s3.put_bucket_versioning(Bucket=BUCKET, VersioningConfiguration={"Status": "Enabled"})
-        link(*sides, asked.mc)
+        link(sides[0], sides[1], asked.mc)
 
         os.sync()
         before, began = [side.cpu_seconds() for side in sides], time.monotonic()
@@ -75,8 +75,8 @@ def measure(asked: argparse.Namespace, kind: type[servers.Server], name: str, bi
         if not compare.run_load(asked.load, sides[0], "put-8m", *options):
             sys.exit(1)
         wait_until(lambda: len(listed(copy)) == asked.objects, "every replica", 600, 0.5)
-        used_ms = [(side.cpu_seconds() - first) * 1000 / asked.objects for side, first in zip(sides, before, strict=True)]
-        cost = Cost(*used_ms, asked.objects / (time.monotonic() - began))
+        sender_ms, receiver_ms = [(side.cpu_seconds() - first) * 1000 / asked.objects for side, first in zip(sides, before, strict=True)]
+        cost = Cost(sender_ms, receiver_ms, asked.objects / (time.monotonic() - began))
 
         for key, etag in listed(source).items():
             if hashlib.md5(copy.get_object(Bucket=BUCKET, Key=key)["Body"].read()).hexdigest() != etag.strip('"'):
@@ -98,7 +98,8 @@ def main() -> None:
         signal.signal(each, compare.leave)
     servers.Minio.host = asked.minio_host
 
-    contenders = [(servers.OneDisk, name or "ringfort", binary) for name, _, binary in (it.rpartition("=") for it in asked.ringfort)]
+    builds = (it.rpartition("=") for it in asked.ringfort)
+    contenders: list[tuple[type[servers.Peer], str, str]] = [(servers.OneDisk, name or "ringfort", binary) for name, _, binary in builds]
     contenders += [(servers.MinioOneDisk, "minio", asked.minio)] if asked.minio else []
     rounds = [[measure(asked, *it) for it in contenders] for _ in range(asked.rounds)]
     costs = [Cost(*map(statistics.median, zip(*own, strict=True))) for own in zip(*rounds, strict=True)]

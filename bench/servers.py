@@ -50,6 +50,8 @@ def status_of(url: str) -> int | None:
 class Server:
     """`endpoint`, `keys`, all its `processes`, and those of them that store data: `nodes`."""
 
+    endpoint: str
+    keys: Keys
     is_peer = True
     processes = nodes = ()
     # The erasure code: its data and parity fragments, with a storage process for each.
@@ -59,6 +61,9 @@ class Server:
 
     def __init__(self, name, target):
         self.name, self.target = name, target
+
+    def stop(self) -> None:
+        """Ends its processes, and deletes its folders."""
 
     def cpu_seconds(self) -> float:
         return float(sum(process.cpu_seconds() for process in self.running))
@@ -96,9 +101,6 @@ class Endpoint(Server):
             self.keys = Keys(os.environ["AWS_ACCESS_KEY_ID"], os.environ["AWS_SECRET_ACCESS_KEY"])
         except KeyError as missing:
             sys.exit(f"set {missing.args[0]} for {self.endpoint}")
-
-    def stop(self):
-        pass
 
 
 class Ringfort(Server):
@@ -173,6 +175,7 @@ class CodedNode(ServingNode):
 
 
 class Peer(Server):
+    folder: Path
     keys = Keys("compare", "compare-secret")
 
     def start(self):
