@@ -23,6 +23,8 @@ pub(crate) struct Condition {
     /// In lower case.
     pub(crate) key: String,
     pub(crate) values: Vec<Template>,
+    /// Those values that are ranges of addresses. If the operator tests addresses, all are.
+    pub(crate) networks: Vec<Network>,
 }
 
 /// An operator, with the prefix and suffix of its name.
@@ -223,6 +225,10 @@ impl Condition {
         ignores_case: bool,
         context: &Context,
     ) -> Option<bool> {
+        if test == Test::Address {
+            let is_inside = |address| self.networks.iter().any(|it| it.contains(address));
+            return Some(given.parse().is_ok_and(is_inside));
+        }
         let respelled = respell(&self.key, given, context);
         let spellings = || std::iter::once(given).chain(respelled.as_deref());
         let fits = |given: &str, wanted: &[Part]| {
@@ -282,11 +288,11 @@ impl Test {
         match self {
             Self::Like => return matches(wanted, given),
             Self::Arn => return matches_arn(wanted, given),
+            Self::Text => return wanted.iter().filter_map(Part::as_char).eq(given.chars()),
             _ => {}
         }
         let wanted: String = wanted.iter().filter_map(Part::as_char).collect();
         match self {
-            Self::Text => given == wanted,
             Self::TextInAnyCase => given.to_lowercase() == wanted.to_lowercase(),
             Self::Number(order) => order.holds(number(given), number(&wanted)),
             Self::Date(order) => order.holds(date(given), date(&wanted)),
@@ -295,11 +301,7 @@ impl Test {
                 let wanted = BASE64_STANDARD.decode(&wanted);
                 wanted.is_ok_and(|bytes| bytes == given.as_bytes())
             }
-            Self::Address => {
-                let pair = given.parse().ok().zip(wanted.parse::<Network>().ok());
-                pair.is_some_and(|(address, network)| network.contains(address))
-            }
-            Self::Like | Self::Arn => false,
+            Self::Like | Self::Arn | Self::Text | Self::Address => false,
         }
     }
 }

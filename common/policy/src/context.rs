@@ -84,10 +84,6 @@ impl Context {
         self.unknown.extend(keys);
     }
 
-    pub(crate) fn has_unknown(&self) -> bool {
-        !self.unknown.is_empty() || self.has_token
-    }
-
     pub(crate) fn is_unknown(&self, key: &str) -> bool {
         self.unknown.contains(&key) || self.is_claim(key) && !self.values.contains_key(key)
     }

@@ -39,11 +39,23 @@ impl Part {
             Self::Variable { .. } => None,
         }
     }
+
+    fn fits(&self, character: char) -> bool {
+        match self {
+            Self::Char(wanted) => *wanted == character,
+            Self::One => true,
+            Self::Many | Self::Variable { .. } => false,
+        }
+    }
 }
 
 /// A string in a policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Template(Vec<Part>);
+pub(crate) struct Template {
+    parts: Vec<Part>,
+    /// The names of the variables among the parts, so that no request has to search for them.
+    variables: Vec<String>,
+}
 
 impl Template {
     /// Parses a string. `has_variables`: the policy's version supports them. `has_wildcards`: `*` and `?` are wildcards.
@@ -56,13 +68,18 @@ impl Template {
         has_wildcards: bool,
     ) -> Result<Self, String> {
         let mut parts = Vec::with_capacity(text.len());
+        let mut variables = Vec::new();
         let mut rest = text;
         while let Some(character) = rest.chars().next() {
             if has_variables && let Some(begun) = rest.strip_prefix("${") {
                 let Some((inner, behind)) = begun.split_once('}') else {
                     return Err("a variable is missing its closing '}'".to_owned());
                 };
-                parts.push(variable(inner)?);
+                let part = variable(inner)?;
+                if let Part::Variable { name, .. } = &part {
+                    variables.push(name.clone());
+                }
+                parts.push(part);
                 rest = behind;
                 continue;
             }
@@ -73,34 +90,31 @@ impl Template {
             });
             rest = &rest[character.len_utf8()..];
         }
-        let variables = parts
-            .iter()
-            .filter(|part| matches!(part, Part::Variable { .. }));
-        match variables.count() > VARIABLES_MAX {
+        match variables.len() > VARIABLES_MAX {
             true => Err(format!(
                 "a string can have at most {VARIABLES_MAX} variables"
             )),
-            false => Ok(Self(parts)),
+            false => Ok(Self { parts, variables }),
         }
     }
 
     pub(crate) fn parts(&self) -> &[Part] {
-        &self.0
+        &self.parts
     }
 
     /// Whether it is the same for every request, and has no wildcards.
     pub(crate) fn is_fixed(&self) -> bool {
-        self.0.iter().all(|part| matches!(part, Part::Char(_)))
+        self.parts.iter().all(|part| matches!(part, Part::Char(_)))
     }
 
     /// The text with the request's values for its variables; `None`: one has no value. An unknown value could be any, so it
     /// becomes `*`.
     pub(crate) fn resolve(&self, context: &Context) -> Option<Cow<'_, [Part]>> {
-        if !self.has_variables() {
-            return Some(Cow::Borrowed(&self.0));
+        if self.variables.is_empty() {
+            return Some(Cow::Borrowed(&self.parts));
         }
-        let mut resolved = Vec::with_capacity(self.0.len());
-        for part in &self.0 {
+        let mut resolved = Vec::with_capacity(self.parts.len());
+        for part in &self.parts {
             let Part::Variable { name, default } = part else {
                 resolved.push(part.clone());
                 continue;
@@ -127,23 +141,13 @@ impl Template {
 
     /// Whether a variable refers to a key with this prefix.
     pub(crate) fn asks_for(&self, prefix: &str) -> bool {
-        self.0.iter().any(|part| match part {
-            Part::Variable { name, .. } => name.starts_with(prefix),
-            _ => false,
-        })
+        self.variables.iter().any(|name| name.starts_with(prefix))
     }
 
     /// Whether a variable stands for a value that the request has, but that nobody knows.
     pub(crate) fn is_unknown(&self, context: &Context) -> bool {
-        let mut parts = self.0.iter();
-        context.has_unknown()
-            && parts
-                .any(|part| matches!(part, Part::Variable { name, .. } if context.is_unknown_variable(name)))
-    }
-
-    fn has_variables(&self) -> bool {
-        let mut parts = self.0.iter();
-        parts.any(|part| matches!(part, Part::Variable { .. }))
+        let mut names = self.variables.iter();
+        names.any(|name| context.is_unknown_variable(name))
     }
 }
 
@@ -190,35 +194,37 @@ pub fn matches_wildcards(pattern: &str, text: &str) -> bool {
 
 /// Whether the whole text matches. Variables must already be resolved.
 pub(crate) fn matches(pattern: &[Part], text: &str) -> bool {
-    let text: Vec<char> = text.chars().collect();
-    let mut pieces = pattern.split(|part| *part == Part::Many);
-    let first = pieces.next().unwrap_or_default();
-    let Some(last) = pieces.next_back() else {
-        return first.len() == text.len() && fits(first, &text);
-    };
-    let Some(inner) = text.len().checked_sub(first.len() + last.len()) else {
-        return false;
-    };
-    let (begin, rest) = text.split_at(first.len());
-    let (mut rest, end) = rest.split_at(inner);
-    if !fits(first, begin) || !fits(last, end) {
-        return false;
-    }
-    for piece in pieces {
-        match end_of_first(piece, rest) {
-            Some(end) => rest = &rest[end..],
-            None => return false,
+    // Most patterns fail at one of their ends, or have a single `*`. They need no copy of the text.
+    let mut parts = pattern.iter();
+    let mut rest = text.chars();
+    loop {
+        match parts.next() {
+            None => return rest.next().is_none(),
+            Some(Part::Many) => break,
+            Some(part) if rest.next().is_some_and(|it| part.fits(it)) => {}
+            Some(_) => return false,
         }
     }
-    true
+    loop {
+        match parts.next_back() {
+            None => return true,
+            Some(Part::Many) => break,
+            Some(part) if rest.next_back().is_some_and(|it| part.fits(it)) => {}
+            Some(_) => return false,
+        }
+    }
+
+    let inner: Vec<char> = rest.collect();
+    let mut pieces = parts.as_slice().split(|part| *part == Part::Many);
+    let behind = pieces.try_fold(&inner[..], |rest, piece| {
+        Some(&rest[end_of_first(piece, rest)?..])
+    });
+    behind.is_some()
 }
 
 fn fits(piece: &[Part], text: &[char]) -> bool {
     let mut pairs = piece.iter().zip(text);
-    pairs.all(|(part, character)| match part {
-        Part::Char(wanted) => wanted == character,
-        part => *part == Part::One,
-    })
+    pairs.all(|(part, character)| part.fits(*character))
 }
 
 /// Where the first occurrence of the piece ends. Bit i of the state says that the piece's first i + 1 characters end here
@@ -346,7 +352,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn the_fast_way_finds_what_the_obvious_one_does(pattern in "[ab*?]{0,9}", text in "[ab]{0,10}") {
+        fn the_fast_way_finds_what_the_obvious_one_does(pattern in "[aä*?]{0,9}", text in "[aä]{0,10}") {
             let template = Template::parse(&pattern, true, true).unwrap();
             let characters: Vec<char> = text.chars().collect();
             assert_eq!(matches(template.parts(), &text), slowly(template.parts(), &characters));

@@ -126,10 +126,14 @@ impl Policy {
     #[must_use]
     pub fn judge(&self, request: &Request<'_>) -> Verdict {
         let mut allowed: Option<(Grant, usize)> = None;
+        let action = request.action.to_ascii_lowercase();
         for (index, statement) in self.statements.iter().enumerate() {
-            let Ok(grant) = statement.test(request) else {
+            let Ok(grant) = statement.covers(request, &action) else {
                 continue;
             };
+            if statement.false_condition(request.context).is_some() {
+                continue;
+            }
             match statement.effect {
                 Effect::Deny => return Verdict::Denied(index),
                 Effect::Allow if allowed.is_none_or(|(best, _)| grant > best) => {
@@ -161,10 +165,18 @@ impl Statement {
     /// # Errors
     /// Why it does not apply.
     pub fn test(&self, request: &Request<'_>) -> Result<Grant, Mismatch> {
+        let grant = self.covers(request, &request.action.to_ascii_lowercase())?;
+        match self.false_condition(request.context) {
+            None => Ok(grant),
+            Some(condition) => Err(Mismatch::Condition(condition.to_string())),
+        }
+    }
+
+    /// Tests everything but the conditions. `action` is the request's, in lower case.
+    fn covers(&self, request: &Request<'_>, action: &str) -> Result<Grant, Mismatch> {
         let grant = self.principals.grant(request.caller, self.effect);
         let grant = grant.ok_or(Mismatch::Principal)?;
-        let action = request.action.to_ascii_lowercase();
-        if !self.actions.include(&action, request.context, self.effect) {
+        if !self.actions.include(action, request.context, self.effect) {
             return Err(Mismatch::Action);
         }
         if !self
@@ -173,11 +185,12 @@ impl Statement {
         {
             return Err(Mismatch::Resource);
         }
+        Ok(grant)
+    }
+
+    fn false_condition(&self, context: &Context) -> Option<&Condition> {
         let mut conditions = self.conditions.iter();
-        match conditions.find(|condition| !condition.holds(request.context, self.effect)) {
-            None => Ok(grant),
-            Some(condition) => Err(Mismatch::Condition(condition.to_string())),
-        }
+        conditions.find(|condition| !condition.holds(context, self.effect))
     }
 
     /// The unknown condition keys that decide whether it applies. Keys are in lookup form: lower case, but for the name of a tag.

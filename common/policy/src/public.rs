@@ -50,7 +50,9 @@ fn names_somebody(condition: &Condition) -> bool {
     };
     let mut values = condition.values.iter();
     match test {
-        Test::Address if condition.key == "aws:sourceip" => values.all(is_narrow),
+        Test::Address if condition.key == "aws:sourceip" => {
+            condition.networks.iter().all(is_narrow)
+        }
         Test::Text | Test::TextInAnyCase | Test::Like | Test::Arn => {
             NAMING.contains(&condition.key.as_str())
                 && values.all(|value| value.is_fixed() && !is_anonymous(&condition.key, value))
@@ -66,10 +68,6 @@ fn is_anonymous(key: &str, value: &Template) -> bool {
 }
 
 /// A range that is half the internet excludes nobody.
-fn is_narrow(range: &Template) -> bool {
-    let text = range.text(&Context::default());
-    let network = text.and_then(|text| text.parse().ok());
-    network.is_some_and(|Network(range)| {
-        range.prefix_len() >= if range.addr().is_ipv4() { 8 } else { 32 }
-    })
+fn is_narrow(Network(range): &Network) -> bool {
+    range.prefix_len() >= if range.addr().is_ipv4() { 8 } else { 32 }
 }

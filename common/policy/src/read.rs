@@ -1,7 +1,7 @@
 //! Parses a document into a policy. Anything not understood is refused: an ignored rule would be a false promise.
 
 use crate::condition::{Condition, Operator};
-use crate::context::folded;
+use crate::context::{Context, folded};
 use crate::diagnostics::{Diagnostics, inapplicable_conditions, ineffective_denial, open_trust};
 use crate::json::{Data, Member, PolicyError, Value, Wrong, parse};
 use crate::names::{
@@ -353,11 +353,14 @@ impl Reader<'_> {
                     let message = format!("S3 has no condition key {:?}", key.name);
                     return Err(Wrong::new(key.at, message));
                 }
+                let values = self.each(&key.value, |at, text| self.value(found, at, text))?;
+                let network = |it: &Template| it.text(&Context::default())?.parse().ok();
                 conditions.push(Condition {
                     operator: found,
                     name: operator.name.clone(),
                     key: name,
-                    values: self.each(&key.value, |at, text| self.value(found, at, text))?,
+                    networks: values.iter().filter_map(network).collect(),
+                    values,
                 });
             }
         }
