@@ -9,6 +9,7 @@ use std::num::NonZeroU64;
 use std::os::fd::{AsRawFd as _, BorrowedFd};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
+use std::time::Duration;
 
 /// Gives an empty file its length, and reserves its blocks if the file system can.
 pub fn preallocate(file: &File, len_bytes: u64) -> io::Result<()> {
@@ -60,6 +61,14 @@ pub fn is_rotational(devices: &Path, device: u64) -> bool {
         let flag = devices.join(format!("{major}:{minor}/{queue}/rotational"));
         std::fs::read_to_string(flag).is_ok_and(|text| text.trim() == "1")
     })
+}
+
+/// How long this thread has so far waited for a processor while it could run. Zero if the kernel does not say.
+#[allow(clippy::disallowed_methods, reason = "only real disks ask")]
+pub fn time_in_run_queue() -> Duration {
+    let figures = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
+    let waited_ns = figures.split(' ').nth(1).and_then(|it| it.parse().ok());
+    Duration::from_nanos(waited_ns.unwrap_or(0))
 }
 
 /// Opens a file for aligned writes that bypass the page cache.

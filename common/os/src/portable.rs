@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind::Unsupported};
 use std::os::fd::BorrowedFd;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
+use std::time::Duration;
 
 /// Gives an empty file its length. It reserves no blocks.
 pub fn preallocate(file: &File, len_bytes: u64) -> io::Result<()> {
@@ -35,6 +36,11 @@ pub fn prefetch(_file: &File, _offset: u64, _len: u64) -> io::Result<()> {
 /// Always `false`: the kind of device is unknown.
 pub fn is_rotational(_devices: &Path, _device: u64) -> bool {
     false
+}
+
+/// Always zero: waits for a processor are unknown.
+pub fn time_in_run_queue() -> Duration {
+    Duration::ZERO
 }
 
 /// Always fails: all writes go through the page cache.

@@ -19,6 +19,7 @@ macro_rules! contract {
             sync_file_system(file).unwrap();
             drop(prefetch(file, 4096, 1 << 20));
             assert!(!is_rotational(named.path(), 0));
+            assert!(time_in_run_queue() <= time_in_run_queue());
             drop(open_direct(named.path()));
             drop(allocate(file, 8192, 8192));
             assert_eq!(file.metadata().unwrap().len(), 8192);

@@ -10,8 +10,10 @@ use super::types::EngineError;
 use crate::disk::os::PROBE_FILE;
 use crate::disk::watchdog::DiskCondition::{ReadsHang, WritesHang};
 use crate::disk::{is_transient, sync_failed};
+use ringfort_os::time_in_run_queue;
 use std::io::{self, IoSlice};
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 /// After this many ticks without progress, the first requests that wait for the disk have timed out.
 const STALLED_TICKS: u64 = 5;
@@ -108,7 +110,7 @@ impl Engine {
     }
 
     /// Refills the reserve, refreshes the free space, and checks that the disk's files are there. If `writes` is set, also writes a block, which shows
-    /// whether an idle disk hangs.
+    /// whether an idle disk hangs, and whether a disk that claims to spin really does.
     pub async fn probe(&self, writes: bool) -> Result<(), EngineError> {
         self.on_a_thread(move |inner| {
             let store = &inner.store;
@@ -134,16 +136,28 @@ impl Engine {
             let why = error.map(|it| format!("{what} is missing or unreadable: {it}"));
             store.watchdog.set_missing(why);
 
-            if writes && is_there {
-                store.write_probe()?;
+            match writes && is_there {
+                true if store.does_seek() => store.syncs.test(|pause| store.time_probe(pause)),
+                true => store.write_probe(),
+                false => Ok(()),
             }
-            Ok(())
         })
         .await
     }
 }
 
 impl Store {
+    /// Returns how long the device takes for a probe after `pause`. On a busy machine, a thread then waits milliseconds for a
+    /// processor, which would pass for a seek.
+    fn time_probe(&self, pause: Duration) -> Result<Duration, EngineError> {
+        std::thread::sleep(pause);
+        let began = tokio::time::Instant::now();
+        let queued_before = time_in_run_queue();
+        self.write_probe()?;
+        let queued = time_in_run_queue().saturating_sub(queued_before);
+        Ok(began.elapsed().saturating_sub(queued))
+    }
+
     /// Writes and syncs one block of the probe file. A failure is handled like that of any other write, so it may make the disk
     /// refuse all further writes.
     fn write_probe(&self) -> Result<(), EngineError> {

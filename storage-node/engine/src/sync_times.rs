@@ -5,7 +5,7 @@
 
 use ringfort_wire::locks::Mutex;
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -23,6 +23,8 @@ const QUICK: Duration = Duration::from_millis(2);
 const QUICK_IN_A_ROW: u32 = 12;
 /// A commit of this size may be slow because of its transfer alone, so it does not end a run of quick syncs.
 const BULK_BYTES: u64 = 256 << 10;
+/// The pause before each sync of a test grows by this much. At a steady pace, each might find a platter at the same lucky angle.
+const PAUSE_STEP: Duration = Duration::from_micros(350);
 
 /// How long the syncs of the last ten seconds took.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -40,6 +42,7 @@ pub struct SyncTimes {
 pub struct SyncLog {
     recent: Mutex<VecDeque<(Instant, Duration)>>,
     quick_in_a_row: AtomicU32,
+    has_passed_test: AtomicBool,
 }
 
 impl SyncLog {
@@ -57,9 +60,24 @@ impl SyncLog {
         syncs.push_back((ended, took));
     }
 
+    /// Tests for a run of quick syncs. `sync` pauses as it is told, syncs a small write, and returns how long the device took. The
+    /// first slow sync ends the test, so a spinning disk pays for one.
+    pub(crate) fn test<E>(
+        &self,
+        mut sync: impl FnMut(Duration) -> Result<Duration, E>,
+    ) -> Result<(), E> {
+        for number in 0..QUICK_IN_A_ROW {
+            if sync(PAUSE_STEP * number)? >= QUICK {
+                return Ok(());
+            }
+        }
+        self.has_passed_test.store(true, Relaxed);
+        Ok(())
+    }
+
     /// Whether the disk has ever had a run of syncs that were too fast for a spinning disk.
     pub(crate) fn rules_out_seeks(&self) -> bool {
-        self.quick_in_a_row.load(Relaxed) >= QUICK_IN_A_ROW
+        self.has_passed_test.load(Relaxed) || self.quick_in_a_row.load(Relaxed) >= QUICK_IN_A_ROW
     }
 
     pub fn times(&self, now: Instant) -> SyncTimes {
@@ -134,6 +152,38 @@ mod tests {
             log.note(Instant::now(), Duration::from_millis(1), 512);
         }
         assert!(log.rules_out_seeks());
+    }
+
+    /// Tests a disk whose syncs take `took_us(pause)`. Returns the verdict, and the number of syncs.
+    fn tested(log: &SyncLog, took_us: impl Fn(u128) -> u128) -> (bool, u32) {
+        let mut syncs = 0;
+        let sync = |pause: Duration| {
+            syncs += 1;
+            u64::try_from(took_us(pause.as_micros())).map(Duration::from_micros)
+        };
+        assert_eq!(log.test(sync), Ok(()));
+        (log.rules_out_seeks(), syncs)
+    }
+
+    /// Large uploads alone never produce a quick sync, so a virtual disk used to count as spinning for as long as they lasted.
+    #[test]
+    fn a_test_clears_a_disk_whose_commits_are_all_slow() {
+        let log = SyncLog::default();
+        assert_eq!(tested(&log, |_| 300), (true, QUICK_IN_A_ROW));
+        log.note(Instant::now(), Duration::from_millis(50), 16 << 20);
+        log.note(Instant::now(), Duration::from_millis(4), 512);
+        assert!(log.rules_out_seeks());
+    }
+
+    #[test]
+    fn a_spinning_disk_fails_the_test_however_long_the_thread_waits_for_a_processor() {
+        assert_eq!(tested(&SyncLog::default(), |_| 8_333), (false, 1));
+        for rotation_us in [4_000, 6_000, 8_333, 11_111] {
+            for delay_us in (0..rotation_us).step_by(50) {
+                let until_sector = |pause_us| rotation_us - (delay_us + pause_us) % rotation_us;
+                assert!(!tested(&SyncLog::default(), until_sector).0, "{delay_us}");
+            }
+        }
     }
 
     #[test]

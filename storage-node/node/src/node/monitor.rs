@@ -16,6 +16,8 @@ const PROBE_EVERY: Duration = Duration::from_secs(2);
 /// While a disk is idle, every Nth probe also writes to it. Together with the `hung_after` timeout, that detects a hung disk
 /// within a minute.
 const IDLE_PROBES: u32 = 7;
+/// A disk that claims to spin gets this many chances to show otherwise before clients load it. Many virtual disks only claim to.
+const FIRST_PROBES: u32 = 3;
 
 impl Node {
     /// Watches the disks until `shutdown` turns true. Run it once, in its own task.
@@ -49,6 +51,19 @@ impl Node {
 
     async fn probe(&self, slot: &Slot) {
         let disk = self.inner.disks.when_open(slot).await;
+        let probe = async |writes| {
+            if let Err(error) = disk.engine().probe(writes).await {
+                // The debug level is enough: if a disk accepts no writes, is full or is missing, its status already says so.
+                tracing::debug!(%error, disk = %disk.id(), "cannot probe a disk");
+                report::error(format_args!("{}: {error}", disk.label()));
+            }
+        };
+        for _ in 0..FIRST_PROBES {
+            if disk.engine().does_seek() {
+                probe(true).await;
+            }
+        }
+
         let mut commits = 0;
         let mut idle = 0;
         loop {
@@ -61,11 +76,7 @@ impl Node {
                 0
             };
             let writes = idle == IDLE_PROBES && !disk.engine().is_resting();
-            if let Err(error) = disk.engine().probe(writes).await {
-                // The debug level is enough: if a disk accepts no writes, is full or is missing, its status already says so.
-                tracing::debug!(%error, disk = %disk.id(), "cannot probe a disk");
-                report::error(format_args!("{}: {error}", disk.label()));
-            }
+            probe(writes).await;
             report::pass_finished();
         }
     }
