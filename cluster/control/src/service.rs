@@ -115,8 +115,8 @@ impl ControlService {
     /// Whether the certificate of another process is revoked.
     fn is_revoked(&self, id: NodeId) -> bool {
         self.control.as_ref().is_some_and(|control| {
-            let layout = control.layouts.current();
-            layout.is_some_and(|it| it.revoked.contains(&id)) && id != control.acceptor.node()
+            let layout = || control.layouts.current();
+            id != control.acceptor.node() && layout().is_some_and(|it| it.revoked.contains(&id))
         })
     }
 

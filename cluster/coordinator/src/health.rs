@@ -5,7 +5,7 @@
 use super::{BucketRef, Coordinator, ReadError};
 use crate::readiness::{Outage, Readiness, TrafficGate};
 use crate::view::{ClusterView, Place};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use ringfort_jobs::report;
 use ringfort_ring::capacity::{self, MemberState, PartitionCounts, is_standard};
 use ringfort_ring::id::{DiskId, NodeId, PartitionId, Shard};
@@ -15,10 +15,13 @@ use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::error::CallError;
 use ringfort_wire::link::Pulse;
+use ringfort_wire::locks::RwLock;
 use ringfort_wire::message::{ClusterHealth, ClusterHealthRequest, NodeCondition, PingReply};
 use ringfort_wire::task::boxed;
+use ringfort_wire::timeline::micros;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -36,8 +39,9 @@ const ASK_SLOW_EVERY: u64 = 10;
 
 pub(super) struct Health {
     began: Instant,
-    heard: Mutex<BTreeMap<NodeId, Instant>>,
-    failed: Mutex<HashMap<NodeId, Instant>>,
+    /// When each node last answered, in microseconds since `began`.
+    heard: RwLock<BTreeMap<NodeId, AtomicU64>>,
+    failed: RwLock<HashMap<NodeId, Instant>>,
     /// Disks with slow syncs, as last reported by the control nodes.
     slow: RwLock<HashSet<DiskId>>,
     /// The disks that were late to respond to a request that other replicas had already answered, and when that last happened.
@@ -47,7 +51,7 @@ pub(super) struct Health {
     /// Disks that could not list their rows, and when.
     unlisted: Mutex<HashMap<DiskId, Instant>>,
     readiness: Mutex<Option<Readiness>>,
-    counted: Mutex<Option<CachedCounts>>,
+    counted: RwLock<Option<CachedCounts>>,
     gate: Mutex<TrafficGate>,
     /// Each node's last answer to a ping.
     pings: Mutex<HashMap<NodeId, PingReply>>,
@@ -64,14 +68,14 @@ impl Default for Health {
     fn default() -> Self {
         Self {
             began: Instant::now(),
-            heard: Mutex::default(),
-            failed: Mutex::default(),
+            heard: RwLock::default(),
+            failed: RwLock::default(),
             slow: RwLock::default(),
             late: RwLock::default(),
             full: Mutex::default(),
             unlisted: Mutex::default(),
             readiness: Mutex::default(),
-            counted: Mutex::default(),
+            counted: RwLock::default(),
             gate: Mutex::default(),
             pings: Mutex::default(),
         }
@@ -83,14 +87,17 @@ impl Health {
     pub(super) fn note<T>(&self, node: NodeId, reply: &Result<T, CallError>) {
         match reply {
             Ok(_) | Err(CallError::Refused(_)) => {
-                self.heard.lock().insert(node, Instant::now());
-                let mut failed = self.failed.lock();
-                if !failed.is_empty() {
-                    failed.remove(&node);
+                let now_us = micros(self.began.elapsed());
+                let renew = |heard: &AtomicU64| heard.store(now_us, Relaxed);
+                if self.heard.read().get(&node).map(renew).is_none() {
+                    renew(self.heard.write().entry(node).or_default());
+                }
+                if self.failed.read().contains_key(&node) {
+                    self.failed.write().remove(&node);
                 }
             }
             Err(CallError::Unreachable(_) | CallError::TimedOut) => {
-                self.failed.lock().insert(node, Instant::now());
+                self.failed.write().insert(node, Instant::now());
             }
         }
     }
@@ -144,15 +151,14 @@ impl Health {
 
     /// Counts the partitions by state. Reuses the last result if nothing has changed.
     fn count(&self, view: &Arc<ClusterView>, serving: &HashSet<DiskId>) -> PartitionCounts {
-        let mut counted = self.counted.lock();
-        if let Some(known) = counted.as_ref()
+        if let Some(known) = self.counted.read().as_ref()
             && Arc::ptr_eq(&known.view, view)
             && known.serving == *serving
         {
             return known.counts;
         }
         let counts = count_partitions(&view.layout, serving);
-        *counted = Some(CachedCounts {
+        *self.counted.write() = Some(CachedCounts {
             view: Arc::clone(view),
             serving: serving.clone(),
             counts,
@@ -187,13 +193,13 @@ impl Health {
 
     /// Whether a disk was serving at the last round of pings. Returns `None` before the first round.
     fn was_serving(&self, disk: DiskId) -> Option<bool> {
-        let counted = self.counted.lock();
+        let counted = self.counted.read();
         counted.as_ref().map(|known| known.serving.contains(&disk))
     }
 
     /// Whether the node failed to answer a moment ago.
     pub(super) fn is_suspect(&self, node: NodeId) -> bool {
-        let failed = self.failed.lock();
+        let failed = self.failed.read();
         failed.get(&node).is_some_and(|at| at.elapsed() < SUSPECT)
     }
 }
@@ -214,10 +220,10 @@ impl Coordinator {
             return Vec::new();
         };
         let health = &self.inner.health;
-        let heard = health.heard.lock();
+        let heard = health.heard.read();
         let silent_ms = |node: NodeId| {
-            let since = heard.get(&node).copied().unwrap_or(health.began);
-            u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX)
+            let since_us = heard.get(&node).map_or(0, |at| at.load(Relaxed));
+            micros(health.began.elapsed()).saturating_sub(since_us) / 1_000
         };
         let nodes = layout.nodes.iter();
         nodes.map(|node| (node.id, silent_ms(node.id))).collect()
@@ -506,6 +512,8 @@ mod tests {
         assert!(!health.is_asked_last(replica(2), node));
         health.note::<()>(node, &Err(CallError::TimedOut));
         assert!(health.is_asked_last(replica(2), node));
+        health.note(node, &Ok(()));
+        assert!(!health.is_asked_last(replica(2), node));
     }
 
     #[test]

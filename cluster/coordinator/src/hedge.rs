@@ -1,7 +1,7 @@
 //! Hedged reads: ask one replica, and another if the first fails or takes much longer than usual.
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use parking_lot::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::MutexGuard;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -13,10 +13,27 @@ const DELAY_MAX: Duration = Duration::from_secs(2);
 /// The least time that a replica gets for a small call, before another replica is asked too.
 pub(super) const PATIENCE_MIN: Duration = Duration::from_millis(20);
 
+/// A moving average of durations, in nanoseconds. Of two updates at the same moment, one may be lost, which an estimate can bear.
+#[derive(Default)]
+struct Average(AtomicU64);
+
+impl Average {
+    fn get(&self) -> Duration {
+        Duration::from_nanos(self.0.load(Relaxed))
+    }
+
+    /// Moves the average by 1/`weight` of the way to `took`.
+    fn add(&self, took: Duration, weight: u32) {
+        let next = (self.get() * (weight - 1) + took) / weight;
+        let next_ns = u64::try_from(next.as_nanos()).unwrap_or(u64::MAX);
+        self.0.store(next_ns, Relaxed);
+    }
+}
+
 /// An estimate of how long small calls take when they miss the node's cache. The estimate rises quickly and falls slowly, because
 /// a plain average would be dominated by cache hits.
 #[derive(Default)]
-pub(super) struct TailLatency(Mutex<Duration>);
+pub(super) struct TailLatency(Average);
 
 impl TailLatency {
     /// Records how long a call took.
@@ -24,14 +41,12 @@ impl TailLatency {
     /// Record only calls whose answers were used. Otherwise one slow replica would raise the estimate, and make all reads wait
     /// longer.
     pub(super) fn note(&self, took: Duration) {
-        let mut tail = self.0.lock();
-        let weight: u32 = if took > *tail { 2 } else { 32 };
-        *tail = (*tail * (weight - 1) + took) / weight;
+        self.0.add(took, if took > self.0.get() { 2 } else { 32 });
     }
 
     /// How long to wait for an answer before another replica is asked.
     pub(super) fn patience(&self) -> Duration {
-        (*self.0.lock() * 3).clamp(PATIENCE_MIN, DELAY_MAX)
+        (self.0.get() * 3).clamp(PATIENCE_MIN, DELAY_MAX)
     }
 }
 
@@ -40,7 +55,7 @@ impl TailLatency {
 #[derive(Default)]
 pub(super) struct Hedge {
     /// The moving average of the time that successful requests took.
-    usual: Mutex<Duration>,
+    usual: Average,
     /// Lets only one read at a time ask a second replica because of a congested network link.
     ///
     /// If only one link is slow, the second replica responds quickly, and the lock is soon free for the next read. If all links
@@ -50,12 +65,11 @@ pub(super) struct Hedge {
 
 impl Hedge {
     fn delay(&self) -> Duration {
-        (*self.usual.lock() * 4).clamp(DELAY_MIN, DELAY_MAX)
+        (self.usual.get() * 4).clamp(DELAY_MIN, DELAY_MAX)
     }
 
     pub(super) fn note_success(&self, took: Duration) {
-        let mut usual = self.usual.lock();
-        *usual = (*usual * 7 + took) / 8;
+        self.usual.add(took, 8);
     }
 
     /// Asks the replicas one after another, and moves on whenever a replica fails or is slow. The first success wins, and the
@@ -108,8 +122,7 @@ impl Hedge {
             sleep_until(asked_at + self.delay()).await;
         }
         while is_congested() {
-            let usual = *self.usual.lock();
-            if asked_at.elapsed() < usual * 4 {
+            if asked_at.elapsed() < self.usual.get() * 4 {
                 sleep(DELAY_MIN).await;
             } else if let Ok(permit) = timeout(DELAY_MIN, self.duplicate.lock()).await {
                 return Some(permit);

@@ -1,8 +1,9 @@
 //! Times the calls to each disk: for the request's timeline, for metrics, and for the health report.
 
 use crate::{Coordinator, metrics};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use ringfort_ring::id::DiskId;
+use ringfort_wire::locks::RwLock;
 use ringfort_wire::message::{DiskLatency, Request};
 use ringfort_wire::timeline::{Timeline, micros};
 use std::collections::BTreeMap;

@@ -110,6 +110,7 @@ use ringfort_ring::layout::Layout;
 use ringfort_types::id::{InvocationDigest, OperationId};
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{CallError, NodeErrorCode};
+use ringfort_wire::locks::RwLock;
 use ringfort_wire::message::{
     Call, ChangeLayoutReply, ChangeLayoutRequest, GarbageStatusReply, GarbageStatusRequest,
     NodeStatusReply, NodeStatusRequest,
@@ -122,7 +123,6 @@ use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
-use view::ClusterView;
 use window::Window;
 
 /// The settings of a coordinator. [`Default`] gives the values that a real cluster runs with.
@@ -194,13 +194,14 @@ struct Inner {
     layout: watch::Receiver<Option<Arc<Layout>>>,
     /// Notified when a replica turns out to know a newer layout than ours, so that the new layout is fetched early.
     layout_wanted: Arc<Notify>,
-    view: Mutex<Option<Arc<ClusterView>>>,
+    /// The last view, and a receiver that tells without a lock whether another layout has arrived since.
+    view: RwLock<view::CachedView>,
     environment: Environment,
     /// The earliest start time that a new operation may be given.
     ///
     /// Each replica has a cutoff time, and refuses operations that started earlier. Its refusal reports the cutoff. This field
     /// holds the latest cutoff reported so far.
-    born_from: Mutex<Timestamp>,
+    born_from: RwLock<Timestamp>,
     options: CoordinatorOptions,
     queue: KeyQueue,
     load: fanout::Load,
@@ -267,10 +268,10 @@ impl Coordinator {
         Self {
             inner: Arc::new(Inner {
                 transport,
+                view: RwLock::new((None, layout.clone())),
                 layout,
                 layout_wanted: Arc::new(Notify::new()),
-                view: Mutex::new(None),
-                born_from: Mutex::default(),
+                born_from: RwLock::default(),
                 queue: KeyQueue::default(),
                 load: fanout::Load::default(),
                 health: Health::default(),
@@ -377,7 +378,7 @@ impl Coordinator {
                     .inner
                     .environment
                     .tick()
-                    .max(*self.inner.born_from.lock()),
+                    .max(*self.inner.born_from.read()),
             },
             invocation,
             bypasses_governance: false,
@@ -400,7 +401,7 @@ impl Coordinator {
     /// Using the current time would not always be enough. A clock that ran ahead may have set the cutoff in the future, and a
     /// cutoff never moves back.
     fn note_bound(&self, bound: Timestamp) {
-        let mut born_from = self.inner.born_from.lock();
+        let mut born_from = self.inner.born_from.write();
         *born_from = bound.max(*born_from);
     }
 

@@ -121,7 +121,10 @@ impl Coordinator {
         self.view().map_or(usual, |view| {
             let id = bucket.id;
             let shards = bucket.shard_count;
-            let mut limits = view.inline_limits.lock();
+            if let Some(limit) = view.inline_limits.read().get(&(id.0, shards)) {
+                return *limit;
+            }
+            let mut limits = view.inline_limits.write();
             if limits.len() >= CACHED_LIMITS_MAX {
                 limits.clear();
             }

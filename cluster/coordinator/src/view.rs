@@ -1,7 +1,6 @@
 //! The layout as requests use it: which replicas hold a row or chunk, and on which node each is.
 
 use super::{BucketRef, Coordinator, DiskShares, WriteError};
-use parking_lot::Mutex;
 use ringfort_ring::id::{DiskId, Epoch, NodeId, PartitionId, Shard};
 use ringfort_ring::layout::Layout;
 use ringfort_ring::placement;
@@ -9,15 +8,22 @@ use ringfort_ring::quorum::{QuorumRule, Replica};
 use ringfort_ring::slots::Slots;
 use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey};
 use ringfort_types::manifest::{BodyOwner, ChunkOwner};
+use ringfort_wire::locks::RwLock;
 use ringfort_wire::message::ReadRequest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// The bounds of one wait for a newer layout.
 const LAYOUT_WAIT_MIN: Duration = Duration::from_millis(4);
 pub(super) const LAYOUT_WAIT_MAX: Duration = Duration::from_millis(500);
+
+pub(super) type CachedView = (
+    Option<Arc<ClusterView>>,
+    watch::Receiver<Option<Arc<Layout>>>,
+);
 
 /// One version of the layout, with the lookup tables that requests need.
 pub(super) struct ClusterView {
@@ -28,7 +34,7 @@ pub(super) struct ClusterView {
     shares: OnceLock<DiskShares>,
     /// Caches each bucket's size limit for inline bodies, by bucket id and shard count. Computing a limit is slow, because it
     /// locates every shard.
-    pub(super) inline_limits: Mutex<BTreeMap<([u8; 16], u16), usize>>,
+    pub(super) inline_limits: RwLock<BTreeMap<([u8; 16], u16), usize>>,
     first_used: Instant,
 }
 
@@ -89,7 +95,7 @@ impl ClusterView {
             node_of_disk,
             neighbours,
             shares: OnceLock::new(),
-            inline_limits: Mutex::default(),
+            inline_limits: RwLock::default(),
             first_used: Instant::now(),
         }
     }
@@ -169,8 +175,17 @@ impl Coordinator {
 
     /// Returns the newest layout with its lookup tables, or `None` until the cluster has formed.
     pub(super) fn view(&self) -> Option<Arc<ClusterView>> {
-        let layout = self.inner.layout.borrow().clone()?;
-        let mut cached = self.inner.view.lock();
+        if let (Some(view), layouts) = &*self.inner.view.read()
+            && matches!(layouts.has_changed(), Ok(false))
+        {
+            return Some(view.clone());
+        }
+
+        let (cached, layouts) = &mut *self.inner.view.write();
+        let Some(layout) = layouts.borrow_and_update().clone() else {
+            *cached = None;
+            return None;
+        };
         if let Some(view) = cached.as_ref()
             && view.layout.version == layout.version
             && view.layout.era == layout.era

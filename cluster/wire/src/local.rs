@@ -2,9 +2,9 @@
 //! and others are not.
 
 use crate::error::CallError;
+use crate::locks::RwLock;
 use crate::message::{Request, Response};
 use crate::transport::{BoxFuture, Done, Lane, Peer, Service, Transport};
-use parking_lot::RwLock;
 use ringfort_ring::id::NodeId;
 use ringfort_types::id::Payload;
 use std::collections::BTreeMap;

@@ -1,12 +1,15 @@
-//! The locks of `parking_lot`, for crates that use disks. They add one check to those of [`disk_waits`](crate::disk_waits).
+//! Locks for crates that use disks, and for state that every request reads. They add one check to those of
+//! [`disk_waits`](crate::disk_waits).
 //!
 //! A lock may be taken by async workers, or held while a thread waits for a disk, but never both. In tests, each lock remembers
 //! which of the two has happened to it. So a test fails even if the two happen minutes apart, and nothing ever has to wait.
 
 use crate::disk_waits::{count_wait, is_async_worker, waits};
+use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
 use parking_lot::WaitTimeoutResult;
 use ringfort_ring::invariant;
 use std::ops::{Deref, DerefMut};
+use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
@@ -69,7 +72,7 @@ pub struct Guard<'a, G> {
 /// Holds a [`Mutex`].
 pub type MutexGuard<'a, T> = Guard<'a, parking_lot::MutexGuard<'a, T>>;
 /// Holds a [`RwLock`] for reading.
-pub type RwLockReadGuard<'a, T> = Guard<'a, parking_lot::RwLockReadGuard<'a, T>>;
+pub type RwLockReadGuard<'a, T> = Guard<'a, ShardedLockReadGuard<'a, T>>;
 
 impl<G: Deref> Deref for Guard<'_, G> {
     type Target = G::Target;
@@ -126,26 +129,31 @@ impl<T> Mutex<T> {
     }
 }
 
-/// A checked [`parking_lot::RwLock`]. Reading counts like writing, because a queued writer makes one reader wait for another.
+/// A lock for state that is read far more often than written. Threads read through different shards, so that they do not fight
+/// over one cache line. A writer takes all eight shards, and the lock needs 1 KiB. As in `parking_lot`, a panic poisons nothing.
+///
+/// For the check, reading counts like writing, because a queued writer makes one reader wait for another.
 #[derive(Debug, Default)]
-pub struct RwLock<T>(parking_lot::RwLock<T>, History);
+pub struct RwLock<T>(ShardedLock<T>, History);
 
 #[allow(missing_docs, reason = "as in parking_lot")]
 impl<T> RwLock<T> {
     pub fn new(value: T) -> Self {
-        Self(parking_lot::RwLock::new(value), History::default())
+        Self(ShardedLock::new(value), History::default())
     }
 
     pub fn read(&self) -> RwLockReadGuard<'_, T> {
-        self.1.wait_for(|| self.0.read())
+        self.1
+            .wait_for(|| self.0.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    pub fn write(&self) -> Guard<'_, parking_lot::RwLockWriteGuard<'_, T>> {
-        self.1.wait_for(|| self.0.write())
+    pub fn write(&self) -> Guard<'_, ShardedLockWriteGuard<'_, T>> {
+        self.1
+            .wait_for(|| self.0.write().unwrap_or_else(PoisonError::into_inner))
     }
 
     pub fn get_mut(&mut self) -> &mut T {
-        self.0.get_mut()
+        self.0.get_mut().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -219,6 +227,19 @@ mod tests {
             }
         });
         task.await.is_ok()
+    }
+
+    #[test]
+    fn a_writer_that_panics_leaves_the_lock_usable() {
+        let lock = RwLock::new(1);
+        let write = || {
+            let mut value = lock.write();
+            *value = 2;
+            panic!("in a writer");
+        };
+        std::thread::scope(|scope| assert!(scope.spawn(write).join().is_err()));
+        *lock.write() += 1;
+        assert_eq!(*lock.read(), 3);
     }
 
     #[tokio::test]

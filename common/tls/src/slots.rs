@@ -7,11 +7,15 @@
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
 use tokio::sync::Notify;
 
 /// The slots of a listener.
 pub struct Slots {
+    /// Locked when a connection opens, authenticates or closes, but not for each request.
     table: Mutex<Table>,
+    /// A logical clock: only the order of events matters here.
+    clock: AtomicU64,
     freed: Notify,
 }
 
@@ -19,7 +23,7 @@ pub struct Slots {
 pub struct Slot {
     slots: Arc<Slots>,
     number: u64,
-    taken: Arc<Notify>,
+    holder: Arc<Holder>,
 }
 
 /// A request in progress: its connection is not idle.
@@ -27,18 +31,18 @@ pub struct Busy(Arc<Slot>);
 
 struct Table {
     slots_max: usize,
-    /// A logical clock: only the order of events matters here.
-    clock: u64,
     /// In order of arrival.
-    holders: BTreeMap<u64, Holder>,
+    holders: BTreeMap<u64, Arc<Holder>>,
     strangers: usize,
 }
 
+#[derive(Default)]
 struct Holder {
-    is_known: bool,
-    under_way: usize,
-    idle_since: u64,
-    taken: Arc<Notify>,
+    /// Changes only while the table is locked.
+    is_known: AtomicBool,
+    under_way: AtomicUsize,
+    idle_since: AtomicU64,
+    taken: Notify,
 }
 
 impl Slots {
@@ -48,10 +52,10 @@ impl Slots {
         Arc::new(Self {
             table: Mutex::new(Table {
                 slots_max,
-                clock: 0,
                 holders: BTreeMap::new(),
                 strangers: 0,
             }),
+            clock: AtomicU64::new(0),
             freed: Notify::new(),
         })
     }
@@ -59,27 +63,21 @@ impl Slots {
     /// A slot for a stranger. Waits only while known clients are busy on all slots. One caller at a time.
     pub async fn take(self: &Arc<Self>) -> Arc<Slot> {
         loop {
-            let taken = self.table.lock().take();
-            if let Some((number, taken)) = taken {
+            let number = self.tick();
+            let holder = self.table.lock().take(number);
+            if let Some(holder) = holder {
                 return Arc::new(Slot {
                     slots: Arc::clone(self),
                     number,
-                    taken,
+                    holder,
                 });
             }
             self.freed.notified().await;
         }
     }
 
-    fn change(&self, number: u64, change: impl FnOnce(&mut Holder, u64)) {
-        let mut table = self.table.lock();
-        table.clock += 1;
-        let now = table.clock;
-        if let Some(holder) = table.holders.get_mut(&number) {
-            change(holder, now);
-        }
-        drop(table);
-        self.freed.notify_one();
+    fn tick(&self) -> u64 {
+        self.clock.fetch_add(1, SeqCst)
     }
 }
 
@@ -92,11 +90,11 @@ impl Slot {
 
     /// Records that the client has proved that it holds a key.
     pub fn prove(&self) {
+        if self.holder.is_known() {
+            return;
+        }
         let mut table = self.slots.table.lock();
-        if let Some(holder) = table.holders.get_mut(&self.number)
-            && !holder.is_known
-        {
-            holder.is_known = true;
+        if table.holders.contains_key(&self.number) && !self.holder.is_known.swap(true, SeqCst) {
             table.strangers -= 1;
         }
     }
@@ -104,23 +102,22 @@ impl Slot {
     /// Marks a request as in progress until the result is dropped.
     #[must_use]
     pub fn busy(self: &Arc<Self>) -> Busy {
-        self.slots
-            .change(self.number, |holder, _| holder.under_way += 1);
+        self.holder.under_way.fetch_add(1, SeqCst);
         Busy(Arc::clone(self))
     }
 
     /// Returns when another connection has taken the slot: this one is over.
     pub async fn taken(&self) {
-        self.taken.notified().await;
+        self.holder.taken.notified().await;
     }
 }
 
 impl Drop for Busy {
     fn drop(&mut self) {
-        self.0.slots.change(self.0.number, |holder, now| {
-            holder.under_way -= 1;
-            holder.idle_since = now;
-        });
+        let Slot { slots, holder, .. } = &*self.0;
+        holder.idle_since.store(slots.tick(), SeqCst);
+        holder.under_way.fetch_sub(1, SeqCst);
+        slots.freed.notify_one();
     }
 }
 
@@ -131,40 +128,40 @@ impl Drop for Slot {
     }
 }
 
+impl Holder {
+    fn is_known(&self) -> bool {
+        self.is_known.load(SeqCst)
+    }
+}
+
 impl Table {
     /// Takes a free slot or evicts a connection; `None`: none can be evicted.
-    fn take(&mut self) -> Option<(u64, Arc<Notify>)> {
+    fn take(&mut self, now: u64) -> Option<Arc<Holder>> {
         if self.holders.len() >= self.slots_max {
             let number = self.pick_victim()?;
             let holder = self.remove(number)?;
             // The notification is kept if it is not waiting yet.
             holder.taken.notify_one();
         }
-        self.clock += 1;
-        let taken = Arc::new(Notify::new());
         self.strangers += 1;
-        self.holders.insert(
-            self.clock,
-            Holder {
-                is_known: false,
-                under_way: 0,
-                idle_since: self.clock,
-                taken: Arc::clone(&taken),
-            },
-        );
-        Some((self.clock, taken))
+        let holder = Arc::new(Holder {
+            idle_since: now.into(),
+            ..Holder::default()
+        });
+        self.holders.insert(now, Arc::clone(&holder));
+        Some(holder)
     }
 
     fn pick_victim(&self) -> Option<u64> {
         let stranger = || {
-            let mut strangers = self.holders.iter().filter(|(_, it)| !it.is_known);
+            let mut strangers = self.holders.iter().filter(|(_, it)| !it.is_known());
             strangers.next().map(|(number, _)| *number)
         };
         let idle = || {
             self.holders
                 .iter()
-                .filter(|(_, it)| it.is_known && it.under_way == 0)
-                .min_by_key(|(_, it)| it.idle_since)
+                .filter(|(_, it)| it.is_known() && it.under_way.load(SeqCst) == 0)
+                .min_by_key(|(_, it)| it.idle_since.load(SeqCst))
                 .map(|(number, _)| *number)
         };
         match self.strangers > self.slots_max / 8 {
@@ -173,9 +170,9 @@ impl Table {
         }
     }
 
-    fn remove(&mut self, number: u64) -> Option<Holder> {
+    fn remove(&mut self, number: u64) -> Option<Arc<Holder>> {
         let holder = self.holders.remove(&number)?;
-        if !holder.is_known {
+        if !holder.is_known() {
             self.strangers -= 1;
         }
         Some(holder)
@@ -241,6 +238,19 @@ mod tests {
         drop(busy);
         let _late = late.await;
         assert_eq!(gone(&known).len(), 1);
+    }
+
+    #[tokio::test]
+    async fn a_known_clients_request_does_not_lock_the_table() {
+        let slots = Slots::new(1);
+        let slot = slots.take().await;
+        slot.prove();
+        let table = slots.table.lock();
+        let busy = slot.busy();
+        slot.prove();
+        assert_eq!(table.pick_victim(), None);
+        drop(busy);
+        assert_eq!(table.pick_victim(), Some(slot.number));
     }
 
     #[tokio::test]

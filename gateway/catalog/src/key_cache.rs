@@ -5,8 +5,8 @@
 //! machine must not wake up with old rights. Missing keys are not cached.
 
 use crate::model::key::AccessKey;
-use parking_lot::{Mutex, MutexGuard};
 use ringfort_ring::ballot::Ballot;
+use ringfort_wire::locks::{RwLock, RwLockReadGuard};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +18,8 @@ pub(super) const HOLDS_FOR: Duration = Duration::from_secs(1);
 
 /// A cache that nobody has asked for this long is idle, and may expire.
 const IDLE_AFTER: Duration = Duration::from_secs(5);
+/// How exactly the time of the last use is kept. Renewing it makes all other requests wait.
+const ASKED_STEP: Duration = Duration::from_millis(100);
 
 /// The cache is cleared when it reaches this many keys.
 const KEYS_MAX: usize = 50_000;
@@ -43,7 +45,7 @@ pub struct CacheGeneration(u64);
 
 #[derive(Default)]
 pub(super) struct KeyCache {
-    inner: Mutex<Inner>,
+    inner: RwLock<Inner>,
     /// Notified when an idle cache is asked.
     pub(super) wanted: Notify,
 }
@@ -80,9 +82,15 @@ impl KeyCache {
         CacheGeneration(inner.turn) == turn && inner.looked.is_some_and(is_looked_after)
     }
 
-    fn ask(&self, now: ClockReading) -> MutexGuard<'_, Inner> {
-        let mut inner = self.inner.lock();
-        inner.asked = Some(now.steady);
+    fn ask(&self, now: ClockReading) -> RwLockReadGuard<'_, Inner> {
+        let inner = self.inner.read();
+        let is_recent = |at| now.steady < at + ASKED_STEP;
+        if !inner.is_idle && inner.asked.is_some_and(is_recent) {
+            return inner;
+        }
+        drop(inner);
+        self.inner.write().asked = Some(now.steady);
+        let inner = self.inner.read();
         if inner.is_idle {
             self.wanted.notify_one();
         }
@@ -91,25 +99,25 @@ impl KeyCache {
 
     /// Leaves the cache to expire if nobody uses it, and returns whether that is so.
     pub(super) fn rest_if_unused(&self, now: Instant) -> bool {
-        let mut inner = self.inner.lock();
+        let mut inner = self.inner.write();
         inner.is_idle = inner.asked.is_none_or(|at| now >= at + IDLE_AFTER);
         inner.is_idle
     }
 
     /// Whether the key is in an idle cache, so that a check of the epoch may make it valid again.
     pub(super) fn is_dormant(&self, id: &str) -> bool {
-        let inner = self.inner.lock();
+        let inner = self.inner.read();
         inner.is_idle && inner.keys.contains_key(id)
     }
 
     /// Changes whenever the cache starts over.
     pub(super) fn subscribe(&self) -> watch::Receiver<()> {
-        self.inner.lock().cleared.subscribe()
+        self.inner.read().cleared.subscribe()
     }
 
     /// Records that a successful check, started at `began`, saw the epoch register in this state.
     pub(super) fn looked(&self, began: ClockReading, epoch: Option<Ballot>) {
-        let mut inner = self.inner.lock();
+        let mut inner = self.inner.write();
         if inner.looked.is_none_or(|(_, seen)| seen != epoch) {
             inner.start_over();
         }
@@ -119,13 +127,13 @@ impl KeyCache {
 
     /// Take this before reading a key that will be cached.
     pub(super) fn turn(&self) -> CacheGeneration {
-        CacheGeneration(self.inner.lock().turn)
+        CacheGeneration(self.inner.read().turn)
     }
 
     /// Caches a key that was read after `turn` was taken, unless the epoch has been seen to change since: the key may have been
     /// read before that change.
     pub(super) fn keep(&self, turn: CacheGeneration, key: &Arc<AccessKey>) {
-        let mut inner = self.inner.lock();
+        let mut inner = self.inner.write();
         if inner.met.len() >= KEYS_MAX && !inner.met.contains(&key.id) {
             inner.met.clear();
         }
@@ -141,17 +149,17 @@ impl KeyCache {
 
     /// Whether a key with this id existed when it was last looked up.
     pub(super) fn has_met(&self, id: &str) -> bool {
-        self.inner.lock().met.contains(id)
+        self.inner.read().met.contains(id)
     }
 
     /// Records that the key with this id no longer exists.
     pub(super) fn forget(&self, id: &str) {
-        self.inner.lock().met.remove(id);
+        self.inner.write().met.remove(id);
     }
 
     /// Drops all cached keys, after this gateway has changed a key itself.
     pub(super) fn start_over(&self) {
-        self.inner.lock().start_over();
+        self.inner.write().start_over();
     }
 }
 
@@ -223,6 +231,17 @@ mod tests {
         assert!(is_wanted() && cache.is_dormant("AK"));
         cache.looked(later, epoch(1));
         assert!(cache.get("AK", later).is_some() && !is_wanted());
+    }
+
+    #[test]
+    fn a_cache_in_steady_use_is_never_idle() {
+        let start = Instant::now();
+        let cache = filled(start);
+        for ms in (0..20_000).step_by(30) {
+            let now = moment(start, ms, ms);
+            cache.get("AK", now);
+            assert!(!cache.rest_if_unused(now.steady + IDLE_AFTER - ASKED_STEP));
+        }
     }
 
     #[test]

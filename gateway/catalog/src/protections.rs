@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use ringfort_jobs::report;
 use ringfort_s3::encryption::ManagedEncryption;
 use ringfort_wire::link::Pulse;
+use ringfort_wire::locks::RwLock;
 use ringfort_wire::task::boxed;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -43,7 +44,7 @@ pub(super) struct KnownProtections {
     recording: SingleFlight<Result<(), CatalogError>>,
     /// Set from before a write until the other processes have been told of it.
     is_unannounced: AtomicBool,
-    cached: Mutex<Option<(Arc<Protections>, CacheGeneration)>>,
+    cached: RwLock<Option<(Arc<Protections>, CacheGeneration)>>,
     has_read: AtomicBool,
     /// The stated region, or else the first stored one. Clients sign for it, so it does not change while the process runs.
     region: OnceLock<String>,
@@ -114,7 +115,7 @@ impl Catalog {
     /// # Errors
     /// If the record could not be read, or the process's own settings could not be recorded.
     pub async fn protections(&self) -> Result<Arc<Protections>, CatalogError> {
-        let cached = self.protections.cached.lock().clone();
+        let cached = self.protections.cached.read().clone();
         match cached.filter(|(_, turn)| self.still_holds(*turn)) {
             Some((stored, _)) => Ok(stored),
             None => self.refresh_protections().await,
@@ -130,7 +131,7 @@ impl Catalog {
         }
         let turn = self.turn();
         let stored = Arc::new(self.stored_protections().await?);
-        *known.cached.lock() = Some((Arc::clone(&stored), turn));
+        *known.cached.write() = Some((Arc::clone(&stored), turn));
         Ok(stored)
     }
 

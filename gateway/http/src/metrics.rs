@@ -4,7 +4,6 @@ use metrics::{
     Counter, Gauge, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram,
     gauge, histogram,
 };
-use parking_lot::RwLock;
 use ringfort_lifecycle::metrics::{
     LIFECYCLE_FAILED, LIFECYCLE_REMOVED, LIFECYCLE_REMOVED_BYTES, LIFECYCLE_TRANSITIONED_BYTES,
     lifecycle_removed,
@@ -12,6 +11,7 @@ use ringfort_lifecycle::metrics::{
 use ringfort_objects::metrics::{QUOTA_EXCEEDED, TIER_BYTES, TIER_ERRORS};
 use ringfort_s3::operation::Operation;
 use ringfort_tiers::metrics::{TIER_BODIES, TIER_STORED_BYTES, TIER_WAITING};
+use ringfort_wire::locks::RwLock;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -230,11 +230,11 @@ fn requests(operation: &'static str, status: u16) -> Counter {
 
 /// Caches the handles of metrics that every request updates, because looking one up by name and labels costs far more than
 /// updating it. The handles stay valid, because a process installs its recorder once, before any metric is used.
-struct MetricCache<K, S>(RwLock<BTreeMap<K, S>>);
+struct MetricCache<K, S>(LazyLock<RwLock<BTreeMap<K, S>>>);
 
 impl<K: Ord, S> MetricCache<K, S> {
     const fn new() -> Self {
-        Self(RwLock::new(BTreeMap::new()))
+        Self(LazyLock::new(RwLock::default))
     }
 
     fn with(&self, labels: K, find: impl FnOnce() -> S, count: impl FnOnce(&S)) {

@@ -64,6 +64,7 @@ mod versions;
 mod wrong_bucket;
 
 use crate::exchange::{RequestBody, RequestTask, Response, throttle};
+use crate::occupancy::RequestSlot;
 use crate::rate_limits::Throttle;
 use crate::state::Gateway;
 use admission::authorized_bucket;
@@ -95,7 +96,6 @@ use ringfort_types::labels::Tags;
 use ringfort_wire::task::boxed;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use tokio::sync::OwnedSemaphorePermit;
 
 /// A request that has been authenticated and routed to an operation.
 pub(crate) struct RequestContext {
@@ -119,7 +119,7 @@ pub(crate) struct RequestContext {
     /// The request's progress, for clients that wait for it. Only long-running operations use it.
     pub(crate) work: LazyLock<Arc<RequestTask>>,
     /// Counts the request against the limit of concurrent requests, even after its client has disconnected.
-    pub(crate) _permit: Arc<OwnedSemaphorePermit>,
+    pub(crate) _permit: Arc<RequestSlot>,
 }
 
 /// Who sent a request.
@@ -138,7 +138,7 @@ impl RequestContext {
         routed: RoutedRequest,
         sender: Requester,
         request_id: &str,
-        permit: Arc<OwnedSemaphorePermit>,
+        permit: Arc<RequestSlot>,
     ) -> Self {
         let now_ms = gateway.coordinator().environment().now_ms();
         let dialect = Dialect::of(&parts.headers);

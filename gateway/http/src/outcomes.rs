@@ -2,8 +2,10 @@
 
 use parking_lot::Mutex;
 use ringfort_wire::cause::FailureCause;
+use ringfort_wire::locks::RwLock;
 use ringfort_wire::message::{Failures, S3Report};
 use ringfort_wire::timeline::Obstacle::{self, Busy, Contention, RateLimit};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -15,6 +17,8 @@ const LASTS: Duration = Duration::from_secs(12);
 /// success, `FORGOTTEN_AFTER` applies instead.
 const CURED_AFTER: Duration = Duration::from_secs(12);
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
+/// How exactly the time of the last success is kept.
+const SUCCEEDED_STEP: Duration = Duration::from_secs(1);
 const CAUSE_MAX_CHARS: usize = 300;
 
 /// How a request has ended.
@@ -32,11 +36,11 @@ pub(crate) struct Outcome<'a> {
 /// The recent outcomes of a gateway's requests and self-tests.
 #[derive(Default)]
 pub(crate) struct Outcomes {
-    reads: Mutex<Series>,
-    pub(crate) writes: Mutex<Series>,
+    reads: RwLock<Series>,
+    pub(crate) writes: RwLock<Series>,
     /// The reads and the writes that were refused at the limit of concurrent requests. They are kept apart from other failures,
     /// because overload must never take a gateway out of the load balancer.
-    overload: [Mutex<Series>; 2],
+    overload: [RwLock<Series>; 2],
     /// The outcomes of the gateway's self-tests. A single success ends their series of failures.
     pub(crate) probes: Mutex<Series>,
     /// The reason why load balancers should avoid this gateway, or `None` if there is none.
@@ -54,19 +58,13 @@ impl Outcomes {
         // ignore 500s for unsigned requests, because anyone might find a request that triggers a bug.
         let is_excused = matches!(it.obstacle, Some(Busy | Contention | RateLimit));
         match it.status {
-            // If the lock is taken, skip counting this success rather than make the request wait.
             ..400 => {
-                if let Some(mut series) = series.try_lock() {
-                    series.succeed();
-                }
-                if let Some(mut series) = self.overload[usize::from(it.is_write)].try_lock()
-                    && series.span.is_some()
-                {
-                    series.succeed();
-                }
+                let now = Instant::now();
+                count_success(series, now);
+                count_success(&self.overload[usize::from(it.is_write)], now);
             }
-            500 if it.is_signed => series.lock().fail(it.cause, it.held),
-            503 if !is_excused => series.lock().fail(it.cause, it.held),
+            500 if it.is_signed => series.write().fail(it.cause, it.held),
+            503 if !is_excused => series.write().fail(it.cause, it.held),
             _ => {}
         }
     }
@@ -74,22 +72,35 @@ impl Outcomes {
     /// Records a request that was refused at the limit of concurrent requests.
     pub(crate) fn record_overload(&self, is_write: bool, cause: &str) {
         let series = &self.overload[usize::from(is_write)];
-        series.lock().fail(cause, Duration::ZERO);
+        series.write().fail(cause, Duration::ZERO);
     }
 
     /// Reports lasting failures. A fault of the store comes before overload, which it may well have caused.
     pub(crate) fn report(&self) -> S3Report {
         let [refused_reads, refused_writes] =
-            self.overload.each_ref().map(|it| it.lock().lasting());
+            self.overload.each_ref().map(|it| it.read().lasting());
         let probes = self.probes.lock();
-        let writes = self.writes.lock();
+        let writes = self.writes.read();
         S3Report {
             has_passed: probes.is_well(),
             has_written: writes.is_well(),
             probes: probes.lasting(),
-            reads: self.reads.lock().lasting().or(refused_reads),
+            reads: self.reads.read().lasting().or(refused_reads),
             writes: writes.lasting().or(refused_writes),
         }
+    }
+}
+
+/// Nearly always does without the write lock, for which all other requests would wait.
+fn count_success(series: &RwLock<Series>, now: Instant) {
+    let known = series.read();
+    if known.span.is_some() {
+        known.succeeded.fetch_add(1, Relaxed);
+    }
+    let is_old = |at| now >= at + SUCCEEDED_STEP;
+    if known.succeeded_at.is_none_or(is_old) {
+        drop(known);
+        series.write().succeed();
     }
 }
 
@@ -109,12 +120,13 @@ pub(crate) struct Series {
     /// requests that hang until a timeout produce only a few.
     held: Duration,
     failures: Failures,
+    /// The successes since the first failure.
+    succeeded: AtomicU64,
 }
 
 impl Series {
     pub(crate) fn succeed(&mut self) {
         self.succeeded_at = Some(Instant::now());
-        self.failures.succeeded += 1;
     }
 
     pub(crate) fn fail(&mut self, cause: &str, held: Duration) {
@@ -155,6 +167,7 @@ impl Series {
         let is_serious = self.failures.failed >= FAILURES_MIN || self.held >= LASTS / 2;
         (is_serious && last - first + self.held >= LASTS).then(|| Failures {
             since_s: (first.elapsed() + self.held).as_secs(),
+            succeeded: self.succeeded.load(Relaxed),
             ..self.failures.clone()
         })
     }

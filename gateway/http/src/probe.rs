@@ -93,7 +93,7 @@ impl Gateway {
         loop {
             let had_passed = outcomes.report().has_passed;
             {
-                let requests = outcomes.writes.lock();
+                let requests = outcomes.writes.read();
                 writes |= requests.has_failed(passed_at);
                 sends |= requests.has_any_failed(passed_at);
             }
@@ -101,7 +101,7 @@ impl Gateway {
             if let Err((step, why)) = self.probe(&port, sends, writes).await {
                 outcomes.probes.lock().fail(&why, Duration::ZERO);
                 let leaves = outcomes.report().probes.is_some()
-                    && self.requests.available_permits() > 0
+                    && self.occupancy.taken() < self.occupancy.requests_max
                     && self.can_another_serve(step).await;
                 let why = "this gateway fails its probe: run `ringfort doctor`";
                 *outcomes.unfit.lock() = leaves.then(|| why.to_owned());
@@ -151,7 +151,9 @@ impl Gateway {
             return Err("its clock is too far off to accept signatures".to_owned());
         }
         // A gateway that is merely busy frees a request permit soon. One that is stuck does not.
-        let has_place = timeout(STEP_TIMEOUT, self.requests.acquire()).await.is_ok();
+        let has_place = timeout(STEP_TIMEOUT, self.occupancy.until_free())
+            .await
+            .is_ok();
         if !has_place {
             return Err("it is at its limit of requests, and none of them ends".to_owned());
         }

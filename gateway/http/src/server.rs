@@ -198,7 +198,7 @@ impl Gateway {
         let drained = async {
             // A dropped sender also means that the process is ending.
             let _ = shutdown.wait_for(|is_over| *is_over).await;
-            self.is_draining.send_replace(true);
+            self.begin_drain();
             tokio::time::sleep(self.config().drain_delay).await;
         };
         tokio::select! {

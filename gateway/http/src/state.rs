@@ -22,8 +22,9 @@ use ringfort_s3::error::S3Error;
 use ringfort_s3::sigv4::Verifier;
 use ringfort_site::Sites;
 use ringfort_tiers::Tiers;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// A gateway: speaks S3 to clients, and coordinates quorums of storage nodes.
 pub struct Gateway {
@@ -44,9 +45,8 @@ pub struct Gateway {
     /// For the store's recorded region, once that is known.
     recorded_verifier: OnceLock<Verifier>,
     pub(crate) outcomes: Arc<Outcomes>,
-    /// Who holds the permits of `requests`.
+    /// Limits the requests in progress.
     pub(crate) occupancy: Arc<Occupancy>,
-    pub(crate) requests: Arc<Semaphore>,
     /// Limits how many clients may listen for bucket events at once. Each listener also counts towards the limit on concurrent
     /// requests.
     pub(crate) listeners: Arc<Semaphore>,
@@ -56,7 +56,7 @@ pub struct Gateway {
     tasks: Arc<TaskRegistry>,
     /// A random id of this process. Responses carry it in `x-amz-id-2`, beside the request id.
     host_id: String,
-    pub(crate) is_draining: watch::Sender<bool>,
+    is_draining: AtomicBool,
 }
 
 impl Gateway {
@@ -114,13 +114,12 @@ impl Gateway {
             recorded_verifier: OnceLock::new(),
             outcomes: Arc::default(),
             occupancy: Occupancy::new(config.requests_max),
-            requests: Arc::new(Semaphore::new(config.requests_max)),
             listeners: Arc::new(Semaphore::new(config.requests_max.div_ceil(8))),
             archives: ArchiveSlots::new(ARCHIVES_MAX),
             unverified_bodies: Semaphore::new(config.requests_max.div_ceil(2)),
             tasks: Arc::default(),
             host_id: hex::encode(id),
-            is_draining: watch::Sender::new(false),
+            is_draining: AtomicBool::new(false),
             coordinator,
             config,
         })
@@ -152,13 +151,12 @@ impl Gateway {
             recorded_verifier: OnceLock::new(),
             outcomes: Arc::clone(&self.outcomes),
             occupancy: Arc::clone(&self.occupancy),
-            requests: Arc::clone(&self.requests),
             listeners: Arc::clone(&self.listeners),
             archives: ArchiveSlots::new(0),
             unverified_bodies: Semaphore::new(0),
             tasks: Arc::clone(&self.tasks),
             host_id: self.host_id.clone(),
-            is_draining: watch::Sender::new(false),
+            is_draining: AtomicBool::new(false),
         })
     }
 
@@ -257,12 +255,12 @@ impl Gateway {
     /// Whether shutdown has begun: no new traffic should come here.
     #[must_use]
     pub fn is_draining(&self) -> bool {
-        *self.is_draining.borrow()
+        self.is_draining.load(Ordering::Relaxed)
     }
 
     /// Makes `/health/ready` answer 503 while requests are still served, so a load balancer has time to react.
     pub fn begin_drain(&self) {
-        self.is_draining.send_replace(true);
+        self.is_draining.store(true, Ordering::Relaxed);
     }
 }
 

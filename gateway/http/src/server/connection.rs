@@ -100,8 +100,7 @@ async fn serve_http<S>(
     let buffer_bytes = buffer_bytes(slot.as_ref().map_or(0, |slot| slot.open_connections()));
     let state = ConnectionState::new(token, slot);
     let load = LoadMonitor {
-        requests: Arc::clone(&gateway.requests),
-        requests_max: gateway.config().requests_max,
+        requests: Arc::clone(&gateway.occupancy),
         memory_bytes: gateway.coordinator().request_memory_bytes(),
     };
     let timeouts = Timeouts::from(gateway.config());

@@ -4,6 +4,7 @@
 use super::audit::RequestLog;
 use super::guard::ConnectionState;
 use crate::exchange::{RequestBody, Response, ResponseBody};
+use crate::occupancy::RequestSlot;
 use crate::ops;
 use crate::state::Gateway;
 use http::header::{CONTENT_TYPE, ETAG, HeaderValue, LOCATION};
@@ -26,7 +27,6 @@ use ringfort_s3::route::{RoutedRequest, bucket_of};
 use ringfort_s3::sigv4::{self, AuthRequest, FileSize, FormAuth, VerifiedRequest};
 use ringfort_s3::unsupported::refuse_unsupported_headers;
 use std::sync::Arc;
-use tokio::sync::OwnedSemaphorePermit;
 
 /// Stores the file of a form.
 ///
@@ -35,7 +35,7 @@ use tokio::sync::OwnedSemaphorePermit;
 pub(super) async fn post_object(
     gateway: &Arc<Gateway>,
     connection: &ConnectionState,
-    permit: Arc<OwnedSemaphorePermit>,
+    permit: Arc<RequestSlot>,
     mut parts: Parts,
     incoming: RequestBody,
     audit: &mut RequestLog,

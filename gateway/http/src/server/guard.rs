@@ -9,6 +9,7 @@
 
 use super::framing::{FramingError, FramingValidator};
 use crate::config::GatewayConfig;
+use crate::occupancy::Occupancy;
 use bytes::{Buf as _, BytesMut};
 use parking_lot::Mutex;
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -20,7 +21,6 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::Semaphore;
 use tokio::time::{Instant, Sleep};
 
 /// The header that marks a stand-in request. When `GuardedStream` refuses a request's head, it passes hyper such a stand-in to
@@ -121,28 +121,20 @@ impl From<&GatewayConfig> for Timeouts {
 
 /// Detects when so many requests are in flight that a slow client hurts others.
 pub(super) struct LoadMonitor {
-    /// One permit for each additional request that may start.
-    pub(super) requests: Arc<Semaphore>,
-    /// The total number of permits.
-    pub(super) requests_max: usize,
+    pub(super) requests: Arc<Occupancy>,
     /// The total memory budget for the small buffers of all requests, in bytes.
     pub(super) memory_bytes: usize,
 }
 
 impl LoadMonitor {
-    fn in_flight(&self) -> usize {
-        self.requests_max
-            .saturating_sub(self.requests.available_permits())
-    }
-
     fn is_high(&self) -> bool {
-        self.in_flight() > self.requests_max / 16
+        self.requests.taken() > self.requests.requests_max / 16
     }
 
     /// Returns how much of a body to read at once. This is a fraction of one request's share of memory, because a request holds
     /// several such reads and other buffers too.
     fn read_bytes_max(&self) -> usize {
-        let share = self.memory_bytes / self.in_flight().max(1);
+        let share = self.memory_bytes / self.requests.taken().max(1);
         let bytes = (share / 8).max(BODY_READ_BYTES_MIN);
         // Stay one byte below a power of two. hyper's buffer sizes are powers of two, and if a read fills a buffer completely,
         // hyper doubles the size of the next buffer.

@@ -49,7 +49,7 @@ impl AsRef<[u8]> for LastBytes {
 pub(super) type RequestGuards = (
     ActiveRequest,
     metrics::InFlight,
-    Option<Arc<tokio::sync::OwnedSemaphorePermit>>,
+    Option<Arc<crate::occupancy::RequestSlot>>,
 );
 
 impl OutgoingBody {

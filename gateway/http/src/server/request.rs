@@ -14,6 +14,7 @@ use super::trace::Answering;
 use super::{console, minio, query, site, website};
 use crate::exchange::{BodyProgress, RequestBody, Response, ResponseBody, catch_panic};
 use crate::metrics::{self, InFlight};
+use crate::occupancy::RequestSlot;
 use crate::ops;
 use crate::state::Gateway;
 use futures_util::FutureExt as _;
@@ -37,7 +38,6 @@ use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
@@ -141,12 +141,13 @@ async fn admit_and_log(
     } else if let Some(error) = origin_error {
         Err(error)
     } else {
-        match Arc::clone(&gateway.requests).try_acquire_owned() {
-            Ok(acquired) => {
+        match gateway.occupancy.take() {
+            Some(acquired) => {
                 let acquired = Arc::new(acquired);
                 permit = Some(Arc::clone(&acquired));
-                let free = gateway.requests.available_permits();
-                audit.occupant = gateway.occupancy.enter(free, audit.origin.address);
+                audit.occupant = gateway
+                    .occupancy
+                    .enter(&audit.request_id, audit.origin.address);
                 let request_id = audit.request_id.clone();
                 let timeline = audit.timeline.clone();
                 let handled = Box::pin(route_and_authenticate(
@@ -159,7 +160,7 @@ async fn admit_and_log(
                 ));
                 catch_panic(&request_id, timeline.scope(handled)).await
             }
-            Err(_) => {
+            None => {
                 drop(incoming);
                 audit.timeline.0.lock().obstacle = Some(Obstacle::Busy);
                 let cause = gateway.occupancy.describe();
@@ -288,7 +289,7 @@ fn plain(status: StatusCode, body: ResponseBody) -> Response {
 async fn route_and_authenticate(
     gateway: &Arc<Gateway>,
     connection: &ConnectionState,
-    permit: Arc<OwnedSemaphorePermit>,
+    permit: Arc<RequestSlot>,
     mut parts: Parts,
     incoming: RequestBody,
     audit: &mut RequestLog,

@@ -4,6 +4,7 @@
 
 use super::audit::RequestLog;
 use crate::exchange::{Response, ResponseBody, empty};
+use crate::occupancy::RequestSlot;
 use crate::ops;
 use crate::state::Gateway;
 use http::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HOST, HeaderValue, LOCATION};
@@ -22,7 +23,6 @@ use ringfort_s3::sigv4::admit_anonymous;
 use ringfort_s3::website::{Redirect, Website, WebsiteAction, WebsiteRequest};
 use ringfort_s3::xml::escape;
 use std::sync::Arc;
-use tokio::sync::OwnedSemaphorePermit;
 
 /// How many attempts a visit gets if the website's configuration keeps changing.
 const ATTEMPTS_MAX: usize = 4;
@@ -40,7 +40,7 @@ const CONDITION_AND_RANGE_HEADERS: [&str; 6] = [
 /// One visitor's request.
 struct WebsiteContext<'a> {
     gateway: &'a Arc<Gateway>,
-    permit: Arc<OwnedSemaphorePermit>,
+    permit: Arc<RequestSlot>,
     parts: Parts,
     origin: Origin,
     request_id: String,
@@ -49,7 +49,7 @@ struct WebsiteContext<'a> {
 /// Answers a request to a website. Errors are rendered as HTML pages.
 pub(super) async fn visit(
     gateway: &Arc<Gateway>,
-    permit: Arc<OwnedSemaphorePermit>,
+    permit: Arc<RequestSlot>,
     parts: Parts,
     audit: &mut RequestLog,
 ) -> Response {

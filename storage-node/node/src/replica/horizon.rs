@@ -6,7 +6,7 @@
 use ringfort_engine::{Engine, EngineError};
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::register::horizon::Horizon;
-use ringfort_wire::locks::Mutex;
+use ringfort_wire::locks::{Mutex, RwLock};
 use ringfort_wire::task::spawn_boxed;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ pub(super) struct HorizonKeeper {
 
 struct Shared {
     engine: Engine,
-    state: Mutex<Horizon>,
+    state: RwLock<Horizon>,
     /// When the horizon was last raised, or `None` if it has not been raised since startup.
     raised_at: Mutex<Option<Instant>>,
     /// Held while a new horizon (time limit on promises) is written to disk. A caller that had to wait for this lock usually
@@ -36,7 +36,7 @@ struct Shared {
 impl Shared {
     async fn record(&self, next: Timestamp) -> Result<(), EngineError> {
         self.engine.record_horizon(next).await?;
-        self.state.lock().on_recorded(next);
+        self.state.write().on_recorded(next);
         *self.raised_at.lock() = Some(Instant::now());
         Ok(())
     }
@@ -71,7 +71,7 @@ impl HorizonKeeper {
         Self {
             shared: Arc::new(Shared {
                 engine,
-                state: Mutex::new(found),
+                state: RwLock::new(found),
                 raised_at: Mutex::default(),
                 recording: Arc::default(),
             }),
@@ -79,16 +79,16 @@ impl HorizonKeeper {
     }
 
     pub(super) fn refused_up_to(&self) -> Timestamp {
-        self.shared.state.lock().refused_up_to()
+        self.shared.state.read().refused_up_to()
     }
 
     /// Returns the horizon that is recorded on disk. No ballot with a later time has been promised.
     pub(super) fn granted_up_to(&self) -> Timestamp {
-        self.shared.state.lock().recorded()
+        self.shared.state.read().recorded()
     }
 
     pub(super) fn wait_ms(&self, now_ms: u64, max_skew_ms: u64) -> u64 {
-        self.shared.state.lock().wait_ms(now_ms, max_skew_ms)
+        self.shared.state.read().wait_ms(now_ms, max_skew_ms)
     }
 
     /// Whether a ballot with the time `wanted` may be promised at once. It may if `wanted` is within the horizon, the disk's
@@ -96,7 +96,7 @@ impl HorizonKeeper {
     ///
     /// If `wanted` is close to the horizon, this also starts raising the horizon in the background.
     pub(super) fn covers(&self, wanted: Timestamp) -> bool {
-        let state = *self.shared.state.lock();
+        let state = *self.shared.state.read();
         if !state.covers(wanted) {
             return false;
         }
@@ -117,11 +117,11 @@ impl HorizonKeeper {
     /// Durably raises the horizon (time limit on promises) to at least `wanted`. The caller must have checked that `wanted` is
     /// not too far ahead of the clock.
     pub(super) async fn cover(&self, wanted: Timestamp) -> Result<(), EngineError> {
-        if self.shared.state.lock().covers(wanted) {
+        if self.shared.state.read().covers(wanted) {
             return Ok(());
         }
         let _recording = self.shared.recording.lock().await;
-        let state = *self.shared.state.lock();
+        let state = *self.shared.state.read();
         if state.covers(wanted) {
             return Ok(());
         }
@@ -132,7 +132,7 @@ impl HorizonKeeper {
     ///
     /// It can if the horizon, the disk's stored time limit on promises, is at least `wanted` and has risen within `RAISE_EVERY`.
     pub(super) fn is_up_to_date(&self, wanted: Timestamp) -> bool {
-        let is_covered = self.shared.state.lock().covers(wanted);
+        let is_covered = self.shared.state.read().covers(wanted);
         is_covered && self.shared.was_raised_recently()
     }
 

@@ -34,7 +34,7 @@ fn with_policy(text: &str) -> Bucket {
 fn get(gateway: &Arc<Gateway>, uri: &str) -> RequestContext {
     let request = http::Request::builder().uri(uri).body(()).unwrap();
     let parts = request.into_parts().0;
-    let permit = Arc::clone(&gateway.requests).try_acquire_owned().unwrap();
+    let permit = gateway.occupancy.take().unwrap();
     let routed = ParsedRequest::of(&parts, &[]).unwrap().routed;
     let sender = crate::ops::Requester {
         verified: admit_anonymous(&parts).unwrap(),

@@ -16,7 +16,7 @@ struct Connection {
     client: DuplexStream,
     guard: GuardedStream<DuplexStream>,
     state: Arc<ConnectionState>,
-    requests: Arc<Semaphore>,
+    requests: Arc<Occupancy>,
 }
 
 const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nHost: h\r\n\r\n";
@@ -24,10 +24,9 @@ const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nHost: h\r\n\r\n";
 impl Connection {
     fn new() -> Self {
         let (client, server) = duplex(1024);
-        let requests = Arc::new(Semaphore::new(REQUESTS_MAX));
+        let requests = Occupancy::new(REQUESTS_MAX);
         let load = LoadMonitor {
             requests: Arc::clone(&requests),
-            requests_max: REQUESTS_MAX,
             memory_bytes: REQUESTS_MAX << 17,
         };
         let state = ConnectionState::new(String::new(), None);
@@ -95,7 +94,7 @@ async fn row_173_in_a_crowd_an_answer_that_nobody_takes_is_cut_soon() {
     for (in_flight, expected) in [(2, TIMEOUTS.stall), (3, TIMEOUTS.crowded_stall)] {
         let mut connection = Connection::new();
         let requests = Arc::clone(&connection.requests);
-        let _held = requests.acquire_many(in_flight).await.unwrap();
+        let _held: Vec<_> = (0..in_flight).map(|_| requests.take().unwrap()).collect();
         check_about(connection.stall().await, expected);
     }
 }
