@@ -17,7 +17,7 @@ const PROBE_EVERY: Duration = Duration::from_secs(2);
 /// within a minute.
 const IDLE_PROBES: u32 = 7;
 /// A disk that claims to spin gets this many chances to show otherwise before clients load it. Many virtual disks only claim to.
-const FIRST_PROBES: u32 = 3;
+const FIRST_PROBES: u32 = 8;
 
 impl Node {
     /// Watches the disks until `shutdown` turns true. Run it once, in its own task.
