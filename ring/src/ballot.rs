@@ -53,6 +53,17 @@ impl Ballot {
         self.incarnation.0.starts_with(&Self::ASKED)
     }
 
+    /// Returns the least ballot above this one. No other process uses it, because incarnations are random.
+    #[must_use]
+    pub fn successor(self) -> Option<Self> {
+        let next = u128::from_be_bytes(self.incarnation.0).checked_add(1)?;
+        let incarnation = Incarnation(next.to_be_bytes());
+        Some(Self {
+            incarnation,
+            ..self
+        })
+    }
+
     /// Whether this is the empty register's ballot.
     #[must_use]
     pub fn is_zero(&self) -> bool {
@@ -114,6 +125,18 @@ mod tests {
         assert!(low < high && low.to_bytes() < high.to_bytes());
         assert!(low <= Ballot::last_at(low.time));
         assert_eq!(Ballot::from_bytes(low.to_bytes()), low);
+    }
+
+    #[test]
+    fn no_ballot_lies_before_the_successor() {
+        let ballot = |last: [u8; 2]| {
+            let mut bytes = [7; Ballot::BYTES];
+            bytes[Ballot::BYTES - 2..].copy_from_slice(&last);
+            Ballot::from_bytes(bytes)
+        };
+        assert_eq!(ballot([3, 4]).successor(), Some(ballot([3, 5])));
+        assert_eq!(ballot([3, 255]).successor(), Some(ballot([4, 0])));
+        assert_eq!(Ballot::last_at(Timestamp::from_ms(7)).successor(), None);
     }
 
     #[test]

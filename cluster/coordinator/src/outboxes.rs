@@ -166,6 +166,11 @@ impl Coordinator {
         key: ObjectKey,
         published: EventId,
     ) -> Result<(), WriteError> {
+        let row = RowKey::object(bucket.id, key);
+        if let Some(()) = self.clear_own_outbox(bucket, &row, published).await {
+            return Ok(());
+        }
+
         let decide = |seen: Seen<'_, KeyState>| {
             let mut state = seen.state.cloned().unwrap_or_default();
             let mut events = state.outbox();
@@ -185,7 +190,6 @@ impl Coordinator {
             is_recorded: false,
             ..self.operation(None)
         };
-        let row = RowKey::object(bucket.id, key);
         self.propose(bucket, &row, &operation, decide)
             .await
             .map(drop)

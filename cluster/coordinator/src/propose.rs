@@ -13,6 +13,7 @@ mod outcome;
 mod prepare;
 mod rows;
 mod split;
+mod successor;
 mod unresolved;
 mod value;
 
@@ -41,6 +42,7 @@ use ringfort_wire::message::PrepareReply;
 use rows::RowsFirst;
 use split::VoteSplit;
 use std::time::Duration;
+pub(crate) use successor::ChosenValues;
 use tokio::time::Instant;
 use unresolved::UnresolvedAccepts;
 

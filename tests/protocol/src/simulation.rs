@@ -15,6 +15,7 @@
 //! set, boot ids (what a wiped disk was up to is told by the oracle), bit rot, disks that fill up.
 
 mod chunks;
+mod clears;
 mod cluster;
 mod collector;
 mod copier;
@@ -32,6 +33,9 @@ mod versions;
 mod workload;
 mod world;
 
+pub use clears::Clears;
 pub use cluster::{Happened, REST};
 pub use mutation::Mutation;
-pub use run::{LIVENESS, Report, describe, describe_cluster, run, run_cluster, run_versions};
+pub use run::{
+    LIVENESS, Report, describe, describe_cluster, run, run_cluster, run_versions, run_with_clears,
+};

@@ -6,7 +6,7 @@ use crate::RegisterState;
 use crate::fanout::Answers;
 use ringfort_ring::invariant;
 use ringfort_ring::register::acceptor::{Claim, Reason};
-use ringfort_ring::register::proposer::{Step, Value};
+use ringfort_ring::register::proposer::{Outcome, Step, Value};
 use ringfort_types::id::RowKey;
 use ringfort_wire::message::{AcceptReply, AcceptRequest};
 use ringfort_wire::transport::Lane;
@@ -146,6 +146,14 @@ impl<S: RegisterState> Proposal<'_, S> {
                 Step::Retry { .. } if reached.is_locked || reached.is_full(&self.place.rule) => {
                     failed = Some(step);
                     deadline = deadline.min(Instant::now() + STRAGGLER);
+                }
+                Step::Done(Outcome::Written(ballot)) => {
+                    if matches!(&self.pending, PendingOutcome::Write { state, .. } if state.has_outbox())
+                    {
+                        let chosen = &self.coordinator.inner.chosen;
+                        chosen.note(self.row, ballot, encoded);
+                    }
+                    return step;
                 }
                 step => return step,
             }

@@ -52,9 +52,17 @@ pub trait RegisterState: Rounds + Clone + Default + Send + Sync + 'static {
     fn drops_from(&self, _snapshot: Generation, _before: &Self) -> bool {
         false
     }
+    /// Whether the value holds change events that wait to be published.
+    fn has_outbox(&self) -> bool {
+        false
+    }
 }
 
 impl RegisterState for KeyState {
+    fn has_outbox(&self) -> bool {
+        self.extensions.bytes(ExtensionTag::OUTBOX).is_some()
+    }
+
     fn placeholder(row: &ObjectKey, accepted: Ballot) -> Self {
         Self::placeholder(row, accepted)
     }

@@ -666,6 +666,9 @@ impl Gateway {
                         },
                     );
                 }
+                if let (Outcome::Written(ballot), Some(value)) = (outcome, op.sent.clone()) {
+                    self.clear_later(world, op.key, ballot, value);
+                }
                 if let (Outcome::Written(_), Some(seen)) = (outcome, content_of(op.seen.as_ref())) {
                     // What the chosen value was built on and replaced.
                     world.chunks.delete(seen.writer, op.key);
@@ -693,6 +696,22 @@ impl Gateway {
                 self.back_off(world, op);
             }
         }
+    }
+
+    /// Like a hint, a clear is an Accept to all members in the epoch of its time.
+    fn clear_later(&self, world: &mut World, key: usize, chosen: Ballot, value: Shared) {
+        let Some(ballot) = world.clears.and_then(|it| it.ballot(chosen)) else {
+            return;
+        };
+        let most_us = world.random.pick(&[2_000, 100_000, 3_000_000]);
+        let delay = world.random.below(most_us);
+        let clear = Event::Hint {
+            gateway: self.index,
+            key,
+            ballot,
+            value,
+        };
+        world.after(delay, clear);
     }
 
     fn decide(&mut self, world: &mut World, mut op: Active) {
@@ -866,10 +885,10 @@ impl Gateway {
     }
 }
 
-/// The incarnation of a gateway's life.
+/// The incarnation of a gateway's life. It is even, so that no ballot is another one's successor.
 fn incarnation(index: usize, life: u64) -> Incarnation {
     let index = u128::try_from(index).unwrap_or(0);
-    Incarnation::from_u128(u128::from(life) * 100 + index + 1)
+    Incarnation::from_u128(2 * (u128::from(life) * 100 + index + 1))
 }
 
 /// One that a gateway draws in the middle of its life: above those of all beginnings.

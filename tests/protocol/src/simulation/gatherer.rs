@@ -50,7 +50,7 @@ impl Gatherer {
             bound: Timestamp::ZERO,
             suspects: Vec::new(),
             seen: None,
-            ballots: Ballots::new(Incarnation::from_u128(99)),
+            ballots: Ballots::new(Incarnation::from_u128(198)),
             past: Ballot::ZERO,
             call: 0,
             attempts_left: 0,
@@ -216,7 +216,7 @@ impl Gatherer {
                     why: why.map(|why| why.reason),
                 };
                 // Its clock is right, and never falls back.
-                let incarnation = || Incarnation::from_u128(99);
+                let incarnation = || Incarnation::from_u128(198);
                 self.past = self.ballots.learn(world.wall_ms(0), &failed, incarnation);
                 self.prepare(world);
             }

@@ -2,6 +2,7 @@
 
 mod faults;
 
+use super::clears::Clears;
 use super::cluster::{self, Cluster, ClusterEvent, Happened};
 use super::collector::Collector;
 use super::gateway::{Finished, Gateway, Purpose};
@@ -50,6 +51,20 @@ pub fn run_cluster(seed: u64, mutation: Option<Mutation>) -> Report {
     ringfort_ring::invariant::enable();
     let (world, cluster) = cluster::build(seed, mutation);
     report(seed, Simulation::of_cluster(world, cluster))
+}
+
+/// Runs a seed in which every write is followed by a clear: of one row, or of a whole cluster.
+#[must_use]
+pub fn run_with_clears(seed: u64, clears: Clears) -> Report {
+    ringfort_ring::invariant::enable();
+    if seed.is_multiple_of(4) {
+        let (mut world, cluster) = cluster::build(seed, None);
+        world.clears = Some(clears);
+        return report(seed, Simulation::of_cluster(world, cluster));
+    }
+    let mut world = World::new(seed, None);
+    world.clears = Some(clears);
+    report(seed, Simulation::of_one_row(world))
 }
 
 /// Runs a seed with versions: of one row, or of a whole cluster.

@@ -1,6 +1,7 @@
 //! Everything that the simulated processes share: time, chance, the network, the layouts, the trace.
 
 use super::chunks::Chunks;
+use super::clears::Clears;
 use super::cluster::ClusterEvent;
 use super::message::{Answered, Caller, Process, Request, Shared};
 use super::mutation::Mutation;
@@ -113,6 +114,7 @@ pub(super) struct World {
     pub(super) random: Random,
     pub(super) settings: Settings,
     pub(super) mutation: Option<Mutation>,
+    pub(super) clears: Option<Clears>,
     /// From here on the network and the machines behave.
     pub(super) is_healed: bool,
     /// The committed rows of each partition with their epochs, the first first.
@@ -178,6 +180,7 @@ impl World {
             random,
             settings,
             mutation,
+            clears: None,
             is_healed: false,
             rows: vec![vec![(Epoch(1), first)]],
             chunks: Chunks::default(),
@@ -220,8 +223,9 @@ impl World {
 
     /// Bytes that nobody has had.
     pub(super) fn unique(&mut self) -> [u8; 10] {
+        // Even, so that it is no other ballot's successor.
         let mut unique = [0; 10];
-        unique[2..].copy_from_slice(&self.fresh_call().to_be_bytes());
+        unique[2..].copy_from_slice(&(2 * self.fresh_call()).to_be_bytes());
         unique
     }
 

@@ -81,6 +81,22 @@ fn a_paused_publisher_does_not_reorder_a_key() {
 }
 
 #[test]
+fn a_writer_clears_its_own_outbox_without_a_prepare() {
+    on_store(Versioning::Enabled, async |store| {
+        store.stop_gateways();
+        let writer = Writer::new(&store.cluster, 5);
+        let deleted = writer.delete("k").await.unwrap();
+        writer.hold(|it| matches!(it, Request::Prepare(_)) && !is_for_log(it));
+        let mut expected = store.state("k").await;
+        assert_eq!(expected.outbox().len(), 1);
+        expected.set_outbox(&Vec::new());
+        pass_ms(500).await;
+        assert_eq!(store.state("k").await, expected);
+        assert_eq!(store.log().await, [deleted]);
+    });
+}
+
+#[test]
 fn a_late_clear_keeps_newer_events_and_the_records_of_retries() {
     on_store(Versioning::Enabled, async |store| {
         store.stop_gateways();
@@ -89,7 +105,7 @@ fn a_late_clear_keeps_newer_events_and_the_records_of_retries() {
             Writer::new(&store.cluster, 6),
         );
         late.delete("k").await.unwrap();
-        late.hold(|it| matches!(it, Request::Prepare(_)) && !is_for_log(it));
+        late.hold(|it| matches!(it, Request::Prepare(_) | Request::Accept(_)) && !is_for_log(it));
         pass_ms(500).await;
         silent.hold(is_for_log);
         silent.delete("k").await.unwrap();
