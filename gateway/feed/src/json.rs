@@ -85,9 +85,10 @@ pub fn s3_record(
                 "ownerIdentity": { "principalId": bucket.owner },
                 "arn": format!("arn:aws:s3:::{bucket_name}"),
             },
-            "object": object,
         },
     });
+    // `json!` would copy it.
+    record["s3"]["object"] = object;
     if let EventKind::RestoreCompleted {
         expires_ms: Some(expires_ms),
         class: Some(class),
@@ -121,7 +122,7 @@ pub fn minio_record(
         (Cause::Lifecycle, _) => "Internal: [ILM-Expiry]",
         _ => "",
     };
-    json!({
+    let mut record = json!({
         "eventVersion": "2.0",
         "eventSource": "minio:s3",
         "awsRegion": bucket.region,
@@ -139,10 +140,11 @@ pub fn minio_record(
             "s3SchemaVersion": "1.0",
             "configurationId": "Config",
             "bucket": { "name": bucket_name, "ownerIdentity": identity, "arn": format!("arn:aws:s3:::{bucket_name}") },
-            "object": minio_object(found, head),
         },
         "source": { "host": source.address, "port": "", "userAgent": agent },
-    })
+    });
+    record["s3"]["object"] = minio_object(found, head);
+    record
 }
 
 /// MinIO encodes slashes too, and leaves out a size of 0 and the null version's id.

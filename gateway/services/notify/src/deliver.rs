@@ -48,7 +48,11 @@ impl Notifier {
     async fn notify(&self, delivery: Delivery<'_>, target: &str) -> Result<(), String> {
         let Delivery { bucket, events, .. } = delivery;
         // The target's definition decides the dialect, and is not read for events that no rule could select.
-        let is_idle = |dialect| select(bucket, target, events, |_| dialect).is_empty();
+        let is_idle = |dialect| {
+            select(bucket, target, events, move |_| dialect)
+                .next()
+                .is_none()
+        };
         if is_idle(Dialect::Aws) && is_idle(Dialect::Minio) {
             return Ok(());
         }
@@ -57,9 +61,8 @@ impl Notifier {
         let selected = select(bucket, target, events, |rule| client.dialect_of(rule));
         let subscription = (bucket.reference.id, target.to_owned());
         let earlier = self.progress.0.remove(&subscription).map(|(_, ids)| ids);
-        let (mut arrived, pending): (Vec<_>, Vec<_>) = selected
-            .into_iter()
-            .partition(|it| earlier.as_ref().is_some_and(|ids| ids.contains(&it.id)));
+        let (mut arrived, pending): (Vec<_>, Vec<_>) =
+            selected.partition(|it| earlier.as_ref().is_some_and(|ids| ids.contains(&it.id)));
         let queue = (self.send(&client.target, bucket, &pending, earlier.is_some())).await;
         let Some((place, why)) = queue.first_failure() else {
             return Ok(());

@@ -29,14 +29,14 @@ pub(crate) struct SelectedEvent<'a> {
 /// The events for one target, in their order. The first rule that selects an event decides its message.
 pub(crate) fn select<'a>(
     bucket: &'a Bucket,
-    target: &str,
+    target: &'a str,
     events: &'a [KeyEvent],
     dialect_of: impl Fn(&NotificationRule) -> Dialect,
-) -> Vec<SelectedEvent<'a>> {
+) -> impl Iterator<Item = SelectedEvent<'a>> {
     let all_rules = bucket.notifications.rules.iter();
     let rules = all_rules.filter(|rule| rule.target() == target);
     let rules: Vec<_> = rules.map(|rule| (rule, dialect_of(rule))).collect();
-    let selected = events.iter().enumerate().filter_map(|(index, event)| {
+    events.iter().enumerate().filter_map(move |(index, event)| {
         // Skip changes that the paired site has made here, because that site has already sent notifications for them.
         if event.event.source.principal == ringfort_catalog::SITE_KEY_ID {
             return None;
@@ -51,8 +51,7 @@ pub(crate) fn select<'a>(
                 dialect,
             })
         })
-    });
-    selected.collect()
+    })
 }
 
 /// It includes the target, because two targets may lead to one stream, which drops messages with the same id.
@@ -80,19 +79,22 @@ impl Notifier {
         };
         let (head, bucket_name) = (head.as_deref(), bucket.name.as_str());
         let key = format!("{bucket_name}/{}", event.key.as_str());
-        let (body, headers) = match selected.dialect {
+        let (mut body, record, headers) = match selected.dialect {
             Dialect::Aws => {
                 let record = s3_record(bucket, selected.rule_id, event, head);
-                (json!({ "Records": [record] }), Vec::new())
+                (json!({}), record, Vec::new())
             }
             Dialect::Minio => (
-                json!({ "EventName": name, "Key": key, "Records": [minio_record(bucket, name, event, head)] }),
+                json!({ "EventName": name, "Key": key }),
+                minio_record(bucket, name, event, head),
                 vec![
                     ("minio-bucket", bucket_name.to_owned()),
                     ("minio-event", name.to_owned()),
                 ],
             ),
         };
+        // `json!` would copy the record.
+        body["Records"] = vec![record].into();
         Ok(Message {
             id: selected.id.clone(),
             key,
