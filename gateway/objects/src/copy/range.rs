@@ -206,7 +206,14 @@ impl ObjectHandle<'_> {
     ) -> Result<BodyDigests, OperationError> {
         let size = range.end - range.start;
         let StreamSource(mut plaintext) = self.read_source(source, range).await?;
-        let digests = hash_body(&mut plaintext, &mut Bytes::new(), size, decoder).await?;
+        let digests = hash_body(
+            self.coordinator(),
+            &mut plaintext,
+            &mut Bytes::new(),
+            size,
+            decoder,
+        )
+        .await?;
         metrics::copy_hashed(size);
         Ok(digests)
     }

@@ -26,12 +26,10 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Body, ListedPart};
 use ringfort_kms::{Envelope, Scheme};
 use ringfort_ring::ballot::Ballot;
-use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::encryption::EncryptionRequest;
-use ringfort_s3::error::S3Error;
+use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::not_found::no_such_upload;
-use ringfort_s3::payload::PayloadReader;
 use ringfort_types::alias::Alias;
 use ringfort_types::data_key::StoredKey;
 use ringfort_types::extensions::{Extension, encode};
@@ -196,14 +194,33 @@ impl ObjectHandle<'_> {
             writer.finish().await?
         } else {
             let key = self.cipher_of(&upload).await?.key;
-            let decoder = Box::new(PayloadReader::plain(size, ChecksumAlgorithm::DEFAULT));
-            let options = BodyOptions { owner, labels, key };
-            self.write_body(options, source, decoder).await?.body
+            self.store_piece(BodyOptions { owner, labels, key }, size, source)
+                .await?
         };
 
         let piece = part_head(size, body.chunks().to_vec(), units.end - units.start);
         self.write_piece(id, FIRST_PIECE + units.start, &piece, Some(body))
             .await
+    }
+
+    /// Stores a piece of plaintext without hashing it. The digests cover the whole body, so only its verification can check them.
+    async fn store_piece(
+        &self,
+        options: BodyOptions<'_>,
+        size: u64,
+        source: &mut impl BodySource,
+    ) -> Result<Body, OperationError> {
+        let mut writer = self.body_writer(options, size)?;
+        let mut left = size;
+        while let Some(bytes) = writer.await_input(source.next_bytes()).await?? {
+            let rest = left.checked_sub(bytes.len() as u64);
+            left = rest.ok_or(ErrorCode::IncompleteBody)?;
+            writer.push(bytes).await?;
+        }
+        if left > 0 {
+            return Err(ErrorCode::IncompleteBody.into());
+        }
+        Ok(writer.finish().await?)
     }
 
     /// Appends a replicated object whose body was sent ahead in pieces, and returns its internal version id. Returns `None`

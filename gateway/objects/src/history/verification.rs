@@ -124,7 +124,7 @@ impl ObjectHandle<'_> {
         let mut rest = Bytes::new();
         for size in sizes {
             let decoder = Box::new(PayloadReader::plain(size, object.algorithm()));
-            digests.push(hash_body(&mut body, &mut rest, size, decoder).await?);
+            digests.push(hash_body(self.coordinator(), &mut body, &mut rest, size, decoder).await?);
         }
 
         object.verify::<OperationError>(&digests)?;
