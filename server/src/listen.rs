@@ -345,7 +345,7 @@ async fn greet(
     let Some(tls) = tls else {
         return serve_connection(stream, routes, slot, peer).await;
     };
-    match tokio::time::timeout(HEAD_TIMEOUT, tls.greet(stream)).await?? {
+    match tokio::time::timeout(HEAD_TIMEOUT, tls.greet(stream, 0)).await?? {
         Greeted::Tls(stream) => {
             let tls_version = Some(ringfort_tls::version_name(stream.get_ref().1));
             serve_connection(

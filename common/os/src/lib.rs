@@ -4,6 +4,7 @@
 //! A call that only saves time fails with `Unsupported` elsewhere. Its callers must do without it on Linux too, where a file system
 //! may refuse it. Flush files with `File::sync_data` and `File::sync_all`: unlike `fsync`, they use `F_FULLFSYNC` on macOS.
 
+pub mod cpu;
 pub mod hardware;
 #[cfg(target_os = "linux")]
 mod linux;

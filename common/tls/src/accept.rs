@@ -5,13 +5,15 @@ use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs::Ticketer;
 use std::io;
 use std::sync::Arc;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 /// How much is read and discarded if a client sends a body to the wrong port, so that it can read the error.
 const LINGER_BYTES_MAX: usize = 8 << 20;
+/// How much rustls encrypts for one write, unless it is told otherwise.
+const RUSTLS_BUFFER_BYTES: usize = 64 << 10;
 
 /// Speaks TLS 1.2 and 1.3 with the clients of a listener.
 #[derive(Clone)]
@@ -20,7 +22,7 @@ pub struct Acceptor(TlsAcceptor);
 /// A client that has said something.
 pub enum Greeted {
     /// The connection is secure.
-    Tls(Box<TlsStream<TcpStream>>),
+    Tls(Box<TlsStream<BufReader<TcpStream>>>),
     /// It speaks plain HTTP, of which nothing has been read.
     Http(TcpStream),
 }
@@ -38,9 +40,11 @@ impl Acceptor {
 
     /// Waits for the client's first byte and does the handshake. The caller limits the time.
     ///
+    /// The connection buffers `buffer_bytes` in each direction, beyond what rustls does. That asks for only 4 KiB at a time.
+    ///
     /// # Errors
     /// If there is none: the client has gone, speaks something else, or does not accept the certificate.
-    pub async fn greet(&self, stream: TcpStream) -> io::Result<Greeted> {
+    pub async fn greet(&self, stream: TcpStream, buffer_bytes: usize) -> io::Result<Greeted> {
         let mut first = [0];
         if stream.peek(&mut first).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -49,7 +53,10 @@ impl Acceptor {
         if first[0].is_ascii_uppercase() {
             return Ok(Greeted::Http(stream));
         }
-        let stream = self.0.accept(stream).await?;
+        let stream = BufReader::with_capacity(buffer_bytes, stream);
+        let limit = Some(RUSTLS_BUFFER_BYTES + buffer_bytes);
+        let handshake = self.0.accept_with(stream, |it| it.set_buffer_limit(limit));
+        let stream = handshake.await?;
         Ok(Greeted::Tls(Box::new(stream)))
     }
 }

@@ -23,7 +23,11 @@ use std::sync::Arc;
 
 /// No process-wide default is read or set.
 fn provider() -> Arc<CryptoProvider> {
-    Arc::new(aws_lc_rs::default_provider())
+    let mut provider = aws_lc_rs::default_provider();
+    if ringfort_os::cpu::is_ring_faster() {
+        provider.cipher_suites = rustls::crypto::ring::DEFAULT_CIPHER_SUITES.to_vec();
+    }
+    Arc::new(provider)
 }
 
 /// A connection's version of TLS, as policies name it. An [`Acceptor`] offers only these two.

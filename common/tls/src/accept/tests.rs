@@ -33,7 +33,7 @@ async fn serve(served: &Arc<Served>) -> SocketAddr {
     let (address, acceptor) = (listener.local_addr().unwrap(), served.acceptor().unwrap());
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            match acceptor.greet(stream).await {
+            match acceptor.greet(stream, 1 << 10).await {
                 Ok(Greeted::Tls(mut stream)) => {
                     stream.write_all(b"hello").await.unwrap();
                     stream.shutdown().await.unwrap();

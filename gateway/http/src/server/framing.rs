@@ -96,24 +96,27 @@ impl FramingValidator {
         self.next == FramingState::Head && !self.pending.is_empty()
     }
 
-    /// How many bytes of a body of known length are still to come.
+    /// How many bytes of a body of known length, or of the current chunk's data, are still to come.
     pub(super) fn body_left(&self) -> u64 {
         match self.next {
-            FramingState::Body(left) => left,
+            FramingState::Body(left) | FramingState::ChunkState(ChunkState::Data(left)) => left,
             FramingState::Head | FramingState::ChunkState(_) | FramingState::Refused => 0,
         }
     }
 
-    /// Accounts for bytes of a fixed-length body that bypassed [`FramingValidator::push`].
+    /// Accounts for bytes of [`Self::body_left`], which may bypass [`Self::push`].
     pub(super) fn pass(&mut self, bytes: u64) {
-        if let FramingState::Body(left) = self.next {
-            let left = left.saturating_sub(bytes);
-            self.next = if left == 0 {
-                FramingState::Head
-            } else {
-                FramingState::Body(left)
-            };
-        }
+        self.next = match (self.next, self.body_left().saturating_sub(bytes)) {
+            (FramingState::Body(_), 0) => FramingState::Head,
+            (FramingState::Body(_), left) => FramingState::Body(left),
+            (FramingState::ChunkState(ChunkState::Data(_)), 0) => {
+                FramingState::ChunkState(ChunkState::DataEnd)
+            }
+            (FramingState::ChunkState(ChunkState::Data(_)), left) => {
+                FramingState::ChunkState(ChunkState::Data(left))
+            }
+            (other, _) => other,
+        };
     }
 
     /// Refuses the pending request, and ignores all further input. Returns whether its method is HEAD, in which case the error
@@ -132,14 +135,7 @@ impl FramingValidator {
         while !input.is_empty() {
             match self.next {
                 FramingState::Head => self.push_head(&mut input, out)?,
-                FramingState::Body(left) => {
-                    let left = left - take(&mut input, left, out);
-                    self.next = if left == 0 {
-                        FramingState::Head
-                    } else {
-                        FramingState::Body(left)
-                    };
-                }
+                FramingState::Body(left) => self.pass(take(&mut input, left, out)),
                 FramingState::ChunkState(chunk) => self
                     .push_chunk(chunk, &mut input, out)
                     .map_err(FramingError::Body)?,
@@ -207,12 +203,8 @@ impl FramingValidator {
     ) -> Result<(), &'static str> {
         let next = match chunk {
             ChunkState::Data(left) => {
-                let left = left - take(input, left, out);
-                if left > 0 {
-                    ChunkState::Data(left)
-                } else {
-                    ChunkState::DataEnd
-                }
+                self.pass(take(input, left, out));
+                return Ok(());
             }
             ChunkState::SizeLine => match self.line(input, CHUNK_LINE_BYTES_MAX, out)? {
                 None => return Ok(()),

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep};
 
 /// The header that marks a stand-in request. When `GuardedStream` refuses a request's head, it passes hyper such a stand-in to
@@ -309,14 +309,18 @@ impl<S: AsyncRead + Unpin> AsyncRead for GuardedStream<S> {
                 return Poll::Ready(Err(io::ErrorKind::InvalidData.into()));
             }
 
-            // A body of known length needs no checks, so read it straight into the caller's buffer.
+            // A body of known length and a chunk's data need no checks, so read them straight into the caller's buffer.
             if this.framing.body_left() > 0 && out.remaining() > 0 {
                 if this.framing.body_left() > READ_BYTES as u64 {
                     // Free both buffers. They are unused until the next request, and a thousand uploads may be waiting at once.
                     (this.buffer, this.checked) = Default::default();
                 }
                 let before = out.filled().len();
-                match poll_read_up_to(&mut this.stream, cx, out, this.load.read_bytes_max()) {
+                // Bytes beyond these would be copied twice.
+                let wanted = this.framing.body_left().max(IDLE_READ_BYTES as u64);
+                let mut stream =
+                    (&mut this.stream).take(wanted.min(this.load.read_bytes_max() as u64));
+                match Pin::new(&mut stream).poll_read(cx, out) {
                     Poll::Ready(Ok(())) => {
                         this.pass_body(out, before);
                         return Poll::Ready(Ok(()));
@@ -358,22 +362,6 @@ impl<S: AsyncRead + Unpin> AsyncRead for GuardedStream<S> {
             }
         }
     }
-}
-
-fn poll_read_up_to<S: AsyncRead + Unpin>(
-    stream: &mut S,
-    cx: &mut Context<'_>,
-    out: &mut ReadBuf<'_>,
-    bytes_max: usize,
-) -> Poll<io::Result<()>> {
-    if out.remaining() <= bytes_max {
-        return Pin::new(stream).poll_read(cx, out);
-    }
-    let mut part = ReadBuf::new(out.initialize_unfilled_to(bytes_max));
-    ready!(Pin::new(stream).poll_read(cx, &mut part))?;
-    let count = part.filled().len();
-    out.advance(count);
-    Poll::Ready(Ok(()))
 }
 
 /// Times out a write or flush that waits for the client, sooner under high load.

@@ -43,8 +43,14 @@ impl AcceptedConnection {
             return connection::serve(gateway, stream, client(slot, None), shutdown).await;
         };
 
+        // Large buffers save system calls, but take too much memory when many connections are open.
+        let buffer_bytes = match slot.open_connections() {
+            ..=32 => 192 << 10,
+            33..=256 => 32 << 10,
+            _ => 0,
+        };
         let greeted = tokio::select! {
-            greeted = tokio::time::timeout(gateway.config().head_timeout, tls.greet(stream)) => greeted,
+            greeted = tokio::time::timeout(gateway.config().head_timeout, tls.greet(stream, buffer_bytes)) => greeted,
             () = slot.taken() => return,
             _ = shutdown.wait_for(|is_over| *is_over) => return,
         };

@@ -178,6 +178,26 @@ async fn what_arrives_with_the_end_of_a_body_is_checked() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_data_of_a_chunk_passes_whole_and_what_follows_it_is_checked() {
+    const HEAD: &[u8] =
+        b"PUT /b/k HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n30000\r\n";
+    for (end, is_valid) in [(&b"\r\n0\r\n\r\n"[..], true), (b"x\r\n0\r\n\r\n", false)] {
+        let Connection { mut guard, .. } = Connection::new();
+        let (mut client, server) = duplex(1 << 20);
+        guard.stream = server;
+        let mut buffer = vec![0; 1 << 20];
+        client.write_all(HEAD).await.unwrap();
+        assert_eq!(guard.read(&mut buffer).await.unwrap(), HEAD.len());
+        client.write_all(&vec![7; 0x2_ffff]).await.unwrap();
+        assert_eq!(guard.read(&mut buffer).await.unwrap(), 0x2_ffff);
+        client.write_all(&[&[7], end].concat()).await.unwrap();
+        assert_eq!(guard.read(&mut buffer).await.unwrap(), 1);
+        let rest = guard.read(&mut buffer).await.ok();
+        assert_eq!(rest, is_valid.then_some(end.len()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_body_is_read_in_smaller_pieces_as_requests_crowd_in() {
     let Connection {
         mut guard,
