@@ -18,7 +18,9 @@ fn main() {
     for count in 1..=LANES {
         let mut hashes = vec![Md5::default(); count];
         let all = ms_per_64_mib(|| {
-            let streams = hashes.iter_mut().map(|md5| (md5, black_box(&piece[..])));
+            let streams = hashes
+                .iter_mut()
+                .map(|md5| (md5, vec![black_box(&piece[..])]));
             update_together(&mut Vec::from_iter(streams));
         });
         println!("{count} at once: {:.0} ms per 64 MiB", all / count as f64);

@@ -1,7 +1,7 @@
 //! Streams a body's plaintext chunk by chunk, fetching ahead while the current one is sent. Every byte is verified.
 
 use super::fetch::ChunkRead;
-use super::{BucketRef, Coordinator, ReadError};
+use super::{BucketRef, Coordinator, ReadError, Reservation};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, Stream, TryStreamExt as _};
@@ -21,6 +21,8 @@ use std::task::Poll;
 /// The limit on chunks that a download fetches ahead. With more, the newest chunks would push the earlier ones out of the
 /// processor's cache before those have been sent to the client.
 const READ_AHEAD_MAX: usize = 4;
+/// How much a download reads at once from the page cache of its own process. That fits into a core's cache.
+const CACHED_PIECE_BYTES: u32 = 256 << 10;
 
 /// A stream of a body's bytes. An error ends the stream. The caller must then abort the client's connection, so that the client
 /// cannot mistake the truncated body for a complete one.
@@ -82,6 +84,7 @@ impl Coordinator {
                 pieces: index.pieces(range).collect(),
                 fetches: VecDeque::new(),
                 read_ahead: 0,
+                has_ended_chunk: false,
             };
             let fetched = stream::try_unfold(download, Download::next);
             let parts = fetched.map_ok(|parts| stream::iter(parts.into_iter().map(Ok)));
@@ -112,11 +115,20 @@ struct Download {
     /// How many chunks to fetch ahead. It grows when the client has to wait for a chunk, and shrinks otherwise, so that a slow
     /// client holds little memory.
     read_ahead: usize,
+    /// Whether the last piece came from the page cache, and another chunk follows it.
+    has_ended_chunk: bool,
 }
 
 impl Download {
     async fn next(mut self) -> Result<Option<(Vec<Bytes>, Self)>, ReadError> {
         if self.fetches.is_empty() {
+            // A client that takes everything at once must not keep the thread to itself.
+            if std::mem::take(&mut self.has_ended_chunk) {
+                tokio::task::yield_now().await;
+            }
+            if let Some(parts) = self.read_cached() {
+                return Ok(Some((parts, self)));
+            }
             self.start_fetch();
         }
         let Some(mut current) = self.fetches.pop_front() else {
@@ -162,38 +174,59 @@ impl Download {
             .is_some_and(|(chunk, _)| flows.is_crowded(*chunk))
     }
 
-    /// Starts to fetch the next range of a chunk. If memory is short, fetches only the beginning of the range, and leaves the
-    /// rest for later.
+    /// Reads the next piece without waiting, if this process has it in the page cache.
+    fn read_cached(&mut self) -> Option<Vec<Bytes>> {
+        let (chunk, range, memory) = self.next_piece(CACHED_PIECE_BYTES)?;
+        let parts = self
+            .coordinator
+            .read_cached(chunk, &range, self.key.as_ref()?)?;
+        self.has_ended_chunk = self.pass(&range) && !self.pieces.is_empty();
+        Some(attach(memory, parts))
+    }
+
+    /// Starts to fetch the next piece.
     fn start_fetch(&mut self) {
-        let Some((chunk, wanted)) = self.pieces.pop_front() else {
+        let Some((chunk, range, memory)) = self.next_piece(ChunkRef::MAX_BYTES) else {
             return;
         };
-
-        let first_frame = wanted.start - wanted.start % FRAME_BYTES;
-        let memory = self
-            .coordinator
-            .inner
-            .memory
-            .reserve_piece((first_frame..wanted.end).len());
-        let end = u32::try_from(memory.bytes).map_or(wanted.end, |bytes| first_frame + bytes);
-        if end < wanted.end {
-            self.pieces.push_front((chunk, end..wanted.end));
-        }
-
+        self.pass(&range);
         let fetch = self.coordinator.start_fetch(ChunkRead {
             chunk,
-            range: wanted.start..end,
+            range,
             key: self.key.clone(),
             owner: Some(Arc::clone(&self.owner)),
             is_probe: false,
         });
-        self.fetches.push_back(Box::pin(async move {
-            let mut parts = fetch.await?;
-            let last = parts.pop();
-            parts.extend(last.map(|last| memory.attach(last)));
-            Ok(parts)
-        }));
+        self.fetches
+            .push_back(Box::pin(async move { Ok(attach(memory, fetch.await?)) }));
     }
+
+    /// Returns the next range of a chunk, with the memory for it. The range ends early after `bytes_max`, which must be whole
+    /// frames or more than a chunk, or if memory is short.
+    fn next_piece(&self, bytes_max: u32) -> Option<(ChunkRef, Range<u32>, Reservation)> {
+        let (chunk, wanted) = self.pieces.front()?;
+        let first_frame = wanted.start - wanted.start % FRAME_BYTES;
+        let bytes = (wanted.end - first_frame).min(bytes_max);
+        let memory = self.coordinator.inner.memory.reserve_piece(bytes as usize);
+        let end = first_frame + u32::try_from(memory.bytes).unwrap_or(bytes);
+        Some((*chunk, wanted.start..end, memory))
+    }
+
+    /// Moves on behind a range that [`Self::next_piece`] has returned. Returns whether that ends its chunk.
+    fn pass(&mut self, range: &Range<u32>) -> bool {
+        let passed = self.pieces.pop_front_if(|(_, wanted)| {
+            wanted.start = range.end;
+            wanted.start == wanted.end
+        });
+        passed.is_some()
+    }
+}
+
+/// Keeps `memory` reserved until the last of `parts` is dropped.
+fn attach(memory: Reservation, mut parts: Vec<Bytes>) -> Vec<Bytes> {
+    let last = parts.pop();
+    parts.extend(last.map(|last| memory.attach(last)));
+    parts
 }
 
 fn read_inline(

@@ -5,9 +5,8 @@ use super::chunk_builder::ChunkBuilder;
 use super::chunks::OutgoingChunk;
 use super::destination::{ChunkSpec, code_of};
 use super::memory::{ChunkDemand, Reservation, SMALLEST_BUFFER_BYTES};
-use super::{Body, Coordinator, PooledMd5, StoredBody, WriteError};
+use super::{Body, Coordinator, StoredBody, WriteError};
 use bytes::{Bytes, BytesMut};
-use ringfort_md5::Md5;
 use ringfort_ring::class::ClassName;
 use ringfort_ring::code::Code;
 use ringfort_ring::pool::ChunkHome;
@@ -125,16 +124,6 @@ impl BodyWriter {
     /// Says how long the body is likely to be, so that each buffer is allocated once and no larger than needed.
     pub fn expect(&mut self, bytes: u64) {
         self.expected = usize::try_from(bytes).unwrap_or(usize::MAX);
-    }
-
-    /// Hands the body's MD5 computation over to a thread pool. `lend` supplies the hash state so far.
-    ///
-    /// The pool needs memory to buffer unhashed bytes. If none is available, returns `None` without calling `lend`.
-    #[must_use]
-    pub fn pool_md5(&self, lend: impl FnOnce() -> Option<Md5>) -> Option<PooledMd5> {
-        let inner = &self.coordinator.inner;
-        let memory = inner.memory.reserve_read_ahead()?;
-        Some(inner.md5_pool.join(lend()?, memory))
     }
 
     /// Waits for `input`, the body's next bytes. If the client is slow while other uploads wait for memory, stores the partly
@@ -306,7 +295,7 @@ impl BodyWriter {
         let memory = self.reserve(&demand).await?;
         let key = self.key.as_ref().map(BodyKey::data_key);
         let environment = self.coordinator.environment();
-        Ok(ChunkBuilder::new(memory, key, environment))
+        Ok(ChunkBuilder::new(memory, key, demand.code, environment))
     }
 
     async fn reserve(&mut self, demand: &ChunkDemand) -> Result<Reservation, WriteError> {
@@ -373,7 +362,7 @@ impl BodyWriter {
         let id = self.draw_id(builder.stored_len());
         let id = self.continue_run(id).unwrap_or(id);
         let code = self.coordinator.layout().and_then(|it| code_of(&it, id));
-        let outgoing = builder.finish(id, code).await?;
+        let outgoing = builder.finish(id, code)?;
         self.add_chunk(outgoing);
         Ok(())
     }

@@ -9,7 +9,6 @@ use ringfort_types::data_key::DataKey;
 use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::ChunkRef;
 use ringfort_types::sealed::sealed_len;
-use ringfort_wire::blocking::process_bytes;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::seal::ChunkSealer;
 use std::time::Duration;
@@ -31,17 +30,22 @@ enum Content {
 }
 
 impl ChunkBuilder {
-    /// Starts an empty chunk that can hold as many bytes as `memory` reserves.
+    /// Starts an empty chunk that can hold as many bytes as `memory` reserves. It will probably get the erasure `code`.
     pub(super) fn new(
         memory: Reservation,
         key: Option<&DataKey>,
+        code: Option<Code>,
         environment: &Environment,
     ) -> Self {
         let content = match key {
             None => Content::Plain(Vec::with_capacity(memory.bytes)),
             Some(key) => {
                 let salt = environment.random_id();
-                Content::Sealed(Box::new(ChunkSealer::new(key, salt, memory.bytes)))
+                let mut sealer = ChunkSealer::new(key, salt, memory.bytes);
+                if code.is_none() {
+                    sealer.keep_sums();
+                }
+                Content::Sealed(Box::new(sealer))
             }
         };
         Self {
@@ -84,37 +88,36 @@ impl ChunkBuilder {
         }
     }
 
-    /// Ends the chunk. Computes its digest and, if it has an erasure `code`, its fragments.
-    pub(super) async fn finish(
+    /// Ends the chunk. Computes its digest and, if it has an erasure `code`, its fragments. That takes about a
+    /// millisecond, and stays on this thread, whose cache has the bytes.
+    pub(super) fn finish(
         self,
         id: ChunkId,
         code: Option<Code>,
     ) -> Result<OutgoingChunk, WriteError> {
         let len = self.stored_len();
         let is_sealed = matches!(self.content, Content::Sealed(_));
-        let content = self.content;
-        let finish = move || {
-            let (data, digest) = match (content, code) {
-                (Content::Sealed(sealer), Some(code)) => {
-                    return finish_and_encode(code, id, *sealer);
-                }
-                (Content::Sealed(sealer), None) => sealer.finish(),
-                (Content::Plain(bytes), _) => {
-                    let digest = *blake3::hash(&bytes).as_bytes();
-                    (bytes.into(), digest)
-                }
-            };
-            Ok((ChunkRef { id, len, digest }, data, Vec::new()))
+        let (chunk, data, fragments, sums) = match (self.content, code) {
+            (Content::Sealed(sealer), Some(code)) => {
+                let (chunk, data, fragments) = finish_and_encode(code, id, *sealer)
+                    .map_err(|error| WriteError::Corrupt(error.to_string()))?;
+                (chunk, data, fragments, None)
+            }
+            (Content::Sealed(sealer), None) => {
+                let (data, digest, sums) = sealer.finish();
+                (ChunkRef { id, len, digest }, data, Vec::new(), sums)
+            }
+            (Content::Plain(bytes), _) => {
+                let digest = *blake3::hash(&bytes).as_bytes();
+                (ChunkRef { id, len, digest }, bytes.into(), Vec::new(), None)
+            }
         };
-
-        let finished = process_bytes(self.plain_len, finish).await;
-        let (chunk, data, fragments) =
-            finished.map_err(|error| WriteError::Corrupt(error.to_string()))?;
         Ok(OutgoingChunk {
             chunk,
             data: self.memory.attach(data),
             is_sealed,
             fragments,
+            sums,
         })
     }
 }

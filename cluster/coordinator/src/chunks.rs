@@ -20,6 +20,7 @@ use ringfort_ring::quorum::{Replica, Tally, Verdict};
 use ringfort_ring::register::acceptor::Reason;
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_wire::blocking::process_bytes;
+use ringfort_wire::crc::FrameSums;
 use ringfort_wire::error::{CallError, NodeErrorCode};
 use ringfort_wire::message::{
     DeleteChunksRequest, StoreChunkReply, StoreChunkRequest, StoreSealedChunkRequest,
@@ -89,6 +90,8 @@ pub(super) struct OutgoingChunk {
     pub(super) is_sealed: bool,
     /// The chunk's erasure-coded fragments. Empty until the chunk is encoded.
     pub(super) fragments: Vec<Fragment>,
+    /// The checksums that the bytes had when this process sealed them.
+    pub(super) sums: Option<FrameSums>,
 }
 
 impl OutgoingChunk {
@@ -98,6 +101,7 @@ impl OutgoingChunk {
             data,
             is_sealed,
             fragments: Vec::new(),
+            sums: None,
         }
     }
 
@@ -239,7 +243,7 @@ impl Coordinator {
             tally.record(*replica, false);
         }
 
-        let mut answers = self.send_copies(place, &asked, chunk, data, outgoing.is_sealed, owner);
+        let mut answers = self.send_copies(place, &asked, outgoing, owner);
         let mut failure = StoreFailure::default();
         let mut until = round_deadline();
         while let Ok(Some((from, reply))) = timeout_at(until, answers.next()).await {
@@ -274,11 +278,10 @@ impl Coordinator {
         &self,
         place: &Place,
         recipients: &[(Replica, NodeId)],
-        chunk: ChunkRef,
-        data: &Bytes,
-        is_sealed: bool,
+        outgoing: &OutgoingChunk,
         owner: &ChunkOwner,
     ) -> Answers<StoreChunkReply> {
+        let (chunk, data, sums) = (outgoing.chunk, &outgoing.data, &outgoing.sums);
         let request = |to| StoreChunkRequest {
             to,
             partition: place.partition,
@@ -297,8 +300,13 @@ impl Coordinator {
             }
         };
 
-        if is_sealed {
-            let sealed = |to| (StoreSealedChunkRequest(request(to)), data.clone());
+        if outgoing.is_sealed {
+            let sealed = |to| {
+                (
+                    StoreSealedChunkRequest(request(to), sums.clone()),
+                    data.clone(),
+                )
+            };
             self.fan_out_watched(Lane::Chunks, recipients, sealed, watch)
         } else {
             let plain = |to| (request(to), data.clone());

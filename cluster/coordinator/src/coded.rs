@@ -4,6 +4,6 @@
 pub(super) mod frames;
 mod parity;
 pub(super) mod read;
-mod read_plan;
+pub(super) mod read_plan;
 mod write;
 mod write_plan;

@@ -255,7 +255,7 @@ impl FakeNode {
                     Ok((reply, data.slice(range)))
                 }
             },
-            Request::StoreSealedChunk(StoreSealedChunkRequest(request)) => {
+            Request::StoreSealedChunk(StoreSealedChunkRequest(request, _)) => {
                 self.chunks
                     .insert(request.chunk.id, Bytes::copy_from_slice(&payload));
                 plain(Response::StoreSealedChunk(StoreChunkReply::Stored))

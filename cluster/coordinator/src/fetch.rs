@@ -124,6 +124,24 @@ impl KnownDamage {
     }
 }
 
+impl Place {
+    pub(super) fn fetch_request(
+        &self,
+        to: Replica,
+        id: ChunkId,
+        range: &Range<u32>,
+    ) -> FetchChunkRequest {
+        FetchChunkRequest {
+            to,
+            partition: self.partition,
+            epoch: self.epoch,
+            id,
+            from: range.start,
+            len: range.end - range.start,
+        }
+    }
+}
+
 impl Coordinator {
     /// Starts to read bytes `range` of one chunk, as they are stored.
     ///
@@ -366,14 +384,7 @@ impl Coordinator {
             .view
             .node(to)
             .expect("a checked layout has each member's node");
-        let request = FetchChunkRequest {
-            to,
-            partition: place.partition,
-            epoch: place.epoch,
-            id,
-            from: range.start,
-            len: range.end - range.start,
-        };
+        let request = place.fetch_request(to, id, &range);
         let reply = if bypasses_tls {
             let request = FetchSealedChunkRequest::from(request);
             let reply = self.call(node, Lane::Chunks, request, Bytes::new()).await;

@@ -6,6 +6,7 @@
 mod body;
 mod body_reader;
 mod body_writer;
+mod cached_read;
 mod catalog_digest;
 mod chunk_builder;
 mod chunk_index;
@@ -204,6 +205,7 @@ struct Inner {
     born_from: RwLock<Timestamp>,
     options: CoordinatorOptions,
     queue: KeyQueue,
+    chosen: propose::ChosenValues,
     load: fanout::Load,
     health: Health,
     latencies: latency::Latencies,
@@ -230,7 +232,7 @@ struct Inner {
     suspicions: suspicions::Suspicions,
     flows: chunks::Flows,
     memory: memory::MemoryBudget,
-    md5_pool: Arc<md5_pool::Md5Pool>,
+    md5_pool: md5_pool::Md5Pool,
     /// Limits how many pages of listings are in flight.
     listing: Arc<Window>,
     /// Makes long scans of deleted rows take turns. A hash of the bucket and the prefix selects the lock.
@@ -273,6 +275,7 @@ impl Coordinator {
                 layout_wanted: Arc::new(Notify::new()),
                 born_from: RwLock::default(),
                 queue: KeyQueue::default(),
+                chosen: propose::ChosenValues::default(),
                 load: fanout::Load::default(),
                 health: Health::default(),
                 latencies: latency::Latencies::default(),

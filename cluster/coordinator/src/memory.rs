@@ -26,15 +26,9 @@ const SMALL_BUFFER_BYTES: usize = 256 << 10;
 const MEDIUM_BUFFER_BYTES: usize = 1 << 20;
 /// The cap on the small buffers of all requests: 128 KiB for each of the 1,024 requests that a gateway admits.
 const REQUESTS_BYTES_MAX: usize = 128 << 20;
-/// The memory that each upload reserves for received bytes whose MD5 has not been computed yet.
-///
-/// While few uploads are running, each may exceed its reservation, because they share all the memory set aside for this purpose.
-const READ_AHEAD_BYTES: usize = 1 << 20;
 
 pub(super) struct MemoryBudget {
     requests_bytes: usize,
-    /// The memory for uploaded bytes that wait for their MD5. It is part of `requests_bytes`.
-    read_ahead: Pool,
     chunks: Pool,
     /// Limits how much of `chunks` is pinned, that is, held for as long as a slow client or peer takes.
     pinned: Pool,
@@ -74,7 +68,6 @@ impl MemoryBudget {
         let chunks_bytes = total_bytes - requests_bytes - decoding_bytes;
         Self {
             requests_bytes,
-            read_ahead: Pool::new(requests_bytes / 4),
             chunks: Pool::new(chunks_bytes),
             pinned: Pool::new(chunks_bytes - chunks_bytes / 8),
             decoding: Pool::new(decoding_bytes),
@@ -87,9 +80,9 @@ impl MemoryBudget {
         self.requests_bytes
     }
 
-    /// Returns how many bytes of all uploads together may wait for their MD5.
+    /// Returns how many bytes of all uploads together may wait for their MD5. They are part of [`Self::requests_bytes`].
     pub(super) fn read_ahead_bytes(&self) -> usize {
-        self.read_ahead.bytes
+        self.requests_bytes / 4
     }
 
     /// Returns the memory limit for straggling transfers. These still send a chunk to a slow replica after enough other replicas
@@ -108,19 +101,6 @@ impl MemoryBudget {
             4 => 1,
             _ => 0,
         }
-    }
-
-    /// Reserves memory that lets an upload receive bytes faster than its MD5 is computed. Returns `None` if too many uploads hold
-    /// such a reservation.
-    ///
-    /// Also returns `None` if memory for chunks is scarce. Receiving faster is useless then, because the bytes would only wait
-    /// for that memory.
-    pub(super) fn reserve_read_ahead(&self) -> Option<Reservation> {
-        if self.chunks.free_eighths() < 2 {
-            return None;
-        }
-        let permit = self.read_ahead.try_take(READ_AHEAD_BYTES)?;
-        Some(Reservation::new(READ_AHEAD_BYTES, [Some(permit), None]))
     }
 
     /// Reserves up to `wanted` bytes for a download, without waiting.

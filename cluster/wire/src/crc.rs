@@ -16,8 +16,66 @@ pub fn append(crc: u32, bytes: &[u8]) -> u32 {
     u32::try_from(digest.finalize()).expect("a CRC-32 has 32 bits")
 }
 
+/// The CRC-32C of each frame of a payload, as a disk stores them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FrameSums {
+    sums: Vec<u32>,
+    len: usize,
+}
+
+impl FrameSums {
+    /// How many bytes one checksum covers.
+    pub const FRAME_BYTES: usize = 64 << 10;
+
+    /// The checksums of a payload that consists of `parts`.
+    #[must_use]
+    pub fn of(parts: &[&[u8]]) -> Self {
+        let mut sums = Self::default();
+        parts.iter().for_each(|part| sums.push(part));
+        sums
+    }
+
+    /// Covers the payload's next bytes.
+    pub fn push(&mut self, mut bytes: &[u8]) {
+        while !bytes.is_empty() {
+            let filled = self.len % Self::FRAME_BYTES;
+            let (now, later) = bytes.split_at(bytes.len().min(Self::FRAME_BYTES - filled));
+            let begun = self.sums.pop_if(|_| filled > 0).unwrap_or(0);
+            self.sums.push(append(begun, now));
+            self.len += now.len();
+            bytes = later;
+        }
+    }
+
+    /// The payload's length.
+    #[must_use]
+    pub const fn covered_bytes(&self) -> usize {
+        self.len
+    }
+
+    /// One checksum for each frame.
+    #[must_use]
+    pub fn as_slice(&self) -> &[u32] {
+        &self.sums
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use super::FrameSums;
+
+    #[test]
+    fn the_sums_of_frames_do_not_depend_on_how_the_bytes_arrive() {
+        let mut bytes = vec![0; 2 * FrameSums::FRAME_BYTES + 7];
+        blake3::Hasher::new().finalize_xof().fill(&mut bytes);
+        let frames = bytes.chunks(FrameSums::FRAME_BYTES);
+        let wanted = Vec::from_iter(frames.map(crc32c::crc32c));
+        for len in [1_000, FrameSums::FRAME_BYTES, 70_000, bytes.len()] {
+            let sums = FrameSums::of(&Vec::from_iter(bytes.chunks(len)));
+            assert_eq!(sums.as_slice(), wanted, "{len}");
+        }
+    }
+
     #[test]
     fn both_implementations_agree() {
         let bytes: Vec<u8> = (0..70_000_u32)

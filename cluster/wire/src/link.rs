@@ -10,7 +10,7 @@ pub use pulse::Pulse;
 
 pub(crate) use progress::Progress;
 
-use crate::buffers::{AlignedBuffer, Buffer, IN_PLACE_BYTES_MIN};
+use crate::buffers::Buffer;
 use crate::environment::{OsClock, WallClock as _};
 use crate::file_range::FileRange;
 use crate::frame::{Frame, FrameError, FrameType, HEADER_BYTES, Header, Label};
@@ -149,13 +149,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let payload_len = header.payload_len as usize;
         let mut body = Buffer::to_overwrite(header.body_len as usize);
         let is_request = header.frame_type == FrameType::Request;
-        // A disk takes a chunk from there without a copy.
-        if header.is_sealed() && is_request && payload_len >= IN_PLACE_BYTES_MIN {
-            let mut payload = AlignedBuffer::to_overwrite(payload_len)?;
-            self.read_data(header, &mut body, &mut payload).await?;
-            return Ok((body.freeze(), Bytes::from_owner(payload)));
-        }
-        let mut payload = Buffer::to_overwrite(payload_len);
+        let mut payload = if header.is_sealed() && is_request {
+            Buffer::for_disk(payload_len)
+        } else {
+            Buffer::to_overwrite(payload_len)
+        };
         self.read_data(header, &mut body, &mut payload).await?;
         // The caller decrypts a sealed reply in place.
         let payload = if header.is_sealed() && !is_request {

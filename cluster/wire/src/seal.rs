@@ -3,20 +3,22 @@
 //! Each sealing has its own AES-256-GCM key, derived from the data key and a fresh salt. A frame's nonce is its number. So a frame
 //! opens only at its own position, under the reference that was made for it.
 
+mod cipher;
+
 use crate::buffers::Buffer;
+use crate::crc::FrameSums;
+use aws_lc_rs::aead::{AES_128_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use bytes::Bytes;
-use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce};
-use ring::hkdf;
+use cipher::FrameCipher;
 use ringfort_types::data_key::DataKey;
 use ringfort_types::fragment::{FragmentSeal, Geometry, StripeKey, combine_macs};
 use ringfort_types::manifest::ChunkRef;
-use ringfort_types::sealed::{ChunkSeal, FRAME_BYTES, Mac, Salt, TAG_BYTES};
+use ringfort_types::sealed::{ChunkSeal, FRAME_BYTES, Mac, Salt, TAG_BYTES, sealed_len};
 use std::ops::Range;
 use subtle::ConstantTimeEq as _;
 
 const FRAME: usize = FRAME_BYTES as usize;
 const TAG: usize = TAG_BYTES as usize;
-const HKDF_INFO: &[u8] = b"ringfort frames";
 
 /// The bytes were changed, belong somewhere else, or were sealed under another key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -29,6 +31,7 @@ pub struct ChunkSealer {
     salt: Salt,
     buffer: Buffer,
     plain_len: usize,
+    sums: Option<FrameSums>,
 }
 
 impl ChunkSealer {
@@ -38,9 +41,15 @@ impl ChunkSealer {
         Self {
             cipher: FrameCipher::new(key, &salt),
             salt,
-            buffer: Buffer::to_overwrite(capacity + capacity.div_ceil(FRAME) * TAG),
+            buffer: Buffer::for_disk(capacity + capacity.div_ceil(FRAME) * TAG),
             plain_len: 0,
+            sums: None,
         }
+    }
+
+    /// Also computes the checksums that a disk stores, while each frame is in the processor's cache. Call this before any push.
+    pub fn keep_sums(&mut self) {
+        self.sums = Some(FrameSums::default());
     }
 
     /// Appends plaintext, which must fit the capacity.
@@ -51,43 +60,52 @@ impl ChunkSealer {
             let frame = &mut self.buffer[number * (FRAME + TAG)..];
             frame[filled..][..piece.len()].copy_from_slice(piece);
             if filled + piece.len() == FRAME {
-                self.cipher.seal(number, &mut frame[..FRAME + TAG]);
+                self.seal_frame(number, FRAME);
             }
             self.plain_len += piece.len();
             data = rest;
         }
     }
 
-    /// The bytes to store, and their digest.
+    /// The bytes to store, their digest, and their checksums if they were kept.
     #[must_use]
-    pub fn finish(self) -> (Bytes, [u8; 32]) {
-        let (frames, salt, plain_len) = self.finish_without_mac();
+    pub fn finish(mut self) -> (Bytes, [u8; 32], Option<FrameSums>) {
+        let (frames, salt, plain_len) = self.end();
         let seal = ChunkSeal {
             salt,
             mac: mac(&salt, &frames),
             plain_len,
             mac_fragments: 0,
         };
-        (frames, seal.to_digest())
+        (frames, seal.to_digest(), self.sums)
     }
 
     /// The bytes to store, their salt, and the length of the plaintext.
     #[must_use]
-    pub fn finish_without_mac(self) -> (Bytes, Salt, u32) {
-        let plain_len = u32::try_from(self.plain_len).expect("a chunk has a few megabytes");
-        let salt = self.salt;
-        (self.into_frames(), salt, plain_len)
+    pub fn finish_without_mac(mut self) -> (Bytes, Salt, u32) {
+        self.end()
     }
 
-    fn into_frames(mut self) -> Bytes {
+    fn end(&mut self) -> (Bytes, Salt, u32) {
+        let plain_len = u32::try_from(self.plain_len).expect("a chunk has a few megabytes");
         let (number, filled) = (self.plain_len / FRAME, self.plain_len % FRAME);
-        let mut end = number * (FRAME + TAG);
         if filled > 0 {
-            self.cipher
-                .seal(number, &mut self.buffer[end..][..filled + TAG]);
-            end += filled + TAG;
+            self.seal_frame(number, filled);
         }
-        self.buffer.freeze().slice(..end)
+        let frames = std::mem::take(&mut self.buffer).freeze();
+        (
+            frames.slice(..sealed_len(plain_len) as usize),
+            self.salt,
+            plain_len,
+        )
+    }
+
+    fn seal_frame(&mut self, number: usize, plain_len: usize) {
+        let frame = &mut self.buffer[number * (FRAME + TAG)..][..plain_len + TAG];
+        self.cipher.seal(number, frame);
+        if let Some(sums) = &mut self.sums {
+            sums.push(frame);
+        }
     }
 }
 
@@ -121,7 +139,7 @@ pub fn seal_inline(key: &DataKey, salt: Salt, plain: &[u8]) -> Bytes {
     }
     let mut sealer = ChunkSealer::new(key, salt, plain.len());
     sealer.push(plain);
-    [&salt[..], &sealer.into_frames()[..]].concat().into()
+    [&salt[..], &sealer.end().0[..]].concat().into()
 }
 
 /// Opens what [`seal_inline`] made. Whole frames may be missing at the end, so the caller must check the length.
@@ -168,7 +186,6 @@ fn chunk_mac(seal: &ChunkSeal, data: &[u8], len: u32) -> Mac {
 #[must_use]
 pub fn mac(salt: &Salt, stored: &[u8]) -> Mac {
     // aws-lc is faster than ring at associated data.
-    use aws_lc_rs::aead::{AES_128_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
     let nonce = Nonce::assume_unique_for_key([0; NONCE_LEN]);
     let key = UnboundKey::new(&AES_128_GCM, salt).expect("a salt has 128 bits");
     let tag = LessSafeKey::new(key)
@@ -177,47 +194,6 @@ pub fn mac(salt: &Salt, stored: &[u8]) -> Mac {
     *tag.as_ref()
         .first_chunk()
         .expect("a tag is longer than a MAC")
-}
-
-struct FrameCipher(LessSafeKey);
-
-impl FrameCipher {
-    fn new(key: &DataKey, salt: &Salt) -> Self {
-        let secret = hkdf::Salt::new(hkdf::HKDF_SHA256, salt).extract(key.as_bytes());
-        let derived = secret
-            .expand(&[HKDF_INFO], &AES_256_GCM)
-            .expect("one key is within HKDF's limit");
-        Self(LessSafeKey::new(derived.into()))
-    }
-
-    /// `frame` holds plaintext, followed by room for the tag.
-    fn seal(&self, number: usize, frame: &mut [u8]) {
-        let (text, room) = frame.split_at_mut(frame.len() - TAG);
-        let tag = self
-            .0
-            .seal_in_place_separate_tag(nonce(number), Aad::empty(), text);
-        room.copy_from_slice(tag.expect("a frame is within GCM's limits").as_ref());
-    }
-
-    /// Opens consecutive frames in place, starting with number `first`.
-    fn open(&self, first: usize, frames: Bytes) -> Result<Bytes, OpenError> {
-        let mut buffer = Buffer::from(frames);
-        let mut len = 0;
-        for (number, start) in (first..).zip((0..buffer.len()).step_by(FRAME + TAG)) {
-            let end = buffer.len().min(start + FRAME + TAG);
-            // The plaintext moves left, over the tags of the earlier frames.
-            let (room, frame) = (&mut buffer[len..end], start - len..);
-            let opened = self.0.open_within(nonce(number), Aad::empty(), room, frame);
-            len += opened.map_err(|_| OpenError)?.len();
-        }
-        Ok(buffer.freeze().slice(..len))
-    }
-}
-
-fn nonce(number: usize) -> Nonce {
-    let mut nonce = [0; NONCE_LEN];
-    nonce[NONCE_LEN - size_of::<u64>()..].copy_from_slice(&(number as u64).to_be_bytes());
-    Nonce::assume_unique_for_key(nonce)
 }
 
 #[cfg(test)]
@@ -236,8 +212,10 @@ mod tests {
 
     fn seal(salt: u8, plain: &[u8]) -> (ChunkRef, Bytes) {
         let mut sealer = ChunkSealer::new(&KEY, [salt; 16], plain.len());
+        sealer.keep_sums();
         plain.chunks(70_001).for_each(|piece| sealer.push(piece));
-        let (stored, digest) = sealer.finish();
+        let (stored, digest, sums) = sealer.finish();
+        assert_eq!(sums, Some(FrameSums::of(&[&stored])));
         let (id, len) = (ChunkId([0; 16]), stored.len().try_into().unwrap());
         (ChunkRef { id, len, digest }, stored)
     }

@@ -183,7 +183,7 @@ impl Service for Echo {
                     let mut bytes = vec![len.to_le_bytes()[0]; len];
                     let mut reply =
                         crate::message::FetchSealedChunkReply::from(FetchChunkReply::Found);
-                    if fetch.accepts_file {
+                    if fetch.delivery == crate::message::Delivery::File {
                         let file = Arc::new(tempfile::tempfile().unwrap());
                         std::os::unix::fs::FileExt::write_all_at(&*file, &bytes, 7).unwrap();
                         reply.file = crate::file_range::FileRange::load(&file, 7, len);

@@ -11,9 +11,11 @@ use fast_md5::transform;
 use fearless_simd::{Level, dispatch};
 
 /// The most streams that share their steps.
-pub const LANES: usize = 8;
+pub const LANES: usize = 16;
 
 const BLOCK_BYTES: usize = 64;
+/// A shorter piece is hashed alone. All streams stop at the end of each piece, which costs more than a few blocks.
+const SHARED_BYTES_MIN: usize = 4 * BLOCK_BYTES;
 /// The padding ends with the length in bits.
 const LENGTH_AT: usize = BLOCK_BYTES - size_of::<u64>();
 
@@ -91,28 +93,66 @@ impl Md5 {
     }
 }
 
-/// Does [`Md5::update`] for each stream. It is fastest for [`LANES`] streams with equally many bytes.
-pub fn update_together(streams: &mut [(&mut Md5, &[u8])]) {
+/// Does [`Md5::update`] for each piece of each stream. It is fastest for [`LANES`] streams with equally many bytes.
+pub fn update_together(streams: &mut [(&mut Md5, Vec<&[u8]>)]) {
     for group in streams.chunks_mut(LANES) {
-        let mut shared = usize::MAX;
-        for (md5, bytes) in &mut *group {
-            *bytes = md5.complete_block(bytes);
-            shared = shared.min(bytes.len() / BLOCK_BYTES);
+        let lanes = group.iter_mut().map(|(md5, pieces)| Lane {
+            md5,
+            bytes: &[],
+            pieces: pieces.iter(),
+        });
+        let mut lanes = Vec::from_iter(lanes);
+        loop {
+            lanes.retain_mut(Lane::advance);
+            let Some(shared) = lanes.iter().map(|it| it.bytes.len() / BLOCK_BYTES).min() else {
+                break;
+            };
+            // Spare lanes repeat the last stream.
+            let lane = |at: usize| &lanes[at.min(lanes.len() - 1)];
+            let mut states = std::array::from_fn(|at| lane(at).md5.state);
+            let blocks = std::array::from_fn(|at| &lane(at).bytes.as_chunks().0[..shared]);
+            match lanes.len() {
+                1 => blocks[0]
+                    .iter()
+                    .for_each(|it| transform(&mut states[0], it)),
+                2 => rounds::two(&mut states, &blocks),
+                3..=8 => {
+                    dispatch!(Level::new(), simd => rounds::vectors::<_, 1>(simd, &mut states, &blocks))
+                }
+                _ => {
+                    dispatch!(Level::new(), simd => rounds::vectors::<_, 2>(simd, &mut states, &blocks))
+                }
+            }
+            for (lane, state) in lanes.iter_mut().zip(states) {
+                lane.md5.state = state;
+                lane.md5.len += (shared * BLOCK_BYTES) as u64;
+                lane.bytes = &lane.bytes[shared * BLOCK_BYTES..];
+            }
         }
-        // Spare lanes repeat the last stream.
-        let lane = |at: usize| &group[at.min(group.len() - 1)];
-        let mut states = std::array::from_fn(|at| lane(at).0.state);
-        let blocks = std::array::from_fn(|at| &lane(at).1.as_chunks().0[..shared]);
-        match group.len() {
-            1 => shared = 0,
-            2 => rounds::two(&mut states, &blocks),
-            _ => dispatch!(Level::new(), simd => rounds::eight(simd, &mut states, &blocks)),
-        }
-        for ((md5, bytes), state) in group.iter_mut().zip(states) {
-            let (hashed, rest) = bytes.split_at(shared * BLOCK_BYTES);
-            md5.state = state;
-            md5.len += hashed.len() as u64;
-            md5.update(rest);
+    }
+}
+
+/// One stream's place in [`update_together`].
+struct Lane<'a> {
+    md5: &'a mut Md5,
+    /// The rest of the current piece.
+    bytes: &'a [u8],
+    pieces: std::slice::Iter<'a, &'a [u8]>,
+}
+
+impl Lane<'_> {
+    /// Hashes alone until `bytes` begins with several whole blocks. Returns `false` at the end of the stream.
+    fn advance(&mut self) -> bool {
+        loop {
+            self.bytes = self.md5.complete_block(self.bytes);
+            if self.bytes.len() >= SHARED_BYTES_MIN {
+                return true;
+            }
+            self.md5.update(self.bytes);
+            let Some(next) = self.pieces.next() else {
+                return false;
+            };
+            self.bytes = next;
         }
     }
 }
@@ -148,10 +188,12 @@ mod tests {
     fn streams_that_are_hashed_together_keep_their_own_digests() {
         for count in 0..=2 * LANES + 1 {
             for (first_len, skew) in [(0, 0), (1, 0), (64, 64), (63, 1), (300, 37), (700, 0)] {
-                let streams: Vec<_> = (0..count).map(|it| stream(it, 4000 + it)).collect();
+                let streams: Vec<_> = (0..count).map(|it| stream(it, 9000 + it)).collect();
                 let mut hashes = vec![Md5::default(); count];
                 let cut = |number: usize| streams[number].split_at(first_len + skew * number);
                 let mut update = |pieces: Vec<&[u8]>| {
+                    let pieces = pieces.into_iter().enumerate();
+                    let pieces = pieces.map(|(number, it)| it.chunks(3 + 331 * number).collect());
                     update_together(&mut Vec::from_iter(hashes.iter_mut().zip(pieces)));
                 };
                 update((0..count).map(|it| cut(it).0).collect());

@@ -129,25 +129,32 @@ pub(super) fn two(states: &mut [State; LANES], blocks: &[&[Block]; LANES]) {
     states[..2].copy_from_slice(&pair);
 }
 
-/// Hashes the blocks of all lanes, which must have equally many.
+/// Hashes the blocks of the first `8 * N` lanes, which must have equally many. A second vector costs little, because its steps
+/// fill the time in which those of the first wait for each other.
 #[inline(always)]
-pub(super) fn eight<S: Simd>(simd: S, states: &mut [State; LANES], blocks: &[&[Block]; LANES]) {
+pub(super) fn vectors<S: Simd, const N: usize>(
+    simd: S,
+    states: &mut [State; LANES],
+    blocks: &[&[Block]; LANES],
+) {
     let sines = SINES.map(|sine| u32x8::splat(simd, sine));
     let sines = black_box(&sines);
-    let mut state = [[0, 1, 2, 3].map(|at| u32x8::from_fn(simd, |lane| states[lane][at]))];
-    let mut words = [[u32x8::splat(simd, 0); 16]];
+    let mut state: [_; N] = std::array::from_fn(|vector| {
+        [0, 1, 2, 3].map(|at| u32x8::from_fn(simd, |lane| states[8 * vector + lane][at]))
+    });
+    let mut words = [[u32x8::splat(simd, 0); 16]; N];
     for number in 0..blocks[0].len() {
-        let (low, high) = (
-            load(simd, &blocks[..4], number),
-            load(simd, &blocks[4..], number),
-        );
-        for (at, word) in words[0].iter_mut().enumerate() {
-            *word = low[at].combine(high[at]);
+        for (vector, words) in words.iter_mut().enumerate() {
+            let low = load(simd, &blocks[8 * vector..], number);
+            let high = load(simd, &blocks[8 * vector + 4..], number);
+            for (at, word) in words.iter_mut().enumerate() {
+                *word = low[at].combine(high[at]);
+            }
         }
         compress(&mut state, sines, &words);
     }
-    for (lane, own) in states.iter_mut().enumerate() {
-        *own = state[0].map(|vector| vector[lane]);
+    for (lane, own) in states[..8 * N].iter_mut().enumerate() {
+        *own = state[lane / 8].map(|vector| vector[lane % 8]);
     }
 }
 

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::{Body, BodyStream, BodyWriter, ReadError};
+use ringfort_coordinator::{Body, BodyStream, BodyWriter, Coordinator, ReadError};
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::payload::{BodyDigests, PayloadReader};
 use ringfort_s3::stored_checksums;
@@ -14,16 +14,14 @@ use ringfort_types::labels;
 use ringfort_types::manifest::{
     BodyList, BodyOwner, ChunkOwner, Extensions, ObjectHead, StoredChecksum,
 };
-use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::task::boxed;
 use std::ops::Range;
 
-/// The largest body whose MD5 is computed by the task that receives it. Longer bodies go to the shared pool of MD5 threads, if
-/// memory allows.
+/// The largest body whose MD5 is computed by the task that receives it. Longer bodies go to the process's pool.
 const IN_PLACE_BYTES_MAX: u64 = 256 * 1024;
 
-/// How many bytes `hash_body` collects before it hands them to a blocking thread.
-const PIECE_BYTES: usize = 512 * 1024;
+/// The most bytes that `hash_body` checksums in one step, so that it holds up no other task.
+const PIECE_BYTES: usize = 256 * 1024;
 
 /// Where a body comes from.
 pub trait BodySource: Send {
@@ -152,6 +150,21 @@ impl ObjectHandle<'_> {
         source: &mut impl BodySource,
         mut decoder: Box<PayloadReader>,
     ) -> Result<WrittenBody, OperationError> {
+        let mut writer = self.body_writer(body_options, decoder.length())?;
+        transfer(self.coordinator(), source, &mut decoder, &mut writer).await?;
+        let digests = decoder.finish()?;
+        Ok(WrittenBody {
+            body: writer.finish().await?,
+            digests,
+        })
+    }
+
+    /// Returns the writer for a new body of `length` bytes.
+    pub(crate) fn body_writer(
+        &self,
+        body_options: BodyOptions<'_>,
+        length: u64,
+    ) -> Result<BodyWriter, OperationError> {
         let inline_max = match body_options.owner {
             BodyOwner::Operation(_) => self.coordinator().inline_max_of(self.bucket.reference),
             BodyOwner::Upload(_) => 0,
@@ -165,14 +178,8 @@ impl ObjectHandle<'_> {
                 body_options.key,
             )
             .in_class(labels::storage_class(body_options.labels));
-        writer.expect(decoder.length());
-
-        transfer(source, &mut decoder, &mut writer).await?;
-        let digests = decoder.finish()?;
-        Ok(WrittenBody {
-            body: writer.finish().await?,
-            digests,
-        })
+        writer.expect(length);
+        Ok(writer)
     }
 
     pub(crate) fn chunk_owner(&self, owner: BodyOwner) -> Result<ChunkOwner, OperationError> {
@@ -183,26 +190,26 @@ impl ObjectHandle<'_> {
 }
 
 /// Moves a body from `source` to `writer`. Each piece is decoded and encrypted as it arrives, while it is still in the CPU cache.
-/// Only the MD5 may be computed later, on another thread.
+/// Only the MD5 may be computed later, in another task.
 async fn transfer(
+    coordinator: &Coordinator,
     source: &mut impl BodySource,
     decoder: &mut PayloadReader,
     writer: &mut BodyWriter,
 ) -> Result<(), OperationError> {
     let mut decoded = Vec::new();
     let is_long = decoder.length() > IN_PLACE_BYTES_MAX;
-    let mut pooled = None;
+    let lent = is_long.then(|| decoder.lend_md5()).flatten();
+    let pooled = lent.map(|md5| coordinator.pool_md5(md5));
     while let Some(raw) = writer.await_input(source.next_bytes()).await?? {
-        if is_long && pooled.is_none() {
-            pooled = writer.pool_md5(|| decoder.lend_md5());
-        }
         decoder.push(raw, &mut decoded)?;
+        for bytes in &decoded {
+            writer.push(bytes.clone()).await?;
+        }
         if let Some(md5) = &pooled {
             md5.update(&decoded).await;
         }
-        for bytes in decoded.drain(..) {
-            writer.push(bytes).await?;
-        }
+        decoded.clear();
     }
     if let Some(md5) = pooled {
         decoder.return_md5(md5.finish().await.ok_or(ErrorCode::InternalError)?);
@@ -210,33 +217,29 @@ async fn transfer(
     Ok(())
 }
 
-/// Hashes the next `left` bytes of `body`.
+/// Hashes the next `left` bytes of `body`. The MD5 is computed in the process's pool, together with those of uploads.
 ///
 /// The stream may yield more bytes than needed. The surplus is left in `rest`, and the next call hashes it first.
 pub(crate) async fn hash_body(
+    coordinator: &Coordinator,
     body: &mut BodyStream,
     rest: &mut Bytes,
     mut left: u64,
     mut decoder: Box<PayloadReader>,
 ) -> Result<BodyDigests, OperationError> {
+    let md5 = coordinator.pool_md5(decoder.lend_md5().ok_or(ErrorCode::InternalError)?);
+    let mut decoded = Vec::new();
     while left > 0 {
-        let mut pieces = Vec::new();
-        let mut length = 0;
-        while left > 0 && length < PIECE_BYTES {
-            if rest.is_empty() {
-                *rest = body.try_next().await?.ok_or(ErrorCode::IncompleteBody)?;
-            }
-            let piece = rest.split_to(rest.len().min(left.try_into().unwrap_or(usize::MAX)));
-            left -= piece.len() as u64;
-            length += piece.len();
-            pieces.push(piece);
+        if rest.is_empty() {
+            *rest = body.try_next().await?.ok_or(ErrorCode::IncompleteBody)?;
         }
-        let hashing = spawn_blocking(move || {
-            let mut pieces = pieces.into_iter();
-            let pushed = pieces.try_for_each(|bytes| decoder.push(bytes, &mut Vec::new()));
-            pushed.map(|()| decoder)
-        });
-        decoder = hashing.await.map_err(|_| ErrorCode::InternalError)??;
+        let most = usize::try_from(left).map_or(PIECE_BYTES, |it| it.min(PIECE_BYTES));
+        let piece = rest.split_to(rest.len().min(most));
+        left -= piece.len() as u64;
+        decoder.push(piece, &mut decoded)?;
+        md5.update(&decoded).await;
+        decoded.clear();
     }
+    decoder.return_md5(md5.finish().await.ok_or(ErrorCode::InternalError)?);
     Ok(decoder.finish()?)
 }

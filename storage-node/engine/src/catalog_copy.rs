@@ -20,12 +20,13 @@ use crate::segment::record_format::{COMMIT_ALIGN, Entry, LogOrder, RECORD_ALIGN,
 use crate::segment::scan::{Record, ScanItem, Scanner};
 use crate::segment::window::to_usize;
 use crate::store::Store;
-use crate::types::{CachePolicy, EngineError, StoredRow};
+use crate::types::{EngineError, StoredRow};
 use crate::{Engine, Inner};
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{ClusterId, DiskId};
 use ringfort_types::id::{BucketId, RowKey};
+use ringfort_wire::crc::FrameSums;
 use ringfort_wire::locks::Mutex;
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
@@ -62,14 +63,7 @@ pub(crate) struct CopiedRow {
 impl CopiedRow {
     /// Returns the record that writes this row to the log again.
     pub(crate) fn to_item(&self, origin: RecordSource) -> QueuedRecord {
-        QueuedRecord {
-            entry: self.record.entry.clone(),
-            first: self.payload.clone(),
-            second: Bytes::new(),
-            origin,
-            caching: CachePolicy::Keep,
-            done: None,
-        }
+        QueuedRecord::new(self.record.entry.clone(), self.payload.clone(), origin)
     }
 }
 
@@ -132,7 +126,8 @@ pub(crate) fn push_copy(
         synced: at,
     };
     let salt = crate::segment::file::salt(disk_id, cluster, 0);
-    let record = encode(&salt, entry, &entry.encode_fields(), order, first, second)?;
+    let sums = FrameSums::of(&[first, second]);
+    let record = encode(&salt, entry, &entry.encode_fields(), order, &sums)?;
     bytes.extend([&record.front[..], first, second].concat());
     bytes.resize(bytes.len().next_multiple_of(to_usize(RECORD_ALIGN)), 0);
     Some(())

@@ -59,6 +59,7 @@ use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{ClusterId, DiskId, Epoch, Generation, PartitionId};
 use ringfort_types::id::BucketId;
 use ringfort_wire::blocking::wait_in_place;
+use ringfort_wire::crc::FrameSums;
 use ringfort_wire::locks::Mutex;
 use segment::record_format::{FactKey, split};
 use segment::writer::Writer;
@@ -196,12 +197,13 @@ impl Engine {
             Mutation::Chunk { .. } => CachePolicy::Bypass,
             _ => CachePolicy::Keep,
         };
-        self.submit_with(mutation, caching)
+        self.enqueue(mutation, caching, None, |it| self.inner.queue.push(it))
     }
 
-    /// Like [`Self::submit`], but the caller chooses the caching. `submit` caches everything but chunks.
-    pub fn submit_with(&self, mutation: Mutation, caching: CachePolicy) -> Commit {
-        self.enqueue(mutation, caching, |record| self.inner.queue.push(record))
+    /// Like [`Self::submit`], for a chunk whose checksums the caller has computed. The caller also chooses the caching, whereas
+    /// `submit` caches everything but chunks.
+    pub fn submit_chunk(&self, chunk: Mutation, caching: CachePolicy, sums: FrameSums) -> Commit {
+        self.enqueue(chunk, caching, Some(sums), |it| self.inner.queue.push(it))
     }
 
     /// Announces that more chunks of an upload are about to be submitted. A spinning disk briefly waits for them, so that they
@@ -216,7 +218,7 @@ impl Engine {
         if self.inner.store.options.is_driven_by_caller {
             return self.submit(mutation);
         }
-        self.enqueue(mutation, CachePolicy::Keep, |record| {
+        self.enqueue(mutation, CachePolicy::Keep, None, |record| {
             if let Some(wakeup) = self.inner.queue.push_deferred(record) {
                 tokio::spawn(async move { drop(wakeup) });
             }
@@ -227,6 +229,7 @@ impl Engine {
         &self,
         mutation: Mutation,
         caching: CachePolicy,
+        sums: Option<FrameSums>,
         push: impl FnOnce(QueuedRecord),
     ) -> Commit {
         let (sender, done) = oneshot::channel();
@@ -243,6 +246,7 @@ impl Engine {
             }))),
             (Ok(()), Some((entry, first, second))) => push(QueuedRecord {
                 entry,
+                sums: sums.unwrap_or_else(|| FrameSums::of(&[&first, &second])),
                 first,
                 second,
                 origin,

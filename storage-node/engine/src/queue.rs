@@ -11,6 +11,7 @@ use super::segment::record_format::Entry;
 use super::types::{CachePolicy, EngineError};
 use bytes::Bytes;
 use ringfort_types::id::ChunkId;
+use ringfort_wire::crc::FrameSums;
 use ringfort_wire::locks::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -35,6 +36,8 @@ pub struct QueuedRecord {
     pub entry: Entry,
     pub first: Bytes,
     pub second: Bytes,
+    /// The checksums of both pieces.
+    pub sums: FrameSums,
     pub(crate) origin: RecordSource,
     pub caching: CachePolicy,
     /// Receives the outcome of the write. Is `None` if nobody waits for it.
@@ -56,6 +59,19 @@ pub(crate) enum RecordSource {
 }
 
 impl QueuedRecord {
+    /// A record whose payload has one piece, which goes through the page cache, and for which nobody waits.
+    pub(crate) fn new(entry: Entry, payload: Bytes, origin: RecordSource) -> Self {
+        Self {
+            entry,
+            sums: FrameSums::of(&[&payload]),
+            first: payload,
+            second: Bytes::new(),
+            origin,
+            caching: CachePolicy::Keep,
+            done: None,
+        }
+    }
+
     pub(crate) fn payload_len(&self) -> u64 {
         (self.first.len() + self.second.len()) as u64
     }
@@ -299,14 +315,8 @@ mod tests {
     use ringfort_ring::id::{ClusterId, DiskId, Epoch, PartitionId};
 
     fn record() -> QueuedRecord {
-        QueuedRecord {
-            entry: Entry::EndMarker,
-            first: Bytes::from_static(b"state"),
-            second: Bytes::new(),
-            origin: RecordSource::Submitted,
-            caching: CachePolicy::Keep,
-            done: None,
-        }
+        let state = Bytes::from_static(b"state");
+        QueuedRecord::new(Entry::EndMarker, state, RecordSource::Submitted)
     }
 
     fn large_chunk(number: u32) -> Mutation {

@@ -7,7 +7,9 @@ use super::index::rows::{
 };
 use super::segment::file::SegmentFile;
 use super::segment::location::{BodyExtent, BodyLocation, Position};
-use super::segment::reader::{corrupt, read_cached, read_ciphertext, read_meta, read_payload};
+use super::segment::reader::{
+    corrupt, read_cached, read_cached_ciphertext, read_ciphertext, read_meta, read_payload,
+};
 use super::segment::record_format::Entry;
 use super::store::RowFilter;
 use super::types::{ChunkFacts, Ciphertext, EngineError, StoredRow};
@@ -17,6 +19,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::piece::PieceId;
 use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey, UploadId};
+use ringfort_wire::message::Delivery;
 use std::ops::{Bound, Range};
 use std::sync::Arc;
 
@@ -257,7 +260,10 @@ impl Engine {
     }
 
     /// Like [`Self::chunk`], but skips the checksums, because decryption will verify the bytes. Also returns `None` if the chunk
-    /// is not encrypted.
+    /// is not encrypted, or cannot be delivered as asked.
+    ///
+    /// Bytes in the page cache are read on this thread. Only a file that a socket is to send needs another thread even then,
+    /// because the system cannot say whether its pages are cached.
     ///
     /// # Errors
     /// `Corrupt` if the record's head does not read back.
@@ -265,8 +271,17 @@ impl Engine {
         &self,
         id: ChunkId,
         range: Range<u32>,
-        accepts_file: bool,
+        delivery: Delivery,
     ) -> Result<Option<Ciphertext>, EngineError> {
+        /// Up to this length, a copy costs less than changing threads.
+        const COPIED_BYTES_MAX: usize = 256 << 10;
+        let accepts_file = delivery == Delivery::File;
+        if !accepts_file || range.len() <= COPIED_BYTES_MAX {
+            let cached = self.cached_ciphertext(id, &range).await;
+            if cached.is_some() || delivery == Delivery::OnlyCached {
+                return Ok(cached.map(Ciphertext::Bytes));
+            }
+        }
         let read = self.blocking(move |inner| {
             inner.with_chunk(id, |segment, chunk| {
                 inner.prefetch(segment, chunk, &range);
@@ -284,6 +299,24 @@ impl Engine {
             })
         });
         Ok(read.await?.flatten())
+    }
+
+    /// Returns `None` on any failure: the read on another thread then works, or reports the error.
+    async fn cached_ciphertext(&self, id: ChunkId, range: &Range<u32>) -> Option<Bytes> {
+        // A miss starts the kernel's read-ahead, whose small requests would cost seeks.
+        if self.inner.store.does_seek() {
+            return None;
+        }
+        let read = |segment: &Arc<SegmentFile>, chunk: &ChunkEntry| {
+            Ok(read_cached_ciphertext(
+                &*segment.file,
+                &segment.salt,
+                &chunk.location,
+                range,
+            ))
+        };
+        let found = self.look_up(|it| it.in_place(|| it.inner.with_chunk(id, read)));
+        found.await.ok()??
     }
 
     /// Returns a chunk's metadata. Returns `None` if the chunk is not here.

@@ -595,12 +595,9 @@ impl InFlight {
         let (done, commit) = oneshot::channel();
         self.commits.push(commit);
         self.items.push(QueuedRecord {
-            entry,
-            first,
-            second: Bytes::new(),
-            origin: RecordSource::Copied { sequence, from },
             caching: CachePolicy::Bypass,
             done: Some(done),
+            ..QueuedRecord::new(entry, first, RecordSource::Copied { sequence, from })
         });
     }
 

@@ -43,6 +43,7 @@ use lost_rows::LostRows;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{ClusterId, DiskId, PartitionId};
 use ringfort_ring::layout::Layout;
+use ringfort_wire::crc::FrameSums;
 use ringfort_wire::message::{PinState, Preparation};
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
@@ -583,7 +584,7 @@ fn write_facts(
             is_copy: false,
             synced: Position::default(),
         };
-        let record = encode(&segment.salt, &entry, &fields, order, &[], &[]);
+        let record = encode(&segment.salt, &entry, &fields, order, &FrameSums::default());
         bytes.extend(record.ok_or(io::ErrorKind::InvalidInput)?.front);
     }
     bytes.resize(len, 0);

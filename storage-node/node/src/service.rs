@@ -133,9 +133,11 @@ async fn answer(node: &Node, peer: &Peer, request: Request, data: Payload) -> An
         Request::Raise(it) => Response::Raise(raise(node, it).await?),
 
         // Chunks.
-        Request::StoreChunk(it) => Response::StoreChunk(store_chunk(node, peer, it, data).await?),
+        Request::StoreChunk(it) => {
+            Response::StoreChunk(store_chunk(node, peer, it.into(), data).await?)
+        }
         Request::StoreSealedChunk(it) => {
-            Response::StoreSealedChunk(store_chunk(node, peer, it.0, data).await?)
+            Response::StoreSealedChunk(store_chunk(node, peer, it, data).await?)
         }
         Request::LinkChunk(it) => Response::LinkChunk(link_chunk(node, it).await?),
         Request::FetchChunk(it) => return fetch_chunk(node, it).await,

@@ -66,7 +66,7 @@ mod tests {
         blake3::Hasher::new().finalize_xof().fill(&mut plain);
         let mut sealer = ChunkSealer::new(&key, [1; 16], plain.len());
         sealer.push(&plain);
-        let (stored, digest) = sealer.finish();
+        let (stored, digest, _) = sealer.finish();
         let chunk = ChunkRef {
             id: ChunkId([0; 16]),
             len: sealed_len(300_000),

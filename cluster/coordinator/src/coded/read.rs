@@ -87,7 +87,12 @@ impl Coordinator {
 
     /// Lists the fragments and whole copies that the partition's disks may hold, except those known to be damaged. While the
     /// partition is moving to other disks, the old disks come first, because a new disk may not have its fragment yet.
-    fn sources(&self, place: &Place, slots: &Slots, damage: &KnownDamage) -> Vec<Source> {
+    pub(crate) fn sources(
+        &self,
+        place: &Place,
+        slots: &Slots,
+        damage: &KnownDamage,
+    ) -> Vec<Source> {
         let health = &self.inner.health;
         let sources = slots.all().flat_map(|slot| {
             let replica = slot.replica;

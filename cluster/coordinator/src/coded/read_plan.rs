@@ -22,14 +22,14 @@ use std::ops::Range;
 
 /// A place to read from: one disk of the partition, and what that disk may hold of the chunk (a fragment or a whole copy).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Source {
-    pub(super) replica: Replica,
-    pub(super) held: Held,
-    pub(super) is_suspect: bool,
+pub(crate) struct Source {
+    pub(crate) replica: Replica,
+    pub(crate) held: Held,
+    pub(crate) is_suspect: bool,
 }
 
 /// A request for a byte range of the fragment or whole copy on one disk.
-pub(super) type Request = (Source, Range<u32>);
+pub(crate) type Request = (Source, Range<u32>);
 /// A fragment's index, and a byte range within that fragment.
 type Segment = (u8, Range<u32>);
 
@@ -41,7 +41,7 @@ enum State {
     Failed,
 }
 
-pub(super) struct ReadPlan {
+pub(crate) struct ReadPlan {
     chunk: ChunkId,
     code: Code,
     geometry: Geometry,
@@ -57,7 +57,7 @@ pub(super) struct ReadPlan {
 }
 
 impl ReadPlan {
-    pub(super) fn new(
+    pub(crate) fn new(
         chunk: ChunkId,
         code: Code,
         geometry: Geometry,
@@ -79,13 +79,13 @@ impl ReadPlan {
 
     /// Changes the plan to read only one byte of each data fragment. That needs as many fragments as reading the whole chunk, so
     /// it shows cheaply that the chunk is available.
-    pub(super) fn probe(&mut self) {
+    pub(crate) fn probe(&mut self) {
         self.segments = (0..self.geometry.k()).map(|index| (index, 0..1)).collect();
     }
 
     /// Switches the plan to decoding from the k nearest fragments, if that is cheaper. It must send fewer bytes between zones,
     /// and may add at most 25% to the bytes read from disk.
-    pub(super) fn prefer_near(&mut self, is_far: impl Fn(Replica) -> bool) {
+    pub(crate) fn prefer_near(&mut self, is_far: impl Fn(Replica) -> bool) {
         if !self.sources.iter().any(|it| is_far(it.replica)) {
             return;
         }
@@ -115,7 +115,7 @@ impl ReadPlan {
     }
 
     /// Returns the requests to send now. If there are none, and all earlier requests have been answered, the read has failed.
-    pub(super) fn poll(&mut self) -> Vec<Request> {
+    pub(crate) fn poll(&mut self) -> Vec<Request> {
         let awaits_whole = |((source, _), state): &(Request, State)| {
             source.held == Held::Whole && *state == State::Pending
         };
@@ -138,7 +138,7 @@ impl ReadPlan {
     }
 
     /// Records the answer to a request. `data` is `None` if the request failed, and must otherwise have the requested length.
-    pub(super) fn handle_answer(&mut self, request: &Request, data: Option<Bytes>) {
+    pub(crate) fn handle_answer(&mut self, request: &Request, data: Option<Bytes>) {
         if data.is_none() {
             self.avoided.clear();
         }
@@ -149,14 +149,14 @@ impl ReadPlan {
 
     /// Marks all pending requests as late, so that the next poll tries other sources. Call this when no answer has come for much
     /// longer than usual. A late answer is still used if it arrives.
-    pub(super) fn handle_silence(&mut self) {
+    pub(crate) fn handle_silence(&mut self) {
         self.avoided.clear();
         for (_, state) in self.requests.iter_mut().filter(|it| it.1 == State::Pending) {
             *state = State::Late;
         }
     }
 
-    pub(super) fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.whole_copy().is_some()
             || self
                 .gap()
@@ -164,20 +164,20 @@ impl ReadPlan {
     }
 
     /// Whether a wanted data fragment was unavailable. A fragment that was skipped only in favour of a nearer one does not count.
-    pub(super) fn is_degraded(&self) -> bool {
+    pub(crate) fn is_degraded(&self) -> bool {
         self.lost().any(|(index, _)| {
             !self.avoided.contains(index) || self.source(Held::Fragment(*index), false).is_none()
         })
     }
 
     /// Returns the replicas whose responses are overdue and have not arrived yet.
-    pub(super) fn late(&self) -> impl Iterator<Item = Replica> {
+    pub(crate) fn late(&self) -> impl Iterator<Item = Replica> {
         let late = self.requests.iter().filter(|it| it.1 == State::Late);
         late.map(|((source, _), _)| source.replica)
     }
 
     /// The sources that have sent bytes.
-    pub(super) fn senders(&self) -> Vec<Source> {
+    pub(crate) fn senders(&self) -> Vec<Source> {
         let has_sent = |source: &Source| {
             self.states_of(*source)
                 .any(|it| matches!(it, State::Received(_)))
@@ -186,7 +186,7 @@ impl ReadPlan {
     }
 
     /// Returns the wanted range as consecutive buffers, not yet verified. Copies nothing, and decodes only what has not arrived.
-    pub(super) fn into_parts(self) -> Result<Vec<Bytes>, CodingError> {
+    pub(crate) fn into_parts(self) -> Result<Vec<Bytes>, CodingError> {
         if let Some(whole) = self.whole_copy() {
             return Ok(vec![whole]);
         }

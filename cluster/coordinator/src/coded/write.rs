@@ -130,7 +130,7 @@ impl Coordinator {
             metrics::whole_copy_sent();
         }
 
-        let request = StoreSealedChunkRequest(StoreChunkRequest {
+        let request = StoreSealedChunkRequest::from(StoreChunkRequest {
             to,
             partition: place.partition,
             epoch: place.epoch,

@@ -1,32 +1,29 @@
 //! Decides which uploads are hashed together, and when. Each upload is called a *stream* here. No IO.
 //!
-//! One thread can hash several streams at once. But their bytes arrive in bursts that rarely coincide. So each stream collects
+//! A *hasher* is a task that hashes several streams at once. But their bytes arrive in bursts that rarely coincide. So each stream collects
 //! its bytes in a *backlog*. Hashing starts in either of two cases:
 //!
-//! - Enough streams have a backlog to fill a thread.
+//! - Enough streams have a backlog to fill a hasher.
 //! - A stream is *due*: it has ended, or has used half of its memory.
 //!
-//! As long as each stream can have a thread to itself, no stream waits for another.
+//! As long as each stream can have a hasher to itself, no stream waits for another.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use ringfort_md5::{LANES, Md5};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Poll, Waker};
 
 /// The limit on one stream's unhashed bytes. It fits two chunks, which is a typical burst. With a larger backlog, an upload would
 /// wait longer for its hash at the end.
 const BACKLOG_BYTES_MAX: usize = 8 << 20;
-/// How many more unhashed bytes it takes to start a thread than to keep one running. The margin is smaller if memory is scarce,
+/// How many more unhashed bytes it takes to start a hasher than to keep one running. The margin is smaller if memory is scarce,
 /// and does not apply to an upload that has ended.
 const WAKE_BYTES: usize = 256 << 10;
 /// The most bytes of one stream in a batch. This bounds how long an urgent stream waits for the current batch to end.
-const BATCH_BYTES: usize = 64 << 10;
-/// A received buffer is joined with others before hashing if it is shorter than this.
-///
-/// A thread hashes one buffer from each of several uploads in lockstep, as one batch. The batch ends with its shortest buffer, so
-/// short buffers would slow down all those uploads.
-const SHORT_BYTES: usize = 4 << 10;
+const BATCH_BYTES: usize = 128 << 10;
 /// The extra memory that is counted for each slice of bytes that waits to be hashed. However short a slice is, it keeps a whole
 /// receive buffer of its connection alive.
 const PIECE_OVERHEAD_BYTES: usize = 8 << 10;
@@ -35,28 +32,30 @@ pub(super) type StreamId = u64;
 
 #[derive(Default)]
 pub(super) struct Schedule {
-    /// The memory for the unhashed bytes of all streams together.
+    /// The memory for the unhashed bytes of all the process's streams together.
     shared_bytes: usize,
-    /// Each upload gets a thread of its own until this number of threads is running. After that, uploads share threads, and a new
-    /// thread starts only if all others are full.
+    /// How many streams all the process's schedules have.
+    all_streams: Arc<AtomicUsize>,
+    /// Each upload gets a hasher of its own until this number of hashers is running. After that, uploads share hashers, and a new
+    /// hasher starts only if all others are full.
     spread: usize,
     streams: BTreeMap<StreamId, Stream>,
     next_id: StreamId,
-    threads: usize,
-    /// Whether a thread has been started, and has not asked for its first batch.
-    is_thread_starting: bool,
+    hashers: usize,
+    /// Whether a hasher has been started, and has not asked for its first batch.
+    is_hasher_starting: bool,
 }
 
 /// One stream's part of a batch.
 pub(super) struct Lane {
     id: StreamId,
     pub(super) md5: Md5,
-    pub(super) bytes: Bytes,
+    pub(super) pieces: Vec<Bytes>,
 }
 
 #[derive(Default)]
 struct Stream {
-    /// The hash state. `None` while a thread is hashing this stream.
+    /// The hash state. `None` while a hasher is hashing this stream.
     md5: Option<Md5>,
     pieces: VecDeque<Bytes>,
     bytes: usize,
@@ -65,19 +64,25 @@ struct Stream {
 }
 
 impl Schedule {
-    pub(super) fn new(shared_bytes: usize) -> Self {
+    pub(super) fn new(shared_bytes: usize, spread: usize, all_streams: Arc<AtomicUsize>) -> Self {
         Self {
             shared_bytes,
+            all_streams,
+            spread,
             ..Self::default()
         }
     }
 
-    pub(super) fn open(&mut self, md5: Md5, spread: usize) -> StreamId {
+    pub(super) fn stream_count(&self) -> usize {
+        self.streams.len()
+    }
+
+    pub(super) fn open(&mut self, md5: Md5) -> StreamId {
         let stream = Stream {
             md5: Some(md5),
             ..Stream::default()
         };
-        self.spread = spread;
+        self.all_streams.fetch_add(1, Ordering::Relaxed);
         self.next_id += 1;
         self.streams.insert(self.next_id, stream);
         self.next_id
@@ -96,9 +101,11 @@ impl Schedule {
         }
     }
 
-    /// Removes a stream, and returns its hash state. Returns `None` if a thread is hashing the stream.
+    /// Removes a stream, and returns its hash state. Returns `None` if a hasher is hashing the stream.
     pub(super) fn close(&mut self, id: StreamId) -> Option<Md5> {
-        self.streams.remove(&id)?.md5
+        let stream = self.streams.remove(&id)?;
+        self.all_streams.fetch_sub(1, Ordering::Relaxed);
+        stream.md5
     }
 
     /// Polls whether a stream's upload can continue. An open stream is ready when it has room for more bytes. An ended stream is
@@ -116,23 +123,23 @@ impl Schedule {
         }
     }
 
-    /// Whether the caller must start a thread, which calls [`Self::exchange`] until it gets an empty batch.
-    pub(super) fn start_thread(&mut self) -> bool {
-        let is_needed = !self.is_thread_starting
-            && self.threads < self.threads_max()
+    /// Whether the caller must start a hasher, which calls [`Self::exchange`] until it gets an empty batch.
+    pub(super) fn start_hasher(&mut self) -> bool {
+        let is_needed = !self.is_hasher_starting
+            && self.hashers < self.hashers_max()
             && self.is_worth_hashing(WAKE_BYTES.min(self.backlog_max() / 4));
         if is_needed {
-            self.threads += 1;
-            self.is_thread_starting = true;
+            self.hashers += 1;
+            self.is_hasher_starting = true;
         }
         is_needed
     }
 
-    /// Takes back the batch that a thread has hashed, and refills `batch` with the next. A new thread passes an empty batch.
+    /// Takes back the batch that a hasher has hashed, and refills `batch` with the next. A new hasher passes an empty batch.
     /// Returns the wakers of the uploads that can continue.
     pub(super) fn exchange(&mut self, batch: &mut Vec<Lane>) -> Vec<Waker> {
         if batch.is_empty() {
-            self.is_thread_starting = false;
+            self.is_hasher_starting = false;
         }
 
         // Wake an upload only when its unhashed bytes have fallen to three quarters of their limit. Waking it after each batch
@@ -152,31 +159,28 @@ impl Schedule {
             }
         }
 
-        if self.threads <= self.threads_max() && self.is_worth_hashing(0) {
+        if self.hashers <= self.hashers_max() && self.is_worth_hashing(0) {
             self.fill(batch);
         }
         if batch.is_empty() {
-            self.threads -= 1;
+            self.hashers -= 1;
         }
         woken
     }
 
-    /// Fills `batch` from the most urgent streams, and takes the same number of bytes from each.
+    /// Fills `batch` from the most urgent streams.
     fn fill(&mut self, batch: &mut Vec<Lane>) {
         let width = self.width();
         let mut chosen = Vec::from_iter(self.streams.iter_mut().filter(|(_, it)| it.has_work()));
         chosen.sort_by_key(|(_, it)| Reverse((it.has_ended, it.backlog())));
         chosen.truncate(width);
-        chosen.iter_mut().for_each(|(_, it)| it.join_short_pieces());
-        let firsts = chosen.iter().filter_map(|(_, it)| it.pieces.front());
-        let len = firsts.map(Bytes::len).fold(BATCH_BYTES, usize::min);
-        batch.extend(chosen.into_iter().filter_map(|(id, it)| it.take(*id, len)));
+        batch.extend(chosen.into_iter().filter_map(|(id, it)| it.take(*id)));
     }
 
-    /// Whether enough bytes are waiting to keep a thread hashing. One stream suffices if it has ended or has used half of its
-    /// memory. Otherwise `width()` streams must have bytes waiting, which is the number that currently share a thread.
+    /// Whether enough bytes are waiting to keep a hasher hashing. One stream suffices if it has ended or has used half of its
+    /// memory. Otherwise `width()` streams must have bytes waiting, which is the number that currently share a hasher.
     ///
-    /// `margin` is added to the byte thresholds, so that starting a thread takes more bytes than keeping one running.
+    /// `margin` is added to the byte thresholds, so that starting a hasher takes more bytes than keeping one running.
     fn is_worth_hashing(&self, margin: usize) -> bool {
         let due_from = self.backlog_max() / 2 + margin;
         let streams = || self.streams.values().filter(|it| it.has_work());
@@ -184,16 +188,14 @@ impl Schedule {
             || streams().filter(|it| it.backlog() >= margin).count() >= self.width()
     }
 
-    /// How many streams share a thread.
+    /// How many streams share a hasher.
     fn width(&self) -> usize {
-        self.streams
-            .len()
-            .div_ceil(self.spread.max(1))
-            .clamp(1, LANES)
+        let all = self.all_streams.load(Ordering::Relaxed);
+        all.div_ceil(self.spread.max(1)).clamp(1, LANES)
     }
 
-    /// Returns how many threads the streams with unhashed bytes can keep busy.
-    fn threads_max(&self) -> usize {
+    /// Returns how many hashers the streams with unhashed bytes can keep busy.
+    fn hashers_max(&self) -> usize {
         let is_busy = |it: &&Stream| it.md5.is_none() || it.has_work();
         self.streams
             .values()
@@ -203,7 +205,8 @@ impl Schedule {
     }
 
     fn backlog_max(&self) -> usize {
-        BACKLOG_BYTES_MAX.min(self.shared_bytes / self.streams.len().max(1))
+        let all = self.all_streams.load(Ordering::Relaxed);
+        BACKLOG_BYTES_MAX.min(self.shared_bytes / all.max(1))
     }
 }
 
@@ -224,28 +227,19 @@ impl Stream {
         }
     }
 
-    /// Joins buffers at the front of the stream's queue into one, until that buffer has [`SHORT_BYTES`] or no other buffer is
-    /// left.
-    fn join_short_pieces(&mut self) {
-        if self.pieces.len() < 2 || self.pieces[0].len() >= SHORT_BYTES {
-            return;
-        }
-        let mut joined = BytesMut::with_capacity(SHORT_BYTES);
-        while joined.len() < SHORT_BYTES
+    /// Takes the stream's hash state and its next bytes for a batch.
+    fn take(&mut self, id: StreamId) -> Option<Lane> {
+        let md5 = self.md5.take()?;
+        let (mut pieces, mut room) = (Vec::new(), BATCH_BYTES);
+        while room > 0
             && let Some(next) = self.pieces.front_mut()
         {
-            joined.extend_from_slice(&next.split_to(next.len().min(SHORT_BYTES - joined.len())));
+            let len = next.len().min(room);
+            pieces.push(next.split_to(len));
             self.pieces.pop_front_if(|rest| rest.is_empty());
+            self.bytes -= len;
+            room -= len;
         }
-        self.pieces.push_front(joined.freeze());
-    }
-
-    /// Takes the stream's hash state and its next `len` bytes for a batch. The first piece must be at least that long.
-    fn take(&mut self, id: StreamId, len: usize) -> Option<Lane> {
-        let bytes = self.pieces.front_mut()?.split_to(len);
-        self.pieces.pop_front_if(|rest| rest.is_empty());
-        self.bytes -= len;
-        let md5 = self.md5.take()?;
-        Some(Lane { id, md5, bytes })
+        Some(Lane { id, md5, pieces })
     }
 }

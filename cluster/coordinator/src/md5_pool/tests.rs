@@ -1,8 +1,6 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
-use super::schedule::Lane;
 use super::*;
-use crate::memory::MemoryBudget;
 use futures_util::FutureExt as _;
 
 const MIB: usize = 1 << 20;
@@ -16,8 +14,8 @@ fn piece(tag: usize, len: usize) -> Bytes {
 }
 
 fn schedule_of<const N: usize>(spread: usize) -> (Schedule, [StreamId; N]) {
-    let mut schedule = Schedule::new(32 * MIB);
-    let ids = [(); N].map(|()| schedule.open(Md5::default(), spread));
+    let mut schedule = Schedule::new(32 * MIB, spread, Arc::default());
+    let ids = [(); N].map(|()| schedule.open(Md5::default()));
     (schedule, ids)
 }
 
@@ -27,14 +25,14 @@ fn push(schedule: &mut Schedule, id: StreamId, len: usize) {
 
 fn first_batch(schedule: &mut Schedule) -> Vec<Lane> {
     let mut batch = Vec::new();
-    if schedule.start_thread() {
+    if schedule.start_hasher() {
         schedule.exchange(&mut batch);
     }
     batch
 }
 
 #[test]
-fn a_stream_with_a_thread_to_itself_is_hashed_as_it_arrives() {
+fn a_stream_with_a_hasher_to_itself_is_hashed_as_it_arrives() {
     let (mut schedule, [only]) = schedule_of(1);
     push(&mut schedule, only, MIB / 4);
     assert_eq!(first_batch(&mut schedule).len(), 1);
@@ -69,17 +67,14 @@ fn tiny_pieces_do_not_make_the_batches_of_others_tiny() {
     schedule.push(tiny, &vec![Bytes::from_static(b"xyz"); 2000]);
     push(&mut schedule, other, MIB);
     let batch = first_batch(&mut schedule);
-    assert_eq!(
-        Vec::from_iter(batch.iter().map(|it| it.bytes.len())),
-        [4096; 2]
-    );
-    assert!(batch[0].bytes == b"xyz".repeat(2000)[..4096]);
+    let lengths = batch.iter().map(|it| it.pieces.concat().len());
+    assert_eq!(Vec::from_iter(lengths), [6000, 128 << 10]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_stalled_upload_holds_up_no_other() {
-    let (pool, budget) = (Md5Pool::new(MIB), MemoryBudget::new(256 * MIB));
-    let join = || pool.join(Md5::default(), budget.reserve_read_ahead().unwrap());
+    let pool = Md5Pool::new(MIB);
+    let join = || pool.join(Md5::default());
     let (_stalled, busy, bytes) = (join(), join(), [piece(1, MIB)]);
     let upload = async {
         assert!(busy.update(&bytes).now_or_never().is_none());
@@ -90,20 +85,36 @@ async fn a_stalled_upload_holds_up_no_other() {
     assert_eq!(hashed.unwrap(), 2 << 20);
 }
 
+#[tokio::test]
+async fn any_number_of_uploads_join_and_share_one_limit_on_memory() {
+    let pool = Md5Pool::new(100 * MIB);
+    let mut uploads = Vec::from_iter((0..1_000).map(|_| pool.join(Md5::default())));
+    assert_eq!(
+        pool.groups.lock().len(),
+        1_000_usize.div_ceil(GROUP_STREAMS_MAX)
+    );
+    let (last, bytes) = (uploads.pop().unwrap(), [piece(1, MIB / 4)]);
+    assert!(last.update(&bytes).now_or_never().is_none());
+    uploads.clear();
+    assert!(last.update(&bytes).now_or_never().is_some());
+    let again = pool.join(Md5::default());
+    assert!(Arc::ptr_eq(&again.group, &pool.groups.lock()[0]));
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn uploads_that_come_and_go_get_their_own_digests() {
-    let (pool, budget) = (Md5Pool::new(MIB), MemoryBudget::new(256 * MIB));
+    let pool = Arc::new(Md5Pool::new(MIB));
     let mut uploads = tokio::task::JoinSet::new();
-    for number in 0..30 {
-        let (pool, memory) = (Arc::clone(&pool), budget.reserve_read_ahead().unwrap());
+    for number in 0..120 {
+        let pool = Arc::clone(&pool);
         uploads.spawn(async move {
-            let (pooled, mut alone) = (pool.join(Md5::default(), memory), Md5::default());
-            for turn in 0..number {
+            let (pooled, mut alone) = (pool.join(Md5::default()), Md5::default());
+            for turn in 0..number % 30 {
                 let bytes = piece(number * 100 + turn, (number * 7919 + turn * 331) % 40_000);
                 alone.update(&bytes);
                 pooled.update(&[bytes]).await;
             }
-            // Every fourth upload is abandoned instead, perhaps while a thread is hashing it.
+            // Every fourth upload is abandoned instead, perhaps while it is being hashed.
             if number % 4 != 3 {
                 assert_eq!(pooled.finish().await.unwrap().finish(), alone.finish());
             }

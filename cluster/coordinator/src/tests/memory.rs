@@ -81,21 +81,6 @@ async fn uploads_wait_once_chunks_and_parity_fill_the_pool() {
     }
 }
 
-#[test]
-fn uploads_read_ahead_only_while_chunks_have_memory() {
-    let budget = MemoryBudget::new(256 * MIB);
-    let demand = ChunkDemand {
-        wanted: MIB,
-        pace: None,
-        least: None,
-        code: None,
-    };
-    let chunks: Vec<_> = std::iter::from_fn(|| budget.try_reserve_chunk(&demand)).collect();
-    assert!(budget.reserve_read_ahead().is_none());
-    drop(chunks);
-    assert!(budget.reserve_read_ahead().is_some());
-}
-
 #[tokio::test(start_paused = true)]
 async fn stalled_uploads_give_up_their_memory_and_go_on_later() {
     for code in CODES {

@@ -1,5 +1,6 @@
 //! Storing, fetching and deleting chunks.
 
+use crate::crc::FrameSums;
 use crate::file_range::FileRange;
 use ringfort_ring::id::{Epoch, PartitionId};
 use ringfort_ring::quorum::Replica;
@@ -62,23 +63,47 @@ pub enum FetchChunkReply {
 
 /// Store a chunk that its manifest records as sealed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoreSealedChunkRequest(pub StoreChunkRequest);
+pub struct StoreSealedChunkRequest(
+    pub StoreChunkRequest,
+    /// Not sent: the checksums that the bytes had when they were sealed. A node in the same process compares them with those
+    /// that it stores, which is cheaper than checking the digest.
+    #[serde(skip)]
+    pub Option<FrameSums>,
+);
+
+impl From<StoreChunkRequest> for StoreSealedChunkRequest {
+    fn from(request: StoreChunkRequest) -> Self {
+        Self(request, None)
+    }
+}
 
 /// Fetch a range of a chunk that its manifest records as sealed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FetchSealedChunkRequest {
     /// The stored bytes to fetch.
     pub range: FetchChunkRequest,
-    /// Not sent: the node's end of the connection sets it if it can send a [`FileRange`].
+    /// Not sent: whoever hands the request to the node sets it.
     #[serde(skip)]
-    pub accepts_file: bool,
+    pub delivery: Delivery,
+}
+
+/// How the bytes of a sealed chunk are to reach their reader.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Delivery {
+    /// In memory.
+    #[default]
+    Bytes,
+    /// In memory, or as a [`FileRange`].
+    File,
+    /// In memory, without waiting for the disk. What is not in the page cache counts as missing.
+    OnlyCached,
 }
 
 impl From<FetchChunkRequest> for FetchSealedChunkRequest {
     fn from(range: FetchChunkRequest) -> Self {
         Self {
             range,
-            accepts_file: false,
+            delivery: Delivery::Bytes,
         }
     }
 }

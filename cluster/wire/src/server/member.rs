@@ -8,6 +8,7 @@ use crate::frame::{Frame, FrameType, Header, Label, OF_REGISTERS};
 use crate::hello::Accepted;
 use crate::identity::Name;
 use crate::link::{FrameReader, LinkError, Outgoing, write_frames};
+use crate::message::Delivery;
 use crate::message::{Request, Response, may_ask_in_any_era};
 use crate::metrics;
 use crate::release::Release;
@@ -220,8 +221,10 @@ impl Connection {
     /// Hands a request to the service. A decoded request is large, so it is kept out of the task, which is copied as it starts.
     fn begin(&self, kind: u16, body: &[u8], payload: Payload) -> Result<StartedRequest, NodeError> {
         let mut request = Request::decode(kind, body)?;
-        if let Request::FetchSealedChunk(fetch) = &mut request {
-            fetch.accepts_file = self.has_bypass;
+        if let Request::FetchSealedChunk(fetch) = &mut request
+            && self.has_bypass
+        {
+            fetch.delivery = Delivery::File;
         }
         let name = request.name();
         let handle = || {

@@ -6,7 +6,7 @@
 //! The device writes much faster from huge pages than from ordinary memory, so the bytes are first copied into huge pages. That
 //! copy is skipped for a buffer that starts at a huge page boundary in memory, and at a page boundary in the file.
 
-use ringfort_wire::buffers::{AlignedBuffer, HUGE_PAGE_BYTES};
+use ringfort_wire::buffers::{Buffer, HUGE_PAGE_BYTES};
 use std::fs::File;
 use std::io::{self, IoSlice};
 use std::ops::Range;
@@ -51,7 +51,7 @@ impl DirectFile {
         }
 
         cached(offset, &cut(parts, 0..pages.start))?;
-        let mut buffer = AlignedBuffer::to_overwrite(COPIED_BYTES_MAX)?;
+        let mut buffer = Buffer::for_disk(COPIED_BYTES_MAX);
         let mut in_place = aligned_parts(offset, parts).into_iter().peekable();
         let mut next = pages.start;
         while next < pages.end {
@@ -212,7 +212,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let disk = OsDisk::open(folder.path()).unwrap();
         let (mut chunk, other) = (
-            AlignedBuffer::to_overwrite(3 * HUGE_PAGE_BYTES / 4 + 512).unwrap(),
+            Buffer::for_disk(3 * HUGE_PAGE_BYTES / 4 + 512),
             numbered(PAGE_BYTES),
         );
         blake3::Hasher::new().finalize_xof().fill(&mut chunk);

@@ -9,7 +9,7 @@ use super::super::segment::reader::read_payload;
 use super::super::segment::record_format::{Entry, FactKey, number};
 use super::super::segment::scan::Record;
 use super::super::store::{DurableRecord, Store};
-use super::super::types::{CachePolicy, CorruptContent, CorruptRange, EngineError};
+use super::super::types::{CorruptContent, CorruptRange, EngineError};
 use super::survey::LogSummary;
 use super::{Recovery, partition_facts};
 use ringfort_ring::id::PartitionId;
@@ -213,14 +213,7 @@ pub(super) fn fact_item(
 }
 
 fn item(entry: Entry, origin: RecordSource) -> QueuedRecord {
-    QueuedRecord {
-        entry,
-        first: bytes::Bytes::new(),
-        second: bytes::Bytes::new(),
-        origin,
-        caching: CachePolicy::Keep,
-        done: None,
-    }
+    QueuedRecord::new(entry, bytes::Bytes::new(), origin)
 }
 
 pub(super) fn lost_partitions(store: &Store) -> std::collections::BTreeSet<PartitionId> {

@@ -18,7 +18,7 @@ use super::super::segment::record_format;
 use super::super::segment::scan::Record;
 use super::super::segment::writer::Writer;
 use super::super::store::DurableRecord;
-use super::super::types::{CachePolicy, EngineError};
+use super::super::types::EngineError;
 use super::{Recovery, io_failure, write_failure};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -53,16 +53,9 @@ impl TailRecord {
     }
 
     fn item(&self) -> QueuedRecord {
-        QueuedRecord {
-            entry: self.entry.clone(),
-            first: self.payload.clone(),
-            second: Bytes::new(),
-            origin: RecordSource::Recovered {
-                sequence: self.sequence,
-            },
-            caching: CachePolicy::Keep,
-            done: None,
-        }
+        let sequence = self.sequence;
+        let origin = RecordSource::Recovered { sequence };
+        QueuedRecord::new(self.entry.clone(), self.payload.clone(), origin)
     }
 }
 

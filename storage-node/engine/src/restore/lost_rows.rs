@@ -15,6 +15,7 @@ use crate::segment::scan::{Record, ScanItem, Scanner};
 use crate::segment::window::to_usize;
 use crate::segment::writer::write_end_marker;
 use ringfort_ring::id::{ClusterId, DiskId};
+use ringfort_wire::crc::FrameSums;
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 
@@ -111,8 +112,7 @@ impl LostRows {
                 &entry,
                 &entry.encode_fields(),
                 order,
-                &[CHECKSUMMED],
-                &[],
+                &FrameSums::of(&[&[CHECKSUMMED]]),
             );
             bytes.extend(record.ok_or(io::ErrorKind::InvalidInput)?.front);
             bytes.push(WRITTEN);

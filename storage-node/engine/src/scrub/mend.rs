@@ -4,7 +4,7 @@
 use super::{CorruptRecord, Corruption};
 use crate::queue::{QueuedRecord, RecordSource};
 use crate::segment::record_format::Entry;
-use crate::types::{CachePolicy, EngineError};
+use crate::types::EngineError;
 use crate::{Commit, Engine};
 use bytes::Bytes;
 use std::sync::atomic::Ordering;
@@ -66,16 +66,10 @@ impl Engine {
         let (sender, done) = oneshot::channel();
         // Queue the record as if compaction were copying it. The writer then skips it if the damaged original has been superseded
         // meanwhile.
+        let from = rotten.at;
         self.inner.queue.push(QueuedRecord {
-            entry,
-            first: state,
-            second: Bytes::new(),
-            origin: RecordSource::Copied {
-                sequence,
-                from: rotten.at,
-            },
-            caching: CachePolicy::Keep,
             done: Some(sender),
+            ..QueuedRecord::new(entry, state, RecordSource::Copied { sequence, from })
         });
         Ok(Some(Commit { done }))
     }
@@ -127,12 +121,8 @@ impl crate::Inner {
     pub(crate) fn end_segment(&self) -> Commit {
         let (sender, done) = oneshot::channel();
         self.queue.push(QueuedRecord {
-            entry: Entry::EndMarker,
-            first: Bytes::new(),
-            second: Bytes::new(),
-            origin: RecordSource::Submitted,
-            caching: CachePolicy::Keep,
             done: Some(sender),
+            ..QueuedRecord::new(Entry::EndMarker, Bytes::new(), RecordSource::Submitted)
         });
         Commit { done }
     }

@@ -129,18 +129,13 @@ pub(crate) fn read_ciphertext(
     accepts_file: bool,
 ) -> Result<Option<Ciphertext>, EngineError> {
     let what = "a chunk";
-    let Entry::Chunk { digest, .. } = read_meta(file, salt, location, what)? else {
+    let entry = read_meta(file, salt, location, what)?;
+    if !matches!(entry, Entry::Chunk { .. }) {
         return Err(corrupt(what, location));
-    };
-    if ChunkSeal::parse(&digest, location.payload_len).is_none()
-        && FragmentSeal::parse(&digest, location.payload_len).is_none()
-    {
-        return Ok(None);
     }
-
-    let start = HEAD_LEN + to_usize(location.meta_len) + to_usize(range.start);
-    let at = location.position.offset + start as u64;
-    let len = (range.start..range.end.min(location.payload_len)).len();
+    let Some((at, len)) = locate_ciphertext(&entry, location, &range) else {
+        return Ok(None);
+    };
     if accepts_file && let Some(loaded) = file.load_range(at, len) {
         return Ok(Some(Ciphertext::File(loaded)));
     }
@@ -148,6 +143,38 @@ pub(crate) fn read_ciphertext(
     file.read_exact_at(at, &mut bytes)
         .map_err(|error| io_error(what, location, &error))?;
     Ok(Some(Ciphertext::Bytes(bytes.into_unique())))
+}
+
+/// Like [`read_ciphertext`], but only from the page cache. Returns `None` otherwise, and on any error.
+pub(crate) fn read_cached_ciphertext(
+    file: &dyn DiskFile,
+    salt: &[u8; 16],
+    location: &Location,
+    range: &Range<u32>,
+) -> Option<Bytes> {
+    let mut front = vec![0; HEAD_LEN + to_usize(location.meta_len)];
+    let is_read = file.read_cached_at(location.position.offset, &mut front);
+    let (head, fields, _) = judge_front(salt, location, &front).filter(|_| is_read)?;
+    let (at, len) = locate_ciphertext(&Entry::decode(head.kind, fields)?, location, range)?;
+    let mut bytes = Buffer::to_overwrite(len);
+    file.read_cached_at(at, &mut bytes)
+        .then(|| bytes.into_unique())
+}
+
+/// Returns the offset in the file and the length of a range of a payload, if the record holds an encrypted chunk or fragment.
+fn locate_ciphertext(
+    entry: &Entry,
+    location: &Location,
+    range: &Range<u32>,
+) -> Option<(u64, usize)> {
+    let Entry::Chunk { digest, .. } = entry else {
+        return None;
+    };
+    let is_sealed = ChunkSeal::parse(digest, location.payload_len).is_some()
+        || FragmentSeal::parse(digest, location.payload_len).is_some();
+    let start = HEAD_LEN + to_usize(location.meta_len) + to_usize(range.start);
+    let len = (range.start..range.end.min(location.payload_len)).len();
+    is_sealed.then_some((location.position.offset + start as u64, len))
 }
 
 /// Returns the verified payload of a small record from byte `from` on, if it is in the page cache. Returns `None` otherwise, and

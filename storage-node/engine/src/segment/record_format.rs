@@ -45,7 +45,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, PartitionId};
 use ringfort_types::id::{BucketId, ChunkId, ObjectKey, OperationId, PartKey, RowKey, UploadId};
-use ringfort_wire::crc;
+use ringfort_wire::crc::{self, FrameSums};
 
 use ringfort_types::manifest::{BodyOwner, ChunkOwner};
 
@@ -59,7 +59,7 @@ pub(crate) const COMMIT_ALIGN: u64 = 512;
 /// Length of the fixed head.
 pub(crate) const HEAD_LEN: usize = 64;
 /// Payload bytes covered by one checksum.
-pub(crate) const FRAME_LEN: usize = 64 << 10;
+pub(crate) const FRAME_LEN: usize = FrameSums::FRAME_BYTES;
 const FRAME_LEN_U32: u32 = 64 << 10;
 /// The maximum length of the fields. A larger value means corruption.
 pub(crate) const FIELDS_LEN_MAX: usize = 16 << 10;
@@ -153,30 +153,6 @@ pub(crate) fn flipped_byte(frame: &[u8], sum: u32) -> Option<usize> {
         change == difference
     });
     bit.map(|bit| bit / 8)
-}
-
-/// Returns a checksum for each 64 KiB frame of a payload, which is `first` followed by `second`.
-pub(crate) fn frame_sums(first: &[u8], second: &[u8]) -> Vec<u32> {
-    let mut sums = Vec::with_capacity((first.len() + second.len()).div_ceil(FRAME_LEN));
-    let mut crc = 0;
-    let mut filled = 0;
-    for mut piece in [first, second] {
-        while !piece.is_empty() {
-            let (now, later) = piece.split_at(piece.len().min(FRAME_LEN - filled));
-            crc = crc::append(crc, now);
-            filled += now.len();
-            piece = later;
-            if filled == FRAME_LEN {
-                sums.push(crc);
-                crc = 0;
-                filled = 0;
-            }
-        }
-    }
-    if filled > 0 {
-        sums.push(crc);
-    }
-    sums
 }
 
 impl Entry {
@@ -357,21 +333,20 @@ pub(crate) struct LogOrder {
     pub synced: Position,
 }
 
-/// Encodes everything before the payload, which consists of `first` and then `second`.
+/// Encodes everything before the payload that has these checksums.
 pub(crate) fn encode(
     salt: &[u8; 16],
     entry: &Entry,
     fields: &[u8],
     order: LogOrder,
-    first: &[u8],
-    second: &[u8],
+    payload: &FrameSums,
 ) -> Option<EncodedRecord> {
     let LogOrder {
         sequence,
         is_copy,
         synced,
     } = order;
-    let payload_len = u32::try_from(first.len().checked_add(second.len())?).ok()?;
+    let payload_len = u32::try_from(payload.covered_bytes()).ok()?;
     let fields_len = u32::try_from(fields.len()).ok()?;
 
     let mut head = [0; HEAD_LEN];
@@ -385,7 +360,7 @@ pub(crate) fn encode(
     head[24..32].copy_from_slice(&synced.segment.to_le_bytes());
     head[32..40].copy_from_slice(&synced.offset.to_le_bytes());
 
-    let sums = frame_sums(first, second);
+    let sums = payload.as_slice();
     let mut front = Vec::with_capacity(HEAD_LEN + fields.len() + 4 * sums.len());
     front.extend_from_slice(&head);
     front.extend_from_slice(fields);

@@ -3,7 +3,8 @@
 //! A commit makes one large write and one `fdatasync`. It then adds its records to the index, and notifies their submitters. A
 //! commit never spans two segments.
 //!
-//! The next commit normally starts at once. Only on a spinning disk may the writer wait for more records.
+//! Submitters compute the checksums of their payloads, so the next commit is prepared on their threads during this one's sync.
+//! It normally starts at once. Only on a spinning disk may the writer wait for more records.
 //!
 //! Commits run one at a time, and each record stores how far the log was synced before its commit. So any intact record proves to
 //! recovery that the log is durable up to that position.
@@ -475,8 +476,7 @@ impl Writer {
                 is_copy,
                 synced,
             },
-            &item.first,
-            &item.second,
+            &item.sums,
         ) else {
             return Err(item);
         };

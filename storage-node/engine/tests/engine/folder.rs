@@ -11,6 +11,7 @@ use ringfort_engine::{Ciphertext, Engine, EngineError, EngineOptions, Mutation, 
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{ClusterId, DiskId};
 use ringfort_types::data_key::DataKey;
+use ringfort_wire::message::Delivery;
 use ringfort_wire::seal::ChunkSealer;
 use std::io::IoSlice;
 use std::ops::Bound;
@@ -69,7 +70,7 @@ async fn compaction_frees_a_segment_that_was_being_sent() {
     else {
         unreachable!();
     };
-    (*data, *digest) = sealer.finish();
+    (*data, *digest, _) = sealer.finish();
     let id = *id;
     engine.submit(stored).await.unwrap();
     // A restart closes the segment.
@@ -88,7 +89,10 @@ async fn compaction_frees_a_segment_that_was_being_sent() {
     let len = || observer.metadata().unwrap().len();
     let before = len();
 
-    let sending = engine.sealed_chunk(id, 0..100, true).await.unwrap();
+    let sending = engine
+        .sealed_chunk(id, 0..1 << 20, Delivery::File)
+        .await
+        .unwrap();
     assert!(matches!(sending, Some(Ciphertext::File(_))));
     engine.submit(Mutation::DeleteChunk { id }).await.unwrap();
     while engine.compact_once(1 << 20).await.unwrap().has_more {}

@@ -5,23 +5,25 @@ use ringfort_engine::{CachePolicy, Ciphertext, EngineError, Mutation};
 use ringfort_types::fragment::FragmentSeal;
 use ringfort_types::id::{BucketId, ChunkId, Payload};
 use ringfort_types::manifest::ChunkRef;
-use ringfort_wire::blocking::process_bytes;
+use ringfort_wire::crc::FrameSums;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     FetchChunkReply, FetchChunkRequest, FetchSealedChunkReply, FetchSealedChunkRequest,
-    StoreChunkReply, StoreChunkRequest,
+    StoreChunkReply, StoreSealedChunkRequest,
 };
 use ringfort_wire::seal::matches_digest;
 use std::ops::Range;
+use tokio::time::Instant;
 
 impl DiskReplica {
     /// Stores a chunk, and acknowledges it once it is fsynced. A chunk that is already stored is acknowledged again.
     pub(crate) async fn store_chunk(
         &self,
-        request: StoreChunkRequest,
+        request: impl Into<StoreSealedChunkRequest>,
         data: Payload,
-        caching: CachePolicy,
+        mut caching: CachePolicy,
     ) -> Result<StoreChunkReply, NodeError> {
+        let StoreSealedChunkRequest(request, sealed_sums) = request.into();
         self.inner
             .members
             .wait_while_closed(self.engine(), request.partition)
@@ -31,7 +33,11 @@ impl DiskReplica {
             return Ok(StoreChunkReply::Refused(refusal));
         }
         self.check_slot(request.partition, request.chunk.id)?;
-        verify(&request.chunk, &data).await?;
+        // The checksums for the disk come first, so that the check also proves them.
+        let sums = FrameSums::of(&[&data]);
+        if sealed_sums.as_ref() != Some(&sums) {
+            verify(&request.chunk, &data)?;
+        }
 
         let is_here = self
             .engine()
@@ -56,6 +62,10 @@ impl DiskReplica {
         if chunk_bytes >= ChunkRef::PLAIN_MAX_BYTES {
             self.inner.engine.expect_chunks();
         }
+        if caching == CachePolicy::Keep {
+            let mut budget = self.inner.cache_budget.lock();
+            caching = budget.admit(request.chunk.id, bytes, chunk_bytes, Instant::now());
+        }
 
         let commit = {
             // Check the partition's epoch again, and hold the lock until the chunk is queued in the log. Without the lock, the
@@ -75,8 +85,7 @@ impl DiskReplica {
                 digest: request.chunk.digest,
                 data,
             };
-            let caching = self.inner.cache_budget.admit(caching, bytes, chunk_bytes);
-            self.inner.engine.submit_with(chunk, caching)
+            self.inner.engine.submit_chunk(chunk, caching, sums)
         };
 
         // Wait in a separate task: the caller may be cancelled, but the memory must stay reserved until the bytes are written.
@@ -109,7 +118,7 @@ impl DiskReplica {
         request: FetchSealedChunkRequest,
     ) -> Result<(FetchSealedChunkReply, Payload), NodeError> {
         let engine = &self.inner.engine;
-        let read = |range| engine.sealed_chunk(request.range.id, range, request.accepts_file);
+        let read = |range| engine.sealed_chunk(request.range.id, range, request.delivery);
         let (outcome, data) = self.fetch_range(&request.range, read).await?;
         let (file, payload) = match data {
             Some(Ciphertext::Bytes(bytes)) => (None, bytes),
@@ -146,7 +155,9 @@ impl DiskReplica {
                 )
             })?;
 
-        self.inner.cache_budget.note_read();
+        if request.from == 0 {
+            self.inner.cache_budget.lock().note_read(request.id);
+        }
         self.engine().note_use();
         match read(request.from..end).await {
             Ok(Some(data)) => Ok((FetchChunkReply::Found, Some(data))),
@@ -189,7 +200,7 @@ impl DiskReplica {
         if let Some(facts) = engine.chunk_facts(id).await?
             && let Some(data) = engine.chunk(id, 0..facts.len_bytes).await?
         {
-            return Ok(!has_digest(facts.digest, data).await);
+            return Ok(!matches_digest(&facts.digest, &data));
         }
         Ok(false)
     }
@@ -215,12 +226,8 @@ fn whole_len(piece: &ChunkRef) -> u32 {
     geometry.map_or(piece.len, |it| it.full_len() * u32::from(it.k()))
 }
 
-async fn has_digest(digest: [u8; 32], data: Payload) -> bool {
-    process_bytes(data.len(), move || matches_digest(&digest, &data)).await
-}
-
 /// Checks the bytes against the length and digest that the sender gave.
-pub(super) async fn verify(chunk: &ChunkRef, data: &Payload) -> Result<(), NodeError> {
+pub(super) fn verify(chunk: &ChunkRef, data: &Payload) -> Result<(), NodeError> {
     let mismatch = || {
         NodeError::new(
             NodeErrorCode::DigestMismatch,
@@ -231,7 +238,7 @@ pub(super) async fn verify(chunk: &ChunkRef, data: &Payload) -> Result<(), NodeE
     if !is_len_right || chunk.len == 0 || chunk.len > ChunkRef::MAX_BYTES {
         return Err(mismatch());
     }
-    if has_digest(chunk.digest, data.clone()).await {
+    if matches_digest(&chunk.digest, data) {
         Ok(())
     } else {
         Err(mismatch())

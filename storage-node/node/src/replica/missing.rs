@@ -65,7 +65,7 @@ impl DiskReplica {
         for chunk in &list.chunks {
             let here = self.inner.engine.chunk(chunk.id, 0..chunk.len).await;
             let data = match here {
-                Ok(Some(data)) if verify(chunk, &data).await.is_ok() => Ok(data),
+                Ok(Some(data)) if verify(chunk, &data).is_ok() => Ok(data),
                 _ => self.fetch_from_peers(transport, layout, chunk).await,
             };
             match data {
@@ -298,7 +298,7 @@ impl DiskReplica {
             )
             .await;
             match reply {
-                Ok((FetchChunkReply::Found, data)) if verify(chunk, &data).await.is_ok() => {
+                Ok((FetchChunkReply::Found, data)) if verify(chunk, &data).is_ok() => {
                     return Ok(data);
                 }
                 Ok((FetchChunkReply::Missing, _)) => {}
@@ -417,9 +417,7 @@ impl DiskReplica {
         owner: &ChunkOwner,
         data: Payload,
     ) -> Result<(), String> {
-        verify(chunk, &data)
-            .await
-            .map_err(|error| error.to_string())?;
+        verify(chunk, &data).map_err(|error| error.to_string())?;
         if self.keep(partition, epoch, chunk, owner, data).await {
             self.note_stored(chunk.id);
             Ok(())

@@ -10,7 +10,7 @@ use ringfort_wire::error::NodeError;
 use ringfort_wire::message::{
     DeleteChunksReply, DeleteChunksRequest, FetchChunkRequest, FetchSealedChunkRequest,
     LinkChunkReply, LinkChunkRequest, Response, StoreChunkReply, StoreChunkRequest,
-    VerifyChunkReply, VerifyChunkRequest,
+    StoreSealedChunkRequest, VerifyChunkReply, VerifyChunkRequest,
 };
 use ringfort_wire::transport::Peer;
 use std::time::Duration;
@@ -18,11 +18,11 @@ use std::time::Duration;
 pub(super) async fn store_chunk(
     node: &Node,
     writer: &Peer,
-    request: StoreChunkRequest,
+    request: StoreSealedChunkRequest,
     data: Payload,
 ) -> Result<StoreChunkReply, NodeError> {
-    let disk = node.disk(request.to.disk)?;
-    let caching = if is_read_here(node, writer, &request) {
+    let disk = node.disk(request.0.to.disk)?;
+    let caching = if is_read_here(node, writer, &request.0) {
         CachePolicy::Keep
     } else {
         CachePolicy::Bypass

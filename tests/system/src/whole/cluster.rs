@@ -105,10 +105,19 @@ impl Cluster {
             seed,
         };
         world.network.limit_pages(settings.limits.rows_per_page);
+        let is_one_process = settings.theme == Theme::OneDisk;
+        if is_one_process {
+            world.network.share_one_process();
+        }
         let start = Instant::now();
         let machine = |number| {
             let mut machine = Machine::new(&world, number, SimulatedClock::new(start));
             (1..settings.disks).for_each(|_| machine.add_disk());
+            if is_one_process {
+                machine
+                    .disks()
+                    .for_each(super::disk::MachineDisk::add_page_cache);
+            }
             machine
         };
         let gateway = |number: u8| {
@@ -139,7 +148,7 @@ impl Cluster {
             level: settings.level,
             code: settings.code,
             has_zones: settings.has_zones,
-            is_one_process: settings.theme == Theme::OneDisk,
+            is_one_process,
             world,
         }
     }

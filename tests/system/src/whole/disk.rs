@@ -33,6 +33,7 @@ pub struct MachineDisk {
     is_unplugged: Arc<AtomicBool>,
     is_dead: Arc<AtomicBool>,
     is_cluttered: Arc<AtomicBool>,
+    has_page_cache: Arc<AtomicBool>,
     /// A lie that the checkers must see: syncs do nothing, and say that they did.
     lies: Arc<AtomicBool>,
 }
@@ -49,6 +50,7 @@ impl MachineDisk {
             is_unplugged: Arc::default(),
             is_dead: Arc::default(),
             is_cluttered: Arc::default(),
+            has_page_cache: Arc::default(),
             lies: Arc::default(),
         }
     }
@@ -70,6 +72,11 @@ impl MachineDisk {
         self.platter.set_seek_time(seek_time);
         let most_ms = most_ms.unwrap_or(QUICK_MS);
         self.sync_max_ms.store(most_ms, Ordering::Relaxed);
+    }
+
+    /// From now on, most of the log can be read without waiting.
+    pub fn add_page_cache(&self) {
+        self.has_page_cache.store(true, Ordering::Relaxed);
     }
 
     /// Makes its commits wait, and nothing else.
@@ -339,6 +346,15 @@ impl DiskFile for WatchedFile {
 
     fn read_uncached_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
         self.connected()?.read_uncached_at(offset, into)
+    }
+
+    fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> bool {
+        // Downloads must also meet a miss between two hits.
+        let is_evicted = crate::random::mix(offset).is_multiple_of(8);
+        self.disk.disk.has_page_cache.load(Ordering::Relaxed)
+            && self.name.starts_with("segment")
+            && !is_evicted
+            && self.read_exact_at(offset, into).is_ok()
     }
 
     fn prefetch(&self, offset: u64, len: u64) {

@@ -82,6 +82,8 @@ struct State {
     rows_per_page: Option<u32>,
     accept_jitter_ms: u64,
     narrow_link: Option<Arc<NarrowLink>>,
+    /// Whether gateways can read the page cache of nodes at once.
+    is_one_process: bool,
 }
 
 /// The network. Clones are the same network.
@@ -112,11 +114,17 @@ impl Network {
             rows_per_page: None,
             accept_jitter_ms: 0,
             narrow_link: None,
+            is_one_process: false,
         };
         Self {
             trace,
             state: Arc::new(Mutex::new(state)),
         }
+    }
+
+    /// Lets gateways read the page cache of nodes without any delay, as within one process.
+    pub fn share_one_process(&self) {
+        self.state.lock().is_one_process = true;
     }
 
     /// A process listens from now on, until its life is over.

@@ -87,7 +87,7 @@ impl Filling {
                     },
                 )],
             }),
-            Request::StoreSealedChunk(StoreSealedChunkRequest(store.clone())),
+            Request::StoreSealedChunk(StoreSealedChunkRequest::from(store.clone())),
             Request::FetchSealedChunk(fetch.into()),
             Request::VerifyChunk(VerifyChunkRequest {
                 to: self.to(),

@@ -10,6 +10,7 @@ use crate::segment::zeros::Preallocation;
 use crate::store::SegmentState;
 use crate::types::{EngineError, EngineOptions};
 use ringfort_ring::invariant;
+use ringfort_wire::crc::FrameSums;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 
@@ -152,8 +153,7 @@ pub(crate) fn write_end_marker(
             is_copy: false,
             synced,
         },
-        &[],
-        &[],
+        &FrameSums::default(),
     )
     .ok_or_else(|| io::Error::other("an end marker does not fit the format"))?;
     segment

@@ -148,12 +148,17 @@ async fn a_chunk_is_kept_only_if_it_is_what_it_is_named() {
     };
 
     let other = Payload::from_static(b"chunk of bytez");
-    let error = rig
-        .replica
-        .store_chunk(request.clone(), other, CachePolicy::Keep)
-        .await
-        .unwrap_err();
-    assert_eq!(error.code, NodeErrorCode::DigestMismatch);
+    // The second request comes from this process, and a bit has flipped in its buffer since it was sealed.
+    for sums in [None, Some(ringfort_wire::crc::FrameSums::of(&[&data]))] {
+        let request = ringfort_wire::message::StoreSealedChunkRequest(request.clone(), sums);
+        let stored = rig
+            .replica
+            .store_chunk(request, other.clone(), CachePolicy::Keep);
+        assert_eq!(
+            stored.await.unwrap_err().code,
+            NodeErrorCode::DigestMismatch
+        );
+    }
 
     let stored = rig
         .replica

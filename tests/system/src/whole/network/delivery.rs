@@ -80,7 +80,7 @@ impl Network {
         self.state.lock().cuts.contains(&(from, to))
     }
 
-    fn end(&self, node: NodeId, route: &Route) -> Option<(Arc<dyn Service>, Life)> {
+    pub(super) fn end(&self, node: NodeId, route: &Route) -> Option<(Arc<dyn Service>, Life)> {
         let state = self.state.lock();
         let is_meant = |end: &&End| match route {
             Route::Machine => end.node.0[15] == node.0[15],

@@ -1,6 +1,7 @@
 //! A process's transport, with its address book.
 
 use super::delivery::Route;
+use super::process::peer;
 use super::{Life, Network};
 use parking_lot::Mutex;
 use ringfort_control::follow::AskLayout;
@@ -10,7 +11,7 @@ use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::Layout;
 use ringfort_types::id::Payload;
 use ringfort_wire::error::CallError;
-use ringfort_wire::message::{GetLayoutRequest, Request, Response};
+use ringfort_wire::message::{Delivery, GetLayoutRequest, Request, Response};
 use ringfort_wire::transport::{BoxFuture, Lane, Transport};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,6 +47,10 @@ impl Transport for Line {
         })
     }
 
+    fn is_local(&self, _node: NodeId) -> bool {
+        self.network.state.lock().is_one_process
+    }
+
     fn send(
         &self,
         node: NodeId,
@@ -58,6 +63,13 @@ impl Transport for Line {
             None => Route::Machine,
             Some(book) => Route::Node(book.get(&node).cloned()),
         };
+        if matches!(&request, Request::FetchSealedChunk(it) if it.delivery == Delivery::OnlyCached)
+            && !self.life.is_over()
+            && let Some((service, _)) = self.network.end(node, &route)
+        {
+            let handled = lane.enter(|| service.handle(peer(self.from), request, payload));
+            return Box::pin(async move { Ok(handled.await?) });
+        }
         self.send_by((node, route), lane, request, payload, deadline)
     }
 }

@@ -124,8 +124,7 @@ fn the_bytes_are_pinned() {
                 is_copy: true,
                 synced,
             },
-            b"state",
-            b"body",
+            &ringfort_wire::crc::FrameSums::of(&[b"state", b"body"]),
         );
         pins.add_bytes(
             &format!("record {}", entry.kind()),
