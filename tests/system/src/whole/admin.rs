@@ -14,6 +14,7 @@ use ringfort_admin_server::{
     hash_token,
 };
 use ringfort_gateway::Gateway;
+use ringfort_gateway::config::GatewayConfig;
 use ringfort_http_client::{HttpClient, HttpError, Limits, ResponseFuture};
 use ringfort_s3::origin::Peer;
 use serde::de::DeserializeOwned;
@@ -83,11 +84,19 @@ impl Admins {
         &self.clients[calls % self.clients.len()]
     }
 
-    /// Kills the first gateway, and starts it again.
-    pub(super) fn restart_gateway(&self) {
-        let mut gateway = self.gateways.0[0].lock();
-        gateway.crash();
-        gateway.start();
+    /// The settings of the first gateway.
+    pub(super) fn config(&self) -> GatewayConfig {
+        self.gateways.0[0].lock().config.clone()
+    }
+
+    /// Kills each gateway, and starts it again with changed settings.
+    pub(super) fn restart_gateways_with(&self, change: impl Fn(&mut GatewayConfig)) {
+        for gateway in &self.gateways.0 {
+            let mut gateway = gateway.lock();
+            gateway.crash();
+            change(&mut gateway.config);
+            gateway.start();
+        }
     }
 
     /// Sends JSON or IAM's form to any path below `/admin/v1/`, at the first gateway. A refusal is an answer.

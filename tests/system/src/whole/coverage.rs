@@ -8,9 +8,18 @@ use super::theme::Theme;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// The themes that no seed draws by itself, with the promises that only they check.
+/// The themes that no seed draws by itself, with the promises that other seeds check rarely or never.
 pub const OWN_PROMISES: [(Theme, &[Promise]); 2] = [
-    (Theme::Pair, &[Promise::CopyEqual, Promise::NoInventedLock]),
+    (
+        Theme::Pair,
+        &[
+            Promise::CopyEqual,
+            Promise::NoInventedLock,
+            Promise::SettingsStay,
+            Promise::FollowerFit,
+            Promise::DiscardUndoes,
+        ],
+    ),
     (Theme::Restarts, &[Promise::StartsWeakenNothing]),
 ];
 
@@ -148,7 +157,7 @@ mod tests {
         let coverage = PromiseCoverage::default();
         let plain = coverage.never_checked(None);
         let pair = coverage.never_checked(Some(Theme::Pair));
-        assert_eq!(pair, [Promise::CopyEqual, Promise::NoInventedLock]);
+        assert_eq!(pair, OWN_PROMISES[0].1);
         let restarts = coverage.never_checked(Some(Theme::Restarts));
         for promise in Promise::ALL {
             let runs = [&plain, &pair, &restarts].into_iter();

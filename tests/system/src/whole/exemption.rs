@@ -76,7 +76,7 @@ exemptions! {
 
     // Two sites
     RetentionKept: CopyEqual, Design, "without `site mirror`, a follower keeps a retention until it ends by the follower's clocks";
-    RewriteStaysLocal: CopyEqual, Design, "each site encrypts its existing objects by itself, and a switch asks for that";
+    RewriteStaysLocal: CopyEqual, Design, "each site encrypts by its own rewrites and its own default, and a switch asks for equal encryption";
     ComplianceStays: SwitchWorks, Design, "no step undoes a COMPLIANCE retention that a deposed site never sent";
     ExpiredCopyRevived: FollowerMirrors, Design, "a rollback or an unsent erasure has revived an object whose key the leader no longer has, and no comparison may erase it";
     OlderCopyKept: SwitchInvisible, Design, "an erased version stays at one site until it is sent back, and no switch makes it current, if the pair lacks `--version-deletes` or an accident has lost its erasure";

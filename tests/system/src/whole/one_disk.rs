@@ -116,7 +116,7 @@ pub(super) async fn check(run: Run<'_>, report: &mut Report) -> Result<(), Strin
 }
 
 /// The records that a power cut would leave in a log.
-fn records_of(platter: &SimulatedDisk) -> Outcome<Vec<LogRecord>> {
+pub(super) fn records_of(platter: &SimulatedDisk) -> Outcome<Vec<LogRecord>> {
     let log = LogReader::open(Arc::new(platter.copy_of_synced()))?.ok_or("a disk has no log")?;
     let mut records = Vec::new();
     for segment in log.segments() {

@@ -238,7 +238,7 @@ impl Settings {
             return double_fault::alone(seed, bias);
         }
         if bias.theme == Some(Theme::Pair) {
-            return super::stores::differential::settings();
+            return super::stores::differential::settings(seed);
         }
         if one_disk::is_drawn(seed, bias) {
             return Self::of_one_disk(seed, bias).with_only_faults(bias);

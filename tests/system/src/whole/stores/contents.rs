@@ -80,6 +80,17 @@ impl BucketClient {
         Ok(id.unwrap_or("null").to_owned())
     }
 
+    /// The same for an upload that may be refused.
+    pub(super) async fn try_put(
+        &mut self,
+        key: &str,
+        bytes: usize,
+    ) -> Result<Option<String>, String> {
+        let body = body::of(&body::id("tried", bytes)).unwrap_or_default();
+        let answer = self.ask(Method::PUT, key, &[], &[], body).await?;
+        Ok(answer.header("x-amz-version-id").map(str::to_owned))
+    }
+
     pub(super) async fn release_hold(&mut self, key: &str, id: Option<&str>) -> Result<(), String> {
         const RELEASE: &str = "<LegalHold><Status>OFF</Status></LegalHold>";
         let mut query = vec![("legal-hold", "")];
@@ -171,6 +182,23 @@ impl BucketClient {
         query: &[(&str, &str)],
     ) -> Result<Answer, String> {
         self.ask(Method::GET, key, query, &[], "").await
+    }
+
+    /// The same without a second try.
+    pub(super) async fn read_once(
+        &mut self,
+        key: &str,
+        query: &[(&str, &str)],
+    ) -> Result<Answer, String> {
+        let request = Request {
+            method: Method::GET,
+            path: &format!("/{}/{key}", self.name),
+            query,
+            headers: &[],
+            body: Bytes::new(),
+        };
+        let answer = self.client.ask(0, request).await.answer;
+        answer.map_err(|why| format!("{why:?}"))
     }
 
     /// As [`Self::send`], but a refusal is an answer too.

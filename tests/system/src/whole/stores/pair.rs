@@ -2,8 +2,10 @@
 //!
 //! - `ends`: the sites and their set-up; `clients`: who writes and reads; `history`: the order of what they saw;
 //! - `switches`, `stragglers`: failovers; `refusals`, `manual_steps`: their remedies; `revocations`: identities, if the whole site follows;
+//! - `ailments`: what makes a follower unfit to lead;
 //! - `view`: what clients read; `mirror`: the main bucket before and after a switch; [`differential`]: the same for every route.
 
+mod ailments;
 mod clients;
 pub mod differential;
 mod ends;
@@ -59,6 +61,8 @@ const LABELLED: &str = "labelled";
 const UNDONE: &str = "undone";
 /// Sets the draws about the pair apart from the others of a seed.
 const DRAWS: u64 = 0x7061_6972;
+/// The sizes that a small site draws from.
+const NODES: [u8; 4] = [1, 1, 1, 3];
 const HOUR_MS: i64 = 3_600_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -145,6 +149,7 @@ impl Pair {
         let has_people = settings.has(Feature::People) && mode.pairs_sites();
         let error_ms = if has_people { 0 } else { error_ms };
         let people = has_people.then(|| cluster.gateways.0[0].lock().config.people.clone());
+        let second = Site::new("second", cluster).with_nodes(random.pick(&NODES));
         let config = GatewayConfig {
             source_client: SourceClient(Some(cluster.outside.clone())),
             webhook_client: WebhookClient(Some(webhook.clone())),
@@ -157,7 +162,7 @@ impl Pair {
             seed,
             mode,
             has_steady_clocks: !has_jumps && settings.theme != Theme::WrongDate,
-            second: Arc::new(Site::new("second", cluster).configured(config, error_ms)),
+            second: Arc::new(second.configured(config, error_ms)),
             webhook,
             has_main: Cell::new(mode == Mode::Drill),
             sends_deletions: Cell::new(sends_deletions),

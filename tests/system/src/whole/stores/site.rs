@@ -1,4 +1,4 @@
-//! Another cluster, as small and as idle as it can be: one node, one gateway and one partition.
+//! Another cluster, as small and as idle as it can be: one gateway, one partition, and usually one node.
 
 use crate::clients::cluster::Cluster as Clients;
 use crate::clients::reach::{Connecting, Reach};
@@ -26,6 +26,7 @@ pub(super) struct Site {
     config: GatewayConfig,
     /// How far its clocks are ahead.
     error_ms: i64,
+    nodes: u8,
     builds: AtomicU64,
     cluster: Mutex<Option<Cluster>>,
 }
@@ -37,6 +38,7 @@ impl Site {
             world: first.world.clone(),
             config: GatewayConfig::default(),
             error_ms: 0,
+            nodes: 1,
             builds: AtomicU64::new(0),
             cluster: Mutex::new(None),
         }
@@ -49,6 +51,11 @@ impl Site {
             error_ms,
             ..self
         }
+    }
+
+    /// The same, of a site with so many nodes.
+    pub(super) fn with_nodes(self, nodes: u8) -> Self {
+        Self { nodes, ..self }
     }
 
     pub(super) const fn error_ms(&self) -> i64 {
@@ -77,7 +84,10 @@ impl Site {
     /// Forms a new and empty cluster, in the place of any earlier one.
     pub(super) async fn build(&self) -> Result<(), String> {
         self.shut_down();
-        let settings = Self::settings();
+        let settings = Settings {
+            nodes: self.nodes,
+            ..Self::settings()
+        };
         let builds = self.builds.fetch_add(1, Ordering::Relaxed);
         let name = format!("{}-{builds}", self.name);
         let seed = (name.bytes()).fold(self.world.seed, |seed, it| mix(seed ^ u64::from(it)));
@@ -95,25 +105,35 @@ impl Site {
         Ok(())
     }
 
-    pub(super) fn image(&self) -> Result<MachineImage, String> {
-        self.of_cluster(|it| it.machines[0].lock().image())?
+    pub(super) fn image(&self) -> Result<Vec<MachineImage>, String> {
+        self.of_cluster(|cluster| {
+            cluster
+                .machines
+                .iter()
+                .map(|it| it.lock().image())
+                .collect()
+        })?
     }
 
-    /// Restarts it as it was when the image was taken.
-    pub(super) async fn restore(&self, image: MachineImage) -> Result<(), String> {
+    /// Restarts all its machines as they were when the images were taken.
+    pub(super) async fn restore(&self, images: Vec<MachineImage>) -> Result<(), String> {
         self.of_cluster(|it| it.gateways.0[0].lock().crash())?;
         // Unlike TCP, the simulated network would hand the dead gateway's last requests to the restored node.
         sleep(Duration::from_millis(100)).await;
         self.of_cluster(|cluster| {
             cluster.gateways.0[0].lock().start();
-            cluster.machines[0].lock().restore(image)
+            let mut machines = cluster.machines.iter().zip(images);
+            machines.try_for_each(|(machine, image)| machine.lock().restore(image))
         })?
     }
 
     pub(super) fn shut_down(&self) {
         if let Some(cluster) = self.cluster.lock().take() {
             cluster.gateways.0[0].lock().crash();
-            cluster.machines[0].lock().crash(false);
+            cluster
+                .machines
+                .iter()
+                .for_each(|it| it.lock().crash(false));
         }
     }
 
@@ -126,7 +146,7 @@ impl Site {
         self.of_cluster(Admins::of)
     }
 
-    fn of_cluster<T>(&self, get: impl FnOnce(&Cluster) -> T) -> Result<T, String> {
+    pub(super) fn of_cluster<T>(&self, get: impl FnOnce(&Cluster) -> T) -> Result<T, String> {
         let found = self.cluster.lock().as_ref().map(get);
         found.ok_or_else(|| format!("{} does not run", self.name))
     }

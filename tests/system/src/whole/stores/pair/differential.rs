@@ -1,13 +1,15 @@
 //! The theme `Pair`: two small sites get requests for every route that changes state, and must then give the same answers.
 //!
-//! Lifecycle days have their real length here, and no disk fails. Seeds with the feature `TwoSites` cover those.
+//! Lifecycle days have their real length here, and no disk fails amid the requests. Seeds with the feature `TwoSites` cover those.
 //!
 //! - `routes`: what is drawn; `s3`, `iam`, `admin`: the requests; `call`: one of them; `workload`: who sends them;
-//! - `incidents`: what befalls the pair; `checks`: when the sites are read; `site_view`: what is read; `judge`: what may differ.
+//! - `incidents`: what befalls the pair; `health`: a follower that is unfit to lead;
+//! - `checks`: when the sites are read; `site_view`: what is read; `judge`: what may differ.
 
 mod admin;
 mod call;
 mod checks;
+mod health;
 mod iam;
 mod incidents;
 mod judge;
@@ -16,9 +18,11 @@ mod s3;
 mod site_view;
 mod workload;
 
+use super::ailments::{self, Ailment};
 use super::ends::{End, HOSTS};
 use super::mirror::{Provision, Webhook};
-use super::{DRAWS, HOUR_MS};
+use super::view::VersionName;
+use super::{DRAWS, HOUR_MS, NODES};
 use crate::random::{Random, mix};
 use crate::whole::admin::Admins;
 use crate::whole::cluster::Cluster;
@@ -36,12 +40,14 @@ use ringfort_admin_api::site::{
     PutSiteSchedule, SiteOptions,
 };
 use ringfort_admin_api::snapshot::SnapshotSchedule;
+use ringfort_catalog::Protections;
 use ringfort_gateway::config::GatewayConfig;
 use ringfort_import::SourceClient;
 use ringfort_notify::WebhookClient;
 use ringfort_wire::task::boxed;
 use routes::{Emphasis, NOT_DRAWN, Route};
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -53,9 +59,10 @@ const ROUNDS: usize = 2;
 /// The interval of the follower's schedule.
 const SNAPSHOT_EVERY_S: u64 = 10;
 
-/// The settings of the first site.
-pub(in crate::whole) fn settings() -> Settings {
+/// The settings of the first site. The second has as many nodes.
+pub(in crate::whole) fn settings(seed: u64) -> Settings {
     Settings {
+        nodes: Random::new(mix(seed ^ DRAWS ^ 1)).pick(&NODES),
         theme: Theme::Pair,
         features: [Feature::TwoSites].into(),
         ..Site::settings()
@@ -80,6 +87,8 @@ pub(in crate::whole) async fn check(cluster: &Cluster, report: &mut Report) -> R
         random,
         report,
         may_refuse: false,
+        ailment: None,
+        rotten: BTreeSet::new(),
     };
 
     trace.begin("pair");
@@ -158,6 +167,10 @@ struct Sites<'a> {
     report: &'a mut Report,
     /// Whether something has happened after which even an exact mirror may need its operator.
     may_refuse: bool,
+    /// What the follower has, until the next switch.
+    ailment: Option<Ailment>,
+    /// The versions whose copies have rotted, with their buckets.
+    rotten: BTreeSet<(&'static str, VersionName)>,
 }
 
 impl Sites<'_> {
@@ -168,6 +181,9 @@ impl Sites<'_> {
             "{:?}, {:?}",
             self.workload.past.setup, self.workload.emphasis
         ));
+        if self.random.chance(300) {
+            self.draw_default_encryptions().await;
+        }
         furnish(&self.ends[0], &mut self.workload).await?;
         self.work(12).await?;
         self.pair().await?;
@@ -180,11 +196,26 @@ impl Sites<'_> {
             if !self.workload.past.has_diverged && self.random.chance(600) {
                 self.check_follower().await?;
             }
+            if self.random.chance(400) {
+                self.fall_ill().await?;
+            }
             if !self.switch().await? {
                 break;
             }
+            self.start_nodes()?;
         }
         Ok(())
+    }
+
+    /// Each site has had its own from the start.
+    async fn draw_default_encryptions(&mut self) {
+        let values = [(); 2].map(|()| self.random.pick(&[Protections::OFF, "AES256", "aws:kms"]));
+        self.note(&format!("the default encryptions are {values:?}"));
+        for (end, value) in self.ends.iter().zip(values) {
+            ailments::restart_with(end, Protections::DEFAULT_ENCRYPTION, value).await;
+        }
+        self.may_refuse = values[0] != values[1];
+        self.workload.past.has_other_defaults = self.may_refuse;
     }
 
     /// Most requests follow each other faster than the link sends them.
@@ -279,7 +310,8 @@ async fn build_sites(cluster: &Cluster, error_ms: i64) -> Result<[End; 2], Strin
     };
     cluster.gateways.0[0].lock().config = config.clone();
     cluster.form().await?;
-    let second = Arc::new(Site::new("second", cluster).configured(config, error_ms));
+    let second = Site::new("second", cluster).with_nodes(settings(cluster.world.seed).nodes);
+    let second = Arc::new(second.configured(config, error_ms));
     second.build().await?;
     outside.open(
         HOSTS[0],
@@ -292,6 +324,7 @@ async fn build_sites(cluster: &Cluster, error_ms: i64) -> Result<[End; 2], Strin
         id: 1,
         clients: second.clients()?,
         admins: second.admins()?,
+        site: Some(second),
     };
     let ends = [first_end(cluster), second];
     for end in &ends {
@@ -307,6 +340,7 @@ fn first_end(cluster: &Cluster) -> End {
         id: 0,
         clients: cluster.clients(cluster.world.seed),
         admins: Admins::of(cluster),
+        site: None,
     }
 }
 

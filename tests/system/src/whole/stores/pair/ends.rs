@@ -5,11 +5,13 @@ use super::mirror::{Provision, TIER_HOST};
 use super::{BUCKET, Mode, Pair};
 use crate::clients::cluster::Cluster as Clients;
 use crate::whole::admin::Admins;
+use crate::whole::cluster::Cluster;
 use crate::whole::feature::Feature;
 use crate::whole::objects::MAIN;
 use crate::whole::part::Run;
 use crate::whole::stores::commands::{remote, repeat};
 use crate::whole::stores::contents::BucketClient;
+use crate::whole::stores::site::Site;
 use ringfort_admin_api::failover::{
     Handover, HandoverOutcome, PostHandover, PostRoleRemoval, PostStandby, PostUnsentPage,
     RoleChange, UnsentChange, UnsentRequest,
@@ -20,6 +22,7 @@ use ringfort_admin_api::site::{
     SITE_REMOTE, SiteInfo, SiteOptions, SyncSite,
 };
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// The run's own cluster, and the second one.
 pub(super) const HOSTS: [&str; 2] = ["first.test", "second.test"];
@@ -33,9 +36,23 @@ pub(super) struct End {
     pub(super) id: SiteId,
     pub(super) clients: Clients,
     pub(super) admins: Admins,
+    /// `None`: it is the run's own cluster.
+    pub(super) site: Option<Arc<Site>>,
 }
 
 impl End {
+    /// Reaches its machines. `first` is the run's own cluster.
+    pub(super) fn of_cluster<T>(
+        &self,
+        first: &Cluster,
+        get: impl FnOnce(&Cluster) -> T,
+    ) -> Result<T, String> {
+        match &self.site {
+            Some(site) => site.of_cluster(get),
+            None => Ok(get(first)),
+        }
+    }
+
     pub(super) fn bucket(&self) -> BucketClient {
         BucketClient::new(&self.clients, BUCKET)
     }
@@ -124,6 +141,7 @@ impl Pair {
             id,
             clients,
             admins,
+            site: (side == 1).then(|| Arc::clone(&self.second)),
         })
     }
 

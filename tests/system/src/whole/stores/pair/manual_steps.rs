@@ -1,5 +1,6 @@
 //! The steps of a refused switch that are no command. The operator takes the buckets and keys from the refusal's words.
 
+use super::ailments;
 use super::ends::End;
 use super::refusals::type_in;
 use crate::clients::client::Answer;
@@ -132,7 +133,9 @@ pub(super) async fn carry_out(
                 }
             }
         }
-    } else {
+    } else if step.contains(" room") {
+        ailments::make_room(cluster, follower).await?;
+    } else if !ailments::copy_settings(sites, step).await {
         return Err(format!(
             "the operator cannot follow \"{step}\", after: {why}"
         ));

@@ -4,12 +4,14 @@
 //! sites switch or have an accident, all in a drawn order.
 //!
 //! - `actions`, `identities`: what changes; `provisions`: what the second site may lack; `webhook`: who hears of it;
-//! - `accidents`: promotions and rollbacks; `purge`: a stolen key; `remedies`: what an operator does about a link that is stuck;
+//! - `accidents`: promotions and rollbacks; `purge`: a stolen key; `health`: a follower that is unfit to lead;
+//! - `remedies`: what an operator does about a link that is stuck;
 //! - `causes`: why what clients read may differ.
 
 mod accidents;
 mod actions;
 mod causes;
+mod health;
 mod identities;
 mod provisions;
 mod purge;
@@ -189,7 +191,7 @@ impl<'a> Mirror<'a> {
         }
         if self.random.chance(500) {
             self.act().await?;
-            self.switch().await?;
+            Box::pin(self.switch()).await?;
         }
         Ok(())
     }
@@ -215,6 +217,9 @@ impl<'a> Mirror<'a> {
 
     /// `ringfort replication failover --all`, between two views.
     async fn switch(&mut self) -> Result<(), String> {
+        if self.leader == 0 && self.random.chance(400) {
+            return Box::pin(self.switch_to_ill_site()).await;
+        }
         // A promoted site gets its saved settings as soon as it can, which must not happen between the views.
         if self.leader == 1 && !self.lacks.is_empty() {
             self.leader().sync_site(false).await?;
@@ -228,6 +233,12 @@ impl<'a> Mirror<'a> {
         }) {
             self.check_follower().await?;
         }
+        let before = Box::pin(self.hand_over()).await?;
+        Box::pin(self.check_switch(&before)).await
+    }
+
+    /// Follows the steps until the switch works. Returns the old leader's last view.
+    async fn hand_over(&mut self) -> Result<View, String> {
         let mut before = View::read(self.leader(), &self.keys, &self.unread).await?;
         self.note("hands over");
         let mut remedies = Remedies::default();
@@ -246,10 +257,14 @@ impl<'a> Mirror<'a> {
         self.check_erased().await?;
         self.change_leader();
         self.may_retry = false;
+        Ok(before)
+    }
+
+    async fn check_switch(&mut self, before: &View) -> Result<(), String> {
         let after = View::read(self.leader(), &self.keys, &self.unread).await?;
         Promise::SwitchInvisible.checked();
         for difference in before.diff(&after) {
-            let cause = self.causes.explain(&difference, [&before, &after]);
+            let cause = self.causes.explain(&difference, [before, &after]);
             self.fail(Promise::SwitchInvisible, cause, format!("{difference:?}"));
         }
         self.causes.begin_term();

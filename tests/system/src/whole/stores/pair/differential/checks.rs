@@ -1,5 +1,6 @@
 //! Reads both sites once the follower has caught up, and on both sides of a planned switch.
 
+use super::super::ailments::Ailment;
 use super::super::refusals::{Followed, Remedies, changes_leader, type_in};
 use super::super::view::View;
 use super::Sites;
@@ -76,7 +77,9 @@ impl Sites<'_> {
     #[boxed(?Send)]
     pub(super) async fn switch(&mut self) -> Result<bool, String> {
         // This gives new buckets their versioning.
-        self.ends[0].sync_site(false).await?;
+        if self.ailment != Some(Ailment::NoRoom) {
+            self.ends[0].sync_site(false).await?;
+        }
         let mut before = self.read(0).await?;
         if before.has_account_quota() {
             // Otherwise the old leader may seem to have room only because a new quota does not apply yet.
@@ -86,6 +89,7 @@ impl Sites<'_> {
         let mut why = String::new();
         for _ in 0..REFUSALS_MAX {
             let full = full_buckets(&self.ends[0]).await?;
+            let uploads = self.probe_uploads().await?;
             let output = type_in(
                 self.cluster,
                 &self.ends[0],
@@ -95,6 +99,7 @@ impl Sites<'_> {
             let handover = handover_in(&output)?;
             if output.is_success {
                 self.ends.reverse();
+                self.check_fit(&uploads).await?;
                 let mut filled = &full_buckets(&self.ends[0]).await? - &full;
                 // The old leader has promised no room in a bucket that it lacked. The views judge whether it may appear.
                 filled.retain(|it| before.buckets.contains_key(it));

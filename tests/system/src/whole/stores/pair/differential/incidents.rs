@@ -1,5 +1,6 @@
 //! What befalls a pair between two planned switches, with the steps that the guide gives.
 
+use super::super::ailments;
 use super::super::ends::HOSTS;
 use super::super::refusals::type_in;
 use super::super::view::{Aspect, Question, View, markers_that_stay};
@@ -16,12 +17,25 @@ use ringfort_s3::operation::Operation;
 use ringfort_wire::task::boxed;
 use std::collections::BTreeSet;
 
+const LABELS: [Aspect; 4] = [Aspect::Tags, Aspect::Hold, Aspect::Retention, Aspect::Acl];
+const LABEL_CHANGES: [Operation; 5] = [
+    Operation::PutObjectTagging,
+    Operation::DeleteObjectTagging,
+    Operation::PutObjectAcl,
+    Operation::PutObjectLegalHold,
+    Operation::PutObjectRetention,
+];
+
 #[derive(Clone, Copy, Debug)]
 enum Incident {
     /// The follower takes snapshots, which hold what clients erase next.
     Snapshots,
     Line(Trouble),
     Restart,
+    /// One of a site's three nodes loses its power, perhaps until after the switch.
+    NodeDown,
+    /// The follower has no room while clients work.
+    NoRoom,
     Promotion,
     /// Someone changes identities and settings at the follower.
     WrongSite,
@@ -41,7 +55,15 @@ impl Sites<'_> {
             (Incident::Line(Trouble::RefusesConnections), 2),
             (Incident::Line(Trouble::Flaky(300)), 2),
             (Incident::Restart, 1),
-            (Incident::Promotion, 3 + 4 * with(Emphasis::Rights)),
+            (
+                Incident::NodeDown,
+                6 * u64::from(self.cluster.machines.len() > 1),
+            ),
+            (Incident::NoRoom, 1),
+            (
+                Incident::Promotion,
+                5 + 4 * (with(Emphasis::Rights) + with(Emphasis::Locks)),
+            ),
             (Incident::WrongSite, 1 + 2 * with(Emphasis::Rights)),
             (Incident::Consent, u64::from(setup == Setup::Deletes)),
             (Incident::Purge, 2 * u64::from(setup != Setup::Plain)),
@@ -51,7 +73,14 @@ impl Sites<'_> {
         match incident {
             Incident::Snapshots => drop(self.take_snapshots().await?),
             Incident::Line(trouble) => self.set_line(Some(trouble)),
-            Incident::Restart => self.ends[self.random.index(2)].admins.restart_gateway(),
+            Incident::Restart => self.ends[self.random.index(2)]
+                .admins
+                .restart_gateways_with(|_| ()),
+            Incident::NodeDown => {
+                let (end, node) = (&self.ends[self.random.index(2)], self.random.index(3));
+                end.of_cluster(self.cluster, |it| it.machines[node].lock().crash(true))?;
+            }
+            Incident::NoRoom => ailments::fill(self.cluster, &self.ends[1]).await?,
             Incident::Promotion => return self.promote().await,
             Incident::WrongSite => self.change_follower().await?,
             Incident::Consent => {
@@ -63,7 +92,11 @@ impl Sites<'_> {
         }
         self.work(15).await?;
         self.set_line(None);
-        Ok(())
+        match incident {
+            Incident::NoRoom => ailments::make_room(self.cluster, &self.ends[1]).await,
+            Incident::NodeDown if self.random.chance(500) => self.start_nodes(),
+            _ => Ok(()),
+        }
     }
 
     fn set_line(&self, trouble: Option<Trouble>) {
@@ -84,24 +117,26 @@ impl Sites<'_> {
         self.check_follower().await?;
         self.set_line(Some(Trouble::RefusesConnections));
         self.begin_to_diverge();
-        self.work(10).await?;
+        self.work(8).await?;
+        self.change_labels(6).await?;
         self.workload.is_unsent = false;
         self.ends.reverse();
         self.workload.past.promote();
+        self.workload.relabelled.clear();
         type_in(
             self.cluster,
             &self.ends[0],
             "ringfort replication promote --all",
         )
         .await?;
-        self.work(10).await?;
+        self.work(8).await?;
+        self.change_labels(2).await?;
         self.set_line(None);
 
         let [leader, follower] = &self.ends;
         leader.sync_site(false).await?;
         let shared = &bucket_names(leader).await? & &bucket_names(follower).await?;
         let past = &mut self.workload.past;
-        let is_demoted = |role| matches!(role, BucketRoleKind::Deposed | BucketRoleKind::Secondary);
         for bucket in &shared {
             if past.of(bucket).is_unsent {
                 continue;
@@ -122,24 +157,76 @@ impl Sites<'_> {
             let staying = markers_that_stay(clients, |it| past.erased.contains(it)).await?;
             past.unsent.extend(staying);
         }
-        if self.random.chance(500) {
-            // It fails for a version that is locked.
-            type_in(
-                self.cluster,
-                follower,
-                "ringfort replication unsent --all --discard --json",
-            )
-            .await?;
+        if self.random.chance(700) && !self.discard().await? {
+            return Ok(());
         }
+        self.keep_unsent().await
+    }
+
+    #[boxed(?Send)]
+    async fn change_labels(&mut self, changes: usize) -> Result<(), String> {
+        for _ in 0..changes {
+            let route = Route::S3(self.random.pick(&LABEL_CHANGES));
+            self.workload.act(&self.ends[0], &route).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether an object is left that needs `--keep`. For a lock that stays, the operator waits for what the switch says.
+    #[boxed(?Send)]
+    async fn discard(&mut self) -> Result<bool, String> {
+        let follower = &self.ends[1];
+        let command = "ringfort replication unsent --all --discard --json";
+        let is_done = type_in(self.cluster, follower, command).await?.is_success;
+        let (mut needs_keep, mut staying) = (false, Vec::new());
+        for role in follower.admins.insist(|| GetBucketRoles {}).await?.roles {
+            let bucket = &role.bucket;
+            if !is_demoted(role.role) || self.workload.past.of(bucket).is_unsent {
+                continue;
+            }
+            let left = repeat(async || follower.unsent(bucket, false).await).await?;
+            let objects = left.iter().filter(|it| it.kind != UnsentKind::Labels);
+            let held_keys = BTreeSet::from_iter(objects.map(|it| &it.key));
+            needs_keep |= !held_keys.is_empty();
+
+            let mut views = Vec::new();
+            for end in &self.ends {
+                views.push(
+                    View::of_bucket(client(end, owner_of(bucket), bucket), &BTreeSet::new())
+                        .await?,
+                );
+            }
+            for difference in views[0].diff(&views[1]) {
+                let Question::Version(name, aspect) = &difference.question else {
+                    continue;
+                };
+                let retention = views[1].retentions.get(name);
+                let may_stay =
+                    held_keys.contains(&name.0) || retention.is_some_and(|it| it.is_compliance);
+                // The new leader's own changes may still be on their way.
+                let is_own = self
+                    .workload
+                    .relabelled
+                    .contains(&(bucket.clone(), name.clone()));
+                if LABELS.contains(aspect) && !is_own && (is_done || !may_stay) {
+                    staying.push(format!("{bucket}: {difference:?}"));
+                }
+            }
+        }
+        self.require(Promise::DiscardUndoes, staying)?;
+        Ok(needs_keep)
+    }
+
+    #[boxed(?Send)]
+    async fn keep_unsent(&mut self) -> Result<(), String> {
+        let (follower, past) = (&self.ends[1], &mut self.workload.past);
         for role in follower.admins.insist(|| GetBucketRoles {}).await?.roles {
             if !is_demoted(role.role) {
                 continue;
             }
             for change in repeat(async || follower.unsent(&role.bucket, false).await).await? {
                 let aspects: &[Aspect] = match change.kind {
-                    UnsentKind::Labels => {
-                        &[Aspect::Tags, Aspect::Hold, Aspect::Retention, Aspect::Acl]
-                    }
+                    UnsentKind::Labels => &LABELS,
                     UnsentKind::Object | UnsentKind::DeleteMarker => &[Aspect::Listed],
                 };
                 let name = (change.key, change.version_id);
@@ -249,4 +336,8 @@ impl Sites<'_> {
         }
         Ok(views)
     }
+}
+
+fn is_demoted(role: BucketRoleKind) -> bool {
+    matches!(role, BucketRoleKind::Deposed | BucketRoleKind::Secondary)
 }

@@ -49,6 +49,8 @@ pub(super) struct Past {
     pub(super) buckets: BTreeMap<String, BucketPast>,
     /// Whether the follower has taken changes that the leader never got, since the last planned switch.
     pub(super) has_diverged: bool,
+    /// Whether the sites have had different default encryptions since the last planned switch. Each shows and applies its own.
+    pub(super) has_other_defaults: bool,
     has_switched: bool,
 }
 
@@ -80,6 +82,7 @@ impl Past {
     pub(super) fn begin_term(&mut self) {
         self.has_switched = true;
         self.has_diverged = false;
+        self.has_other_defaults = false;
         for past in self.buckets.values_mut() {
             past.is_unsent = false;
             past.unsent.clear();
@@ -117,12 +120,13 @@ impl Past {
         for name in BTreeSet::from_iter(leader.buckets.keys().chain(other.buckets.keys())) {
             let past = self.buckets.get(name).unwrap_or(&unknown);
             match (leader.buckets.get(name), other.buckets.get(name)) {
-                (Some(here), Some(there)) => {
-                    verdicts.extend(here.diff(there).iter().map(|it| Verdict {
-                        cause: past.explain(it, [here, there], self.setup, moment),
+                (Some(here), Some(there)) => verdicts.extend(here.diff(there).iter().map(|it| {
+                    Verdict {
+                        cause: (past.explain(it, [here, there], self.setup, moment))
+                            .or(self.explain_encryption(it, moment)),
                         what: format!("{name}: {it:?}"),
-                    }))
-                }
+                    }
+                })),
                 (here, _) => verdicts.push(Verdict {
                     cause: (here.is_none() && past.is_unsent).then_some(Exemption::UnsentKept),
                     what: format!("only one site has {name}; the leader: {}", here.is_some()),
@@ -130,6 +134,16 @@ impl Past {
             }
         }
         verdicts
+    }
+
+    fn explain_encryption(&self, difference: &Difference, moment: Moment) -> Option<Exemption> {
+        let is_by_default = match difference.question {
+            Question::Setting("encryption") => true,
+            Question::Version(_, Aspect::Encryption) => difference.answers[0].is_empty(),
+            _ => false,
+        };
+        (is_by_default && self.has_other_defaults && moment == Moment::Following)
+            .then_some(Exemption::RewriteStaysLocal)
     }
 
     /// An identity that only the follower has appears with the first switch. One that both sites have must be the same.

@@ -18,7 +18,7 @@ use crate::whole::trace::Trace;
 use crate::whole::workload::Asked;
 use http::Method;
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A bucket's versions, each with whether it is an object.
 type Listing = BTreeMap<VersionName, bool>;
@@ -34,6 +34,8 @@ pub(super) struct Workload {
     pub(super) worked: Asked,
     /// Whether the other site will never get these changes.
     pub(super) is_unsent: bool,
+    /// The versions that a request has named for a change, with their buckets.
+    pub(super) relabelled: BTreeSet<(String, VersionName)>,
     trace: Trace,
 }
 
@@ -54,6 +56,7 @@ impl Workload {
             keys: Vec::new(),
             worked: Asked::default(),
             is_unsent: false,
+            relabelled: BTreeSet::new(),
             trace: trace.clone(),
         })
     }
@@ -100,7 +103,12 @@ impl Workload {
     ) -> Result<(), String> {
         let before = list(end, bucket).await?;
         let mut scene = self.scene(end, bucket, before.as_ref()).await?;
-        let has_worked = self.send_all(end, draw(&mut scene)).await?;
+        let calls = draw(&mut scene);
+        let is_named = |(_, id): &&VersionName| calls.iter().any(|it| it.line.contains(id));
+        let named = scene.versions.iter().filter(is_named);
+        self.relabelled
+            .extend(named.map(|it| (bucket.to_owned(), it.clone())));
+        let has_worked = self.send_all(end, calls).await?;
         if has_worked {
             *self.worked.entry(name.to_owned()).or_default() += 1;
             if name == "POST /rewrites" {

@@ -54,7 +54,7 @@ impl Mirror<'_> {
         self.note_revived(undeleted).await
     }
 
-    /// The second site returns to an image of its machine, whether it leads or follows.
+    /// The second site returns to images of its machines, whether it leads or follows.
     pub(super) async fn rollback(&mut self) -> Result<(), String> {
         self.check_follower().await?;
         let kept = self.causes.kept.clone();
@@ -164,8 +164,8 @@ impl Mirror<'_> {
                 );
             }
             let staying: &[Aspect] = match change.kind {
-                UnsentKind::Labels => &[Aspect::Tags, Aspect::Hold, Aspect::Retention, Aspect::Acl],
                 _ if discards && change.error.is_none() => &[],
+                UnsentKind::Labels => &[Aspect::Tags, Aspect::Hold, Aspect::Retention, Aspect::Acl],
                 UnsentKind::Object | UnsentKind::DeleteMarker => &[Aspect::Listed],
             };
             let name = (change.key, change.version_id);
