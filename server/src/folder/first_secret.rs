@@ -155,8 +155,8 @@ impl FirstSecret {
         let is_refused = !refused.await.map_err(Failure::failed)?.is_empty();
         if offer.is_current {
             // A folder that has not noted the key's id cannot refuse another one. A full disk leaves that to a later start.
-            if first_key::id(&self.folder)?.is_none()
-                && let Err(failure) = first_key::write_mark(&self.folder, &key.id)
+            if wait_in_place(|| first_key::id(&self.folder))?.is_none()
+                && let Err(failure) = wait_in_place(|| first_key::write_mark(&self.folder, &key.id))
             {
                 tracing::warn!(%failure, "cannot note the first access key's id");
             }
