@@ -57,10 +57,7 @@ fn unchecked(status: &ClusterStatus, evidence: &PeopleEvidence) -> Option<Findin
         return None;
     }
     let late = lateness(evidence, status.at_ms).filter(|_| !people.is_empty());
-    let error = evidence
-        .check_error
-        .as_ref()
-        .filter(|_| !evidence.is_following);
+    let error = evidence.check_error.as_ref();
     let (what, steps) = match (error, late) {
         (Some(why), _) => (
             format!(
@@ -159,6 +156,8 @@ fn unconfirmed_groups(evidence: &PeopleEvidence) -> Option<Finding> {
         manual(
             "Correct --ldap-group-base, --ldap-group-filter or --ldap-nested-groups, and restart the gateways.",
         ),
+        manual("Link a group that lists these people instead.")
+            .only_if("it is their primary group"),
         manual("Raise the directory's size limit for --ldap-bind-dn.")
             .only_if("a gateway logs that it cannot confirm that a person has left a group"),
         manual("Link its new DN with `ringfort group add-user --link`.")

@@ -57,7 +57,7 @@ impl AccountFacts {
 pub(crate) fn why_paused(person: &Person) -> String {
     match (person.suspension, &person.provider) {
         (Some(why), _) => format!("the person is suspended ({why})"),
-        (None, Provider::Ldap) => "the person's keys are paused until a check of the directory confirms them (see `ringfort doctor`)".to_owned(),
+        (None, Provider::Ldap) => "the person's keys are paused until a check of the directory confirms them, at the leading site if this one follows (see `ringfort doctor`)".to_owned(),
         (None, Provider::OpenId(_)) => "the person's keys are paused until their next sign-in".to_owned(),
     }
 }
@@ -124,12 +124,20 @@ async fn stored_evidence(state: &AdminState) -> Result<PeopleEvidence, CatalogEr
     });
     let known = known.collect();
     let every_ms = people.ldap().map(|it| it.check_every.as_millis());
+    let is_following = state.sites.is_following().await?;
+    let status = people.check_status().await?;
+    // A follower's attempt stops counting once the leader has checked.
+    let is_overtaken = is_following
+        && facts
+            .check
+            .as_ref()
+            .is_none_or(|it| it.began_ms > status.attempted_ms);
     Ok(PeopleEvidence {
         people: known,
-        is_following: state.sites.is_following().await?,
+        is_following,
         check_every_ms: every_ms.map(|it| u64::try_from(it).unwrap_or(u64::MAX)),
         last_check: facts.check.as_ref().map(|it| (it.began_ms, it.until_ms())),
-        check_error: people.check_status().await?.error,
+        check_error: status.error.filter(|_| !is_overtaken),
         ..PeopleEvidence::default()
     })
 }

@@ -44,7 +44,7 @@ async fn find(
         .any(|(user, _)| user.name.eq_ignore_ascii_case(name))
     {
         true => known.retain(|(user, _)| user.name.eq_ignore_ascii_case(name)),
-        false => known.retain(|(_, person)| person.login == name),
+        false => known.retain(|(_, person)| person.login == name || has_user_name(person, name)),
     }
     let stored = known
         .first()
@@ -81,6 +81,12 @@ async fn find(
     Ok(stored)
 }
 
+/// Whether the person's last token had this user name. Their login is their e-mail address, if they have one.
+fn has_user_name(person: &Person, name: &str) -> bool {
+    let mut claims = person.token.iter().flat_map(|it| &it.claims);
+    claims.any(|(claim, values)| claim == "preferred_username" && values == &[name])
+}
+
 #[boxed]
 async fn describe(
     state: &AdminState,
@@ -89,7 +95,14 @@ async fn describe(
 ) -> Result<(), ApiError> {
     let (catalog, (user, person)) = (&state.catalog, found);
     let facts = AccountFacts::read(state, &test.account).await?;
-    test.person = Some(facts.describe(user.as_ref().map_or("", |it| it.id.as_str()), person));
+    let id = user.as_ref().map_or("", |it| it.id.as_str());
+    let mut info = facts.describe(id, person);
+    // Gateways go by the stored person, whatever the directory says now.
+    if let Some((_, stored)) = catalog.effective_people(user.as_slice()).await?.first() {
+        let enforced = facts.describe(id, stored);
+        (info.keys_pause_ms, info.is_paused) = (enforced.keys_pause_ms, enforced.is_paused);
+    }
+    test.person = Some(info);
     let scheme = if person.provider == Provider::Ldap {
         "ldap"
     } else {
@@ -179,6 +192,10 @@ async fn judge(state: &AdminState, found: &Found, test: &mut SignInTest) -> Resu
         test.warnings.push(format!(
             "Only the denials of the group {group} apply, because the search misses its link: correct --ldap-group-base, --ldap-group-filter or --ldap-nested-groups, or link the group's new DN and then remove the old link"
         ));
+    }
+    if !is_known && user.is_some() && !info.is_paused {
+        let why = "The directory has changed, but the person's keys keep their earlier rights until the next check";
+        test.warnings.push(why.to_owned());
     }
     if info.is_paused && person.suspension.is_none() {
         test.warnings.push(format!(

@@ -6,6 +6,7 @@
 mod check;
 mod claims;
 mod config;
+mod holder;
 mod ldap;
 mod openid;
 mod policy_claim;
@@ -16,14 +17,15 @@ mod throttle;
 
 pub use check::{CHECK_JOB, CheckStatus};
 pub use config::{LdapPeople, OpenIdPeople, PeopleConfig};
+pub(crate) use holder::TokenHolder;
 pub use ldap::Examination;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
 use ringfort_catalog::audit::{AuditEvent, excerpt};
 use ringfort_catalog::{
-    Catalog, CatalogError, Identity, IdentityError, IdentityRights, Person, ProviderSettings,
-    ROOT_ACCOUNT, SessionSeed,
+    AccessKey, Catalog, CatalogError, Identity, IdentityError, IdentityRights, Person,
+    ProviderSettings, ROOT_ACCOUNT, SessionSeed,
 };
 use ringfort_directory::DirectoryError;
 use std::sync::Arc;
@@ -37,6 +39,16 @@ const ATTEMPTS_MAX: usize = 8;
 pub trait Hooks: Send + Sync {
     /// Whether this site follows another. Only the leader of a pair writes people.
     fn is_following(&self) -> BoxFuture<'_, Result<bool, CatalogError>>;
+
+    /// Refuses a change to an account's identities that only the leader of a pair may make. Returns a warning if the change
+    /// will be local.
+    fn admit_change<'a>(
+        &'a self,
+        _account: &'a str,
+        _is_revocation: bool,
+    ) -> BoxFuture<'a, Result<Option<String>, CatalogError>> {
+        ready(Ok(None)).boxed()
+    }
 
     /// Stores one of MinIO's built-in policies, such as `readwrite`. Returns `false` if MinIO has none of this name.
     fn create_built_in<'a>(
@@ -166,6 +178,21 @@ impl People {
     #[must_use]
     pub fn off(catalog: Catalog) -> Self {
         Self::new(catalog, PeopleConfig::default(), Arc::new(NoHooks))
+    }
+
+    /// As [`Hooks::admit_change`], for a change through IAM or MinIO's admin API. Only an operator's revocation counts as one.
+    ///
+    /// Their clients show no warnings. So the caller makes a local change, and then reports the warning as an error.
+    ///
+    /// # Errors
+    /// `Invalid`, which names the leader; or if the pairing could not be read.
+    pub async fn admit_change(
+        &self,
+        by: &AccessKey,
+        revokes: bool,
+    ) -> Result<Option<String>, CatalogError> {
+        let is_revocation = revokes && by.is_operator();
+        self.hooks.admit_change(&by.owner, is_revocation).await
     }
 
     /// Its settings.

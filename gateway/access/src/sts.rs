@@ -4,9 +4,10 @@
 //! and every gateway accepts it at once (`token`). What can change (the role or the access key behind it) is looked up and
 //! cached like access keys (`requester`). A role's trust policy says who may assume it (`assume`), including people and
 //! programs that an OpenID Connect provider knows (`web_identity`, [`crate::oidc`]). People can also sign in as users of their own
-//! (`people`).
+//! (`people`). A role's session ends with the right that gave it (`grant`).
 
 mod assume;
+mod grant;
 mod people;
 mod requester;
 mod session_policies;

@@ -3,19 +3,22 @@
 //! It has a register of its own, so a check that finds no change writes no user, and leaves the keys' epoch alone.
 
 use crate::model::person::{Person, Provider};
-use crate::record::{self, Stored};
+use crate::record::{self, Stored, read_extension};
 use crate::registers::Update;
 use crate::{Catalog, CatalogError, Identity, IdentityRecord};
 use ringfort_ring::id::{ClusterId, Era};
-use ringfort_types::extensions::Extensions;
+use ringfort_types::extensions::{Extension, Extensions};
+use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Followed by the account's name. A paired site copies these registers.
 pub(crate) const PREFIX: &str = "directory/";
 /// The register of the job that checks. Each site has its own.
 pub const DIRECTORY_JOB_REGISTER: &str = "directory-job";
+/// It is never exported, so it is no difference between two sites.
+const OWN_CHECK: Extension<OwnCheck> = Extension::new(ExtensionTag::optional(1));
 
 /// The last check that the directory has answered to the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,10 +32,24 @@ pub struct DirectoryCheck {
     pub unchecked: BTreeMap<String, u64>,
     /// The cluster that stored the check, and its era.
     origin: (ClusterId, Era),
+    /// What this site has found since, if it follows another. It is stored beside the other fields.
+    #[serde(skip)]
+    pub own: OwnCheck,
+}
+
+/// What a follower has found while its leader's check was late. It can only pause keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnCheck {
+    /// When the last attempt began, in milliseconds since 1970.
+    pub began_ms: u64,
+    /// Whether the directory has answered that attempt to the end.
+    pub is_complete: bool,
+    /// The ids of the users about whom the directory no longer says what the leader has stored.
+    pub paused: BTreeSet<String>,
 }
 
 #[cfg(test)]
-ringfort_pins::pin!("catalog-directory-check", types: [DirectoryCheck]);
+ringfort_pins::pin!("catalog-directory-check", types: [DirectoryCheck, OwnCheck], extensions: [OWN_CHECK]);
 
 impl DirectoryCheck {
     /// When the keys of the people whom it confirmed pause, unless another check follows.
@@ -51,6 +68,7 @@ impl Person {
             _ if self.suspension.is_some() => 0,
             (Provider::OpenId(_), _) => self.signed_in_ms.saturating_add(self.keys_last_ms),
             (Provider::Ldap, None) => 0,
+            (Provider::Ldap, Some(check)) if check.own.paused.contains(user_id) => 0,
             (Provider::Ldap, Some(check)) => {
                 let own = check.unchecked.get(user_id).copied();
                 own.unwrap_or_else(|| check.until_ms())
@@ -73,8 +91,13 @@ impl Catalog {
         let name = format!("{PREFIX}{account}");
         let found = self.registers.read::<Stored<DirectoryCheck>>(&name).await?;
         let origin = self.origin()?;
-        let check = found.record.map(|it| it.value);
-        Ok(check.filter(|it| it.origin == origin))
+        let Some(mut check) = found.record.filter(|it| it.value.origin == origin) else {
+            return Ok(None);
+        };
+        let own = read_extension(&check.extensions, OWN_CHECK, "its pauses");
+        let own = own.map_err(|it| crate::mirror::corrupt(&name, it))?;
+        check.value.own = own.unwrap_or_default();
+        Ok(Some(check.value))
     }
 
     /// The last check as a paired site gets it: without its origin, so that it reads the same at both sites.
@@ -112,6 +135,11 @@ impl Catalog {
                 check.value.unchecked.insert(user.id, pause_ms);
             }
         }
+        // A check that began before this site's own does not end its pauses.
+        let later = check.value.began_ms..=self.coordinator.environment().now_ms();
+        let own = last.map(|it| it.own);
+        let own = own.filter(|it| later.contains(&it.began_ms));
+        check.extensions.set(OWN_CHECK, own.as_ref());
         sent.bytes = record::encode(&check);
         Ok(())
     }
@@ -140,6 +168,7 @@ impl Catalog {
             keys_last_ms,
             unchecked: BTreeMap::new(),
             origin: self.origin()?,
+            own: OwnCheck::default(),
         })
     }
 
@@ -156,6 +185,21 @@ impl Catalog {
         let set = |_: Option<Stored<DirectoryCheck>>| {
             let (value, extensions) = (check.clone(), Extensions::new());
             Ok(Update::Set(Stored { value, extensions }, ()))
+        };
+        let name = format!("{PREFIX}{account}");
+        self.registers.update(&name, set).await
+    }
+
+    /// Stores a follower's own check beside its leader's. The caller finally calls [`Catalog::settle_keys`].
+    ///
+    /// # Errors
+    /// If the register could not be changed.
+    #[boxed]
+    pub async fn store_own_check(&self, account: &str, own: &OwnCheck) -> Result<(), CatalogError> {
+        let set = |found: Option<Stored<DirectoryCheck>>| {
+            let mut check = found.ok_or(CatalogError::Busy)?;
+            check.extensions.set(OWN_CHECK, Some(own));
+            Ok(Update::Set(check, ()))
         };
         let name = format!("{PREFIX}{account}");
         self.registers.update(&name, set).await

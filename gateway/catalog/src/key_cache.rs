@@ -3,6 +3,8 @@
 //! Entries are valid while the epoch register, which every change of a key updates, is unchanged, and for at most a second
 //! after its last successful check began. Elapsed time is the greater of the steady clock's and the wall clock's: a suspended
 //! machine must not wake up with old rights. Missing keys are not cached.
+//!
+//! A writer can die between its change and the epoch. So the cache also starts over every minute.
 
 use crate::model::key::AccessKey;
 use parking_lot::{Mutex, MutexGuard};
@@ -15,6 +17,9 @@ use tokio::time::Instant;
 
 /// How long a successful check of the epoch stays valid.
 pub(super) const HOLDS_FOR: Duration = Duration::from_secs(1);
+
+/// How old a cached key can get, whatever the epoch says.
+const KEYS_CACHED_FOR: Duration = Duration::from_secs(60);
 
 /// A cache that nobody has asked for this long is idle, and may expire.
 const IDLE_AFTER: Duration = Duration::from_secs(5);
@@ -55,6 +60,8 @@ struct Inner {
     met: HashSet<String>,
     /// When the last successful check began, and the epoch that it saw.
     looked: Option<(ClockReading, Option<Ballot>)>,
+    /// When the last check began that made the cache start over.
+    emptied: Option<ClockReading>,
     turn: u64,
     cleared: watch::Sender<()>,
     asked: Option<Instant>,
@@ -110,8 +117,10 @@ impl KeyCache {
     /// Records that a successful check, started at `began`, saw the epoch register in this state.
     pub(super) fn looked(&self, began: ClockReading, epoch: Option<Ballot>) {
         let mut inner = self.inner.lock();
-        if inner.looked.is_none_or(|(_, seen)| seen != epoch) {
+        let is_old = |emptied| began.elapsed_since(emptied) + HOLDS_FOR > KEYS_CACHED_FOR;
+        if inner.looked.is_none_or(|(_, seen)| seen != epoch) || inner.emptied.is_some_and(is_old) {
             inner.start_over();
+            inner.emptied = Some(began);
         }
         inner.looked = Some((began, epoch));
         inner.is_idle = false;
@@ -248,6 +257,25 @@ mod tests {
         let cache = filled(start);
         cache.looked(moment(start, 10, 10), epoch(2));
         assert!(cache.get("AK", moment(start, 20, 20)).is_none());
+    }
+
+    /// A revocation that died before it had raised the epoch left the key valid until some other key changed.
+    #[test]
+    fn nothing_outlasts_a_minute_although_the_epoch_stays() {
+        let start = Instant::now();
+        let cache = filled(start);
+        let turn = cache.turn();
+        for looked_ms in (500..=60_000).step_by(500) {
+            cache.looked(moment(start, looked_ms, looked_ms), epoch(1));
+            let last = moment(start, looked_ms + 999, looked_ms + 999);
+            let is_young = looked_ms + 999 < 60_000;
+            assert_eq!(cache.get("AK", last).is_some(), is_young, "{looked_ms}");
+            assert_eq!(cache.holds(turn, last), is_young, "{looked_ms}");
+        }
+        cache.keep(cache.turn(), &key());
+        let later = moment(start, 61_000, 61_000);
+        cache.looked(later, epoch(1));
+        assert!(cache.get("AK", later).is_some());
     }
 
     #[test]

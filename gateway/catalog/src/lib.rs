@@ -81,7 +81,7 @@ pub use definitions::{
     AllowedAccounts, ClientCache, DEFINITIONS_PREFIX, Definition, DefinitionBackup,
     DefinitionError, DefinitionHead, DefinitionKind, Definitions, NewDefinition,
 };
-pub use directory_check::{DIRECTORY_JOB_REGISTER, DirectoryCheck};
+pub use directory_check::{DIRECTORY_JOB_REGISTER, DirectoryCheck, OwnCheck};
 pub use error::CatalogError;
 pub use feed_log::{Batch, FeedLog, Progress, StuckEvent};
 pub use feed_state::FeedOwner;

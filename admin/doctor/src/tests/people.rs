@@ -63,10 +63,11 @@ fn a_check_that_nobody_makes_is_noticed_by_every_process() {
     let elsewhere = |it: &mut PeopleEvidence| it.check_every_ms = None;
     assert_eq!(after(1, elsewhere), "");
     says(&after(19, elsewhere), &["No gateway", "begin to pause"]);
-    // The error is from the time when this site led.
-    let follow = |it: &mut PeopleEvidence| {
-        (it.is_following, it.check_error) = (true, Some("old".to_owned()))
+    let fail = |it: &mut PeopleEvidence| {
+        (it.is_following, it.check_error) = (true, Some("it is down".to_owned()))
     };
+    says(&after(1, fail), &["problem", "it is down"]);
+    let follow = |it: &mut PeopleEvidence| it.is_following = true;
     assert_eq!(after(1, follow), "");
     says(&after(19, follow), &["problem", "from the leading site"]);
 }

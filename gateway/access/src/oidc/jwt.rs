@@ -1,11 +1,12 @@
 //! What a token says, and whether its provider said so. Pure: keys and time are handed in.
 //!
-//! The key decides which algorithms count, never the token: RS256, RS384 and RS512 for RSA keys, ES256 and ES384 for their curves.
+//! The key decides which algorithms count, never the token: RS and PS with 256, 384 or 512 bits for RSA keys, ES256 and ES384 for their curves.
 
 use super::TokenError;
 use crate::oidc::Issuer;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use jsonwebtoken::Algorithm::{PS256, PS384, PS512, RS256, RS384, RS512};
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, PublicKeyUse};
 use jsonwebtoken::{Algorithm, DecodingKey, crypto};
 use ringfort_policy::{POLICY_CLAIMS, SESSION_CLAIMS};
@@ -117,7 +118,7 @@ pub(super) fn read_keys(document: &[u8]) -> Result<Vec<ProviderKey>, serde_json:
 fn read_key(value: Value) -> Option<ProviderKey> {
     let jwk: Jwk = serde_json::from_value(value).ok()?;
     let algorithms: &[Algorithm] = match &jwk.algorithm {
-        AlgorithmParameters::RSA(_) => &[Algorithm::RS256, Algorithm::RS384, Algorithm::RS512],
+        AlgorithmParameters::RSA(_) => &[RS256, RS384, RS512, PS256, PS384, PS512],
         AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P256 => {
             &[Algorithm::ES256]
         }
@@ -177,6 +178,12 @@ pub(super) fn judge(
     if !ours.any(|it| named.contains(&it) || client == Some(it)) {
         return Err(WRONG_AUDIENCE);
     }
+    // Keycloak and Authentik sign the notice of a logout like an ID token (OpenID Connect Back-Channel Logout 2.4).
+    if claims.get("events").is_some_and(Value::is_object) {
+        return Err(TokenError::Invalid(
+            "The token reports an event, such as a logout",
+        ));
+    }
     if text("sub").is_none_or(str::is_empty) {
         return Err(TokenError::Invalid("The token has no subject"));
     }
@@ -209,7 +216,10 @@ pub(super) fn client(claims: &Map<String, Value>) -> Option<&str> {
     let audiences = audiences_in(claims);
     let mut named = CLIENT_CLAIMS.into_iter();
     match named.find_map(|name| Some((name, claims.get(name)?.as_str()))) {
-        Some(("azp", client)) => client.filter(|_| !audiences.is_empty()),
+        // Only Entra ID has `tid`. It gives a person another `sub` for each audience, which would make a second user.
+        Some(("azp", client)) if !claims.contains_key("tid") => {
+            client.filter(|_| !audiences.is_empty())
+        }
         // A token for another service's API must not open this one.
         Some((_, client)) => client.filter(|it| audiences.contains(it)),
         None => audiences.first().copied().filter(|_| audiences.len() == 1),

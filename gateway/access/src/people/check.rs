@@ -1,13 +1,15 @@
 //! The shared job that asks the directory about every known person, and suspends those who have left.
+//!
+//! Only the leader of a pair writes people. A follower asks if the leader's check is late, and pauses whoever has changed.
 
 use super::config::millis;
 use super::ldap::Unreadable;
-use super::{LdapPeople, People, SignInError};
+use super::{LdapPeople, People, SignInError, has_same_rights, until_written};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use ringfort_catalog::{
-    CatalogError, DIRECTORY_JOB_REGISTER, DirectoryCheck, Provider, ProviderSettings, Register,
-    Stored,
+    CatalogError, DIRECTORY_JOB_REGISTER, DirectoryCheck, Identity, Person, Provider,
+    ProviderSettings, Register, Stored,
 };
 use ringfort_directory::DirectoryError;
 use ringfort_jobs::{
@@ -127,9 +129,18 @@ impl CheckJob {
         }
         let last = people.catalog.directory_check(people.account()).await?;
         // A check from the future was made by a gateway whose clock was ahead.
-        let is_recent =
-            |it: DirectoryCheck| it.began_ms.abs_diff(people.now_ms()) < millis(ldap.check_every);
-        Ok(!last.is_some_and(is_recent) && !people.hooks.is_following().await?)
+        let age_ms = |began_ms: u64| began_ms.abs_diff(people.now_ms());
+        let every_ms = millis(ldap.check_every);
+        if last.iter().any(|it| age_ms(it.began_ms) < every_ms) {
+            return Ok(false);
+        }
+        // The leader gets half a period to deliver its check, which leaves the other half for this site's. Without any check, all
+        // keys are paused already.
+        let is_late = |it: DirectoryCheck| {
+            age_ms(it.began_ms) >= every_ms.saturating_add(every_ms / 2)
+                && (!it.own.is_complete || age_ms(it.own.began_ms) >= every_ms)
+        };
+        Ok(!people.hooks.is_following().await? || last.is_some_and(is_late))
     }
 }
 
@@ -175,15 +186,35 @@ impl People {
             }
         }
 
-        let mut has_written = false;
-        let outcome = self.check_all(&unreadable, last.as_ref(), &mut check, &mut has_written);
+        let (is_following, mut has_changed) = (self.hooks.is_following().await?, false);
+        let mut own = last.as_ref().map(|it| it.own.clone()).unwrap_or_default();
+        let mut note = |user: &Identity, differs: bool| {
+            has_changed |= match (is_following, differs) {
+                (false, _) => differs,
+                (true, true) => own.paused.insert(user.id.clone()),
+                (true, false) => own.paused.remove(&user.id),
+            };
+        };
+        let outcome = self.check_all(
+            &unreadable,
+            is_following,
+            last.as_ref(),
+            &mut check,
+            &mut note,
+        );
         let outcome = outcome.await;
+        if is_following {
+            (own.began_ms, own.is_complete) = (check.began_ms, outcome.is_ok());
+            catalog.store_own_check(account, &own).await?;
+        }
         // An error cancels writes that may have happened.
-        if has_written || outcome.is_err() {
+        if has_changed || outcome.is_err() {
             catalog.settle_keys().await?;
         }
         let fault = outcome?;
-        catalog.finish_directory_check(account, &check).await?;
+        if !is_following {
+            catalog.finish_directory_check(account, &check).await?;
+        }
         match fault {
             Some(fault) => Ok(Some(fault)),
             None => self.dangling_link(ldap, &unreadable).await,
@@ -208,18 +239,27 @@ impl People {
         }))
     }
 
+    /// Tells `note` of each user whether the directory differs from what was stored.
     async fn check_all(
         &self,
         unreadable: &Unreadable,
+        is_following: bool,
         last: Option<&DirectoryCheck>,
         check: &mut DirectoryCheck,
-        has_written: &mut bool,
+        note: &mut (dyn FnMut(&Identity, bool) + Send),
     ) -> Result<Option<String>, SignInError> {
         let mut people = self.catalog.people(self.account()).await?;
         people.retain(|(_, person)| person.provider == Provider::Ldap);
         let total = people.len() as u64;
         let checks = people.into_iter().map(|known| {
-            async move { (self.check_person(&known, unreadable).await, known) }.boxed()
+            async move {
+                let differs = match is_following {
+                    true => self.has_other_rights(&known.1, unreadable).await,
+                    false => self.check_person(&known, unreadable).await,
+                };
+                (differs, known)
+            }
+            .boxed()
         });
         let mut outcomes = stream::iter(Vec::from_iter(checks)).buffer_unordered(AT_ONCE);
         let mut fault = None;
@@ -227,7 +267,7 @@ impl People {
         while let Some((outcome, (user, person))) = outcomes.next().await {
             report::advance(1);
             match outcome {
-                Ok(is_written) => *has_written |= is_written,
+                Ok(differs) => note(&user, differs),
                 Err(SignInError::Directory(DirectoryError::Incomplete(why)))
                     if check.unchecked.len() < UNCHECKED_MAX =>
                 {
@@ -239,5 +279,15 @@ impl People {
             }
         }
         Ok(fault)
+    }
+
+    /// Whether the directory says something else about a person. Even a further group counts, because it may deny something.
+    async fn has_other_rights(
+        &self,
+        stored: &Person,
+        unreadable: &Unreadable,
+    ) -> Result<bool, SignInError> {
+        let current = until_written(|| self.ask_about(stored, Some(unreadable))).await?;
+        Ok(!has_same_rights(stored, &current))
     }
 }

@@ -37,17 +37,18 @@ pub(super) fn identify(web: &WebIdentity, config: &OpenIdPeople, now_ms: u64) ->
     })
 }
 
-/// The values of the groups claim and of the policy claim.
+/// The values of the groups claim and of the policy claim. `may_omit`: whether an omitted claim counts as an empty one.
 ///
 /// # Errors
 /// A sentence for the person. Leaving anything out could lose a denial.
 pub(super) fn rights(
     web: &WebIdentity,
     config: &OpenIdPeople,
+    may_omit: bool,
 ) -> Result<(Vec<String>, Vec<String>), String> {
-    let groups = values(web, config.groups_claim.as_deref())?;
+    let groups = values(web, config.groups_claim.as_deref(), may_omit)?;
     // MinIO's users write several policies into one text.
-    let policies = values(web, config.policy_claim.as_deref())?;
+    let policies = values(web, config.policy_claim.as_deref(), may_omit)?;
     let policies = policies.iter().flat_map(|it| it.split(',')).map(str::trim);
     let policies = sorted(
         policies
@@ -63,8 +64,8 @@ pub(super) fn rights(
     Ok((groups, policies))
 }
 
-/// A provider may omit a claim because it has too many values, so only an empty list means that there are none.
-fn values(web: &WebIdentity, claim: Option<&str>) -> Result<Vec<String>, String> {
+/// A provider may omit a claim because it has too many values, or because the client has not asked for it.
+fn values(web: &WebIdentity, claim: Option<&str>, may_omit: bool) -> Result<Vec<String>, String> {
     let Some(claim) = claim else {
         return Ok(Vec::new());
     };
@@ -76,11 +77,12 @@ fn values(web: &WebIdentity, claim: Option<&str>) -> Result<Vec<String>, String>
     let is_too_long = distributed.iter().any(|it| it == claim)
         || claim == "groups" && web.claim("hasgroups").is_some();
     Err(match is_too_long {
+        false if may_omit => return Ok(Vec::new()),
         true => format!(
             "Your claim {claim:?} is too long for a token: ask an administrator to let the provider send only the groups assigned to the application"
         ),
         false => format!(
-            "The token has no claim {claim:?}: ask an administrator to add it at the provider"
+            "The token has no claim {claim:?}: ask an administrator to add it at the provider, which may omit an empty one"
         ),
     })
 }

@@ -2,7 +2,7 @@
 //! keys last only for a period after each sign-in.
 
 use super::policy_claim::PolicyClaim;
-use super::{People, SignInError, SignedIn, claims, has_same_rights, until_written};
+use super::{OpenIdPeople, People, SignInError, SignedIn, claims, has_same_rights, until_written};
 use crate::oidc::WebIdentity;
 use ringfort_catalog::audit::excerpt;
 use ringfort_catalog::{Identity, LINKS_MAX, Person, ProviderSettings, Suspension};
@@ -45,7 +45,8 @@ impl People {
 
         // A claim can create one of MinIO's policies, and that would create the account.
         self.require_account().await?;
-        let (groups, values, mut fault) = match claims::rights(web, config) {
+        let may_omit = self.may_omit_claim(web, config, &person).await?;
+        let (groups, values, mut fault) = match claims::rights(web, config, may_omit) {
             Ok((groups, values)) => (groups, values, None),
             Err(fault) => (Vec::new(), Vec::new(), Some(fault)),
         };
@@ -75,6 +76,27 @@ impl People {
             (Ok(_) | Err(SignInError::Denied(_)), Some(fault)) => Err(denied(&fault)),
             (outcome, _) => outcome,
         }
+    }
+
+    /// Whether the token has one of two configured claims, and no denial depends on the other. Keycloak and Entra ID omit empty claims.
+    async fn may_omit_claim(
+        &self,
+        web: &WebIdentity,
+        config: &OpenIdPeople,
+        person: &Person,
+    ) -> Result<bool, SignInError> {
+        let has = |claim: &Option<String>| claim.as_ref().map(|it| web.values(it).is_some());
+        let (catalog, account) = (&self.catalog, self.account());
+        Ok(
+            match (has(&config.groups_claim), has(&config.policy_claim)) {
+                (Some(false), Some(true)) => !catalog.has_linked_denial(account).await?,
+                (Some(true), Some(false)) => match catalog.find_person(account, person).await? {
+                    Some((user, stored)) => !catalog.has_claimed_denial(&user, &stored).await?,
+                    None => true,
+                },
+                _ => false,
+            },
+        )
     }
 
     async fn user_of_token(

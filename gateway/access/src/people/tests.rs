@@ -2,6 +2,7 @@
 
 mod claims;
 mod directory;
+mod follower;
 mod ldap;
 mod openid;
 mod sessions;

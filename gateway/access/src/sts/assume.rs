@@ -1,13 +1,14 @@
 //! AssumeRole (<https://docs.aws.amazon.com/STS/latest/APIReference/API_AssumeRole.html>) and GetSessionToken.
 
+use super::grant::RoleGrant;
 use super::session_policies::{POLICY_CHARS_MAX, SessionPolicies};
 use super::token::{Claims, RoleSource, SessionSource, Trailer, fingerprint, sign};
 use super::{Credentials, session_arn};
 use crate::authorization::identity::{IdentityDecision, ask, caller, principal_of, verdict};
 use crate::query_api::{QueryError, QueryParameters, QueryRequest, Reply};
 use ringfort_catalog::audit::{AuditEvent, excerpt};
-use ringfort_catalog::{AccessKey, Identity, IdentityKind, Role, read_role_arn};
-use ringfort_policy::{Grant, Request, Verdict, account_id};
+use ringfort_catalog::{AccessKey, CatalogError, Identity, IdentityKind, Role, read_role_arn};
+use ringfort_policy::{Context, Grant, Request, Verdict, account_id};
 use std::ops::RangeInclusive;
 
 pub(super) const DEFAULT_S: u64 = 3_600;
@@ -84,6 +85,7 @@ impl<'a> AssumeRoleParameters<'a> {
         role: &Identity,
         most_s: u64,
         requester: Requester<'_>,
+        grants: Vec<RoleGrant>,
     ) -> Result<Issued, QueryError> {
         let lasts_s = duration(&call.form, DEFAULT_S, LEAST_S..=most_s)?;
         let (key, provider, is_limited) = match requester {
@@ -108,6 +110,7 @@ impl<'a> AssumeRoleParameters<'a> {
                 .policies
                 .resolve(call.service.catalog(), &role.account)
                 .await?,
+            grants,
             ..Trailer::default()
         };
         let mut issued = issue(
@@ -291,16 +294,7 @@ pub(super) async fn assume_role(call: &QueryRequest, key: &AccessKey) -> Result<
     if let Some(id) = call.form.get("ExternalId") {
         context.add("sts:ExternalId", id);
     }
-    let request = Request {
-        caller: Some(caller(key)),
-        action: "sts:AssumeRole",
-        resource: &role.arn(IdentityKind::Role),
-        context: &context,
-    };
-    let is_admin = key.role == Role::Admin && key.buckets.is_none();
-    let trust = verdict(&role.trust()?, key, &request);
-    let own = ask(key, &request);
-    if !may_assume(trust, own, is_admin, key.owner == role.account) {
+    if !admits(key, &role, &context)? {
         return Err(denied());
     }
     // Without an access key behind it, the new session would have the new role's limit.
@@ -316,11 +310,31 @@ pub(super) async fn assume_role(call: &QueryRequest, key: &AccessKey) -> Result<
         Some(_) => role_max_s.min(CHAINED_MAX_S),
         None => role_max_s,
     };
-    let requester = Requester::Key(key);
-    wanted
-        .issue(call, &role, most_s, requester)
-        .await
-        .map(|issued| issued.reply)
+    let grants = RoleGrant::chain(key, &role, &context)?;
+    let issued = wanted.issue(call, &role, most_s, Requester::Key(key), grants);
+    Ok(issued.await?.reply)
+}
+
+/// Whether the policies let a key or a session assume a role.
+pub(super) fn admits(
+    key: &AccessKey,
+    role: &Identity,
+    context: &Context,
+) -> Result<bool, CatalogError> {
+    let request = Request {
+        caller: Some(caller(key)),
+        action: "sts:AssumeRole",
+        resource: &role.arn(IdentityKind::Role),
+        context,
+    };
+    let is_admin = key.role == Role::Admin && key.buckets.is_none();
+    let trust = verdict(&role.trust()?, key, &request);
+    Ok(may_assume(
+        trust,
+        ask(key, &request),
+        is_admin,
+        key.owner == role.account,
+    ))
 }
 
 /// Within an account, a trust policy that covers the requester directly is enough. If it only trusts the account, or the role

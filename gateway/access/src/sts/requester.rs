@@ -18,7 +18,7 @@ const CLOCK_SKEW_MS: u64 = 1_000;
 /// # Errors
 /// `InvalidAccessKeyId`, `InvalidToken` and `ExpiredToken`; or if the catalog could not be read.
 pub async fn signer(
-    service: &IdentityService,
+    service: &Arc<IdentityService>,
     key_id: &str,
     token: Option<&str>,
 ) -> Result<Arc<AccessKey>, S3Error> {
@@ -39,8 +39,12 @@ pub async fn signer(
     let signing_key = catalog.session_key().await;
     let signing_key = signing_key.map_err(|error| refusal(&error.into()))?;
     let opened = token::open(&signing_key, token).ok_or(ErrorCode::InvalidToken)?;
-    let turn = catalog.turn();
-    let key = Arc::new(Box::pin(session(catalog, &signing_key, opened, key_id, now_ms)).await?);
+    let (turn, claims) = (catalog.turn(), &opened.claims);
+    check_claims(&claims.access_key_id, claims.expires_ms, key_id, now_ms)?;
+    let key = Arc::new(Box::pin(session(catalog, &opened, key_id)).await?);
+    for grant in &claims.trailer.grants {
+        Box::pin(grant.require(service, key_id)).await?;
+    }
     sessions.insert(hash, (turn, Arc::clone(&key)));
     check(&key, key_id, now_ms)?;
     Ok(key)
@@ -65,15 +69,15 @@ fn check_claims(id: &str, expires_ms: u64, key_id: &str, now_ms: u64) -> Result<
     }
 }
 
-async fn session(
+/// What a session acts as now. `key_id`: the id in the request, for the error.
+pub(super) async fn session(
     catalog: &Catalog,
-    signing_key: &[u8],
-    opened: VerifiedToken,
+    opened: &VerifiedToken,
     key_id: &str,
-    now_ms: u64,
 ) -> Result<AccessKey, S3Error> {
+    let signing_key = catalog.session_key().await;
+    let signing_key = &signing_key.map_err(|error| refusal(&error.into()))?;
     let claims = &opened.claims;
-    check_claims(&claims.access_key_id, claims.expires_ms, key_id, now_ms)?;
     let trailer = &claims.trailer;
     let (mut parent, role, secret, starter, inline) = match &claims.source {
         SessionSource::Key(id) => {
@@ -136,6 +140,7 @@ async fn session(
             key_fingerprint: starter.map(|key| token::fingerprint(signing_key, &key)),
             role,
             is_full_sign_in,
+            payload: opened.payload.clone(),
         })),
         ..parent
     })
@@ -228,10 +233,9 @@ async fn of_person(
     let (_, seed) = person.ok_or_else(|| no_such_key(shown))?;
     let link = user.link();
     let mut principal = catalog.principal_of_user(user).await.map_err(failed)?;
-    // The sign-in has confirmed the person, and its session expires before a key would pause. Only a suspension ends it sooner.
+    // The sign-in has confirmed the person, and its session expires before a key would pause. So a late check does not end it.
     if let Some(confirmation) = &mut principal.confirmation
-        && let Some(person) = &principal.person
-        && person.suspension.is_none()
+        && !confirmation.ends_sessions
     {
         confirmation.until_ms = u64::MAX;
     }
@@ -266,7 +270,7 @@ async fn keyless(
 }
 
 /// Looks up an access key. `shown`: the id in the request, for the error.
-async fn access_key(
+pub(super) async fn access_key(
     catalog: &Catalog,
     key_id: &str,
     shown: &str,
@@ -369,6 +373,7 @@ mod tests {
                 key_fingerprint: None,
                 role: None,
                 is_full_sign_in: false,
+                payload: Vec::new(),
             })),
             ..access_key("ASIA1", "")
         };

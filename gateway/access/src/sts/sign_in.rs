@@ -124,8 +124,8 @@ pub async fn sign_in(
     Ok(WebSignIn::Assumed(issued.credentials))
 }
 
-/// The STS request that the console makes on a browser's behalf.
-fn request(
+/// The STS request that a gateway makes on somebody's behalf.
+pub(super) fn request(
     service: &Arc<IdentityService>,
     action: &str,
     origin: Origin,

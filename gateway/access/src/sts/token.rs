@@ -10,6 +10,7 @@
 //! secret = HMAC-SHA256(key, "ringfort session secret 1" | SHA-256(source's secret) | payload), its first 30 bytes in base64
 //! ```
 
+use super::grant::RoleGrant;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hmac::{Hmac, KeyInit as _, Mac as _};
@@ -51,10 +52,13 @@ pub(super) struct Trailer {
     /// The policy of a session without a role.
     pub(super) inline_policy: Option<String>,
     pub(super) managed_policies: Vec<IdentityRef>,
+    /// What a role's session rests on. It follows the trailer in the payload. Releases before 0.7.0 neither write nor read it.
+    #[serde(skip)]
+    pub(super) grants: Vec<RoleGrant>,
 }
 
 #[cfg(test)]
-ringfort_pins::pin!("session-token", types: [Claims, Trailer]);
+ringfort_pins::pin!("session-token", types: [Claims, Trailer, RoleGrant]);
 
 /// Where a session's rights come from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,10 +92,29 @@ pub(super) struct RoleSource {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct VerifiedToken {
     pub(super) claims: Claims,
-    payload: Vec<u8>,
+    pub(super) payload: Vec<u8>,
 }
 
 impl VerifiedToken {
+    /// Decodes a payload whose tag has been verified.
+    pub(super) fn read(payload: &[u8]) -> Option<Self> {
+        let (mut claims, mut rest): (Claims, _) = postcard::take_from_bytes(payload).ok()?;
+        if !rest.is_empty() {
+            (claims.trailer, rest) = postcard::take_from_bytes(rest).ok()?;
+        }
+        if !rest.is_empty() {
+            claims.trailer.grants = postcard::from_bytes(rest).ok()?;
+        }
+        let payload = payload.to_vec();
+        Some(Self { claims, payload })
+    }
+
+    /// An earlier session that a verified token describes. It has the rights of that session, but not its secret key.
+    pub(super) const fn without_secret(claims: Claims) -> Self {
+        let payload = Vec::new();
+        Self { claims, payload }
+    }
+
     /// The token's secret key. `source`: the secret of the access key or the role that the claims name.
     pub(super) fn secret(&self, key: &[u8], source: &[u8]) -> String {
         secret(key, source, &self.payload)
@@ -124,7 +147,7 @@ pub(super) fn fingerprint(key: &[u8], access_key: &AccessKey) -> [u8; 32] {
 
 /// The token and the secret key for these claims; `None`: they are too long. `source`: as for [`VerifiedToken::secret`].
 pub(super) fn sign(key: &[u8], source: &[u8], claims: &Claims) -> Option<(String, String)> {
-    let payload = postcard::to_vec(&(claims, &claims.trailer))
+    let payload = postcard::to_vec(&(claims, &claims.trailer, &claims.trailer.grants))
         .expect("serialising plain data to a vector does not fail");
     let mut bytes = vec![VERSION];
     bytes.extend_from_slice(&mac(key, &[TOKEN, &payload]).finalize().into_bytes());
@@ -145,14 +168,7 @@ pub(super) fn open(key: &[u8], token: &str) -> Option<VerifiedToken> {
         return None;
     }
     mac(key, &[TOKEN, payload]).verify_slice(tag).ok()?;
-    let (mut claims, trailer): (Claims, _) = postcard::take_from_bytes(payload).ok()?;
-    if !trailer.is_empty() {
-        claims.trailer = postcard::from_bytes(trailer).ok()?;
-    }
-    Some(VerifiedToken {
-        claims,
-        payload: payload.to_vec(),
-    })
+    VerifiedToken::read(payload)
 }
 
 #[cfg(test)]
@@ -217,6 +233,15 @@ mod tests {
         let (token, _) = sign(b"key", b"source", &claims()).unwrap();
         let payload = open(b"key", &token).unwrap().payload;
         assert_eq!(postcard::from_bytes::<Claims>(&payload).unwrap(), older);
+
+        // 0.6.0 ends a payload with the trailer, and ignores what follows that.
+        let parts = (older, claims().trailer);
+        assert_eq!(
+            postcard::from_bytes::<(Claims, Trailer)>(&payload).unwrap(),
+            parts
+        );
+        let without_grants = VerifiedToken::read(&postcard::to_vec(&parts).unwrap());
+        assert_eq!(without_grants.unwrap().claims, claims());
     }
 
     #[test]

@@ -2,11 +2,14 @@
 //! with a token from an OpenID Connect provider needs no access key.
 
 use super::assume::{AssumeRoleParameters, Issued, Requester};
+use super::grant::{Grantee, RoleGrant, TokenGrantee};
 use super::people;
 use crate::oidc::{TokenError, WRONG_AUDIENCE, WebIdentity};
 use crate::query_api::{QueryError, QueryRequest, Reply};
 use ringfort_catalog::{Identity as Role, IdentityKind, read_role_arn};
-use ringfort_policy::{CLAIM_PREFIX, Caller, Grant, Request, SESSION_CLAIMS, Verdict, Who};
+use ringfort_policy::{
+    CLAIM_PREFIX, Caller, Context, Grant, Policy, Request, SESSION_CLAIMS, Verdict, Who,
+};
 
 /// How much of a session's token the claims for `jwt:` keys may take.
 const POLICY_CLAIMS_BYTES_MAX: usize = 1_024;
@@ -42,7 +45,6 @@ pub(super) async fn assume_role(call: &QueryRequest) -> Result<Reply, QueryError
     if person.audiences.is_empty() {
         return Err(WRONG_AUDIENCE.into());
     }
-    let denied = || QueryError::denied("Not authorized to perform sts:AssumeRoleWithWebIdentity");
     let role = wanted.role(call).await?.ok_or_else(denied)?;
     let claims = admitted_claims(call, &role, &person, wanted.session)?.ok_or_else(denied)?;
     let mut reply = issue(call, &wanted, &role, &person, &claims).await?.reply;
@@ -60,32 +62,13 @@ pub(super) fn admitted_claims(
     person: &WebIdentity,
     session: &str,
 ) -> Result<Option<Vec<(String, String)>>, QueryError> {
-    let WebIdentity {
-        provider,
-        audiences,
-        claims,
-        ..
-    } = person;
     let (trust, mut admitted) = (role.trust()?, None);
     // Conditions see one audience at a time. One must be allowed, and none denied.
-    for audience in audiences {
-        let mut claims = claims.clone();
+    for audience in &person.audiences {
+        let mut claims = person.claims.clone();
         claims.push(("aud".to_owned(), audience.clone()));
-        // Even if the request is signed, the signer is not the one asking for the role.
-        let mut context = call.context(None, &role.account, &role.tags);
-        context.add("sts:RoleSessionName", session);
-        context.add_claims(provider, &claims);
-        let verdict = trust.judge(&Request {
-            caller: Some(Caller {
-                account: "",
-                who: Who::Federated(provider),
-                id: None,
-            }),
-            action: "sts:AssumeRoleWithWebIdentity",
-            resource: &role.arn(IdentityKind::Role),
-            context: &context,
-        });
-        match verdict {
+        let context = context(call, role, session);
+        match judge(&trust, role, &person.provider, &claims, context) {
             Verdict::Denied(_) => return Ok(None),
             Verdict::Allowed(_, Grant::User) => admitted = admitted.or(Some(claims)),
             // Trusting everyone does not include a provider's users: the policy must name the provider.
@@ -95,6 +78,33 @@ pub(super) fn admitted_claims(
     Ok(admitted)
 }
 
+/// Even if the request is signed, the signer is not the one asking for the role.
+fn context(call: &QueryRequest, role: &Role, session: &str) -> Context {
+    let context = call.context(None, &role.account, &role.tags);
+    context.with("sts:RoleSessionName", session)
+}
+
+/// What a role's trust policy says about somebody with these claims.
+pub(super) fn judge(
+    trust: &Policy,
+    role: &Role,
+    provider: &str,
+    claims: &[(String, String)],
+    mut context: Context,
+) -> Verdict {
+    context.add_claims(provider, claims);
+    trust.judge(&Request {
+        caller: Some(Caller {
+            account: "",
+            who: Who::Federated(provider),
+            id: None,
+        }),
+        action: "sts:AssumeRoleWithWebIdentity",
+        resource: &role.arn(IdentityKind::Role),
+        context: &context,
+    })
+}
+
 pub(super) async fn issue(
     call: &QueryRequest,
     wanted: &AssumeRoleParameters<'_>,
@@ -102,13 +112,30 @@ pub(super) async fn issue(
     person: &WebIdentity,
     claims: &[(String, String)],
 ) -> Result<Issued, QueryError> {
+    let holder = call.service.people.holder_of(person).await?;
+    let context = context(call, role, wanted.session);
+    let token = TokenGrantee::new(&person.provider, claims, holder, role)?;
+    // The token is valid, but its person may have been disabled, or may have signed in with fewer groups since.
+    if !token
+        .is_admitted(call.service.catalog(), role, context.clone())
+        .await?
+    {
+        return Err(denied());
+    }
+    let grant = RoleGrant::new(Grantee::Token(Box::new(token)), role, &context, None)?;
     let most_s = u64::from(role.role_terms()?.session_max_s);
     let requester = Requester::Person {
         provider: &person.provider,
         claims: &kept_claims(person, claims),
         subject: person.claim("sub").unwrap_or_default(),
     };
-    wanted.issue(call, role, most_s, requester).await
+    wanted
+        .issue(call, role, most_s, requester, vec![grant])
+        .await
+}
+
+fn denied() -> QueryError {
+    QueryError::denied("Not authorized to perform sts:AssumeRoleWithWebIdentity")
 }
 
 /// The claims that a role's session keeps. A claim that does not fit is left out whole, so policies treat it as unknown.

@@ -5,8 +5,8 @@ use super::error::IdentityError;
 use super::managed;
 use super::record::{Identity, IdentityKind, ManagedPolicy};
 use super::rules::{
-    LINKS_MAX, NewIdentity, check_document, check_inline, check_name, check_path, check_tags,
-    is_same_tag, name_bytes_max,
+    DISABLED_POLICY, LINKS_MAX, NewIdentity, check_document, check_inline, check_name, check_path,
+    check_tags, is_same_tag, name_bytes_max,
 };
 use super::store::missing;
 use crate::key_rules::draw_id;
@@ -188,6 +188,10 @@ impl Catalog {
         policy: &str,
     ) -> IdentityResult<()> {
         let change = |identity: &mut Identity| {
+            // Tools delete all of a user's policies before the user.
+            if policy == DISABLED_POLICY {
+                identity.require_deletable()?;
+            }
             let before = identity.inline.len();
             identity.inline.retain(|(name, _)| name != policy);
             match identity.inline.len() < before {

@@ -28,6 +28,7 @@ impl Catalog {
         let (account, kind, name) = whose;
         for _ in 0..ATTEMPTS_MAX {
             let identity = self.identity(account, kind, name).await?;
+            identity.require_deletable()?;
             if let Some(first) = self.still_has(kind, &identity).await? {
                 let why = format!("Cannot delete entity, must {first} first.");
                 return Err(IdentityError::DeleteConflict(why));
@@ -80,7 +81,7 @@ impl Catalog {
     /// Deletes a user with its keys, or a group, regardless of what it still has. Its access ends with it.
     ///
     /// # Errors
-    /// `NoSuchEntity`; or if a register could not be changed, in which case the call should be repeated.
+    /// `NoSuchEntity`; `DeleteConflict` for a disabled person; or if a register could not be changed, in which case the call should be repeated.
     #[boxed]
     pub async fn purge_identity(
         &self,
@@ -119,7 +120,10 @@ impl Catalog {
         whose: (&str, IdentityKind, &str),
     ) -> IdentityResult<()> {
         let (account, _, name) = whose;
-        match self.remove_identity(whose, |_| Ok(())).await {
+        match self
+            .remove_identity(whose, Identity::require_deletable)
+            .await
+        {
             Ok(gone) => {
                 for id in &gone.keys {
                     if self.key_of(&gone, id).await?.is_some() {

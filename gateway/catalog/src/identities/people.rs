@@ -11,7 +11,7 @@ use super::role::SessionSeed;
 use super::rules::{LINKS_MAX, NewIdentity, SELF_SERVICE_TAG, check_name, name_bytes_max};
 use crate::model::person::{GroupLink, Person, Provider, TokenFacts};
 use crate::record::read_extension;
-use crate::{Catalog, CatalogError};
+use crate::{Catalog, CatalogError, DirectoryCheck};
 use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
@@ -28,7 +28,7 @@ const GROUP_LINKS: Extension<Vec<GroupLink>> = Extension::new(ExtensionTag::GROU
 ringfort_pins::pin!("catalog-people", types: [Person, GroupLink], extensions: [PERSON, GROUP_LINKS]);
 
 /// The groups of an account that have links, each with the [keys](GroupLink::key) of those.
-pub struct LinkedGroups(Vec<(Identity, Vec<GroupLink>)>);
+pub struct LinkedGroups(pub(super) Vec<(Identity, Vec<GroupLink>)>);
 
 impl LinkedGroups {
     /// Those that link to any of these groups of the person's provider.
@@ -355,11 +355,20 @@ impl Catalog {
         user: &Identity,
         person: &Person,
     ) -> Result<u64, CatalogError> {
-        let check = match person.provider {
-            Provider::Ldap => self.directory_check(&user.account).await?,
-            Provider::OpenId(_) => None,
-        };
+        let check = self.check_of(user, person).await?;
         Ok(person.keys_pause_ms(&user.id, check.as_ref()))
+    }
+
+    /// The last check, if the person is from the directory.
+    pub(super) async fn check_of(
+        &self,
+        user: &Identity,
+        person: &Person,
+    ) -> Result<Option<DirectoryCheck>, CatalogError> {
+        match person.provider {
+            Provider::Ldap => self.directory_check(&user.account).await,
+            Provider::OpenId(_) => Ok(None),
+        }
     }
 }
 

@@ -74,9 +74,13 @@ impl Catalog {
             person.require_policies(claimed.len());
             policies.extend(claimed);
             policies.extend(self.unconfirmed_denials(&user, person).await?);
+            let read_ms = self.coordinator.environment().now_ms();
+            let check = self.check_of(&user, person).await?;
+            let is_paused_here = check.iter().any(|it| it.own.paused.contains(&user.id));
             confirmation = Some(Confirmation {
-                read_ms: self.coordinator.environment().now_ms(),
-                until_ms: self.keys_pause_ms(&user, person).await?,
+                read_ms,
+                until_ms: person.keys_pause_ms(&user.id, check.as_ref()),
+                ends_sessions: is_paused_here || person.suspension.is_some(),
             });
         }
         Ok(Principal {
@@ -144,6 +148,36 @@ impl Catalog {
             }
         }
         Ok(policies)
+    }
+
+    /// Whether a policy that a person's token named denies something, or has been deleted and may have.
+    ///
+    /// # Errors
+    /// If a policy could not be read.
+    #[boxed]
+    pub async fn has_claimed_denial(
+        &self,
+        user: &Identity,
+        person: &Person,
+    ) -> Result<bool, CatalogError> {
+        let claimed = self.claimed_policies(user, person).await?;
+        Ok(claimed.len() < person.policies.len() || denies(&claimed))
+    }
+
+    /// Whether a group that links to a value of the groups claim denies something.
+    ///
+    /// # Errors
+    /// If a group or a policy could not be read.
+    #[boxed]
+    pub async fn has_linked_denial(&self, account: &str) -> Result<bool, CatalogError> {
+        for (group, links) in &self.linked_groups(account).await?.0 {
+            if links.iter().any(|it| it.dn().is_none())
+                && denies(&self.policies_of(IdentityKind::Group, group).await?)
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// The policy that a name among a person's `policies` means: the account's of that name, or else perhaps AWS's.
@@ -353,4 +387,9 @@ impl Catalog {
             is_from_minio: false,
         })
     }
+}
+
+fn denies(policies: &[NamedPolicy]) -> bool {
+    let mut statements = policies.iter().flat_map(|it| &it.rules.statements);
+    statements.any(|it| it.effect == Effect::Deny)
 }

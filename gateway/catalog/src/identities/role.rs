@@ -171,7 +171,7 @@ impl Catalog {
         Ok(role)
     }
 
-    /// Changes who may assume a role. Existing sessions continue. `shared`: the requester's rate limit.
+    /// Changes who may assume a role. The sessions of those whom it no longer trusts end. `shared`: the requester's rate limit.
     ///
     /// # Errors
     /// `NoSuchEntity`, `MalformedPolicy`; or if a register could not be read or changed.
@@ -221,19 +221,14 @@ impl Catalog {
         self.change_role_terms(role, change).await
     }
 
-    /// Gateways read a role's terms for each new session, so this need not wait for their caches. It still raises the keys' epoch,
-    /// or a pair would send new versions to a follower that has the old terms.
+    /// Returns once every gateway enforces the new terms.
     async fn change_role_terms(
         &self,
         role: &Identity,
         change: impl Fn(&mut Identity) -> Result<(), IdentityError> + Send + Sync,
     ) -> Result<Identity, IdentityError> {
-        let changed = self
-            .change_identity((&role.account, IdentityKind::Role, &role.name), change)
-            .await?;
-        let raised = self.forget_keys().await;
-        raised.map_err(CatalogError::after_write)?;
-        Ok(changed)
+        let changed = self.change_identity((&role.account, IdentityKind::Role, &role.name), change);
+        self.settled(changed.await).await
     }
 
     /// The role with this ARN; `None`: there is none. `asker`: the requester's account, if it has one.

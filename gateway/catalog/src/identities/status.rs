@@ -2,6 +2,7 @@
 //! key keeps its own status.
 
 use super::change::IdentityResult;
+use super::error::IdentityError;
 use super::record::{Identity, IdentityKind};
 use super::rules::DISABLED_POLICY;
 use crate::Catalog;
@@ -23,6 +24,20 @@ impl Identity {
     #[must_use]
     pub fn is_disabled(&self) -> bool {
         self.inline.iter().any(|(name, _)| name == DISABLED_POLICY)
+    }
+
+    /// Refuses to remove the user of a disabled person, or its mark. Only that record keeps the person from signing in anew.
+    ///
+    /// # Errors
+    /// `DeleteConflict`; or if the person cannot be decoded.
+    pub fn require_deletable(&self) -> IdentityResult<()> {
+        match self.is_disabled() && self.person()?.is_some() {
+            true => Err(IdentityError::DeleteConflict(format!(
+                "The user {} is a disabled person, who could sign in anew without it. Keep it, or first readmit them with `ringfort user enable` or `mc admin user enable`",
+                self.name
+            ))),
+            false => Ok(()),
+        }
     }
 }
 

@@ -218,6 +218,8 @@ pub struct Session {
     pub role: Option<SessionRole>,
     /// Whether a person has signed in as their own user, without a session policy. Only such a session may create their keys.
     pub is_full_sign_in: bool,
+    /// What its token says. A role that it assumes inherits the grounds on which it rests.
+    pub payload: Vec<u8>,
 }
 
 /// The role that a session has assumed.

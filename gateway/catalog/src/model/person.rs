@@ -11,9 +11,7 @@ pub const PERSON_GROUPS_MAX: usize = 1_024;
 /// The longest DN, claim value or subject.
 pub const PERSON_TEXT_BYTES_MAX: usize = 1_024;
 
-/// A gateway reads a person's rights again after this long. So a change arrives even if its writer died before announcing it.
-const REREAD_AFTER_MS: u64 = 60_000;
-/// The same while the person's keys are paused, so that they resume promptly.
+/// A gateway reads a paused key again after this long, so that it resumes promptly.
 const REREAD_PAUSED_AFTER_MS: u64 = 1_000;
 
 /// Who vouches for a person.
@@ -94,6 +92,8 @@ pub struct Confirmation {
     pub until_ms: u64,
     /// When the gateway began to read that.
     pub read_ms: u64,
+    /// Whether the provider has said something against the person. That also ends the sessions of their sign-ins.
+    pub ends_sessions: bool,
 }
 
 impl Confirmation {
@@ -106,8 +106,7 @@ impl Confirmation {
     /// Whether a gateway must read the credentials again, rather than use its cache.
     #[must_use]
     pub const fn is_stale_at(self, now_ms: u64) -> bool {
-        let age_ms = now_ms.abs_diff(self.read_ms);
-        age_ms >= REREAD_AFTER_MS || !self.holds_at(now_ms) && age_ms >= REREAD_PAUSED_AFTER_MS
+        !self.holds_at(now_ms) && now_ms.abs_diff(self.read_ms) >= REREAD_PAUSED_AFTER_MS
     }
 }
 
@@ -210,9 +209,21 @@ impl FromStr for GroupLink {
                 "a link can have at most {PERSON_TEXT_BYTES_MAX} bytes"
             ));
         }
+        // YAML joins the lines of a list without dashes. Such a link would match nobody, and neither would its denials.
+        let mut later = text.split([' ', ',', ';', '"', '\'']).skip(1);
+        let is_joined = later.any(|it| it.starts_with("oidc:") || it.starts_with("ldap:"));
+        if is_joined || text.contains(char::is_control) {
+            return Err(format!(
+                "{text:?} looks like several links: give each by itself, in a file with a dash before it"
+            ));
+        }
         match text.split_once(':') {
             Some(("ldap", dn)) if dn_key(dn).is_some() => Ok(Self::Ldap(dn.to_owned())),
-            Some(("oidc", value)) if !value.is_empty() => Ok(Self::Claim(value.to_owned())),
+            Some(("oidc", value))
+                if !value.is_empty() && value.trim_matches([' ', ',']) == value =>
+            {
+                Ok(Self::Claim(value.to_owned()))
+            }
             _ => Err(format!(
                 "{text:?} names no group of a provider: write ldap:DN, as in ldap:cn=staff,dc=example,dc=com, or oidc:VALUE for a value of the groups claim"
             )),
@@ -247,5 +258,37 @@ impl fmt::Display for Suspension {
             Self::TooManyGroups => "in too many groups",
             Self::BadClaims => "the last token lacked a claim, or named a deleted policy",
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_link_that_a_slip_has_made_is_refused() {
+        for text in [
+            "oidc:contractors oidc:interns",
+            "oidc:contractors - oidc:interns",
+            "oidc:contractors,oidc:interns",
+            "oidc:contractors \"oidc:interns\"",
+            "oidc:contractors ldap:cn=interns,dc=example",
+            "ldap:cn=contractors,dc=example ldap:cn=interns,dc=example",
+            "oidc:contractors\n",
+            "oidc:contractors,",
+            "oidc: contractors",
+        ] {
+            assert!(text.parse::<GroupLink>().is_err(), "{text}");
+        }
+        for text in [
+            "oidc:Data Team",
+            "oidc:/staff/data",
+            "oidc:oidc:admins",
+            "oidc:cn=staff, dc=example",
+            "ldap:cn=Domain Users, dc=example",
+        ] {
+            let link = text.parse::<GroupLink>();
+            assert_eq!(link.map(|it| it.to_string()).as_deref(), Ok(text));
+        }
     }
 }

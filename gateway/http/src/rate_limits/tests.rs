@@ -59,6 +59,7 @@ async fn temporary_credentials_use_up_the_limit_of_the_key_behind_them() {
             key_fingerprint: None,
             role: None,
             is_full_sign_in: false,
+            payload: Vec::new(),
         })),
         ..parent.clone()
     };

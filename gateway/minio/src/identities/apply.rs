@@ -175,6 +175,10 @@ impl Writer<'_> {
                 for id in &user.keys {
                     catalog.delete_user_key(user, id).await?;
                 }
+                // Only their user keeps a disabled person out.
+                if user.require_deletable().is_err() {
+                    continue;
+                }
                 catalog
                     .purge_identity(account, IdentityKind::User, &user.name)
                     .await?;

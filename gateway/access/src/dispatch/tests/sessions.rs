@@ -277,3 +277,185 @@ async fn whatever_a_limited_key_creates_shares_its_limit() {
         assert_eq!(key.shared_limit(), lowered, "{reply}");
     }
 }
+
+impl Account {
+    /// A key of the user `target`, who may assume every role. The account trusts itself with the role `next` too.
+    async fn key_that_assumes(&self) -> Arc<AccessKey> {
+        self.give_role(allow_all()).await;
+        let trust = trust(&[allow_all()]);
+        self.run(&format!(
+            "CreateRole&RoleName=next&AssumeRolePolicyDocument={trust}"
+        ))
+        .await;
+        self.run(
+            "AttachRolePolicy&RoleName=next&PolicyArn=arn:aws:iam::aws:policy/AdministratorAccess",
+        )
+        .await;
+        self.run(&format!(
+            "AttachGroupPolicy&GroupName=target&PolicyArn={POLICY}"
+        ))
+        .await;
+        self.run("AddUserToGroup&UserName=target&GroupName=target")
+            .await;
+        let key = self.run("CreateAccessKey&UserName=target").await;
+        self.credentials(&key).await.unwrap()
+    }
+
+    /// Assumes a role with the credentials in a reply.
+    async fn go_on(&self, reply: &str, role: &str, session: &str) -> String {
+        let form =
+            format!("AssumeRole&RoleArn=arn:aws:iam::root:role/{role}&RoleSessionName={session}");
+        self.ask(&self.credentials(reply).await.unwrap(), &form)
+            .await
+            .unwrap()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_chain_of_sessions_ends_where_a_right_was_taken_away() {
+    let set_trust = |role: &str, statements: &[Value]| {
+        format!(
+            "UpdateAssumeRolePolicy&RoleName={role}&PolicyDocument={}",
+            trust(statements)
+        )
+    };
+    let denial = document(json!({"Effect": "Deny", "Action": "sts:AssumeRole", "Resource": "*"}));
+    let needs = |key, value| [only_if("Allow", key, value)];
+    for (change, first_works, second_works) in [
+        (
+            "TagRole&RoleName=target&Tags.member.1.Key=a&Tags.member.1.Value=b".to_owned(),
+            true,
+            true,
+        ),
+        (
+            "UpdateUser&UserName=target&NewUserName=renamed".to_owned(),
+            true,
+            true,
+        ),
+        (
+            set_trust("target", &needs("sts:ExternalId", "agreed")),
+            true,
+            true,
+        ),
+        (
+            set_trust("target", &needs("sts:RoleSessionName", "monday")),
+            true,
+            true,
+        ),
+        (
+            set_trust("target", &needs("aws:SourceIp", "192.0.2.1")),
+            true,
+            true,
+        ),
+        (
+            set_trust("target", &needs("sts:ExternalId", "another")),
+            false,
+            false,
+        ),
+        (
+            set_trust("target", &needs("aws:SecureTransport", "true")),
+            false,
+            false,
+        ),
+        (
+            "RemoveUserFromGroup&UserName=target&GroupName=target".to_owned(),
+            false,
+            false,
+        ),
+        (
+            format!("DetachGroupPolicy&GroupName=target&PolicyArn={POLICY}"),
+            false,
+            false,
+        ),
+        (
+            format!("PutUserPolicy&UserName=target&PolicyName=p&PolicyDocument={denial}"),
+            false,
+            false,
+        ),
+        (
+            "DeleteRolePolicy&RoleName=target&PolicyName=p".to_owned(),
+            true,
+            false,
+        ),
+        (
+            set_trust("next", &needs("aws:PrincipalTag/env", "test")),
+            true,
+            false,
+        ),
+    ] {
+        let account = Account::new().await;
+        let key = account.key_that_assumes().await;
+        let first = account
+            .ask(&key, &format!("{}&ExternalId=agreed", assume()))
+            .await
+            .unwrap();
+        let second = account.go_on(&first, "next", "tuesday").await;
+        account.run(&change).await;
+        assert_eq!(
+            account.credentials(&first).await.is_some(),
+            first_works,
+            "{change}"
+        );
+        assert_eq!(
+            account.credentials(&second).await.is_some(),
+            second_works,
+            "{change}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn roles_that_assume_each_other_keep_short_tokens_and_end_with_the_first_right() {
+    let account = Account::new().await;
+    let key = account.key_that_assumes().await;
+    let mut reply = account.ask(&key, &assume()).await.unwrap();
+    for hour in 0..100 {
+        let role = ["next", "target"][hour % 2];
+        reply = account.go_on(&reply, role, &format!("hour{hour}")).await;
+    }
+    assert!(element(&reply, "SessionToken").len() < 1_500);
+    account
+        .run("RemoveUserFromGroup&UserName=target&GroupName=target")
+        .await;
+    assert!(account.credentials(&reply).await.is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_from_a_token_ends_when_the_role_no_longer_trusts_its_claims() {
+    let of = |claim: &str, value: &str| {
+        let condition = json!({"ForAnyValue:StringEquals": {format!("{PROVIDER}:{claim}"): value}});
+        json!({"Effect": "Allow", "Action": "*", "Condition": condition})
+    };
+    let many = Vec::from_iter((0..1_000).map(|n| n.to_string()));
+    for (teams, later, works) in [
+        (
+            json!(["7"]),
+            vec![of("teams", "7"), of("sub", "somebody")],
+            true,
+        ),
+        (json!(["7"]), vec![of("sub", "target")], true),
+        (json!(["7"]), vec![of("teams", "8")], false),
+        (
+            json!(["7"]),
+            vec![
+                of("teams", "7"),
+                only_if("Deny", &format!("{PROVIDER}:rank"), "guest"),
+            ],
+            false,
+        ),
+        // These do not fit into the session's token.
+        (json!(many), vec![of("teams", "7")], true),
+        (json!(many), vec![of("teams", "none")], false),
+    ] {
+        let account = Account::new().await;
+        account.set_trust(&trust(&[of("teams", "7")])).await;
+        let token = account.token(json!({}), &json!({"teams": teams, "rank": "guest"}));
+        let reply = account.log_in(&token).await.unwrap();
+        account.set_trust(&trust(&later)).await;
+        assert_eq!(
+            account.credentials(&reply).await.is_some(),
+            works,
+            "{later:?}"
+        );
+    }
+}

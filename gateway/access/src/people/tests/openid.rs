@@ -176,6 +176,8 @@ async fn only_a_token_that_was_issued_to_the_peoples_client_counts() {
         json!({"client_id": "wiki"}),
         json!({"aud": "wiki", "client_id": "store"}),
         json!({"aud": null, "azp": "store"}),
+        json!({"aud": "wiki", "azp": "store", "tid": "a tenant of Entra ID"}),
+        json!({"events": {"http://schemas.openid.net/event/backchannel-logout": {}}}),
     ] {
         claims["groups"] = json!([]);
         assert!(company.present(claims.clone()).await.is_err(), "{claims}");
@@ -272,4 +274,50 @@ async fn a_sign_in_does_not_create_the_peoples_account() {
     };
     company.catalog().create_key(first).await.unwrap();
     company.present(claims).await.unwrap();
+}
+
+/// Keycloak omits an empty claim, so with both claims configured, only those who had values in both could sign in.
+#[tokio::test(start_paused = true)]
+async fn one_of_two_claims_may_be_omitted_unless_a_denial_depends_on_it() {
+    let company = Company::new().await;
+    let catalog = company.catalog();
+    for (name, effect) in [("open", "Allow"), ("closed", "Deny")] {
+        let new = NewIdentity {
+            name: name.to_owned(),
+            ..NewIdentity::default()
+        };
+        let document = policy(effect, "s3:*", "arn:aws:s3:::secret");
+        catalog
+            .create_policy("root", new, "", &document)
+            .await
+            .unwrap();
+    }
+    let key = company.key_by_token(json!({"policy": null})).await;
+    for (claim, is_admitted) in [
+        (json!("open"), true),
+        (json!(null), true),
+        (json!("closed"), true),
+        (json!(null), false),
+        (json!(null), false),
+        (json!([]), true),
+    ] {
+        let outcome = company.present(json!({"policy": claim})).await;
+        assert_eq!(outcome.is_ok(), is_admitted, "{claim}");
+        assert_eq!(company.works(&key).await, is_admitted, "{claim}");
+    }
+
+    let without_groups = json!({"groups": null, "policy": "open"});
+    assert!(company.present(without_groups.clone()).await.is_err());
+    catalog
+        .purge_identity("root", IdentityKind::Group, "interns")
+        .await
+        .unwrap();
+    company.present(without_groups).await.unwrap();
+    assert!(company.reads(&key, "secret").await && !company.reads(&key, "plain").await);
+    for claims in [
+        json!({"groups": null, "policy": null}),
+        json!({"groups": null, "policy": "open", "hasgroups": true}),
+    ] {
+        assert!(company.present(claims).await.is_err());
+    }
 }
