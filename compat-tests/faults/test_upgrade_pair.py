@@ -83,7 +83,12 @@ def test_changes_arrive_and_the_sites_switch_at_every_step(sites: list[Store], o
             s3.put_object_legal_hold(**held, LegalHold={"Status": "OFF"})
             s3.put_object_retention(**old, Retention={"Mode": "GOVERNANCE", "RetainUntilDate": NOW + timedelta(days=days)})
             s3.put_object_tagging(**old, Tagging={"TagSet": [{"Key": "days", "Value": str(days)}]})
-            leader.ringfort("replication", "failover", "--all", timeout_seconds=180)
+            # A site of that release cannot tell its settings or its health, which is not the same as having no difference.
+            is_unknown = stage.endswith(str(order[0])) and leader is sites[order[0]]
+            if is_unknown:
+                refused = leader.run("replication", "failover", "--all")
+                assert refused.returncode == 1 and "does not report its settings" in refused.stderr, stage
+            leader.ringfort("replication", "failover", "--all", *["--force"] * is_unknown, timeout_seconds=180)
 
             assert not unequal("vault", histories(s3, "vault"), histories(there, "vault")), stage
             assert not version_differences(s3, there, "vault"), stage

@@ -179,7 +179,8 @@ impl ProcessKind for ServerProcess {
             .as_ref()
             .map(Inheritance::stored)
             .unwrap_or_default();
-        let defaults = minio::defaults(is_minio, args.has_minio_defaults, stored);
+        let mut defaults = minio::defaults(is_minio, args.has_minio_defaults, stored);
+        defaults.allow_anonymous_kms = takeover.replaces_minio.then_some(true);
         let s3 = Some(("--listen", listen));
         let mut plan = Plan::new(
             home.source().to_owned(),
@@ -195,7 +196,6 @@ impl ProcessKind for ServerProcess {
         plan.has_takeover = takeover.is_active();
         plan.gateway.ignore_disabled_acls = is_minio;
         plan.gateway.translates_bucket_policies = is_minio;
-        plan.gateway.allow_anonymous_kms = takeover.replaces_minio;
         for folder in folders.iter().filter(|_| made.is_none()) {
             folder::warn_of_other_files(folder);
             if !is_check {

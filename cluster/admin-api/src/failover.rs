@@ -225,7 +225,7 @@ pub struct Handover {
 pub struct UnsentRequest {
     /// The `next` of the previous page; `None` for the first.
     pub after: Option<String>,
-    /// Whether to delete the page's objects and delete markers for good, and to take the leader's ACLs.
+    /// Whether to delete the page's objects and delete markers for good, and to take the leader's tags, locks and ACLs.
     pub discard: bool,
     /// Selects the kept copies instead: versions that were erased only at the leader of the pair.
     #[serde(skip_serializing_if = "std::ops::Not::not")]

@@ -60,7 +60,7 @@ const fn optional_mirroring(number: u8) -> Option<Mirroring> {
         // Who has set a quota, the settings that are switched off, and a bucket's origin.
         54 | 100 | 101 | 140 => Some(Mirroring::Compared),
         // What a site notes about its own storage, uploads, keys, imports, restores and links.
-        1 | 40 | 41 | 60 | 61 | 70 | 81 | 82 | 102 | 120 | 130 | 141..=143 | 146 | 220 => {
+        1 | 40 | 41 | 60 | 61 | 70 | 81 | 82 | 102 | 120 | 130 | 141..=143 | 146 | 147 | 220 => {
             Some(Mirroring::Local)
         }
         _ => None,

@@ -72,10 +72,16 @@ impl Bucket {
         self.has_foreign_versions() && self.versioning != Versioning::Unversioned
     }
 
-    /// A version's date in listings: whole seconds, as in S3. An imported bucket keeps the milliseconds that its clients knew.
+    /// Whether listings show milliseconds. An imported bucket keeps those that its clients knew, and so does its copy in a pair.
+    #[must_use]
+    pub fn lists_milliseconds(&self) -> bool {
+        (self.pairing.lists_milliseconds).unwrap_or_else(|| self.is_imported())
+    }
+
+    /// A version's date in listings: usually whole seconds, as in S3.
     #[must_use]
     pub fn listed_time_ms(&self, time_ms: u64) -> u64 {
-        if self.is_imported() {
+        if self.lists_milliseconds() {
             time_ms
         } else {
             time_ms - time_ms % 1_000

@@ -19,9 +19,11 @@ pub(crate) const LEADER_LOCK: Extension<BucketLock> = Extension::new(ExtensionTa
 /// own setting changes, so that setting is in the list both before and after the change.
 pub(crate) const LEADER_ENCRYPTION: Extension<Vec<BucketEncryption>> =
     Extension::new(ExtensionTag::optional(146));
+/// Whether the leader's bucket lists dates with milliseconds.
+const MILLISECONDS: Extension<bool> = Extension::new(ExtensionTag::optional(147));
 
 #[cfg(test)]
-ringfort_pins::pin!("catalog-paired-bucket", extensions: [INCARNATION, LEADER_LOCK, LEADER_ENCRYPTION]);
+ringfort_pins::pin!("catalog-paired-bucket", extensions: [INCARNATION, LEADER_LOCK, LEADER_ENCRYPTION, MILLISECONDS]);
 
 impl Bucket {
     /// Whether one of the bucket's replication rules has the paired site as its destination.
@@ -42,11 +44,28 @@ impl BucketRecord {
             incarnation: read_extension(&self.extensions, INCARNATION, "its incarnation")?,
             has_leader_lock: leader_lock == self.lock()?,
             has_leader_encryption: own.is_none_or(|it| copied.unwrap_or_default().contains(&it)),
+            lists_milliseconds: read_extension(&self.extensions, MILLISECONDS, "its dates")?,
         })
     }
 }
 
 impl Catalog {
+    /// Makes a copy list its dates as the leader's bucket does.
+    ///
+    /// # Errors
+    /// As [`Catalog::set_setting`].
+    pub async fn copy_precision(
+        &self,
+        bucket: &Bucket,
+        lists_ms: bool,
+    ) -> Result<(), CatalogError> {
+        if bucket.lists_milliseconds() == lists_ms {
+            return Ok(());
+        }
+        self.set_setting(bucket, MILLISECONDS.tag(), Some(encode(&lists_ms)))
+            .await
+    }
+
     /// Records that `setting` is the leader's encryption setting. Call it before the copy gets that setting.
     ///
     /// # Errors

@@ -12,6 +12,9 @@ pub use ringfort_objects::damage::VerificationPace;
 use ringfort_s3::origin::Network;
 use ringfort_s3::ownership::ObjectOwnership;
 use ringfort_tls::Served;
+use ringfort_wire::message::ProcessReport;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,6 +53,8 @@ pub struct GatewayConfig {
     pub translates_bucket_policies: bool,
     /// The store's protections, as far as this process's settings state them.
     pub protections: Protections,
+    /// The flags that the process was given and that clients can see, with their values. A switch of sites compares them.
+    pub visible_flags: BTreeMap<String, String>,
     /// Proxies that are trusted to report a client's address and scheme.
     pub trusted_proxies: Vec<Network>,
     /// The object ownership of new buckets, unless CreateBucket sets it.
@@ -105,6 +110,43 @@ pub struct GatewayConfig {
     pub shutdown_grace: Duration,
 }
 
+impl GatewayConfig {
+    /// Adds what clients can see of these settings to the process's report.
+    pub(crate) fn report(&self, region: &str, report: &mut ProcessReport) {
+        let flags = self.visible_flags.iter().map(|it| (&**it.0, &**it.1));
+        let stated = self.protections.in_force().chain(flags);
+        for (name, value) in stated.chain([(Protections::REGION, region)]) {
+            report.add_setting(&format!("--{name}"), value);
+        }
+
+        // These have defaults that depend on how the store began, or only their presence counts.
+        let is_minio = self.ignore_disabled_acls || self.translates_bucket_policies;
+        let has_minio_names = (self.people.openid.as_ref()).is_some_and(|it| it.has_minio_names);
+        let upload_expiry = self.stale_uploads.map(|it| it.expiry);
+        let effective: [(&str, &dyn Debug); _] = [
+            ("--allow-any-region", &self.allow_any_region),
+            ("--allow-anonymous-kms", &self.allow_anonymous_kms),
+            (
+                "--allow-reserved-bucket-names",
+                &self.allow_reserved_bucket_names,
+            ),
+            ("--allow-signature-v2", &self.allow_signature_v2),
+            ("--allow-sse-c-over-http", &self.allow_sse_c_over_http),
+            ("--base-domain", &BTreeSet::from_iter(&self.base_domains)),
+            ("--cors-origin", &BTreeSet::from_iter(&self.cors_origins)),
+            ("--default-object-ownership", &self.default_object_ownership),
+            ("--ldap-url", &self.people.ldap.is_some()),
+            ("--minio-identity", &has_minio_names),
+            ("--trusted-proxy", &!self.trusted_proxies.is_empty()),
+            ("MinIO's command line", &is_minio),
+            ("MINIO_API_STALE_UPLOADS_EXPIRY", &upload_expiry),
+        ];
+        for (name, value) in effective {
+            report.add_setting(name, &format!("{value:?}"));
+        }
+    }
+}
+
 impl Default for GatewayConfig {
     fn default() -> Self {
         Self {
@@ -123,6 +165,7 @@ impl Default for GatewayConfig {
             ignore_disabled_acls: false,
             translates_bucket_policies: false,
             protections: Protections::default(),
+            visible_flags: BTreeMap::new(),
             trusted_proxies: Vec::new(),
             default_object_ownership: ObjectOwnership::default(),
             oidc_issuers: Vec::new(),

@@ -58,8 +58,12 @@ impl Gateway {
         let reporting = Arc::downgrade(self);
         let coordinator = self.coordinator();
         let gateway = Arc::clone(self);
-        coordinator
-            .add_reporter(move |it| it.s3 = reporting.upgrade().and_then(|it| it.s3_report()));
+        coordinator.add_reporter(move |report| {
+            if let Some(it) = reporting.upgrade() {
+                report.s3 = it.s3_report();
+                it.config().report(it.catalog().region(), report);
+            }
+        });
         let job = move || Arc::clone(&gateway).keep_probing(Arc::clone(&port));
         coordinator.jobs().spawn("probe", shutdown, job);
     }

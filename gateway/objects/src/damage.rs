@@ -1,8 +1,8 @@
 //! The damage log: versions that cannot be read, from the first suspicion until they are repaired, deleted or accepted as lost.
 //!
 //! Any component may [suspect](ringfort_coordinator::Coordinator::suspect_damage) a version. The version is logged as lost only
-//! after a check that has reread its metadata. Only a check or an operator can resolve an entry. The log is purely informational:
-//! an entry never triggers a deletion or a repair. Only an operator's acceptance gives up a lost row.
+//! after a check that has reread its metadata. A check, an operator, or the paired site's copy of the body resolves an entry. An
+//! entry never triggers a deletion. Only an operator's acceptance gives up a lost row.
 
 mod intake;
 mod judge;

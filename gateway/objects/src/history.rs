@@ -14,6 +14,7 @@ mod handle;
 mod insert;
 mod list;
 mod locks;
+mod mend;
 mod order;
 mod pieces;
 mod receive;

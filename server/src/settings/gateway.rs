@@ -77,6 +77,10 @@ macro_rules! with_gateway_settings {
             #[arg(long, env = "RINGFORT_ALLOW_SSE_C_OVER_HTTP")]
             #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
             allow_sse_c_over_http: Option<bool>,
+            /// Let anonymous clients read public SSE-KMS objects, as MinIO does. `=false` is remembered [default: only after a takeover]
+            #[arg(long, env = "RINGFORT_ALLOW_ANONYMOUS_KMS")]
+            #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+            allow_anonymous_kms: Option<bool>,
             /// Encrypt new objects in buckets without a default of their own: `AES256`, `aws:kms:NAME` or `none`. The store records
             /// it for all gateways [default: as recorded]
             #[arg(long, env = "RINGFORT_DEFAULT_ENCRYPTION")]
@@ -160,6 +164,13 @@ macro_rules! with_gateway_settings {
             /// The filter that finds a person by their name %s, such as `(uid=%s)` or `(sAMAccountName=%s)`
             #[arg(long, env = "RINGFORT_LDAP_USER_FILTER", value_name = "FILTER")]
             ldap_user_filter: Option<String>,
+            /// The attribute with a person's permanent id, which nobody else ever gets. The store records it [default: the first of
+            /// entryUUID, objectGUID, nsUniqueId and ipaUniqueID that the first person shows]
+            #[arg(long, env = "RINGFORT_LDAP_ID_ATTRIBUTE", value_name = "NAME")]
+            ldap_id_attribute: Option<String>,
+            /// A filter for further accounts that count as disabled, such as `(employeeType=former)`
+            #[arg(long, env = "RINGFORT_LDAP_DISABLED_FILTER", value_name = "FILTER")]
+            ldap_disabled_filter: Option<String>,
             /// A DN below which groups are found (repeatable, or separated by `;`)
             #[arg(long, env = "RINGFORT_LDAP_GROUP_BASE", value_name = "DN")]
             #[serde(deserialize_with = "crate::settings::read_names")]

@@ -39,6 +39,7 @@ impl GatewayFlags {
             public_host: public_url.and_then(|(_, host)| name_of(&host)),
             allow_signature_v2: self.allow_signature_v2.unwrap_or_default(),
             allow_sse_c_over_http: self.allow_sse_c_over_http.unwrap_or_default(),
+            allow_anonymous_kms: self.allow_anonymous_kms.unwrap_or_default(),
             shutdown_grace: drain.timeout,
             download_stall_timeout: download_stall_timeout(self.download_stall_timeout)?,
             lifecycle_day: lifecycle_day(self.lifecycle_day)?,

@@ -11,18 +11,21 @@ use ringfort_catalog::audit::{AuditEvent, AuditLog};
 use ringfort_catalog::{Protections, ROOT_ACCOUNT};
 use ringfort_control::file::Secrecy;
 use serde_json::{Map, Value};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// The file of the remembered settings. It exists only once there have been some.
 pub(crate) const FILE: &str = "protections.json";
 
 /// The settings that the catalog records.
-pub(super) const RECORDED: [&str; 13] = [
+pub(super) const RECORDED: [&str; 15] = [
     Protections::DEFAULT_ENCRYPTION,
     Protections::REGION,
     Protections::PEOPLE_ACCOUNT,
     "ldap-url",
     "ldap-bind-dn",
+    Protections::LDAP_ID_ATTRIBUTE,
+    "ldap-disabled-filter",
     "ldap-group-filter",
     "ldap-nested-groups",
     "ldap-check-interval",
@@ -34,6 +37,24 @@ pub(super) const RECORDED: [&str; 13] = [
 ];
 /// The remembered settings that `none` turns off. The others are switches, or have their own meaning for that word.
 const TURNED_OFF_BY_NONE: [&str; 4] = ["tls-cert", "base-domain", "public-url", "audit-target"];
+
+/// Parts of the names of the settings that each site of a pair chooses for itself. A switch compares all others.
+const OF_ONE_SITE: [&str; 14] = [
+    "-file",
+    "-folder",
+    "tls",
+    "kms-cache",
+    "vault-",
+    "setup",
+    "drain-",
+    "-mib",
+    "verify-",
+    "audit-",
+    "public-url",
+    "oidc-allow-http",
+    "ldap-url",
+    "trusted-proxy",
+];
 
 /// What a folder remembers, before and after this start.
 pub(crate) struct Remembered {
@@ -71,6 +92,7 @@ impl Remembered {
                 kept.cors_origin
             },
             allow_signature_v2: merged.allow_signature_v2.filter(|is_on| !is_on),
+            allow_anonymous_kms: merged.allow_anonymous_kms.filter(|is_on| !is_on),
             minio_identity: merged.minio_identity.filter(|is_on| !is_on),
             ..GatewayFlags::default()
         };
@@ -144,6 +166,15 @@ pub(crate) fn add_stated(
         }
     }
     Ok(())
+}
+
+/// The settings that clients can see, with their values. Only the presence of the websites' port counts.
+pub(crate) fn visible(flags: &GatewayFlags) -> Result<BTreeMap<String, String>, Failure> {
+    let mut all = fields(flags)?;
+    all.retain(|name, value| *value != false && !OF_ONE_SITE.iter().any(|it| name.contains(it)));
+    all.entry("website-listen")
+        .and_modify(|it| *it = true.into());
+    Ok(all.into_iter().map(|it| (it.0, text(&it.1))).collect())
 }
 
 /// Removes the settings that `none` turns off, so that nothing else has to know that word.

@@ -85,6 +85,7 @@ impl Plan {
             ..flags.clone()
         };
         protections::add_stated(&stated, &mut self.gateway.protections)?;
+        self.gateway.visible_flags = protections::visible(&stated)?;
 
         self.gateway.oidc_kubernetes = oidc::kubernetes(flags, &issuers, &secrets::environment)?;
         self.gateway.oidc_issuers = issuers;

@@ -50,7 +50,7 @@ pub(crate) struct UnsentArgs {
     /// Keep the changes here. The next switch back replicates them, below anything newer
     #[arg(long, conflicts_with = "discard")]
     keep: bool,
-    /// Delete the objects and delete markers here for good, and take the leader's ACLs
+    /// Delete the objects and delete markers here for good, and take the leader's tags, locks and ACLs
     #[arg(long)]
     discard: bool,
     /// Stop if the loss has grown since the preview that printed this id

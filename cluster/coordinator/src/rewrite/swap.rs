@@ -138,9 +138,7 @@ impl BodySwap<'_> {
             if !is_same(ExtensionTag::TIER_RESTORE) {
                 return Ok(SwapOutcome::Outdated);
             }
-            let was_open = self
-                .upload()
-                .is_none_or(|upload| rewrites.end(upload).is_some_and(|it| it.version == version));
+            let was_open = self.upload().is_none_or(|it| rewrites.end(it).is_some());
             // Only the newest version can get an inline body. A change to any other version is first recorded in the key's value,
             // and that record cannot carry a body.
             //

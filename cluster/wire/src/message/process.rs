@@ -72,8 +72,26 @@ pub struct ProcessReport {
 
 /// A kind of latency that belongs to no disk. It marks a process that waits for the CPU, and counts no calls.
 const CPU_WAIT: &str = "cpu_wait";
+/// Begins a similar kind, which goes on with `NAME=VALUE`. A report cannot gain a field, and every release passes these on.
+const SETTING: &str = "setting ";
 
 impl ProcessReport {
+    /// Records a setting that clients can see. Its name has no `=`, and replaces an earlier one of that name.
+    pub fn add_setting(&mut self, name: &str, value: &str) {
+        self.latencies.push(super::DiskLatency {
+            kind: format!("{SETTING}{name}={value}"),
+            ..super::DiskLatency::default()
+        });
+    }
+
+    /// Those settings, by name.
+    #[must_use]
+    pub fn settings(&self) -> std::collections::BTreeMap<String, String> {
+        let kinds = self.latencies.iter().map(|it| &it.kind);
+        let pairs = kinds.filter_map(|it| it.strip_prefix(SETTING)?.split_once('='));
+        pairs.map(|it| (it.0.to_owned(), it.1.to_owned())).collect()
+    }
+
     /// Records that the process was short of CPU time while it measured its `latencies`.
     pub fn mark_short_of_cpu(&mut self) {
         self.latencies.push(super::DiskLatency {

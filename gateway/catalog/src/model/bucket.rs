@@ -208,6 +208,8 @@ pub struct BucketPairing {
     pub has_leader_lock: bool,
     /// The same for its default encryption and its block of SSE-C.
     pub has_leader_encryption: bool,
+    /// Whether the leader lists dates with milliseconds, if this copy would otherwise differ.
+    pub lists_milliseconds: Option<bool>,
 }
 
 /// A copy that no longer follows the paired site, and that the operators keep under another name.

@@ -5,7 +5,7 @@ use super::record::{Cause, DamageRecord};
 use super::{DamageLog, VerificationPace};
 use crate::{ObjectHandle, Objects};
 use futures_util::TryStreamExt as _;
-use ringfort_admin_api::damage::DamageCause;
+use ringfort_admin_api::damage::{DamageCause, DamageQuery, METADATA};
 use ringfort_catalog::CatalogError;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{BodyStream, ReadError};
@@ -14,6 +14,8 @@ use ringfort_types::damage::{FoundBy, Suspicion};
 use ringfort_types::id::{BucketId, ObjectKey};
 use ringfort_types::manifest::ObjectHead;
 use ringfort_wire::task::boxed;
+
+const LOSSES_LISTED: usize = 1_000;
 
 /// What the damage log says about a version's body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,12 +39,7 @@ impl Objects {
         head: &ObjectHead,
     ) -> Result<Option<LoggedDamage>, CatalogError> {
         let log = DamageLog::new(self.clone(), VerificationPace::default());
-        let suspicion = Suspicion::of_version(bucket, key, head.version, FoundBy::Read);
-        let suspected = DamageRecord::suspected(suspicion, 0);
-        let lost = DamageRecord {
-            cause: Cause::of_body(head),
-            ..suspected.clone()
-        };
+        let [suspected, lost] = records_of(bucket, key, head);
 
         // A damage record is renamed as it goes from suspected to lost, and from lost to accepted. Look up the three names in
         // that order. A record that is renamed in between then moves to a name that is still to be read.
@@ -60,6 +57,61 @@ impl Objects {
         }
         Ok(logged)
     }
+
+    /// Removes the loss of a body that has just been replaced from the log, even if an operator has accepted it.
+    #[boxed]
+    pub(crate) async fn forget_loss(
+        &self,
+        bucket: BucketId,
+        key: &ObjectKey,
+        head: &ObjectHead,
+    ) -> Result<(), CatalogError> {
+        let log = DamageLog::new(self.clone(), VerificationPace::default());
+        let [_, lost] = records_of(bucket, key, head);
+        for name in lost.accepted_name().into_iter().chain([lost.name()]) {
+            log.remove(&name).await?;
+        }
+        Ok(())
+    }
+
+    /// The keys and ids of a bucket's versions whose bodies are lost: about a thousand open losses, and as many accepted ones.
+    ///
+    /// # Errors
+    /// If the log cannot be read.
+    #[boxed]
+    pub async fn lost_bodies(&self, bucket: &str) -> Result<Vec<(String, String)>, CatalogError> {
+        let log = DamageLog::new(self.clone(), VerificationPace::default());
+        let mut lost = Vec::new();
+        for is_accepted in [false, true] {
+            let mut query = DamageQuery::default();
+            (query.bucket, query.is_accepted) = (Some(bucket.to_owned()), is_accepted);
+            let count_max = lost.len() + LOSSES_LISTED;
+            loop {
+                let mut page = log.list(&query).await?;
+                let is_of_body =
+                    |it| matches!(it, DamageCause::BodyLost | DamageCause::TieredBodyLost);
+                page.versions
+                    .retain(|it| is_of_body(it.cause) && it.subject != METADATA);
+                lost.extend(page.versions.into_iter().map(|it| (it.key, it.version_id)));
+                query.cursor = page.next;
+                if query.cursor.is_none() || lost.len() >= count_max {
+                    break;
+                }
+            }
+        }
+        Ok(lost)
+    }
+}
+
+/// The records that say that a version's body is suspected to be lost, and that it is.
+fn records_of(bucket: BucketId, key: &ObjectKey, head: &ObjectHead) -> [DamageRecord; 2] {
+    let suspicion = Suspicion::of_version(bucket, key, head.version, FoundBy::Read);
+    let suspected = DamageRecord::suspected(suspicion, 0);
+    let lost = DamageRecord {
+        cause: Cause::of_body(head),
+        ..suspected.clone()
+    };
+    [suspected, lost]
 }
 
 impl ObjectHandle<'_> {

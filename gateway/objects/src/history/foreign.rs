@@ -13,7 +13,7 @@ use ringfort_s3::headers::ObjectHeaders;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::payload::BodyDigests;
 use ringfort_s3::stored_checksums::{to_algorithm, to_type};
-use ringfort_types::manifest::{Extensions, StoredChecksum};
+use ringfort_types::manifest::{Extensions, ObjectHead, StoredChecksum};
 use ringfort_types::merge::Origin;
 use serde::{Deserialize, Serialize};
 
@@ -50,6 +50,16 @@ pub struct Merge {
     /// The object's owner and ACL. It is encoded after the other fields, and sent only to the paired site.
     #[serde(skip)]
     pub acl: Option<ReplicaAcl>,
+    /// The version whose lost body this one's replaces, instead of being added. Only the receiver sets it.
+    #[serde(skip)]
+    pub replaces: Option<Box<ObjectHead>>,
+}
+
+impl ForeignVersion {
+    /// See [`Merge::replaces`].
+    pub(super) fn replaces(&self) -> Option<&ObjectHead> {
+        self.merge.as_ref()?.replaces.as_deref()
+    }
 }
 
 /// The place between two existing versions at which a late version is inserted.

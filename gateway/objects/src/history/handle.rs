@@ -94,6 +94,7 @@ impl HistoryHandle<'_> {
         let memory = usize::try_from(object.size)
             .ok()
             .filter(|size| object.part_count == 0 && *size <= BUFFERED_BYTES_MAX)
+            .filter(|_| version.replaces().is_none())
             .and_then(|size| handle.coordinator().try_reserve_buffer(size));
         let is_buffered = memory.is_some();
         let owner = if is_buffered {
@@ -263,6 +264,11 @@ impl HistoryHandle<'_> {
         mut append: Append<'_>,
         chunks: PendingChunks,
     ) -> Result<Ballot, AppendError<E>> {
+        if let Some(old) = append.version.replaces()
+            && let Some(object) = append.object.take()
+        {
+            return Ok(self.0.swap_received(old, object, chunks).await?);
+        }
         if let Some(place) = append.version.merge.as_ref().and_then(|it| it.insertion) {
             return Ok(self.0.insert(append, place, chunks).await?);
         }

@@ -15,6 +15,7 @@ use ringfort_s3::object_lock::refuse_held;
 use ringfort_s3::operation::Operation;
 use ringfort_types::extensions::{Extension, encode};
 use ringfort_types::form::ExtensionTag;
+use ringfort_types::labels::set_tags;
 use ringfort_types::locks::{lock, set_lock};
 use ringfort_types::manifest::Extensions;
 use ringfort_wire::task::boxed;
@@ -131,13 +132,17 @@ impl ObjectHandle<'_> {
         .await
     }
 
-    /// Gives a version the leader's lock at an operator's command, if the version's labels are still `seen`.
+    /// Gives a version the leader's lock at an operator's command, and with `takes_tags` its tags, if its labels are still `seen`.
+    ///
+    /// # Errors
+    /// [`LOCK_KEPT`] if a compliance retention stays. The other labels are the leader's then.
     #[boxed]
-    pub async fn accept_lock(
+    pub async fn accept_labels(
         &self,
         id: &VersionId,
         seen: &ReplicaLabels,
         leader: &LeaderLabels,
+        takes_tags: bool,
     ) -> Result<bool, OperationError> {
         self.store_labels(id, &leader.merge, &|extensions| {
             let mut held = ReplicaLabels::of(extensions);
@@ -145,12 +150,27 @@ impl ObjectHandle<'_> {
                 return Err(S3Error::invalid_request(CHANGED));
             }
             // The discarded changes leave the stamps too, or they would win over the leader's next release of a hold.
-            held.stamps.hold.clone_from(&leader.merge.stamps.hold);
-            held.stamps.retention.clone_from(&leader.retention);
+            let (sent, stamps) = (&leader.merge.labels, &leader.merge.stamps);
+            let is_allowed = held
+                .lock()
+                .change(sent.retention, self.now_ms(), true)
+                .is_ok();
+            if is_allowed {
+                (held.retention, held.stamps.retention) =
+                    (sent.retention, leader.retention.clone());
+                extensions.set(OWN_RETENTION, None);
+            }
+            if takes_tags {
+                held.stamps.tags.clone_from(&stamps.tags);
+                set_tags(extensions, &sent.tags);
+            }
+            (held.legal_hold, held.stamps.hold) = (sent.legal_hold, stamps.hold.clone());
             held.stamps.store(extensions);
-            extensions.set(OWN_RETENTION, None);
-            set_lock(extensions, &leader.merge.labels.lock());
-            Ok(true)
+            set_lock(extensions, &held.lock());
+            if is_allowed && takes_tags {
+                self.note_known_to_peer(extensions);
+            }
+            Ok(is_allowed)
         })
         .await
     }
@@ -201,7 +221,7 @@ impl ObjectHandle<'_> {
             is_taken.store(change(&mut head.extensions)?, Ordering::Relaxed);
             let after = ReplicaLabels::of(&head.extensions);
             if after == ReplicaLabels::of(&before) {
-                return Ok(false);
+                return Ok(ReplicationState::of(&head.extensions) != ReplicationState::of(&before));
             }
             note_earlier_tags(&before, &mut head.extensions);
             // A change from the leader is no unsent change of this site.

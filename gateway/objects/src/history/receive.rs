@@ -151,11 +151,8 @@ impl ObjectHandle<'_> {
     ///
     /// A version that is inserted below newer ones is not checked here, because `Insert` checks it.
     async fn check_null_is_free(&self, version: &ForeignVersion) -> Result<(), OperationError> {
-        let is_inserted = version
-            .merge
-            .as_ref()
-            .is_some_and(|it| it.insertion.is_some());
-        if version.id == VersionId::Null && !is_inserted {
+        let is_inserted = version.merge.iter().any(|it| it.insertion.is_some());
+        if version.id == VersionId::Null && !is_inserted && version.replaces().is_none() {
             let versions = self.state().await?.versions();
             if versions.null_version().is_some() || versions.newest.map(|it| it.id) != version.after
             {

@@ -100,7 +100,7 @@ impl Stamp {
 /// The version vectors of an object's tags and lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LabelStamps {
-    tags: Stamp,
+    pub(super) tags: Stamp,
     pub(super) hold: Stamp,
     /// Only the paired site gets this one, which is encoded separately.
     #[serde(skip)]

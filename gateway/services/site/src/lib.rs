@@ -5,6 +5,7 @@
 //! links back until the follower has every revocation. Objects are the business of `ringfort-replication`.
 
 mod error;
+mod fitness;
 mod gate;
 mod inventory;
 mod job;
@@ -25,7 +26,6 @@ mod writable;
 mod write;
 
 pub use error::SiteError;
-pub use obstacles::Revocation;
 pub use protocol::{MESSAGE_BYTES_MAX, PATH};
 
 use futures_util::future::BoxFuture;

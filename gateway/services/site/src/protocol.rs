@@ -8,7 +8,9 @@
 //! The seal hides and authenticates both, also over plain HTTP, and ties an answer to its request. The request is signed with the
 //! site's access key too, so that nobody else can make a gateway read a large body. These layouts never change.
 
+use crate::fitness::Settings;
 use crate::inventory::{Inventory, Item};
+use crate::plan::holds_rights;
 use crate::record::{Ledger, Pair, Report, Standing};
 use crate::{SiteError, Sites};
 use ringfort_admin_api::replication::RemoteDefinition;
@@ -31,6 +33,9 @@ pub const MESSAGE_BYTES_MAX: usize = 48 << 20;
 const REQUEST: &[u8] = b"request";
 /// A site at feature level 6 or higher answers a greeting with an outcome that wants this item.
 pub(crate) const PEOPLE: &str = "people and linked groups";
+/// An empty item of this name asks the follower to undo its changes to settings. Followed by an item's name, it asks that for
+/// this item. Neither is in an inventory.
+pub(crate) const OVERWRITE: &str = "overwrite/";
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Request {
@@ -45,8 +50,10 @@ pub(crate) enum Purpose {
     Offer(Box<Offer>),
     /// The sender has stopped leading, and asks the receiver to lead, if that still has this revision.
     HandOver(u64),
-    /// A greeting that fails, and changes nothing, unless the receiver has a schedule of snapshots.
+    /// A greeting that fails, and changes nothing, unless the receiver has a schedule of snapshots. A new follower sets one.
     GreetIfScheduled,
+    /// The settings of the sender's gateways. The outcome lists why the receiver is unfit to take over from them.
+    Inspect(Vec<Settings>),
 }
 
 /// The leader's items.
@@ -56,6 +63,7 @@ pub(crate) struct Offer {
     /// each accepted offer was read after the one before it.
     pub(crate) ticket: u64,
     pub(crate) options: SiteOptions,
+    /// Only leaders of 0.6.0 set it, because followers of that release then undo revocations too. See [`OVERWRITE`].
     pub(crate) overwrites: bool,
     pub(crate) inventory: Inventory,
     /// The contents of some entries.
@@ -64,6 +72,14 @@ pub(crate) struct Offer {
     pub(crate) refused: Vec<SiteDifference>,
     /// The leader's ledger from when it followed, if the follower's is older.
     pub(crate) ledger: Option<Ledger>,
+}
+
+impl Offer {
+    /// Whether an operator has asked to undo the follower's change to this item. Rights must be named.
+    pub(crate) fn undoes(&self, item: &str) -> bool {
+        let is_asked = |name: &str| self.items.contains_key(&format!("{OVERWRITE}{name}"));
+        is_asked(item) || !holds_rights(item) && (self.overwrites || is_asked(""))
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -149,6 +165,7 @@ impl Peer<'_> {
         purpose: Purpose,
     ) -> Result<(Standing, Option<Box<Outcome>>), SiteError> {
         let is_greeting = matches!(purpose, Purpose::Greet);
+        let unread = matches!(purpose, Purpose::Inspect(_)).then(|| standing.clone());
         let wants_people = |it: &Outcome| it.wanted.iter().any(|it| it == PEOPLE);
         let request = encode(&Request { standing, purpose });
         let body = self.secret.seal(REQUEST, &request, self.environment);
@@ -164,6 +181,10 @@ impl Peer<'_> {
                 Some(Answer::Failed(why)) => format!("the other site says: {why}"),
                 None => "the answer is not from the paired site: check its address".to_owned(),
             },
+            // Release 0.6.0 cannot decode an inspection, so it has no outcome.
+            Err(RemoteError::Refused { status: 403, .. }) if let Some(own) = unread => {
+                return Ok((own, None));
+            }
             Err(
                 error @ RemoteError::Refused {
                     status: 400..=404, ..

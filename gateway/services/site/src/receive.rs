@@ -14,7 +14,7 @@ use crate::work::{Change, Work, difference};
 use crate::{SiteError, Sites, run_all};
 use futures_util::FutureExt as _;
 use http::HeaderMap;
-use ringfort_admin_api::site::{NEEDS_SCHEDULE, SiteDifferenceKind::Refused, SiteOptions};
+use ringfort_admin_api::site::{SiteDifferenceKind::Refused, SiteOptions};
 use ringfort_catalog::skip::skip_damaged;
 use ringfort_wire::task::boxed;
 use std::collections::BTreeSet;
@@ -45,10 +45,8 @@ impl Sites {
         let checked = self.replicator.check_sender(headers, true);
         checked.map_err(|refusal| SiteError::invalid(refusal.message))?;
         let Request { standing, purpose } = &request;
-        let needs_schedule = matches!(purpose, Purpose::GreetIfScheduled);
-        if needs_schedule && self.catalog.site_schedule().await?.is_none() {
-            let why = format!("{NEEDS_SCHEDULE}: first run `ringfort site schedule` there");
-            return Err(SiteError::Invalid(why));
+        if matches!(purpose, Purpose::GreetIfScheduled) {
+            self.require_schedule(pair.pairing.peer.is_none()).await?;
         }
         let meet = |pairing: &mut Pairing| {
             pairing.meet(standing)?;
@@ -57,6 +55,12 @@ impl Sites {
         };
         let (pairing, is_accepted) = self.change(pair.pairing.fingerprint, meet).await?;
         pair.pairing = pairing;
+        if let Purpose::Inspect(settings) = purpose {
+            return Ok(Some(Outcome {
+                refused: self.objections(settings).await?,
+                ..Outcome::default()
+            }));
+        }
         if !is_accepted {
             let is_greeting = matches!(purpose, Purpose::Greet);
             return Ok(is_greeting.then(|| Outcome {
@@ -70,7 +74,10 @@ impl Sites {
                 Err(why) => self.note_failure(&pair.pairing, &why).await.and(Err(why)),
                 done => done.map(Some),
             },
-            Purpose::Greet | Purpose::GreetIfScheduled | Purpose::HandOver(_) => Ok(None),
+            Purpose::Greet
+            | Purpose::GreetIfScheduled
+            | Purpose::HandOver(_)
+            | Purpose::Inspect(_) => Ok(None),
         }
     }
 
@@ -147,7 +154,7 @@ impl Sites {
             for (change, step) in stage.iter().zip(&mut prepared) {
                 if !work.is_held_up(change.name) {
                     names.push(change.name);
-                    writes.push(self.commit(pair, offer, change.name, step).boxed());
+                    writes.push(self.commit(pair, change.name, step).boxed());
                 }
             }
             for (name, written) in names.into_iter().zip(run_all(writes).await) {

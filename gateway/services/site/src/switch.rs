@@ -66,8 +66,18 @@ impl Sites {
         let bucket = request.bucket.as_deref();
         let peer = request.peer.as_deref().unwrap_or(SITE_REMOTE);
         let is_to_site = peer.split('/').next() == Some(SITE_REMOTE);
-        let leads = |it: Pairing| it.is_leading && !bucket.is_some_and(|name| it.excludes(name));
-        if !is_to_site || !self.paired().await?.is_some_and(leads) {
+        let covers = |it: &Pairing| is_to_site && !bucket.is_some_and(|name| it.excludes(name));
+        let Some(Pairing { is_leading, .. }) = self.paired().await?.filter(covers) else {
+            return Ok(None);
+        };
+        // A bucket that was switched alone goes back from the site that follows.
+        if !request.force && (is_leading || bucket.is_some()) {
+            let unfitness = self.unfitness_of_peer().await?;
+            if !unfitness.is_empty() {
+                return Ok(Some(refusal(request, &unfitness)));
+            }
+        }
+        if !is_leading {
             return Ok(None);
         }
         self.work_in_turn(Task::Link).await?;

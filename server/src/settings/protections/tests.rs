@@ -29,11 +29,13 @@ const SETTINGS: &[(Kept, &str, &str)] = &[
     (Store, "ldap-url oidc-people-issuer", "sign-ins would depend on the gateway, and nobody would notice who has left"),
     (Store, "ldap-bind-dn ldap-group-filter ldap-nested-groups oidc-groups-claim oidc-policy-claim", "people would miss their denials"),
     (Store, "ldap-check-interval ldap-keys-last oidc-keys-last", "a leaver's keys could work for longer"),
+    (Store, "ldap-disabled-filter ldap-id-attribute", "a disabled person could get back in"),
 
     (Folder, "tls-cert tls-key tls-self-signed", "the ports would serve plain HTTP"),
     (Folder, "base-domain public-url", "a request could change another bucket than the one in its host name"),
     (Folder, "audit-target", "the target would miss audit records"),
     (Folder, "cors-origin allow-signature-v2", "MinIO's command line has open defaults for them; elsewhere the default is closed"),
+    (Folder, "allow-anonymous-kms", "a takeover has an open default for it"),
     (Folder, "minio-identity", "MinIO's variables could turn a provider on again"),
 
     (No, "name advertise node-listen disk nodes replicas code partitions leading-slash takeover-from",
@@ -116,11 +118,32 @@ fn every_setting_is_classified_once() {
     );
 }
 
+/// A new setting is compared unless its name happens to match, so the others are listed here.
+#[test]
+fn a_switch_compares_every_setting_but_these() {
+    const OWN: &str = "tls-cert tls-key tls-self-signed setup setup-key-file public-url audit-target drain-delay drain-timeout
+        kms-key-file kms-cache-time vault-address vault-token-file vault-ca-file vault-mount vault-namespace vault-master-key
+        body-memory-mib background-floor-mib verify-interval oidc-allow-http oidc-client-secret-file oidc-kubernetes-folder
+        ldap-tls ldap-ca-file ldap-bind-password-file";
+    // The gateway itself reports whether it has these.
+    const PRESENT: &str = "ldap-url trusted-proxy";
+    let mut all = names_of::<GatewayFlags>();
+    all.retain(|name| OF_ONE_SITE.iter().any(|it| name.contains(it)));
+    let listed = Vec::from_iter(OWN.split_whitespace().chain(PRESENT.split_whitespace()));
+    all.retain(|it| !listed.contains(&it.as_str()));
+    assert_eq!(all, [""; 0]);
+
+    let given = "website-listen = '127.0.0.1:80'\nldap-nested-groups = false\nldap-tls = 'off'\noidc-audience = ['a', 'b']";
+    let found = serde_json::to_value(visible(&parse(given).unwrap()).unwrap()).unwrap();
+    let expected = serde_json::json!({ "website-listen": "true", "oidc-audience": "a,b" });
+    assert_eq!(found, expected);
+}
+
 #[tokio::test]
 async fn a_start_keeps_each_remembered_setting_that_it_lacks() {
     let files = "tls-cert = ['/a.crt']\ntls-key = ['/a.key']\nbase-domain = ['s3.example']\naudit-target = 'siem'
         cors-origin = ['https://app.example']\nallow-signature-v2 = false\nminio-identity = false
-        public-url = 'https://s3.example'";
+        allow-anonymous-kms = false\npublic-url = 'https://s3.example'";
     let self_signed = "tls-self-signed = true\ncors-origin = ['none']\nallow-signature-v2 = false";
     let mut seen = BTreeSet::new();
     for given in [files, self_signed] {

@@ -1,6 +1,6 @@
 //! Confirms that a destination has what was sent to it: on a schedule, for `--wait`, and in every comparison.
 //!
-//! A check needs no lease, and writes nothing at the destination. It records what it finds, and may ask for a copy.
+//! A check needs no lease. It records what it finds, and may ask for a copy. It sends only the bodies that the paired site has lost.
 
 use crate::check::compare::{PairedPage, SUSPECTS_MAX};
 use crate::check::faults::{Fault, FaultKind};
@@ -187,6 +187,9 @@ impl Replicator {
         }
         if link.is_pair() && !self.mirror_record(name).await?.has_acls {
             return self.copy_link_again(name).await;
+        }
+        if link.is_pair() {
+            link.mend_copies().await?;
         }
         let mut after = check.cursor().map(str::to_owned);
         let mut has_seen_first = false;

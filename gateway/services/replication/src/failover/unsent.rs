@@ -21,7 +21,8 @@ use ringfort_admin_api::failover::{
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, RoleState};
 use ringfort_objects::history::{
-    HistoryEntry, KeyHistory, ReplicaAcl, ReplicaLabels, ReplicationState,
+    HistoryEntry, KeyHistory, LOCK_KEPT, LabelStamps, LeaderLabels, ReplicaAcl, ReplicaLabels,
+    ReplicationState,
 };
 use ringfort_objects::{KeyUse, System};
 use ringfort_remote::ListedVersion;
@@ -39,6 +40,8 @@ const PIECE_BYTES: u64 = 4 << 20;
 const NOT_DEMOTED: &str = "no other Ringfort has taken over from this bucket: `ringfort replication show` says what is on its way";
 const MAY_BE_LOST: &str = "these may be the last copies of writes that the leader lost in an earlier rollback: add `--fetch FOLDER` to save them first";
 const NOT_SAVED: &str = "This key has changed since it was saved: repeat the command.";
+const NEEDS_PAIR: &str = "Only a paired site takes the leader's tags and lock. Use --keep instead, and set them again after the switch back.";
+const COMPLIANCE: &str = "It is protected by object lock, and nobody can weaken a compliance retention. Set the same one at the leader and repeat the command, or use --keep.";
 const COVERS_KEPT: &str =
     "An older change to this key cannot be discarded, and would become current without this one.";
 
@@ -211,19 +214,15 @@ impl Link {
             let receipt = blake3::hash(&encode(&(&history.key, named))).to_hex()[..32].to_owned();
             let is_unsaved = request.saved.iter().any(|it| !it.contains(&receipt));
             for (version, kind) in selected {
-                let mut error = None;
-                if request.discard && kind != UnsentKind::Labels {
-                    error = match keeps_older {
-                        _ if is_unsaved => Some(NOT_SAVED.to_owned()),
-                        true => Some(COVERS_KEPT.to_owned()),
-                        false => task.discard(version).await?,
-                    };
+                let error = match kind {
+                    _ if !request.discard => None,
+                    _ if is_unsaved => Some(NOT_SAVED.to_owned()),
+                    UnsentKind::Labels => task.discard_labels(version, listed).await?,
+                    _ if keeps_older => Some(COVERS_KEPT.to_owned()),
+                    _ => task.discard(version).await?,
+                };
+                if kind != UnsentKind::Labels {
                     keeps_older = error.is_some() && Some(version.position) > shared;
-                } else if request.discard && task.can_discard_acl(version).await? {
-                    match is_unsaved {
-                        true => error = Some(NOT_SAVED.to_owned()),
-                        false => task.discard_acl(version, listed).await?,
-                    }
                 }
                 let object = version.object.as_ref();
                 changes.push(UnsentChange {
@@ -281,7 +280,8 @@ impl KeyTask<'_> {
                 if received.is_some() && !is_there && self.is_from_elsewhere(version).await? {
                     received = None;
                 }
-                let labels = ReplicaLabels::of(&head.extensions).digest();
+                let held = ReplicaLabels::of(&head.extensions);
+                let (labels, was_changed) = (held.digest(), held.stamps != LabelStamps::default());
                 let has_new_acl = self.link.is_pair() && ReplicaAcl::is_unsent(&head.extensions);
                 let is_locked = lock(&head.extensions).removal(self.link.now_ms()).is_err();
                 match delivered.and_then(|it| it.labels).or(received) {
@@ -297,6 +297,10 @@ impl KeyTask<'_> {
                         None
                     }
                     Some(known) => (is_there && known != labels).then_some(UnsentKind::Labels),
+                    // The answer to its arrival was lost, so nothing says that the later changes have arrived too.
+                    None if is_there && was_changed && self.link.is_pair() => {
+                        Some(UnsentKind::Labels)
+                    }
                     None if is_there || self.is_skipped(&head) => None,
                     None => self
                         .rule(version.position, Some(&head))
@@ -320,40 +324,57 @@ impl KeyTask<'_> {
         Ok(sites.is_some_and(|(origin, primary)| !origin.sites.contains(&primary)))
     }
 
-    async fn can_discard_acl(&self, version: &HistoryEntry) -> Result<bool, ReplicationError> {
-        let head = self.head(version).await?;
-        let is_unsent = head.is_some_and(|it| ReplicaAcl::is_unsent(&it.extensions));
-        Ok(is_unsent && self.link.is_pair())
-    }
-
-    /// Takes the primary's ACL in place of an unsent one, which could otherwise make the object public at the next switch.
+    /// Takes the primary's tags, lock and ACL in place of unsent ones, which would come into force with the next switch. Returns
+    /// why some stay.
     #[boxed]
-    async fn discard_acl(
+    async fn discard_labels(
         &self,
         version: &HistoryEntry,
         listed: &[ListedVersion],
-    ) -> Result<(), ReplicationError> {
+    ) -> Result<Option<String>, ReplicationError> {
+        if !self.link.is_pair() {
+            return Ok(Some(NEEDS_PAIR.to_owned()));
+        }
         // The primary's null version may be another object.
         let mut entries = [VersionEntry::from(version)];
         rename_null(&mut entries, &Vec::from_iter(listed.iter().map(to_entry)));
-        let ([entry], object) = (entries, self.object());
-        let name = (object.key.clone(), entry.id);
-        let read = self.link.call("test", Message::ReadAcls(vec![name]), None);
-        let mut there: Vec<Option<ReplicaAcl>> = read.await?;
-        if let Some(acl) = there.pop().flatten() {
-            object.discard_acl(&version.id, &acl).await?;
+        let ([entry], object, link) = (entries, self.object(), self.link);
+        let names = vec![(object.key.clone(), entry.id)];
+        // This site is read first. A change that arrives later then stops the write, instead of being undone.
+        let here = self.head(version).await?;
+        let acls = link.call("test", Message::ReadAcls(names.clone()), None);
+        let mut acls: Vec<Option<ReplicaAcl>> = acls.await?;
+        let mut labels: Vec<Option<LeaderLabels>> =
+            link.call("test", Message::ReadLabels(names), None).await?;
+        let there = acls.pop().flatten().zip(labels.pop().flatten());
+        let Some((here, (acl, labels))) = here.zip(there) else {
+            return Ok(None);
+        };
+        object.discard_acl(&version.id, &acl).await?;
+        let seen = ReplicaLabels::of(&here.extensions);
+        match object
+            .accept_labels(&version.id, &seen, &labels, true)
+            .await
+        {
+            Err(OperationError::Refused(it)) if it.message == LOCK_KEPT => {
+                Ok(Some(COMPLIANCE.to_owned()))
+            }
+            outcome => why_refused(outcome),
         }
-        Ok(())
     }
 
     /// Returns why the version stays, such as its lock.
     #[boxed]
     async fn discard(&self, version: &HistoryEntry) -> Result<Option<String>, ReplicationError> {
         let object = self.object();
-        match object.erase(&version.id, &WriteCondition::None).await {
-            Ok(_) => Ok(None),
-            Err(OperationError::Refused(error)) => Ok(Some(error.message.into_owned())),
-            Err(error) => Err(error.into()),
-        }
+        why_refused(object.erase(&version.id, &WriteCondition::None).await)
+    }
+}
+
+fn why_refused<T>(outcome: Result<T, OperationError>) -> Result<Option<String>, ReplicationError> {
+    match outcome {
+        Ok(_) => Ok(None),
+        Err(OperationError::Refused(error)) => Ok(Some(error.message.into_owned())),
+        Err(error) => Err(error.into()),
     }
 }

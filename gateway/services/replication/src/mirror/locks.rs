@@ -91,7 +91,7 @@ impl Link {
         for chunk in candidates.chunks(ORIGINS_MAX) {
             let name = |it: &Candidate<'_>| (it.key.clone(), it.version.id.as_str().to_owned());
             let names = Vec::from_iter(chunk.iter().map(name));
-            // This site is read first. A change that arrives later then stops `accept_lock`, instead of being undone.
+            // This site is read first. A change that arrives later then stops `accept_labels`, instead of being undone.
             let here = read_labels(&self.objects, &self.bucket, &names).await?;
             let there: Labels = self.call("test", Message::ReadLabels(names), None).await?;
             for ((candidate, here), there) in chunk.iter().zip(here).zip(there) {
@@ -166,7 +166,10 @@ impl Link {
         } else if request.saved.iter().any(|it| !it.contains(&receipt)) {
             Some(NOT_PREVIEWED.to_owned())
         } else {
-            match object.accept_lock(&version.id, seen, &leader).await {
+            match object
+                .accept_labels(&version.id, seen, &leader, false)
+                .await
+            {
                 Err(OperationError::Refused(error)) => Some(error.message.into_owned()),
                 accepted => accepted.map(|_| None)?,
             }

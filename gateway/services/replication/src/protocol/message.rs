@@ -68,6 +68,10 @@ pub(crate) enum Message {
     HasRoom,
     /// Names versions of any keys. Answered with the [`ReplicaAcl`] of each, if it is an object.
     ReadAcls(Vec<(ObjectKey, String)>),
+    /// Whether the sender's bucket lists milliseconds. Answered with the keys and ids of versions whose bodies the receiver has lost.
+    Checkup(bool),
+    /// Names such a version, and is followed by its body as `Object` is. The answer is empty.
+    Mend(String, Box<ReplicaObject>),
 }
 
 /// Where a version goes.
@@ -119,8 +123,9 @@ impl Message {
             | Self::ReadLabels(_)
             | Self::Views(..)
             | Self::HasRoom
-            | Self::ReadAcls(_) => ReplicaOperation::List,
-            Self::Object(..) => ReplicaOperation::Object,
+            | Self::ReadAcls(_)
+            | Self::Checkup(_) => ReplicaOperation::List,
+            Self::Object(..) | Self::Mend(..) => ReplicaOperation::Object,
             Self::Marker(_) => ReplicaOperation::Marker,
             Self::Labels { .. }
             | Self::MergeLabels(..)
@@ -178,7 +183,9 @@ impl Message {
             | Self::ReadLabels(_)
             | Self::Views(..)
             | Self::HasRoom
-            | Self::ReadAcls(_) => true,
+            | Self::ReadAcls(_)
+            | Self::Checkup(_)
+            | Self::Mend(..) => true,
             Self::List(_)
             | Self::Labels { .. }
             | Self::Remove(..)

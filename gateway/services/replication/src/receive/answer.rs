@@ -92,6 +92,14 @@ pub async fn receive(
             let acl = |head: &ObjectHead| ReplicaAcl::of(&head.extensions).unwrap_or_default();
             encode(&describe_heads(objects, object.bucket, &names, acl).await?)
         }
+        Message::Checkup(lists_ms) => {
+            catalog.copy_precision(object.bucket, lists_ms).await?;
+            encode(&objects.lost_bodies(object.bucket.name.as_str()).await?)
+        }
+        Message::Mend(id, replica) => {
+            let (id, mut body) = (VersionId::parse(&id)?, PartlyReadBody(Some(rest), body));
+            encode(&Box::pin(object.receive_lost_body(id, &replica, &mut body)).await?)
+        }
         Message::MergeAcl(id, acl) => {
             object.merge_acl(&VersionId::parse(&id)?, &acl).await?;
             encode(&true)

@@ -7,7 +7,8 @@ use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::query::Query;
 use serde::de::DeserializeOwned;
 
-pub(super) const MALFORMED: &str = "The message is malformed.";
+/// Senders recognise the text, so it never changes.
+pub(crate) const MALFORMED: &str = "The message is malformed.";
 
 /// Enough for 10,000 parts with sealed checksums.
 const MESSAGE_BYTES_MAX: usize = 2 << 20;

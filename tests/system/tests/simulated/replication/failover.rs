@@ -265,6 +265,15 @@ fn a_deposed_site_refuses_writes_and_names_what_it_never_sent() {
         assert!(there.replicator().fail_over(&change()).await.is_err());
         assert_eq!(here.unsent(true).await, expected);
         assert_eq!(here.unsent(false).await, expected[2..]);
+        // Only a paired site can take the leader's tags, and the discard says so.
+        let discard = UnsentRequest {
+            discard: true,
+            after: Some("t".to_owned()),
+            ..UnsentRequest::default()
+        };
+        let page = here.replicator().unsent_page("bucket", &discard).await;
+        let error = page.unwrap().changes.remove(0).error;
+        assert!(error.unwrap().contains("--keep"));
         here.replicator().keep_unsent("bucket").await.unwrap();
         there.fail_over().await;
         assert_eq!(

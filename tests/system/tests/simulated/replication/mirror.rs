@@ -1,6 +1,7 @@
 //! A planned switch of a pair changes nothing that clients read of objects, or it is refused.
 
 mod acls;
+mod fitness;
 mod handover;
 mod imported;
 mod kept;
@@ -53,7 +54,7 @@ pub(super) async fn invite(follower: &Site, version_deletes: bool) -> AddSite {
 }
 
 pub(super) async fn settle(leader: &Site) {
-    leader.gateway().sites().sync(false).await.unwrap();
+    leader.gateway().sites().sync().await.unwrap();
     leader.catch_up().await;
 }
 

@@ -45,7 +45,7 @@ fn an_imported_marker_that_never_arrived_is_unsent_and_not_erased() {
                 false => Fate::Answered,
             });
         begin_pair(&here, &there, false).await;
-        here.gateway().sites().sync(false).await.unwrap();
+        here.gateway().sites().sync().await.unwrap();
         here.until(|it| it.parked_keys == 1).await;
         promote(&there).await;
         here.wire.mend();
@@ -60,5 +60,23 @@ fn an_imported_marker_that_never_arrived_is_unsent_and_not_erased() {
         switch(&there, false).await.unwrap();
         settle(&here).await;
         assert_eq!(there.history().await.len(), 1);
+    });
+}
+
+#[test]
+fn a_copy_lists_milliseconds_if_the_imported_bucket_does() {
+    on_sites(false, async |here, there| {
+        import_marker(&here).await;
+        for key in ["one", "two"] {
+            here.send(&format!("PUT /bucket/{key}"), "x").await;
+        }
+        let dates = here.contents(&["LastModified"]).await;
+        assert!(dates.iter().any(|it| !it.contains(".000Z")), "{dates:?}");
+        pair(&here, &there).await;
+        for (leader, follower) in [(&here, &there), (&there, &here)] {
+            switch(leader, false).await.unwrap();
+            assert_eq!(follower.contents(&["LastModified"]).await, dates);
+            settle(follower).await;
+        }
     });
 }

@@ -284,6 +284,79 @@ fn a_refusal_names_an_erased_version_whose_arrival_was_never_recorded() {
     });
 }
 
+/// The old leader's unsent labels once survived a discard, and came into force with the switch back.
+#[test]
+fn a_discard_takes_the_leaders_tags_and_locks_or_says_what_stays() {
+    on_sites(false, async |here, there| {
+        put_locked(&here, "held", None).await;
+        for key in ["freed", "hard", "older"] {
+            put_locked(&here, key, Some(SOFT)).await;
+        }
+        let older = here.header("older", "x-amz-version-id").await;
+        here.send("PUT /bucket/older", "newer").await;
+        pair_with(&here, &there, true).await;
+        here.wire.cut();
+        hold(&here, "held", NO_HOLD).await;
+        retain(&here, "freed", NONE).await;
+        retain(&here, "hard", &retention(HARD, 2090)).await;
+        here.send("PUT /bucket/hard?tagging", TAGS).await;
+        let tag_older = format!("PUT /bucket/older?tagging&versionId={older}");
+        here.send(&tag_older, TAGS).await;
+        promote(&there).await;
+        here.wire.mend();
+        pass_seconds(20).await;
+        settle(&there).await;
+
+        let listed = list_unsent(&here, false, None).await.unwrap();
+        assert_eq!(listed.len(), 4);
+        let mut failed = list_unsent(&here, false, Some(&listed)).await.unwrap();
+        failed.retain(|it| it.error.is_some());
+        assert!(failed.len() == 1 && failed[0].key == "hard", "{failed:?}");
+        assert!(!here.read("hard?tagging").await.contains("b c"));
+        assert_eq!(unsent(&here, false).await.unwrap(), ["hard"]);
+        let admin = there.cluster.admin(0);
+        let refused = admin.call(PostHandover { body: all(false) }).await;
+        assert!(format!("{refused:?}").contains("never sent"), "{refused:?}");
+
+        // This is what the error advises.
+        retain(&there, "hard", &retention(HARD, 2090)).await;
+        there.catch_up().await;
+        let listed = list_unsent(&here, false, None).await.unwrap();
+        let discarded = list_unsent(&here, false, Some(&listed)).await.unwrap();
+        assert!(discarded.iter().all(|it| it.error.is_none()));
+        assert_eq!(unsent(&here, false).await.unwrap(), [""; 0]);
+        keep_unsent(&here).await;
+        let before = there.history().await;
+        assert_eq!(switch(&there, false).await.unwrap(), [""; 0]);
+        settle(&here).await;
+        assert_eq!(here.history().await, before);
+        assert_eq!(there.history().await, before);
+
+        // The discarded stamps must not outweigh later changes.
+        hold(&here, "held", NO_HOLD).await;
+        here.send(&tag_older, TAGS).await;
+        here.catch_up().await;
+        assert_eq!(here.history().await, there.history().await);
+    });
+}
+
+#[test]
+fn a_tag_is_unsent_even_if_the_arrival_of_its_object_was_never_recorded() {
+    on_sites(false, async |here, there| {
+        pair_with(&here, &there, true).await;
+        let put = async || drop(here.send("PUT /bucket/key", "x").await);
+        land_unrecorded((&here, &there), "/bucket/key", put).await;
+        here.send("PUT /bucket/key?tagging", TAGS).await;
+        promote(&there).await;
+        here.wire.mend();
+        pass_seconds(20).await;
+        let listed = list_unsent(&here, false, None).await.unwrap();
+        assert_eq!(listed.len(), 1);
+        list_unsent(&here, false, Some(&listed)).await.unwrap();
+        assert_eq!(here.history().await, there.history().await);
+    });
+}
+
 #[test]
 fn an_unsent_compliance_retention_gets_a_step_that_works() {
     on_sites(false, async |here, there| {

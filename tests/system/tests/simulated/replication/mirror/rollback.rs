@@ -32,6 +32,31 @@ fn a_rolled_back_leader_gets_its_own_writes_back() {
     });
 }
 
+/// The reference's steps for keeping a rolled-back leader.
+#[test]
+fn the_follower_lists_what_a_rolled_back_leader_has_lost() {
+    on_sites(false, async |here, there| {
+        here.send("PUT /bucket/tagged", "old").await;
+        pair(&here, &there).await;
+        let machines = || here.cluster.machines.iter();
+        let images: Vec<_> = machines().map(|it| it.lock().image().unwrap()).collect();
+        here.send("PUT /bucket/new", "new").await;
+        settle(&here).await;
+        for (machine, image) in machines().zip(images) {
+            machine.lock().restore(image).unwrap();
+        }
+        here.restart_gateways().await;
+        pass_seconds(15).await;
+        for site in [&here, &there] {
+            site.gateway().sites().remove().await.unwrap();
+        }
+        pair(&here, &there).await;
+        let mut lost = list_unsent(&there, false, None).await.unwrap();
+        lost.extend(list_unsent(&there, true, None).await.unwrap());
+        assert_eq!(Vec::from_iter(lost.iter().map(|it| &it.key)), ["new"]);
+    });
+}
+
 #[test]
 fn a_rolled_back_follower_gets_later_labels_again() {
     on_sites(false, async |here, there| {
@@ -76,7 +101,7 @@ async fn lose_a_write((leader, follower): (&Site, &Site), lost: &Site, seconds: 
     leader.send("PUT /bucket/key", "old").await;
     pass_seconds(12).await;
     // So that no comparison is due for a while.
-    leader.gateway().sites().sync(false).await.unwrap();
+    leader.gateway().sites().sync().await.unwrap();
     let machines = || lost.cluster.machines.iter();
     let images: Vec<_> = machines().map(|it| it.lock().image().unwrap()).collect();
     leader.send("PUT /bucket/key", "new").await;

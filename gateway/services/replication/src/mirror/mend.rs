@@ -1,0 +1,59 @@
+//! Sends the follower the bodies that it has lost. Safe to cancel and to run twice at once: a large body resumes.
+
+use crate::ReplicationError;
+use crate::link::Link;
+use crate::link::key::{KeyTask, KeyWork};
+use crate::link::reason::SyncReason;
+use crate::protocol::message::Message;
+use crate::receive::request::MALFORMED;
+use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::skip::skip_damaged;
+use ringfort_remote::RemoteError::Refused;
+use ringfort_s3::names::VersionId;
+use ringfort_types::id::ObjectKey;
+use ringfort_wire::task::boxed;
+use std::sync::Arc;
+
+impl Link {
+    /// Fails if a body that this site can read has not arrived. The others are sent all the same.
+    #[boxed]
+    pub(crate) async fn mend_copies(&self) -> Result<(), ReplicationError> {
+        let checkup = Message::Checkup(self.bucket.lists_milliseconds());
+        let lost: Vec<(ObjectKey, String)> = match self.call("test", checkup, None).await {
+            // Release 0.6.0 does not know the message. No planned switch goes to such a site.
+            Err(ReplicationError::Remote(Refused { message, .. })) if message == MALFORMED => {
+                return Ok(());
+            }
+            lost => lost?,
+        };
+        let mut outcome = Ok(());
+        for (key, id) in lost {
+            let work = KeyWork::new(key, SyncReason::Check);
+            let sent = KeyTask::new(self, &work).send_again(id).await;
+            outcome = outcome.and(skip_damaged(sent).map(drop));
+        }
+        outcome
+    }
+}
+
+impl KeyTask<'_> {
+    /// Does nothing if the version is gone here, or damaged too.
+    #[boxed]
+    async fn send_again(&self, id: String) -> Result<(), ReplicationError> {
+        let (link, object) = (self.link, self.object());
+        let named = VersionId::parse(&id).map_err(OperationError::from)?;
+        let Some(mut version) = object.find_if_present(&named, true).await? else {
+            return Ok(());
+        };
+        let (bucket, head) = (link.bucket.reference.id, &version.head);
+        if (link.objects.logged_damage(bucket, object.key, head).await?).is_some() {
+            return Ok(());
+        }
+        let place = (id.as_str(), head.modified_ms);
+        let replica = Box::new(object.describe_replica(&mut version).await?);
+        let version = Arc::new(version);
+        let body = self.prepare_body(&version, place, &replica).await?;
+        let mend = |body| link.call(self.key(), Message::Mend(id, replica), body);
+        self.send_append(body, mend).await
+    }
+}
