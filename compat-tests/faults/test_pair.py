@@ -98,7 +98,7 @@ def test_clients_ride_out_a_switch_and_back(tmp_path: Path) -> None:
         create_full_bucket(first, direct[0])
         consent = ("--peer-admin-endpoint", f"http://{second.node_admin[0]}", "--peer-data", second.folder / "n1")
         addresses = (second.endpoints[0], "--own-url", first.endpoints[0], "--peer-ca-file", authority)
-        first.admin("site", "create", *addresses, *consent, "--version-deletes")
+        first.admin("site", "create", *addresses, *consent)
         s3 = s3_client(balancer(stack, tmp_path, certificates, sites), first.keys, authority, retries=dict(RETRIES))
         written: dict[str, tuple[int, float]] = {}
         stop = threading.Event()
@@ -151,7 +151,7 @@ def test_the_followers_snapshot_undoes_a_purge(tmp_path: Path, takes: str) -> No
     with running_target(tmp_path / "first") as first, running_target(tmp_path / "second") as second:
         for site in (first, second):
             site.ringfort("site", "schedule", "--every", "10s", "--keep", "250")
-        pair(first, second, "--version-deletes")
+        pair(first, second)
         stolen = new_key(first)
         s3 = s3_client(f"http://{first.endpoint}", stolen, retries=dict(RETRIES))
         s3.create_bucket(Bucket=BUCKET)
@@ -196,7 +196,7 @@ def test_a_refused_switch_succeeds_after_its_remedy(tmp_path: Path) -> None:
     with running_target(tmp_path / "first") as first, running_target(tmp_path / "second") as second:
         s3 = first.s3()
         s3.create_bucket(Bucket=BUCKET)
-        pair(first, second)
+        pair(first, second, "--no-version-deletes")
         s3.put_object(Bucket=BUCKET, Key="key", Body=b"good")
         bad = s3.put_object(Bucket=BUCKET, Key="key", Body=b"bad")["VersionId"]
         settle(first)
@@ -221,7 +221,7 @@ def test_a_copy_with_a_customer_key_is_discarded_once_its_owner_has_saved_it(tmp
     with running_target(tmp_path / "first", more=more) as first, running_target(tmp_path / "second", more=more) as second:
         s3, secret = first.s3(), {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32}
         s3.create_bucket(Bucket=BUCKET)
-        pair(first, second)
+        pair(first, second, "--no-version-deletes")
         version = {"Bucket": BUCKET, "Key": "key"}
         version["VersionId"] = s3.put_object(**version, **secret, Body=b"sealed")["VersionId"]
         settle(first)
@@ -237,22 +237,33 @@ def test_a_copy_with_a_customer_key_is_discarded_once_its_owner_has_saved_it(tmp
         assert "Versions" not in second.s3().list_object_versions(Bucket=BUCKET)
 
 
+@pytest.mark.parametrize(
+    "setting", ["--default-encryption=AES256", "--region=eu-west-1", "--allow-anonymous-kms", "--download-stall-timeout=1m"]
+)
+def test_a_switch_waits_for_the_leaders_process_settings(tmp_path: Path, setting: str) -> None:
+    more = ["--allow-any-region"]
+    with (
+        running_target(tmp_path / "first", more=[*more, setting]) as first,
+        running_target(tmp_path / "second", more=[*more, "--verify-interval=1d"]) as second,
+    ):
+        first.s3().create_bucket(Bucket=BUCKET)
+        pair(first, second)
+        settle(first)
+        refused = first.run("replication", "failover", "--all")
+        assert refused.returncode == 1 and re.findall(r"(--[a-z-]+) is ", refused.stderr) == [setting.split("=")[0]]
+        second.stop()
+        second.process.argv.append(setting)
+        second.start()
+        first.ringfort("replication", "failover", "--all")
+        second.s3().put_object(Bucket=BUCKET, Key="key")
+
+
 def test_a_pair_without_buckets_switches(tmp_path: Path) -> None:
     with running_target(tmp_path / "first") as first, running_target(tmp_path / "second") as second:
         assert first.run("replication", "failover", "--all").returncode == 1
         pair(first, second)
         first.ringfort("replication", "failover", "--all")
         assert [it.ringfort("site", "show")["site"]["role"] for it in (first, second)] == ["following", "leading"]
-
-
-def test_a_full_mirror_without_snapshots_warns(tmp_path: Path) -> None:
-    with running_target(tmp_path / "first") as first, running_target(tmp_path / "second") as second:
-        consent = ("--peer-data", second.data, "--peer-admin-endpoint", f"http://{second.admin}")
-        addresses = (f"http://{second.endpoint}", "--own-url", f"http://{first.endpoint}")
-        for scheduled in (first, second):
-            scheduled.ringfort("site", "schedule", "--every", "1h", "--keep", "3")
-            created = first.run("site", "create", *addresses, *consent, "--version-deletes")
-            assert (created.returncode, "site schedule" in created.stderr) == (0, scheduled is first), created
 
 
 def read_all(s3: Any, bucket: str, keys: list[str]) -> list[str]:

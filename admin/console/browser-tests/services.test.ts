@@ -168,13 +168,12 @@ test("one site follows another", async () => {
   await see("This site leads", region("Second site"));
   await see("To peer-site/reports");
   await inspect("site");
-  // Only the leader has a schedule.
+  // A schedule that exists stays, and a change of the options keeps the others.
+  await see("keeping 9", region("Second site"));
   await choose("the second site", "Change options");
-  await dialog().getByText("More options").click();
-  await dialog().getByText("Deleting a version for good deletes its copy too").click();
-  await press("Save", dialog());
-  await see("a full mirror needs snapshots at the follower", dialog());
-  await press("Cancel", dialog());
+  await see("--version-deletes", dialog());
+  await act("Save");
+  await see("photos, tmp-*", region("Second site"));
   await choose("the second site", "End the pairing");
   await act("End pairing", { "Type “end” to confirm": "end" });
   await see("Lead a site");

@@ -235,7 +235,7 @@ const DIFFERENCES: [(SiteDifferenceKind, FindingCode, &str, &str); 4] = [
         SiteDifferenceKind::Changed,
         FindingCode::SiteChanged,
         "These were changed at the follower, and the leading site lacks the change",
-        "At the leading site, repeat every revocation, and any other change that should stay. Then undo the rest from there with `ringfort site sync --overwrite`.",
+        "At the leading site, repeat every revocation, and any other change that should stay. Then undo the rest from there with `ringfort site sync --overwrite`. That spares keys, identities and a bucket's access, unless you name each with `--revive`.",
     ),
     (
         SiteDifferenceKind::Refused,

@@ -273,7 +273,10 @@ pub(crate) fn token_key(account: Option<&str>) -> Arc<AccessKey> {
         created_ms: 0,
         rate_limit: RateLimit::default(),
         account_limit: RateLimit::default(),
-        terms: KeyTerms::default(),
+        terms: KeyTerms {
+            is_operator: true,
+            ..KeyTerms::default()
+        },
         principal: None,
         session: None,
     })

@@ -6,6 +6,7 @@ use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::people::{self, AccountFacts};
 use axum::http::StatusCode;
+use ringfort_access::people::SignInError;
 use ringfort_admin_api::identity::{
     GetIdentities, Holder, IdentityChange, IdentityChanged, IdentityInfo, IdentityList,
     InlinePolicy, PolicyInfo, PostIdentityChange,
@@ -124,6 +125,21 @@ pub(crate) async fn change(
 ) -> Result<IdentityChanged, ApiError> {
     let catalog = &state.catalog;
     require_existing(catalog, &account).await?;
+    state
+        .sites
+        .admit_change(&account, is_revocation(&change))
+        .await?;
+    if let IdentityChange::LinkGroup { link, .. } = &change {
+        let checked = state.identities.people.check_link(&account, link).await;
+        checked.map_err(|error| match error {
+            SignInError::Identity(error) => error.into(),
+            // Its text is not for an account's administrators.
+            SignInError::Directory(_) => ApiError::unavailable(
+                "the directory cannot be asked about that group, so it is not linked: see `ringfort doctor`",
+            ),
+            refusal => ApiError::invalid(refusal.to_string()),
+        })?;
+    }
     let (action, mut done) = apply(catalog, &account, &change).await?;
     let theirs = state.identities.people.account();
     if matches!(change, IdentityChange::LinkGroup { .. })
@@ -135,6 +151,20 @@ pub(crate) async fn change(
     let (what, value) = in_audit_log(&change);
     caller.changed(&account, action, &what, value);
     Ok(IdentityChanged { account, done })
+}
+
+/// Whether the change only switches something off, or takes it away.
+const fn is_revocation(change: &IdentityChange) -> bool {
+    matches!(
+        change,
+        IdentityChange::DeleteUser { .. }
+            | IdentityChange::DisableUser { .. }
+            | IdentityChange::DeleteGroup { .. }
+            | IdentityChange::RemoveFromGroup { .. }
+            | IdentityChange::UnlinkGroup { .. }
+            | IdentityChange::DeletePolicy { .. }
+            | IdentityChange::Detach { .. }
+    )
 }
 
 /// Applies the change. Returns AWS's name for it, and a description of what was done.
@@ -274,11 +304,16 @@ async fn set_link(
     text: &str,
     is_linked: bool,
 ) -> Result<(), IdentityError> {
-    let link: GroupLink = text.parse().map_err(IdentityError::Invalid)?;
     let group = catalog
         .identity(account, IdentityKind::Group, group)
         .await?;
-    let was_linked = group.group_links()?.iter().any(|it| it.key() == link.key());
+    // An earlier release may have stored a link that is refused today. It can still be removed.
+    let stored = group.group_links()?;
+    let known = stored.iter().find(|it| it.to_string() == text).cloned();
+    let link = known
+        .map_or_else(|| text.parse(), Ok)
+        .map_err(IdentityError::Invalid)?;
+    let was_linked = stored.iter().any(|it| it.key() == link.key());
     let edit = |links: &mut Vec<GroupLink>| {
         links.retain(|it| it.key() != link.key());
         links.extend(is_linked.then(|| link.clone()));

@@ -9,8 +9,7 @@ use ringfort_admin_api::message::{
     CreatedKey, DeleteKey, Deleted, GetKeys, KeyInfo, KeyList, KeyRole, PostKey, PostKeySecret,
     ReplacedSecret,
 };
-use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
-use ringfort_admin_api::site::SiteRole;
+use ringfort_admin_api::rights::Right;
 use ringfort_catalog::{AccessKey, Catalog, CatalogError, KeyTerms, NewKey, Role, SharedLimit};
 use ringfort_policy::Policy;
 
@@ -26,6 +25,7 @@ pub(crate) async fn create(
         .or(caller.administered_account())
         .unwrap_or(DEFAULT_ACCOUNT);
     caller.require_for(Right::ManageAccounts, account)?;
+    state.sites.admit_change(account, false).await?;
     // A list of buckets can reach into other accounts, and all accounts share one space of ids.
     if request.buckets.is_some() || request.access_key.is_some() || request.secret_key.is_some() {
         caller.require(Right::ManageAccounts)?;
@@ -105,9 +105,9 @@ pub(crate) async fn delete(
     caller: Caller,
     DeleteKey { id }: DeleteKey,
 ) -> Result<Deleted, ApiError> {
-    let catalog = state.catalog;
-    authorize_change(&catalog, &caller, &id).await?;
-    let account = account_unless_last(&catalog, &id).await?;
+    let catalog = &state.catalog;
+    authorize_change(catalog, &caller, &id).await?;
+    let account = account_unless_last(&state, &id).await?;
     catalog.delete_any_key(&id).await?;
     tracing::info!(access_key = %id, "deleted an access key");
     caller.changed(&account, "DeleteAccessKey", &id, "");
@@ -119,15 +119,17 @@ pub(crate) async fn set_status(
     caller: Caller,
     PutKeyStatus { id, body: status }: PutKeyStatus,
 ) -> Result<KeyStatus, ApiError> {
-    let catalog = state.catalog;
-    authorize_change(&catalog, &caller, &id).await?;
+    let catalog = &state.catalog;
+    let key = authorize_change(catalog, &caller, &id).await?;
     let account = if status.is_active {
+        let account = key.map(|it| it.owner).unwrap_or_default();
+        state.sites.admit_change(&account, false).await?;
         catalog
             .limit_disabled_key(&id, caller.shared_limit())
             .await?;
-        catalog.stored_key(&id).await?.map(|key| key.owner)
+        account
     } else {
-        Some(account_unless_last(&catalog, &id).await?)
+        account_unless_last(&state, &id).await?
     };
     catalog.set_key_active(&id, status.is_active).await?;
     let word = if status.is_active {
@@ -135,7 +137,7 @@ pub(crate) async fn set_status(
     } else {
         "Inactive"
     };
-    caller.changed(&account.unwrap_or_default(), "UpdateAccessKey", &id, word);
+    caller.changed(&account, "UpdateAccessKey", &id, word);
     Ok(status)
 }
 
@@ -159,8 +161,6 @@ pub(crate) async fn rotate(
         }
     }
     let is_operator = request.make_operator || key.terms.is_operator && caller.appoints_operators();
-    let site = state.sites.status().await?.site;
-    let follows = site.is_some_and(|it| it.role == SiteRole::Following);
     let secret_key = request.secret_key.unwrap_or_else(|| catalog.draw_secret());
     let mark = |terms: &mut KeyTerms| terms.is_operator = is_operator;
     catalog
@@ -173,10 +173,6 @@ pub(crate) async fn rotate(
         (
             key.terms.is_operator && !is_operator,
             "the key has lost its rights over the cluster: with the admin token, `ringfort key rotate --operator` gives them back",
-        ),
-        (
-            follows && key.owner != OPERATORS_ACCOUNT,
-            "this site follows another: if the key came from there, the old secret works there until you rotate it there too",
         ),
         (
             !key.terms.hold_at(state.now_ms()),
@@ -246,14 +242,17 @@ pub(crate) fn is_unrestricted(key: &AccessKey) -> bool {
     key.role == Role::Admin && key.buckets.is_none() && key.terms.are_plain()
 }
 
-/// The account of a key. Refuses the last key with full rights, so that a mistake cannot lock everybody out.
-async fn account_unless_last(catalog: &Catalog, id: &str) -> Result<String, ApiError> {
+/// The account of a key. Refuses the last key with full rights, so that a mistake cannot lock everybody out. A follower
+/// cannot create another one first, and must always be able to revoke.
+async fn account_unless_last(state: &AdminState, id: &str) -> Result<String, ApiError> {
+    let catalog = &state.catalog;
     let Some(key) = catalog.stored_key(id).await? else {
         // The change that follows reports the unknown key.
         return Ok(String::new());
     };
     let is_other = |other: &AccessKey| other.id != id && is_unrestricted(other);
-    if is_unrestricted(&key) && !catalog.list_keys().await?.iter().any(is_other) {
+    let is_last = is_unrestricted(&key) && !catalog.list_keys().await?.iter().any(is_other);
+    if is_last && state.sites.admit_change(&key.owner, true).await?.is_none() {
         return Err(ApiError::conflict(
             "LastAdminKey",
             "this is the last key with the role admin and without a list of buckets: create another one first, with `ringfort key create --role admin`",

@@ -45,6 +45,9 @@ pub(crate) async fn set_of_key(
     PutKeyRateLimit { id, body: request }: PutKeyRateLimit,
 ) -> Result<RateLimitInfo, ApiError> {
     let limit = of_info(request);
+    if let Some(key) = state.catalog.stored_key(&id).await? {
+        state.sites.admit_change(&key.owner, false).await?;
+    }
     let account = state.catalog.set_key_rate_limit(&id, limit).await?;
     let value = in_words(limit.requests, "requests", limit.bytes);
     caller.changed(&account, "SetAccessKeyLimit", &id, &value);

@@ -19,6 +19,7 @@ pub(crate) async fn create(
 ) -> Result<RoleInfo, ApiError> {
     let catalog = &state.catalog;
     require_existing(catalog, &account).await?;
+    state.sites.admit_change(&account, false).await?;
     let new = NewIdentity {
         name: body.name,
         ..NewIdentity::default()

@@ -5,7 +5,6 @@ use crate::caller::Caller;
 use crate::error::ApiError;
 use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
 use ringfort_admin_api::setup::{ExportedSetup, GetSetup, PostSetup, SetupReport};
-use ringfort_admin_api::site::SiteRole;
 use ringfort_setup::{Author, PlanOptions, Setup, SetupError, Store};
 use serde_json::Value;
 
@@ -59,21 +58,22 @@ pub(crate) async fn apply(
         ApiError::invalid(format!("this release cannot read the set-up: {error}"))
     })?;
     require_all(&caller, wanted.rights_to_compare())?;
-    if request.prune {
-        let site = state.sites.status().await?.site;
-        if site.is_some_and(|it| it.role == SiteRole::Following) {
-            return Err(ApiError::invalid(
-                "this site follows another, so --prune would remove what came from there: run it at the leading site",
-            ));
-        }
+    if request.prune && state.sites.is_following().await? {
+        return Err(ApiError::invalid(
+            "this site follows another, so --prune would remove what came from there: run it at the leading site",
+        ));
     }
     let store = store(&state);
-    let plan = store.plan(&wanted, options(&caller, request.prune)).await?;
+    let mut plan = store.plan(&wanted, options(&caller, request.prune)).await?;
+    plan.check_links(&state.identities.people).await?;
     let mut report = plan.report();
     if request.dry_run || !report.mistakes.is_empty() {
         return Ok(report);
     }
     require_all(&caller, plan.rights())?;
+    for account in plan.granting_accounts() {
+        state.sites.admit_change(account, false).await?;
+    }
     if request.agreed.is_some_and(|it| it != report.changes) {
         let why = "the store has changed since the plan was shown, so nothing was changed: repeat the command";
         return Err(ApiError::conflict("PlanChanged", why));

@@ -11,7 +11,7 @@ use ringfort_admin_api::client::WARNING_HEADER;
 use ringfort_admin_api::rights::Right;
 use ringfort_admin_api::site::{
     DeleteSite, DeleteSiteMirror, DeleteSiteSchedule, GetSite, PostSiteInvitation, PostSiteSync,
-    PutSite, PutSiteMirror, PutSiteSchedule, SiteInvitation, SiteRole, SiteStatus,
+    PutSite, PutSiteMirror, PutSiteSchedule, SiteInvitation, SiteStatus,
 };
 use ringfort_site::SiteError;
 
@@ -50,6 +50,9 @@ pub(crate) async fn sync(
     caller: Caller,
     PostSiteSync { body }: PostSiteSync,
 ) -> Result<SiteStatus, ApiError> {
+    if !body.overwrite && !body.revive.is_empty() {
+        return Err(ApiError::invalid("`revive` needs `overwrite`"));
+    }
     if let Some(bucket) = &body.move_aside {
         caller.require(Right::Restore)?;
         if body.overwrite {
@@ -64,9 +67,11 @@ pub(crate) async fn sync(
     if body.overwrite {
         caller.require(Right::ManageAccounts)?;
         // A comparison that fails may have overwritten some items.
-        caller.changed("", "OverwriteSite", "", "");
+        caller.changed("", "OverwriteSite", "", &body.revive.join(" "));
+        state.sites.overwrite(&body.revive).await?;
+    } else {
+        state.sites.sync().await?;
     }
-    state.sites.sync(body.overwrite).await?;
     Ok(state.sites.status().await?)
 }
 
@@ -137,14 +142,13 @@ pub(crate) async fn warn(State(state): State<AdminState>, mut response: Response
     if !response.status().is_success() {
         return response;
     }
-    let status = in_time(Box::pin(state.sites.status())).await;
-    let warning = HeaderValue::from_static(match status.map(|it| it.site) {
-        Ok(Some(site)) if site.role == SiteRole::Following => {
-            "this site follows another, which does not get this change: change users, keys and buckets at the leader"
-        }
-        Ok(_) => return response,
-        Err(_) => "cannot check whether this site follows another: see `ringfort site show`",
-    });
+    let warning = match in_time(state.sites.admit_change("", true)).await {
+        Ok(None) => return response,
+        Ok(Some(warning)) => HeaderValue::try_from(warning).ok(),
+        Err(_) => None,
+    };
+    let unknown = "cannot check whether this site follows another: see `ringfort site show`";
+    let warning = warning.unwrap_or(HeaderValue::from_static(unknown));
     response.headers_mut().insert(WARNING_HEADER, warning);
     response
 }

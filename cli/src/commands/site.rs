@@ -4,7 +4,7 @@ mod mirror;
 
 use crate::commands::admin_args::{AdminArgs, strict};
 use crate::commands::doctor::{one_line, print_lines};
-use crate::commands::output::{self, moment, print_json, print_table, printable, span};
+use crate::commands::output::{moment, print_json, print_table, printable, span};
 use crate::commands::quota::{self, Limit};
 use crate::commands::snapshot::schedule::parse_period;
 use crate::commands::wait::{self, Progress, Verdict};
@@ -12,14 +12,13 @@ use crate::failure::{FAILED, Failure};
 use crate::input::text;
 use crate::secrets;
 use clap::{Args, Subcommand, ValueEnum};
-use ringfort_admin_api::client::{AdminClient, AdminError};
+use ringfort_admin_api::client::AdminClient;
 use ringfort_admin_api::site::{
-    AddSite, DeleteSite, DeleteSiteSchedule, ExistingItems, GetSite, InviteSite, NEEDS_SCHEDULE,
+    AddSite, DeleteSite, DeleteSiteSchedule, ExistingItems, GetSite, InviteSite,
     PostSiteInvitation, PostSiteSync, PutSite, PutSiteMirror, PutSiteSchedule, REPLACED,
     SiteDifference, SiteDifferenceKind, SiteInfo, SiteOptions, SiteRole, SiteStatus, SyncSite,
 };
 use ringfort_admin_api::snapshot::SnapshotSchedule;
-use ringfort_site::Revocation;
 use ringfort_wire::task::boxed;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -27,7 +26,6 @@ use std::time::Duration;
 
 /// For how long comparisons may link no further bucket.
 const PATIENCE: Duration = Duration::from_secs(30);
-const NO_SCHEDULE: &str = "the follower has confirmed no snapshot schedule, so a stolen key can erase both copies: run `ringfort site schedule` at both sites";
 const NO_PREVIEW: &str = "these sites are paired already: leave out --mirror, and run `ringfort site mirror` at each, which first shows what it would unlock";
 const NO_CONSENT: &str = "the other site's operator must consent: give --peer-admin-endpoint with its token, --peer-data, or --invitation-file with what `ringfort site invite` prints there";
 
@@ -36,7 +34,8 @@ const NO_CONSENT: &str = "the other site's operator must consent: give --peer-ad
 pub(crate) enum SiteCommand {
     /// Make another site follow this one: all buckets with their settings, and all users, keys, roles and policies
     ///
-    /// It enables versioning on every bucket that follows. Repeat it to change the options; they replace the earlier ones.
+    /// It enables versioning on every bucket that follows. In a new pair, erasures follow too, and a site without a `site schedule` gets one: hourly, keeping 72.
+    /// Repeat it to change options. Those that you omit stay.
     Create(Box<AddArgs>),
     /// Consent to follow another site, and print the secret that `site create --invitation-file` needs there
     Invite {
@@ -53,9 +52,12 @@ pub(crate) enum SiteCommand {
     Show(AdminArgs),
     /// Compare the sites now, and send what the follower lacks. Run it at the leading site
     Sync {
-        /// Undo the changes that were made at the follower, also revocations
+        /// Undo the changes to settings that were made at the follower. Changes to keys, identities and a bucket's access may be revocations, so they stay
         #[arg(long)]
         overwrite: bool,
+        /// Also undo the follower's change to this item of `site show`, such as key/ID, even if that revives it. Repeat it for more
+        #[arg(long, value_name = "ITEM", requires = "overwrite")]
+        revive: Vec<String>,
         /// At the follower instead: free this name for the leader's bucket. The follower's own is closed, and kept under a new name
         #[arg(long, value_name = "BUCKET", conflicts_with = "overwrite")]
         move_aside: Option<String>,
@@ -78,7 +80,7 @@ pub(crate) enum SiteCommand {
     },
     /// Let the leader shorten or bypass governance retentions here while this site follows. Run it at both sites
     ///
-    /// It needs `--version-deletes` and a schedule. If that could unlock or erase anything now, it only shows what, and exits with 1.
+    /// It needs a schedule, and erasures that follow. If that could unlock or erase anything now, it only shows what, and exits with 1.
     Mirror(mirror::MirrorArgs),
     /// End the pairing at this site. It keeps all its objects and identities, and its buckets accept writes
     Delete(AdminArgs),
@@ -115,19 +117,25 @@ pub(crate) struct AddArgs {
     /// What becomes of the identities and buckets that only the other site has. Needed if it is in use
     #[arg(long)]
     existing: Option<Existing>,
-    /// Further certificate authorities to trust for both sites, in PEM
+    /// Further certificate authorities to trust for both sites, in PEM, or `none`
     #[arg(long)]
     peer_ca_file: Option<PathBuf>,
     /// A bucket that does not follow, or the start of such names with * after it. Repeat it for more
     #[arg(long)]
     exclude: Vec<String>,
-    /// Also replicate the deletion of versions for good. First run `site schedule` at both sites, or a stolen key can erase both
+    /// End an earlier --exclude, which this must spell in the same way. Repeat it for more
+    #[arg(long)]
+    include: Vec<String>,
+    /// Erase the copy of a version that is deleted for good. The follower needs a `site schedule` [default for a new pair]
     #[arg(long)]
     version_deletes: bool,
+    /// Keep such copies. They appear again after a promotion, and can stop a switch
+    #[arg(long, conflicts_with_all = ["version_deletes", "mirror"])]
+    no_version_deletes: bool,
     /// Make a new pair an exact mirror: give the consent of `site mirror` here, and with its admin token at the other site too
-    #[arg(long, requires = "version_deletes")]
+    #[arg(long)]
     mirror: bool,
-    /// The most that each gateway sends to the other site per second, such as 20MiB [default: none]
+    /// The most that each gateway sends to the other site per second, such as 20MiB, or `none`
     #[arg(long, value_parser = quota::size)]
     bandwidth: Option<Limit>,
     #[command(flatten)]
@@ -160,11 +168,12 @@ pub(crate) async fn run(command: SiteCommand) -> Result<ExitCode, Failure> {
         }
         SiteCommand::Sync {
             overwrite,
+            revive,
             move_aside,
             admin,
         } => match move_aside {
             Some(bucket) => make_room(&admin, bucket).await,
-            None => sync(&admin, &admin.client()?, overwrite).await,
+            None => sync(&admin, &admin.client()?, overwrite, revive).await,
         },
         SiteCommand::Schedule {
             every, keep, admin, ..
@@ -215,18 +224,9 @@ fn invitation(existing: Option<Existing>) -> PostSiteInvitation {
 
 async fn add(args: &AddArgs) -> Result<ExitCode, Failure> {
     let client = args.admin.client()?;
-    let ca_file = args.peer_ca_file.as_deref();
-    let options = SiteOptions {
-        peer_url: args.url.clone(),
-        own_url: args.own_url.clone(),
-        ca_pem: ca_file
-            .map(|path| text::read("certificate", path))
-            .transpose()?,
-        bandwidth: args.bandwidth.and_then(|it| it.0),
-        version_deletes: args.version_deletes,
-        exclude: args.exclude.clone(),
-    };
     let own = client.call(GetSite {}).await.map_err(strict)?;
+    let paired = own.site.as_ref().filter(|it| it.role != SiteRole::Invited);
+    let options = args.options(paired.map(|it| &it.options))?;
     let invitation = match (&args.invitation_file, args.peer_client()?) {
         (Some(path), _) => Some(secrets::read_secret(path)?),
         (None, Some(peer)) => consent(&peer, &own, args).await?,
@@ -236,32 +236,20 @@ async fn add(args: &AddArgs) -> Result<ExitCode, Failure> {
     if args.mirror && invitation.is_none() && !own.is_mirror {
         return Err(Failure::failed(NO_PREVIEW));
     }
-    let mut body = AddSite {
-        requires_schedule: args.version_deletes,
+    let body = AddSite {
+        requires_schedule: options.version_deletes,
         invitation,
         options,
     };
-    let added = client.call(PutSite { body: body.clone() }).await;
-    if body.requires_schedule && added.as_ref().is_err_and(lacks_schedule) {
-        body.requires_schedule = false;
-        client.call(PutSite { body }).await.map_err(strict)?;
-        errln!("warning: {NO_SCHEDULE}");
-    } else {
-        added.map_err(strict)?;
-    }
+    client.call(PutSite { body }).await.map_err(strict)?;
     if args.mirror {
         client.call(PutSiteMirror {}).await.map_err(strict)?;
     }
-    let code = sync(&args.admin, &client, false).await?;
+    let code = sync(&args.admin, &client, false, Vec::new()).await?;
     if !args.admin.json {
         outln!("the objects are on their way: `ringfort replication show --wait` waits for them");
     }
     Ok(code)
-}
-
-/// Whether the follower has confirmed no schedule.
-fn lacks_schedule(error: &AdminError) -> bool {
-    matches!(error, AdminError::Refused { problem, .. } if problem.message.contains(NEEDS_SCHEDULE))
 }
 
 /// A new invitation of the other site, unless the two are paired already.
@@ -291,6 +279,33 @@ async fn consent(
 }
 
 impl AddArgs {
+    /// The pair's options, with the changes that the flags ask for.
+    fn options(&self, earlier: Option<&SiteOptions>) -> Result<SiteOptions, Failure> {
+        let mut options = earlier.cloned().unwrap_or_default();
+        (options.peer_url, options.own_url) = (self.url.clone(), self.own_url.clone());
+        options.bandwidth = self.bandwidth.map_or(options.bandwidth, |it| it.0);
+        options.version_deletes |= self.version_deletes || earlier.is_none();
+        options.version_deletes &= !self.no_version_deletes;
+        if self.peer_ca_file.is_some() {
+            let pem = self.ca_file().map(|path| text::read("certificate", &path));
+            options.ca_pem = pem.transpose()?;
+        }
+        let is_wrong = |it: &&String| !options.exclude.contains(it) || self.exclude.contains(it);
+        if let Some(name) = self.include.iter().find(is_wrong) {
+            let why =
+                format!("--include {name} ends no earlier --exclude: see `ringfort site show`");
+            return Err(Failure::usage(why));
+        }
+        let is_named = |it: &String| self.include.contains(it) || self.exclude.contains(it);
+        options.exclude.retain(|it| !is_named(it));
+        options.exclude.extend_from_slice(&self.exclude);
+        Ok(options)
+    }
+
+    fn ca_file(&self) -> Option<PathBuf> {
+        self.peer_ca_file.clone().filter(|it| it != "none")
+    }
+
     fn peer_client(&self) -> Result<Option<AdminClient>, Failure> {
         if self.peer_admin_endpoint.is_none() && self.peer_data.is_none() {
             return match self.peer_admin_token_file {
@@ -309,7 +324,7 @@ impl AddArgs {
             return Err(Failure::usage(why));
         }
         let (endpoint, data) = (self.peer_admin_endpoint.clone(), self.peer_data.clone());
-        AdminArgs::of_peer(endpoint, token, data, self.peer_ca_file.clone())
+        AdminArgs::of_peer(endpoint, token, data, self.ca_file())
             .client()
             .map(Some)
     }
@@ -320,25 +335,17 @@ async fn sync(
     admin: &AdminArgs,
     client: &AdminClient,
     overwrite: bool,
+    revive: Vec<String>,
 ) -> Result<ExitCode, Failure> {
-    let request = |overwrite| {
-        client.call(PostSiteSync {
-            body: SyncSite {
-                overwrite,
-                move_aside: None,
-            },
-        })
+    let request = |body| client.call(PostSiteSync { body });
+    let body = SyncSite {
+        overwrite,
+        revive,
+        move_aside: None,
     };
-    if overwrite {
-        let revived = revivals(&request(false).await.map_err(strict)?);
-        output::print_warnings(&revived);
-        let must_ask = !revived.is_empty() && !admin.json && output::can_prompt();
-        if must_ask && output::prompt("Type `yes` to let them work again:")? != "yes" {
-            return Err(Failure::failed("nothing was overwritten"));
-        }
-    }
-    let first = request(overwrite).await.map_err(strict)?;
-    let status = wait::until(admin.json, Some(first), || request(false), assess).await?;
+    let first = request(body).await.map_err(strict)?;
+    let again = || request(SyncSite::default());
+    let status = wait::until(admin.json, Some(first), again, assess).await?;
     let code = show(admin, &status)?;
     match unlinked(&status) {
         0 => Ok(code),
@@ -353,29 +360,12 @@ async fn make_room(admin: &AdminArgs, bucket: String) -> Result<ExitCode, Failur
         "moved {bucket} aside: `ringfort bucket list` shows its new name. Now run `ringfort site sync` at the leader"
     );
     let body = SyncSite {
-        overwrite: false,
         move_aside: Some(bucket),
+        ..SyncSite::default()
     };
     let status = admin.call_strict(PostSiteSync { body }).await?;
     admin.print(&status, |_| outln!("{done}"))?;
     Ok(ExitCode::SUCCESS)
-}
-
-/// A warning for each key, user or role that was revoked only at the follower, and for each key that may have a new secret there.
-fn revivals(status: &SiteStatus) -> Vec<String> {
-    let all = status.site.iter().flat_map(|it| &it.differences);
-    all.filter_map(|it| {
-        let name = &it.name;
-        match Revocation::of(it)? {
-            Revocation::Deleted | Revocation::Disabled => Some(format!(
-                "this revives {name} at the follower, unless you revoke it here too"
-            )),
-            Revocation::Rotated => Some(format!(
-                "if {name} got a new secret at the follower, this revives its old one, unless you rotate it here too"
-            )),
-        }
-    })
-    .collect()
 }
 
 /// Each comparison links some buckets, so a count that stays means that they cannot be linked.
@@ -468,45 +458,38 @@ fn row(difference: &SiteDifference) -> Vec<String> {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use ringfort_admin_api::message::Problem;
+    use clap::Parser;
 
-    #[test]
-    fn an_overwrite_names_what_it_revives() {
-        for (name, detail, count) in [
-            ("key/AK", "deleted", 1),
-            ("key/AK", "edited", 1),
-            ("identity/a/user/b", "disabled", 1),
-            ("identity/a/user/b", "edited", 0),
-            ("account/a", "deleted", 0),
-        ] {
-            let status = serde_json::json!({"cluster_id": "", "site": {
-                "role": "leading", "term": 1, "options": {}, "is_rolled_back": false, "compare_every_ms": 1,
-                "buckets": 0, "buckets_unlinked": 0, "identities": 1, "differences_omitted": 0,
-                "differences": [{"kind": "changed", "name": name, "detail": detail}],
-            }});
-            let found = serde_json::from_value(status).map(|it| revivals(&it).len());
-            assert_eq!(found.ok(), Some(count), "{name} {detail}");
-        }
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        args: AddArgs,
+    }
+
+    fn options(flags: &str, earlier: Option<&SiteOptions>) -> Option<SiteOptions> {
+        let line = format!("create http://b --own-url http://a {flags}");
+        let Line { args } = Line::try_parse_from(line.split_whitespace()).ok()?;
+        args.options(earlier).ok()
     }
 
     #[test]
-    fn only_a_missing_schedule_leads_to_a_second_try() {
-        let unscheduled = "the other site says: a full mirror needs snapshots at the follower";
-        for (status, message, is_retried) in [
-            (424, unscheduled, true),
-            (424, "the other site does not know this pairing", false),
-            (503, "another gateway is comparing the sites", false),
-            (400, "this site follows the other", false),
-        ] {
-            let problem = Problem {
-                code: String::new(),
-                message: message.to_owned(),
-                steps: Vec::new(),
-            };
-            let error = AdminError::Refused { status, problem };
-            assert_eq!(lacks_schedule(&error), is_retried, "{message}");
+    fn only_a_flag_changes_an_option() {
+        let mut earlier = options("--exclude a --bandwidth 9", None).unwrap();
+        earlier.ca_pem = Some("pem".to_owned());
+        assert!(earlier.version_deletes);
+        assert_eq!(options("", Some(&earlier)).as_ref(), Some(&earlier));
+        let more = options("--exclude b* --exclude a", Some(&earlier)).unwrap();
+        assert_eq!(more.exclude, ["b*", "a"]);
+
+        let flags = "--include a --bandwidth none --peer-ca-file none --no-version-deletes";
+        let bare = options(flags, Some(&earlier)).unwrap();
+        assert_eq!(options("--no-version-deletes", None).as_ref(), Some(&bare));
+        assert!(!options("", Some(&bare)).unwrap().version_deletes);
+        for wrong in ["--include b", "--include a --exclude a"] {
+            assert_eq!(options(wrong, Some(&earlier)), None, "{wrong}");
         }
     }
 }

@@ -10,8 +10,6 @@ use utoipa::ToSchema;
 pub const SITE_REMOTE: &str = "peer-site";
 /// Begins the name of a difference that only notes that the leader's change has replaced the follower's.
 pub const REPLACED: &str = "replaced/";
-/// Is part of the refusal of a follower that confirms no schedule. Sites send refusals as text, so it never changes.
-pub const NEEDS_SCHEDULE: &str = "a full mirror needs snapshots at the follower";
 
 endpoints! {
     /// Shows whether this site leads or follows another, and what differs.
@@ -115,17 +113,25 @@ pub struct AddSite {
     pub invitation: Option<String>,
     /// They replace all earlier ones.
     pub options: SiteOptions,
-    /// Whether to refuse a follower that has no schedule of snapshots.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    /// Whether erasures may begin to follow only with a schedule of snapshots at both sites. A new follower and this site get
+    /// one if they have none. An existing follower without one refuses.
+    #[serde(default = "yes")]
     pub requires_schedule: bool,
+}
+
+const fn yes() -> bool {
+    true
 }
 
 /// Asks for a comparison.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SyncSite {
-    /// Whether to undo the changes that were made at the follower, revocations included.
+    /// Whether to undo the changes to settings that were made at the follower. Changes to rights stay.
     pub overwrite: bool,
+    /// With `overwrite`: the keys, identities and buckets whose changes are undone too, named as in the differences.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub revive: Vec<String>,
     /// At the follower, in place of a comparison: a bucket that has the name of another one at the leader. It is closed, and moves
     /// to a new name with all that it holds.
     #[serde(skip_serializing_if = "Option::is_none")]

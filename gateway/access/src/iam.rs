@@ -20,9 +20,12 @@ mod write;
 use crate::query_api::{Action, QueryError, QueryParameters, QueryRequest, Reply};
 use futures_util::FutureExt as _;
 use ringfort_catalog::audit::{AuditEvent, excerpt};
-use ringfort_catalog::{AccessKey, IdentityError, IdentityKind};
+use ringfort_catalog::{IdentityError, IdentityKind};
 
 type IamResult = Result<Reply, QueryError>;
+
+/// How the names of the actions begin that take something away.
+const REVOKING: [&str; 3] = ["Delete", "Detach", "Remove"];
 
 /// Every action. Handlers and policies see only the parameters that are listed here.
 #[rustfmt::skip]
@@ -119,18 +122,26 @@ pub async fn run(action: &str, call: &QueryRequest) -> IamResult {
     let (run, mut call) = call.select(ACTIONS, action)?;
     let resolved = use_stored_names(&mut call).await;
     let call = &call;
-    let key = call.key.as_deref();
-    let answered = match key.is_some_and(AccessKey::is_of_session_token) {
-        // Otherwise the session could create an access key that outlasts it.
-        true => Err(QueryError::denied(
-            "Cannot call IAM with credentials of GetSessionToken, or of a sign-in with a session policy",
-        )),
-        false => match resolved {
-            Ok(()) => run(call).await,
-            Err(error) => Err(error),
-        },
+    let is_change = !action.starts_with("Get") && !action.starts_with("List");
+    let answered = async {
+        let key = access::signer(call)?;
+        if key.is_of_session_token() {
+            // Otherwise the session could create an access key that outlasts it.
+            return Err(QueryError::denied(
+                "Cannot call IAM with credentials of GetSessionToken, or of a sign-in with a session policy",
+            ));
+        }
+        resolved?;
+        let revokes = REVOKING.iter().any(|it| action.starts_with(it))
+            || call.form.get("Status") == Some("Inactive");
+        let warning = match is_change {
+            true => call.service.people.admit_change(key, revokes).await?,
+            false => None,
+        };
+        Ok((run(call).await?, warning))
     };
-    if !action.starts_with("Get") && !action.starts_with("List") {
+    let answered = answered.await;
+    if is_change {
         let code = answered.as_ref().err().map_or("", |error| error.code);
         // A new key's id is not in the form, so its audit line is written where the key is created.
         if action != "CreateAccessKey" || !code.is_empty() {
@@ -142,7 +153,10 @@ pub async fn run(action: &str, call: &QueryRequest) -> IamResult {
             note(call, action, &named(&call.form), value, code);
         }
     }
-    answered
+    let (reply, warning) = answered?;
+    warning.map_or(Ok(reply), |it| {
+        Err(QueryError::new(409, "LocalRevocation", it))
+    })
 }
 
 /// Spells each name in the form as it is stored, so that policies and the audit log see one name for one thing. The handler

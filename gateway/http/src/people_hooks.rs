@@ -17,6 +17,14 @@ impl Hooks for GatewayHooks {
         self.sites.is_following().boxed()
     }
 
+    fn admit_change<'a>(
+        &'a self,
+        account: &'a str,
+        is_revocation: bool,
+    ) -> BoxFuture<'a, Result<Option<String>, CatalogError>> {
+        self.sites.admit_change(account, is_revocation).boxed()
+    }
+
     fn create_built_in<'a>(
         &'a self,
         account: &'a str,

@@ -114,13 +114,18 @@ impl MinioAdmin {
     #[boxed]
     pub async fn run(&self, route: &'static Route, request: AdminRequest) -> AdminResult {
         let mut call = Call::new(self, route, request)?;
-        let replied = match call.admit() {
-            Ok(()) => (route.handler)(&mut call).await,
-            Err(error) => Err(error),
+        let replied = async {
+            call.admit()?;
+            if let Some(revokes) = route.revokes(&call.parameter("status")) {
+                call.admit_change(revokes).await?;
+            }
+            (route.handler)(&mut call).await
         };
+        let replied = replied.await;
         if route.is_change() {
             call.audit(replied.as_ref().err());
         }
-        replied
+        let local = |it| Err(AdminError::new(409, "LocalRevocation", it));
+        replied.and_then(|reply| call.warning.map_or(Ok(reply), local))
     }
 }

@@ -1,6 +1,7 @@
 // The admin API, typed by admin/openapi.json.
 
 import createClient from "openapi-fetch";
+import { toast } from "../ui/Toast";
 import { ApiError, noResponse } from "./error";
 import type { components, paths } from "./schema";
 
@@ -28,6 +29,8 @@ export const admin = createClient<paths>({
 
 export async function unwrap<T>(request: Promise<{ data?: T; error?: unknown; response: Response }>) {
   const { data, error, response } = await request;
+  const warning = response.headers.get("x-ringfort-warning");
+  if (warning) toast(`Warning: ${warning}`, true);
   if (response.ok) return data as Complete<T>;
   const { code = "", message = `The server responded with status ${response.status}.` } = Object(error);
   throw Object.assign(new ApiError(response.status, code, message), { cause: error });

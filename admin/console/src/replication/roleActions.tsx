@@ -60,7 +60,7 @@ export const handOver = (bucket?: string, destinations?: string[]) =>
     submit: "Hand over",
     confirm: bucket ?? "all",
     effect:
-      "Once the copy has caught up, this site refuses writes, sends the rest, and hands over. No write is lost, but clients must use the other site from then on. To switch back, hand over there. At a store that is no Ringfort, replication ends.",
+      "The planned switch is a preview. Once the copy has caught up, this site refuses writes, sends the rest, and hands over. No write is lost, but clients must use the other site from then on. To switch back, hand over there. At a store that is no Ringfort, replication ends.",
     fields: destinations ? (
       <Select label="To" name="peer" options={destinations} />
     ) : (
@@ -116,7 +116,7 @@ export const promote = (role?: Role) =>
     done: "This site accepts writes. Point the clients here",
     confirm: role?.bucket ?? "all",
     effect:
-      "This site becomes the leader without asking the other, so its latest writes may be missing here. The other site turns read-only once it hears of this. If it still works, hand over there instead: that loses nothing.",
+      "This site becomes the leader without asking the other, so its latest writes may be missing here. The other site turns read-only once it hears of this; its return is a preview. If it still works, hand over there instead: that loses nothing.",
     fields: (
       <>
         <WhatIsHere bucket={role?.bucket} />

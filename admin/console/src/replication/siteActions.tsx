@@ -15,6 +15,7 @@ import {
 import { Remark, showResult } from "../services/parts";
 import { askForSchedule, type Schedule } from "../snapshots/actions";
 import { openAction, type Progress } from "../ui/Action";
+import type { FormValues } from "../ui/Form";
 import { Checkbox, Field, Select, TypeToConfirm } from "../ui/fields";
 import { Snippet } from "../ui/Snippet";
 
@@ -119,8 +120,8 @@ export function lead(site?: Site) {
           <Checkbox
             label="Deleting a version for good deletes its copy too"
             name="version_deletes"
-            defaultChecked={old?.version_deletes}
-            hint="First choose “Schedule snapshots” at the follower, and here too for after a switch. A purge takes what was written since the follower’s last snapshot."
+            defaultChecked={old?.version_deletes ?? true}
+            hint="The follower’s snapshots then undo a purge. In a new pair, a site without a schedule takes one each hour, and keeps 72."
           />
         </MoreOptions>
       </>
@@ -130,9 +131,10 @@ export function lead(site?: Site) {
         "own-url": shownUrl(values, "own_url"),
         "invitation-file": !old && "INVITATION_FILE",
         exclude: splitList(values.text("exclude")),
-        bandwidth: shownBytes(values, "bandwidth"),
-        "peer-ca-file": givenFile(values, "ca")?.name ?? (old?.ca_pem && "CA_FILE"),
-        "version-deletes": values.has("version_deletes"),
+        include: old?.exclude.filter((name) => !splitList(values.text("exclude")).includes(name)),
+        bandwidth: shownBytes(values, "bandwidth") ?? (old?.bandwidth && "none"),
+        "peer-ca-file": givenFile(values, "ca")?.name,
+        [values.has("version_deletes") ? "version-deletes" : "no-version-deletes"]: true,
       }),
     async onSubmit(values, progress) {
       const options = {
@@ -143,21 +145,25 @@ export function lead(site?: Site) {
         ca_pem: (await givenFile(values, "ca")?.text()) ?? old?.ca_pem,
         version_deletes: values.has("version_deletes"),
       };
-      const requires_schedule = (options.version_deletes && !old?.version_deletes) || undefined;
-      const body = { invitation: given(values, "invitation"), options, requires_schedule };
+      const body = { invitation: given(values, "invitation"), options };
       await unwrap(admin.PUT("/admin/v1/site", { body }));
-      await sync(false, progress);
+      await sync({}, progress);
     },
   });
 }
 
 /** Compares until every bucket has its link. */
-async function sync(overwrite: boolean, progress: Progress) {
-  const { site } = await unwrap(admin.POST("/admin/v1/site/sync", { body: { overwrite } }));
+async function sync(body: Schemas["SyncSite"], progress: Progress) {
+  const { site } = await unwrap(admin.POST("/admin/v1/site/sync", { body }));
   if (!site?.buckets_unlinked) return;
   progress(`${count(site.buckets_unlinked, "bucket")} left`);
-  await sync(false, progress);
+  await sync({}, progress);
 }
+
+const syncRequest = (values: FormValues) => ({
+  overwrite: values.has("overwrite"),
+  revive: values.has("overwrite") ? splitList(values.text("revive")) : [],
+});
 
 export const syncSites = () =>
   openAction({
@@ -165,15 +171,16 @@ export const syncSites = () =>
     submit: "Compare",
     done: "The sites were compared",
     effect: "The follower gets the users, keys and settings that it lacks.",
-    fields: (
-      <Checkbox
-        label="Undo the changes that were made at the follower"
-        name="overwrite"
-        hint="Keys and rights that were revoked only there work again."
-      />
+    fields: (values) => (
+      <>
+        <Checkbox label="Undo the changes to settings that were made at the follower" name="overwrite" />
+        {values.has("overwrite") && (
+          <Field label="Also undo these differences" name="revive" hint="Rights that were revoked there work again." />
+        )}
+      </>
     ),
-    command: (values) => ringfort("site sync", [], { overwrite: values.has("overwrite") }),
-    onSubmit: (values, progress) => sync(values.has("overwrite"), progress),
+    command: (values) => ringfort("site sync", [], syncRequest(values)),
+    onSubmit: (values, progress) => sync(syncRequest(values), progress),
   });
 
 export const endPairing = ({ role }: Site) =>

@@ -35,6 +35,8 @@ pub(super) struct Call {
     place: Option<OwnedSemaphorePermit>,
     /// What the call changes, and its new value.
     change: (String, String),
+    /// What the caller must hear after a revocation at a follower.
+    pub(super) warning: Option<String>,
 }
 
 impl Call {
@@ -66,6 +68,7 @@ impl Call {
             derivations: admin.derivations.clone(),
             people: Arc::clone(&admin.people),
             place: None,
+            warning: None,
             catalog,
             request,
             route,
@@ -95,6 +98,12 @@ impl Call {
                 "This call needs an access key that does not expire and has no policy of its own, or a role that was assumed with one",
             ));
         }
+        Ok(())
+    }
+
+    /// Refuses a change to identities that only the leader of a pair may make.
+    pub(super) async fn admit_change(&mut self, revokes: bool) -> AdminResult<()> {
+        self.warning = self.people.admit_change(&self.request.key, revokes).await?;
         Ok(())
     }
 

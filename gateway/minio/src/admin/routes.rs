@@ -1,6 +1,6 @@
 //! The calls, and who may begin each of them.
 
-use super::call::Call;
+use super::call::{Call, read_status};
 use super::{
     AdminError, AdminResult, attachments, groups, info, key_lists, policies, quotas,
     service_accounts, usage, users,
@@ -186,6 +186,18 @@ impl Route {
                 "This is Ringfort, which does not have this call of MinIO's admin API: {advice}"
             ))
         })
+    }
+
+    /// Whether a call with this parameter `status` revokes something. `None` if it changes no identity, or if only its handler
+    /// can tell, from the body.
+    pub(super) fn revokes(&self, status: &str) -> Option<bool> {
+        match self.path {
+            "set-bucket-quota" | "update-group-members" | "update-service-account" => None,
+            "set-user-status" | "set-group-status" => Some(read_status(status) == Ok(false)),
+            path => {
+                (self.is_change()).then(|| self.method == "DELETE" || path.ends_with("/detach"))
+            }
+        }
     }
 
     pub(super) fn is_change(&self) -> bool {

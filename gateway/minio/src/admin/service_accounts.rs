@@ -356,6 +356,7 @@ pub(super) async fn update(call: &mut Call) -> AdminResult {
     let change = Change::read(call, &settings, &parent).await?;
     let secret = given(settings.secret_key.as_ref());
     call.changes(&key.id, &change.summary(secret.is_some()));
+    call.admit_change(change.is_enabled == Some(false)).await?;
     // IAM can only switch a key on and off. Whoever changes more could as well have created a new one.
     if secret.is_some() || change.policy.is_some() || change.expires_ms.is_some() {
         subject(call, &[CREATE]).await?;

@@ -12,10 +12,11 @@ mod risks;
 mod statements;
 mod undeclared;
 
-use crate::error::remark;
+use crate::error::{SetupError, remark};
 use crate::item::{Fields, Item, Items, Kind, LIFECYCLE, add_rights, without_defaults};
 use crate::model::Setup;
 use crate::read::{Snapshot, principal_key, principal_of};
+use ringfort_access::people::{People, SignInError};
 use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
 use ringfort_admin_api::setup::{
     FieldChange, Remark, SetupAction, SetupChange, SetupReport, SetupRisk,
@@ -326,6 +327,39 @@ impl Plan {
             notes: self.notes.clone(),
             ..SetupReport::default()
         }
+    }
+
+    /// The accounts in which it creates a key or an identity, or widens the access of one.
+    #[must_use]
+    pub fn granting_accounts(&self) -> BTreeSet<&str> {
+        let kinds = [Kind::Policy, Kind::Group, Kind::User, Kind::Key, Kind::Role];
+        let changes = self
+            .changes
+            .iter()
+            .filter(|it| kinds.contains(&it.item.kind));
+        let grants = changes.filter(|it| it.action == SetupAction::Create || !it.risks.is_empty());
+        grants.map(|it| it.item.account.as_str()).collect()
+    }
+
+    /// Adds a mistake for each new link that [`People::check_link`] refuses. Old links need no directory.
+    ///
+    /// # Errors
+    /// If the directory or the catalog could not be asked.
+    pub async fn check_links(&mut self, people: &People) -> Result<(), SetupError> {
+        for change in &self.changes {
+            let old = BTreeSet::from_iter(references::names(&change.before, "links"));
+            let new = &BTreeSet::from_iter(references::names(&change.goal, "links")) - &old;
+            for link in new {
+                let why = match people.check_link(&change.item.account, link).await {
+                    Ok(()) => continue,
+                    Err(SignInError::Denied(why)) => remark(&["links", link], why),
+                    Err(SignInError::Identity(error)) => return Err(error.into()),
+                    Err(why) => return Err(SetupError::refused(format!("{link}: {why}"))),
+                };
+                self.mistakes.push(change.item.locate(why));
+            }
+        }
+        Ok(())
     }
 
     /// Drops the changes of the items whose fields these remarks are about. A key is still disabled or restricted, and a bucket

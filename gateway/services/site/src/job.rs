@@ -40,10 +40,11 @@ const LINKS_MAX: usize = 32;
 
 /// What to do under the lease. Each includes those before it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Task {
+pub(crate) enum Task<'a> {
     Compare,
     Link,
-    Overwrite,
+    /// With the items whose rights may return.
+    Overwrite(&'a [String]),
 }
 
 struct SiteJob {
@@ -179,7 +180,7 @@ impl Sites {
     }
 
     /// Like [`Self::work`], but waits for a holder that has died, or that ends soon.
-    pub(crate) async fn work_in_turn(&self, task: Task) -> Result<(), SiteError> {
+    pub(crate) async fn work_in_turn(&self, task: Task<'_>) -> Result<(), SiteError> {
         let end = Instant::now() + LEASE.length * 3;
         loop {
             match self.work(task).await {
@@ -191,7 +192,7 @@ impl Sites {
 
     /// Takes the lease, makes one comparison, and records how it went. Fails with `Busy` while somebody else does that.
     #[boxed]
-    pub(crate) async fn work(&self, task: Task) -> Result<(), SiteError> {
+    pub(crate) async fn work(&self, task: Task<'_>) -> Result<(), SiteError> {
         let holder = self.shared.holder.try_lock().map_err(|_| SiteError::Busy)?;
         let mut pair = self.pair().await?;
         let fingerprint = pair.pairing.fingerprint;
@@ -204,9 +205,9 @@ impl Sites {
         pair.pairing = self.change(fingerprint, claim).await?;
         self.shared.gate.has_sent.store(false, Ordering::SeqCst);
         let work = async {
-            self.compare(&pair, task == Task::Overwrite).await?;
+            self.compare(&pair, task).await?;
             match task {
-                Task::Link | Task::Overwrite => self.link_some(&pair).await,
+                Task::Link | Task::Overwrite(_) => self.link_some(&pair).await,
                 Task::Compare => Ok(()),
             }
         };

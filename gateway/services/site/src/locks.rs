@@ -3,26 +3,46 @@
 use crate::inventory::{Inventory, SETTINGS};
 use crate::record::Pair;
 use crate::{SiteError, Sites};
+use ringfort_catalog::SnapshotSchedule;
 use ringfort_s3::names::BucketName;
 use ringfort_wire::task::boxed;
 
+/// Leaves three days in which to notice a purge.
+const DEFAULT_SCHEDULE: SnapshotSchedule = SnapshotSchedule {
+    every_seconds: 3_600,
+    keep: 72,
+};
+
 impl Sites {
+    /// Makes sure that snapshots protect this site from the other's erasures. If it has no schedule, it gets the default one or
+    /// refuses. A follower must refuse once it is paired, because its operator may have ended the schedule to keep good snapshots.
+    pub(crate) async fn require_schedule(&self, may_set: bool) -> Result<(), SiteError> {
+        let why = "erasures follow only to a site that takes snapshots: first run `ringfort site schedule --every 1h --keep 72` at both sites";
+        match self.catalog.site_schedule().await? {
+            Some(_) => Ok(()),
+            None if may_set => Ok(self
+                .catalog
+                .set_site_schedule(Some(DEFAULT_SCHEDULE))
+                .await?),
+            None => Err(SiteError::invalid(why)),
+        }
+    }
+
     /// Lets the paired site shorten or bypass governance retentions here. No message between the sites can give this consent.
     ///
     /// # Errors
-    /// `Invalid` unless the site has a schedule, and has invited another or is paired with `--version-deletes`.
+    /// `Invalid` unless the site has invited another, or is paired with `--version-deletes` and has a schedule.
     #[boxed]
     pub async fn consent_to_mirror(&self) -> Result<(), SiteError> {
         let Pair { secret, pairing } = self.pair().await?;
-        let why = if pairing.peer.is_some() && !pairing.options.version_deletes {
-            "an exact mirror also erases versions: first repeat `ringfort site create` at the leader, and add `--version-deletes`"
-        } else if self.catalog.site_schedule().await?.is_none() {
-            "an exact mirror needs snapshots: run `ringfort site schedule --every 1h --keep 72` at both sites, then repeat this command"
-        } else {
-            let pair = Some(secret.fingerprint());
-            return Ok(self.catalog.set_site_mirror(pair).await?);
-        };
-        Err(SiteError::invalid(why))
+        if pairing.peer.is_some() && !pairing.options.version_deletes {
+            return Err(SiteError::invalid(
+                "an exact mirror also erases versions: first repeat `ringfort site create` at the leader, and add `--version-deletes`",
+            ));
+        }
+        self.require_schedule(pairing.peer.is_none()).await?;
+        let pair = Some(secret.fingerprint());
+        Ok(self.catalog.set_site_mirror(pair).await?)
     }
 
     /// Recognises the leader's defaults in copies that lack the mark for them, such as those that had them before the pairing.

@@ -1,7 +1,7 @@
 //! Says which differences in identities and settings stop a switch, and what ends each of them. Pure.
 
 use crate::inventory::{BUCKET, bucket_of};
-use crate::plan::{DELETED, DISABLED, LOCK_STAYS, kind_of};
+use crate::plan::{DELETED, DISABLED, LOCK_STAYS, holds_rights, kind_of};
 use crate::protocol::Outcome;
 use ringfort_admin_api::figures::quoted;
 use ringfort_admin_api::site::SiteDifferenceKind::{Changed, Closed, Conflict, Own, Refused};
@@ -10,8 +10,7 @@ use ringfort_admin_api::step::Step;
 use ringfort_admin_api::step::StepSite::{Follower, Leader};
 
 const REVOCATIONS_SHOWN: usize = 20;
-const OVERWRITE: &str = "Run `ringfort site sync --overwrite`. That undoes all changes that were made at the follower, so first repeat here any that should stay, such as a stricter policy.";
-const ROTATE: &str = " If a key got a new secret there, first rotate it here too. Otherwise its old secret works there again.";
+const OVERWRITE: &str = "That undoes the follower's changes to settings, and to the items that it names. First repeat here any that should stay, such as a stricter policy.";
 
 /// The differences in a follower's last answer, in the order in which their remedies work.
 pub(crate) fn all_differences(outcome: Outcome) -> Vec<SiteDifference> {
@@ -60,17 +59,20 @@ pub(crate) fn explain(difference: &SiteDifference, all: &[SiteDifference]) -> (S
             return (why, vec![step]);
         }
         Changed => {
-            // Overwriting covers all accounts, so it has to wait until the leader has every revocation.
+            // The step that overwrites names every changed right, so it has to wait until the leader has every revocation.
             let mut steps = Vec::from_iter(
                 all.iter()
                     .filter_map(repeat_revocation)
                     .take(REVOCATIONS_SHOWN),
             );
             if steps.is_empty() {
-                let is_key = |it| Revocation::of(it) == Some(Revocation::Rotated);
-                let mut step = Leader.run(OVERWRITE).giving_up_data();
-                step.text.extend(all.iter().any(is_key).then_some(ROTATE));
-                steps.push(step);
+                let rights = all
+                    .iter()
+                    .filter(|it| it.kind == Changed && holds_rights(&it.name));
+                let flags = rights.map(|it| format!(" --revive={}", quoted(&it.name)));
+                let flags = String::from_iter(flags.take(REVOCATIONS_SHOWN));
+                let text = format!("Run `ringfort site sync --overwrite{flags}`. {OVERWRITE}");
+                steps.push(Leader.run(text).giving_up_data());
             } else if let Some(last) = steps.last_mut() {
                 last.text += " The next try then prints the step for any other changes.";
             }
@@ -99,40 +101,18 @@ fn make_room(item: &str) -> Vec<Step> {
     vec![moved, delete.only_if("that is refused")]
 }
 
-/// A change at the follower that `site sync --overwrite` must not undo unnoticed.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Revocation {
-    /// A key, a user or a role was deleted.
-    Deleted,
-    /// One was disabled.
-    Disabled,
-    /// A key was edited, so it may have a new secret.
-    Rotated,
-}
-
-impl Revocation {
-    /// What a difference may have revoked.
-    #[must_use]
-    pub fn of(difference: &SiteDifference) -> Option<Self> {
-        let SiteDifference { kind, name, detail } = difference;
-        let can_be_revoked = matches!(kind_of(name), "key" | "user" | "role");
-        match detail.as_str() {
-            _ if *kind != Changed || !can_be_revoked => None,
-            DELETED => Some(Self::Deleted),
-            DISABLED => Some(Self::Disabled),
-            _ => (kind_of(name) == "key").then_some(Self::Rotated),
-        }
-    }
-}
-
-/// The step that repeats a revocation at the leader. No command can repeat a rotation exactly, so that gets only a warning.
+/// The step that repeats the revocation of a key, a user or a role at the leader. No command can repeat a rotation exactly.
 fn repeat_revocation(difference: &SiteDifference) -> Option<Step> {
-    let name = &difference.name;
-    Some(match Revocation::of(difference)? {
-        Revocation::Deleted => Leader.run(command("delete", name)?),
-        Revocation::Disabled => Leader.run(command("disable", name)?),
-        Revocation::Rotated => return None,
-    })
+    let SiteDifference { kind, name, detail } = difference;
+    match (kind, kind_of(name), detail.as_str()) {
+        (Changed, "key" | "user" | "role", DELETED) => Some(Leader.run(command("delete", name)?)),
+        (Changed, "key" | "user", DISABLED) => Some(Leader.run(command("disable", name)?)),
+        (Changed, "key", _) => Some(Leader.manual(format!(
+            "If {name} got a new secret at the follower, rotate it here too. Otherwise run `ringfort site sync --overwrite --revive={}`.",
+            quoted(name)
+        ))),
+        _ => None,
+    }
 }
 
 fn command(verb: &str, item: &str) -> Option<String> {
@@ -171,7 +151,9 @@ mod tests {
             (
                 "identity/a/user/b",
                 "edited",
-                Some("ringfort site sync --overwrite"),
+                Some(
+                    "ringfort site sync --overwrite --revive=bucket/data --revive=identity/a/user/b",
+                ),
             ),
         ] {
             let all = [policy.clone(), difference(Changed, name, detail.to_owned())];
@@ -182,11 +164,12 @@ mod tests {
     }
 
     #[test]
-    fn an_overwrite_warns_of_secrets_only_if_a_key_has_changed() {
+    fn only_a_changed_key_needs_a_manual_rotation() {
         for (name, expected) in [("key/AK", true), ("identity/a/user/b", false)] {
             let all = [difference(Changed, name, "edited".to_owned())];
             let (_, steps) = explain(&all[0], &all);
             assert_eq!(steps[0].text.contains("rotate"), expected, "{name}");
+            assert_eq!(steps[0].command.is_none(), expected, "{name}");
         }
     }
 

@@ -6,6 +6,7 @@ use crate::protocol::{Purpose, remote_of};
 use crate::record::{Pair, Pairing};
 use crate::{SiteError, Sites, run_all};
 use futures_util::FutureExt as _;
+use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
 use ringfort_admin_api::site::{
     AddSite, InviteSite, SiteInfo, SiteInvitation, SiteOptions, SiteRole, SiteStatus,
 };
@@ -33,8 +34,32 @@ impl Sites {
     /// If the pairing could not be read.
     #[boxed]
     pub async fn is_following(&self) -> Result<bool, CatalogError> {
-        let pairing = self.pairing().await?;
-        Ok(pairing.is_some_and(|it| !it.is_leading && it.peer.is_some()))
+        Ok(self.admit_change("", true).await?.is_some())
+    }
+
+    /// Decides about a change to an account's keys or identities. A follower makes only revocations, and gets the warning for
+    /// them here. Each site has its own operators, so their account can always change.
+    ///
+    /// # Errors
+    /// `Invalid`, which names the leader; or if the pairing could not be read.
+    #[boxed]
+    pub async fn admit_change(
+        &self,
+        account: &str,
+        is_revocation: bool,
+    ) -> Result<Option<String>, CatalogError> {
+        let follows = |it: &Pairing| !it.is_leading && it.peer.is_some();
+        let pairing = self.pairing().await?.filter(follows);
+        match pairing.map(|it| it.options.peer_url) {
+            Some(_) if account == OPERATORS_ACCOUNT => Ok(None),
+            Some(url) if is_revocation => Ok(Some(format!(
+                "the change was made, but it is local to this follower: repeat it at the leader, {url}"
+            ))),
+            Some(url) => Err(CatalogError::Invalid(format!(
+                "this site follows another: change keys and identities at the leader, {url}. If that is down, an operator can revoke them here"
+            ))),
+            None => Ok(None),
+        }
     }
 
     /// This site's part in a pair.
@@ -142,12 +167,17 @@ impl Sites {
     #[boxed]
     pub async fn add(&self, request: &AddSite) -> Result<(), SiteError> {
         let mut pair = self.pair_for(request.invitation.as_deref()).await?;
+        let begins_erasing =
+            request.options.version_deletes && !pair.pairing.options.version_deletes;
+        let needs_schedules = request.requires_schedule && begins_erasing;
         pair.pairing.options = request.options.clone();
         pair.pairing.standing().check_leads()?;
         self.check_options(&pair)?;
         let (peer, own) = (self.peer(&pair)?, pair.pairing.standing());
-        if request.requires_schedule {
+        if needs_schedules {
             peer.call(own.clone(), Purpose::GreetIfScheduled).await?;
+            // After a switch, this site follows.
+            self.require_schedule(true).await?;
         }
         // Only the answer to a plain greeting shows whether that site is too old.
         let (other, _) = peer.call(own, Purpose::Greet).await?;
@@ -271,11 +301,17 @@ impl Sites {
     /// # Errors
     /// `Invalid` unless this site leads; or why the comparison has failed.
     #[boxed]
-    pub async fn sync(&self, overwrites: bool) -> Result<(), SiteError> {
-        match overwrites {
-            true => self.work_in_turn(Task::Overwrite).await,
-            false => self.work_in_turn(Task::Link).await,
-        }
+    pub async fn sync(&self) -> Result<(), SiteError> {
+        self.work_in_turn(Task::Link).await
+    }
+
+    /// Like [`Self::sync`], but undoes the follower's changes to settings, and to the rights that `revived` names.
+    ///
+    /// # Errors
+    /// As [`Self::sync`].
+    #[boxed]
+    pub async fn overwrite(&self, revived: &[String]) -> Result<(), SiteError> {
+        self.work_in_turn(Task::Overwrite(revived)).await
     }
 
     /// Ends the pairing at this site, with its links and its buckets' roles. It also clears what a backup has brought back.

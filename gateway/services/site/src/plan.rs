@@ -1,8 +1,8 @@
 //! Decides what a follower does about each item. Pure.
 //!
 //! It compares three states: the leader's, the follower's, and the one that they last agreed on. Nobody can tell a revocation from a
-//! grant by looking at a policy, so a change at the follower stays until the leader changes the same item. A key or a
-//! user that was disabled or deleted there stays so even then.
+//! grant by looking at a policy, so a change at the follower stays until the leader changes the same item. A key, a
+//! user or a role that was disabled or deleted there stays so even then.
 
 use crate::inventory::{BUCKET, Entry, SETTINGS, State};
 use ringfort_admin_api::site::SiteDifferenceKind;
@@ -62,7 +62,7 @@ fn judge_offered(name: &str, leader: Entry, facts: Facts) -> Verdict {
     let is_other_bucket = follower.and_then(|it| it.origin) != leader.origin;
     let needs_role = name.starts_with(BUCKET) && (state == Some(State::Loose) || agreed.is_none());
     let is_disabled_alone = state == Some(State::Inactive) && leader.state != State::Inactive;
-    let is_revoked = matches!(kind_of(name), "key" | "user")
+    let is_revoked = matches!(kind_of(name), "key" | "user" | "role")
         && agreed.is_some()
         && follower.is_none_or(|it| is_disabled_alone && Some(it.digest) != agreed);
     if leader.state == State::Unreadable {
@@ -98,6 +98,13 @@ pub(crate) fn change_of(facts: Facts) -> &'static str {
         own if is_off(own) && !is_off(facts.leader) => DISABLED,
         Some(_) => "edited",
     }
+}
+
+/// Whether a change to an item can be a revocation.
+pub(crate) fn holds_rights(name: &str) -> bool {
+    ["key/", "identity/", BUCKET]
+        .iter()
+        .any(|it| name.starts_with(it))
 }
 
 pub(crate) fn kind_of(name: &str) -> &str {
@@ -162,6 +169,12 @@ mod tests {
             (USER, [2, 0, 1], State::Plain, Differs(Changed)),
             (USER, [3, 2, 1], State::Inactive, Differs(Changed)),
             (USER, [2, 1, 1], State::Inactive, Copy),
+            (
+                "identity/a/role/b",
+                [2, 0, 1],
+                State::Plain,
+                Differs(Changed),
+            ),
             ("key/a", [2, 0, 1], State::Plain, Differs(Changed)),
             ("key/a", [3, 2, 1], State::Inactive, Differs(Changed)),
             ("key/a", [2, 1, 1], State::Inactive, Copy),

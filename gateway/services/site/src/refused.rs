@@ -1,5 +1,7 @@
 //! Settings that need a KMS key, a target or a tier which this site lacks.
 //!
+//! Encryption is copied even so, because uploads must fail rather than be stored without it.
+//!
 //! A refused setting is saved with its bucket, and counts as the bucket's own until a client changes that setting. So it goes back
 //! to the other site after a promotion. Every comparison tries it again, at either site.
 
@@ -93,33 +95,24 @@ impl Sites {
     }
 
     /// Tries the saved settings of the offered buckets again, and returns those that are still refused.
-    pub(crate) async fn retry_settings(
-        &self,
-        own: &Inventory,
-        offered: &Inventory,
-        offer: Option<&Offer>,
-    ) -> Refusals {
+    pub(crate) async fn retry_settings(&self, own: &Inventory, offered: &Inventory) -> Refusals {
         let mut retries = Vec::new();
         for (item, it) in own {
             if it.state == State::Loose && item.starts_with(SETTINGS) && offered.contains_key(item)
             {
-                retries.push(self.retry_item(item, offer).boxed());
+                retries.push(self.retry_item(item).boxed());
             }
         }
         let outcomes = run_all(retries).await.into_iter();
         outcomes.filter_map(Result::transpose).collect()
     }
 
-    async fn retry_item(
-        &self,
-        item: &str,
-        offer: Option<&Offer>,
-    ) -> Result<Option<SiteDifference>, SiteError> {
+    async fn retry_item(&self, item: &str) -> Result<Option<SiteDifference>, SiteError> {
         let name = bucket_name(item)?;
         let (wanted, Some(lacking)) = self.wanted_settings(&name).await? else {
             return Ok(None);
         };
-        let mut refusals = self.match_settings(&name, &wanted, &lacking, offer).await?;
+        let mut refusals = self.match_settings(&name, &wanted, &lacking).await?;
         // A client may have changed one meanwhile.
         let lacking = self.wanted_settings(&name).await?.1.unwrap_or_default();
         refusals.retain(|(setting, _)| lacking.contains(setting));
@@ -135,27 +128,26 @@ impl Sites {
     /// What a follower still cannot do as the leader does. A class with its own place in the layout stands in for a tier.
     #[boxed]
     pub(crate) async fn refusals(&self, offer: &Offer, own: &Inventory) -> Refusals {
-        let mut refusals = self
-            .retry_settings(own, &offer.inventory, Some(offer))
-            .await?;
+        let mut refusals = self.retry_settings(own, &offer.inventory).await?;
         let (tiers, layout) = (self.tiers().await?, self.catalog.coordinator().layout());
         let layout = layout.ok_or(SiteError::Busy)?;
         let mut lacking = Vec::from_iter(offer.items.keys().filter_map(|it| it.strip_prefix(TIER)));
         lacking.retain(|it| !tiers.contains(*it));
         lacking.retain(|it| layout.home_for(ClassName::parse(it)) == layout.home_for(None));
-        // A setting may have been copied before the leader created its key. Revocations must not wait for a damaged registry.
+        // A key that the leader lacks too is no difference. Revocations must not wait for a damaged registry.
         let own_keys = self.catalog.kms().key_names().await;
-        let mut keys = offer.kms_keys().unwrap_or_default();
-        keys.retain(|name| own_keys.iter().flatten().all(|it| it.as_str() != *name));
-        if lacking.is_empty() && keys.is_empty() {
+        let mut keys = offer.kms_keys();
+        let has = |name: &str| own_keys.iter().flatten().any(|it| it.as_str() == name);
+        keys.iter_mut().for_each(|it| it.retain(|name| !has(name)));
+        let lacks = |name: &str| keys.as_ref().map_or(!has(name), |it| it.contains(&name));
+        if lacking.is_empty() && keys.as_ref().is_some_and(Vec::is_empty) {
             return Ok(refusals);
         }
         for bucket in self.catalog.list_buckets().await? {
             let item = format!("{SETTINGS}{}", bucket.name.as_str());
             let setting = bucket.settings.encryption.as_deref();
             if let Some(id) = setting.and_then(|it| it.default.as_ref()?.key_id.as_deref())
-                && KeyName::from_key_id(id)
-                    .is_ok_and(|it| !it.is_master() && keys.contains(&it.as_str()))
+                && KeyName::from_key_id(id).is_ok_and(|it| !it.is_master() && lacks(it.as_str()))
                 && offer.inventory.contains_key(&item)
             {
                 let why = match &own_keys {

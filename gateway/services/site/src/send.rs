@@ -3,9 +3,10 @@
 use crate::inventory::{
     BUCKET, Found, Inventory, Item, LinkState, Scan, State, bucket_of, is_check,
 };
+use crate::job::Task;
 use crate::kept::kept_copies;
 use crate::obstacles::all_differences;
-use crate::protocol::{Offer, Outcome, Peer, Purpose};
+use crate::protocol::{OVERWRITE, Offer, Outcome, Peer, Purpose};
 use crate::record::{Pair, Pairing, Report, Sent, Standing};
 use crate::refused::{KMS_KEYS, TIER};
 use crate::work::CHANGES_MAX;
@@ -27,7 +28,7 @@ const STALE_TICKETS_MAX: usize = 3;
 impl Sites {
     /// Makes the follower enforce every change that was acknowledged before the call. `pair` has this round's number.
     #[boxed]
-    pub(crate) async fn compare(&self, pair: &Pair, overwrites: bool) -> Result<(), SiteError> {
+    pub(crate) async fn compare(&self, pair: &Pair, task: Task<'_>) -> Result<(), SiteError> {
         let (peer, fingerprint) = (self.peer(pair)?, pair.pairing.fingerprint);
         let rights_digest = self.catalog.rights_digest().await?;
         let greeted = self.greet(pair, &peer).await;
@@ -35,7 +36,7 @@ impl Sites {
         // A promoted site cannot wait for the lost one.
         if greeted.is_err() && listed.iter().any(|it| it.kind.is_problem()) {
             let own = self.scan(pair).await?.inventory;
-            self.retry_settings(&own, &own, None).await?;
+            self.retry_settings(&own, &own).await?;
         }
         let (_, mut follower) = greeted?;
         let (mut wanted, mut refused, mut stale_tickets) = (Vec::new(), Vec::new(), 0);
@@ -49,13 +50,18 @@ impl Sites {
             let mut offer = Offer {
                 ticket: follower.revision,
                 options: pair.pairing.options.clone(),
-                overwrites,
                 refused: refused.clone(),
                 ..self
                     .fill_offer(pair, &scan, std::mem::take(&mut wanted), checks)
                     .await?
             };
-            let lacking = self.retry_settings(&scan.inventory, &offer.inventory, None);
+            if let Task::Overwrite(revived) = task {
+                for name in revived.iter().map(String::as_str).chain([""]) {
+                    let empty = Item::Settings(String::new());
+                    offer.items.insert(format!("{OVERWRITE}{name}"), empty);
+                }
+            }
+            let lacking = self.retry_settings(&scan.inventory, &offer.inventory);
             for mut refusal in lacking.await? {
                 refusal.name.insert_str(0, LEADER);
                 offer.refused.push(refusal);
@@ -187,7 +193,7 @@ impl Sites {
         for class in self.tiers().await? {
             items.insert(format!("{TIER}{class}"), Item::Settings(String::new()));
         }
-        // Revocations must not wait for a damaged registry. Without the list, the follower refuses every key that it lacks.
+        // Revocations must not wait for a damaged registry. Without the list, the follower reports every key that it lacks.
         if let Ok(names) = self.catalog.kms().key_names().await {
             let names = Vec::from_iter(names.iter().map(ToString::to_string));
             items.insert(KMS_KEYS.to_owned(), Item::Settings(names.join("\n")));

@@ -1,7 +1,6 @@
 //! A bucket's settings other than its access, which travel as `ringfort export` writes them and arrive as `ringfort apply` sets them.
 
 use crate::plan::LOCK_STAYS;
-use crate::protocol::Offer;
 use crate::{SiteError, Sites};
 use ringfort_catalog::Bucket;
 use ringfort_s3::names::BucketName;
@@ -59,7 +58,6 @@ impl Sites {
         &self,
         bucket: &BucketName,
         settings: &str,
-        offer: &Offer,
     ) -> Result<Option<String>, SiteError> {
         let Ok(sent) = serde_json::from_str::<SentSettings>(settings) else {
             return Ok(Some(
@@ -68,14 +66,12 @@ impl Sites {
         };
         let mut followed = BucketSetting::ALL.to_vec();
         followed.retain(|it| !LEFT_OUT.contains(it));
-        let refusals = self
-            .match_settings(bucket, &sent.setup, &followed, Some(offer))
-            .await?;
+        let refusals = self.match_settings(bucket, &sent.setup, &followed).await?;
         let mut ended = ENDED_IF_REFUSED.to_vec();
         ended.retain(|it| refusals.iter().any(|(setting, _)| setting == it));
         if !ended.is_empty()
             && let Some((_, why)) = self
-                .match_settings(bucket, &BucketSetup::default(), &ended, None)
+                .match_settings(bucket, &BucketSetup::default(), &ended)
                 .await?
                 .pop()
         {
@@ -97,16 +93,13 @@ impl Sites {
         bucket: &BucketName,
         wanted: &BucketSetup,
         settings: &[BucketSetting],
-        offer: Option<&Offer>,
     ) -> Result<Vec<(BucketSetting, String)>, SiteError> {
-        let leaders_keys = offer.and_then(Offer::kms_keys);
         let matched = match_bucket(
             &self.catalog,
             &self.replicator,
             bucket.as_str(),
             wanted,
             settings,
-            leaders_keys.as_deref(),
         );
         let refusals = matched
             .await

@@ -86,7 +86,7 @@ impl<'a> Work<'a> {
         ledger: &BTreeMap<u64, u64>,
     ) -> Self {
         let mut notes = BTreeSet::from_iter(pair.pairing.report.differences.clone());
-        notes.retain(|it| it.name.starts_with(REPLACED) && !offer.overwrites);
+        notes.retain(|it| it.name.starts_with(REPLACED) && !offer.undoes(REPLACED));
         let mut work = Self {
             pair,
             offer,
@@ -111,7 +111,7 @@ impl<'a> Work<'a> {
                 agreed: ledger.get(&work.key(name)).copied(),
                 is_pending: pair.pairing.pending.contains(name),
                 // A check of the follower's own says nothing about the leader's people, so it never stays.
-                overwrites: offer.overwrites || is_check(name),
+                overwrites: offer.undoes(name) || is_check(name),
                 removes_own: pair.pairing.existing == Some(ExistingItems::Remove) || is_check(name),
             };
             if refused.contains(name.as_str()) {

@@ -1,7 +1,6 @@
 //! Prepares and commits a follower's changes.
 
 use crate::inventory::{Item, bucket_of, is_check, is_linked};
-use crate::protocol::Offer;
 use crate::record::Pair;
 use crate::work::{Change, Written};
 use crate::{SiteError, Sites};
@@ -134,7 +133,6 @@ impl Sites {
     pub(crate) async fn commit(
         &self,
         pair: &Pair,
-        offer: &Offer,
         name: &str,
         step: Step<'_>,
     ) -> Result<Written, SiteError> {
@@ -179,9 +177,7 @@ impl Sites {
             Step::Settings(settings, digest) => {
                 // Settings take several writes, which no fence stops. So they check their turn as late as they can.
                 self.in_turn(&pair.pairing, |_| {}).await?;
-                let refusals = self
-                    .apply_settings(&bucket_name(name)?, settings, offer)
-                    .await?;
+                let refusals = self.apply_settings(&bucket_name(name)?, settings).await?;
                 let now = self
                     .read_item(&pair.secret, name)
                     .await?

@@ -134,7 +134,7 @@ impl Site {
     /// Returns the differences.
     async fn sync(&self) -> Vec<(SiteDifferenceKind, String)> {
         let gateway = self.gateway();
-        gateway.sites().sync(false).await.unwrap();
+        gateway.sites().sync().await.unwrap();
         let site = gateway.sites().status().await.unwrap().site.unwrap();
         Vec::from_iter(site.differences.into_iter().map(|it| (it.kind, it.name)))
     }

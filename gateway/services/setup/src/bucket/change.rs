@@ -34,7 +34,6 @@ pub async fn match_bucket(
     name: &str,
     wanted: &BucketSetup,
     settings: &[BucketSetting],
-    leaders_keys: Option<&[&str]>,
 ) -> Result<Vec<(BucketSetting, SetupError)>, SetupError> {
     let bucket = catalog.require_bucket(name).await?;
     let current = BucketSetup::of(&bucket, &catalog.bucket_tags(&bucket).await?);
@@ -46,14 +45,10 @@ pub async fn match_bucket(
         && let Some(setting) = &copied.table.encryption
     {
         catalog.note_leader_encryption(&bucket, setting).await?;
-        // A KMS key that the leader lacks makes uploads fail there too, so a copy of the mistake is no difference.
-        if let Some((id, known)) = copied.kms_key().zip(leaders_keys)
-            && !KeyName::from_key_id(id).is_ok_and(|it| known.contains(&it.as_str()))
-        {
-            let (tag, encoded) = (ExtensionTag::BUCKET_ENCRYPTION, encode(&**setting));
-            catalog.set_setting(&bucket, tag, Some(encoded)).await?;
-            differing.retain(|it| *it != BucketSetting::Encryption);
-        }
+        // Even if this site lacks the KMS key: after a promotion, uploads must fail rather than be stored as plaintext.
+        let (tag, encoded) = (ExtensionTag::BUCKET_ENCRYPTION, encode(&**setting));
+        catalog.set_setting(&bucket, tag, Some(encoded)).await?;
+        differing.retain(|it| *it != BucketSetting::Encryption);
     }
     if differing.contains(&BucketSetting::ObjectLock)
         && let Some(lock) = copied.lock

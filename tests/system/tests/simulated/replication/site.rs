@@ -55,7 +55,7 @@ async fn eventually(what: &str, is_reached: impl AsyncFn() -> bool) {
 
 impl Site {
     async fn sync(&self) {
-        self.gateway().sites().sync(false).await.unwrap();
+        self.gateway().sites().sync().await.unwrap();
     }
 
     async fn pairing(&self) -> SiteInfo {
@@ -246,7 +246,7 @@ fn the_old_sites_return_undoes_no_revocation() {
         here.send("PUT /bucket?policy", PUBLIC).await;
 
         here.wire.mend();
-        assert!(here.gateway().sites().sync(true).await.is_err());
+        assert!(here.gateway().sites().overwrite(&[]).await.is_err());
         assert_eq!(here.pairing().await.role, SiteRole::Following);
         assert!(!there.accepts_key(&revoked_there).await && !there.accepts_key(&unsent).await);
         assert_eq!(
@@ -437,7 +437,7 @@ fn each_site_has_its_own_snapshots_and_schedule() {
 }
 
 #[test]
-fn a_full_mirror_can_require_the_followers_schedule() {
+fn erasures_begin_to_follow_only_with_schedules() {
     on_sites(false, async |here, there| {
         let existing = Some(site::ExistingItems::Keep);
         let invite = InviteSite { existing };
@@ -452,27 +452,27 @@ fn a_full_mirror_can_require_the_followers_schedule() {
             },
             requires_schedule: true,
         };
-        let unpaired = [None, Some(SiteRole::Invited)];
-        let paired = [Some(SiteRole::Leading), Some(SiteRole::Following)];
-        for (scheduled, roles) in [(&here, unpaired), (&there, paired)] {
-            let schedule = Some(ringfort_catalog::SnapshotSchedule {
-                every_seconds: 3_600,
-                keep: 3,
-            });
-            scheduled
-                .gateway()
-                .catalog()
-                .set_site_schedule(schedule)
-                .await
-                .unwrap();
-            let added = here.gateway().sites().add(&request).await;
-            let is_refused = added.is_err_and(|it| it.to_string().contains("site schedule"));
-            assert_eq!(is_refused, roles == unpaired);
-            for (site, role) in [&here, &there].into_iter().zip(roles) {
-                let status = site.gateway().sites().status().await.unwrap();
-                assert_eq!(status.site.map(|it| it.role), role);
-            }
-        }
+        let (leader, follower) = (here.gateway(), there.gateway());
+        let own = ringfort_catalog::SnapshotSchedule {
+            every_seconds: 60,
+            keep: 3,
+        };
+        leader.catalog().set_site_schedule(Some(own)).await.unwrap();
+        leader.sites().add(&request).await.unwrap();
+        assert_eq!(leader.catalog().site_schedule().await, Ok(Some(own)));
+        let given = follower.catalog().site_schedule().await.unwrap().unwrap();
+        assert_eq!((given.every_seconds, given.keep), (3_600, 72));
+
+        // A pair whose operator has ended the schedule stays as it is.
+        follower.catalog().set_site_schedule(None).await.unwrap();
+        leader.sites().add(&request).await.unwrap();
+        let mut keeping = request.clone();
+        keeping.options.version_deletes = false;
+        leader.sites().add(&keeping).await.unwrap();
+        let refused = leader.sites().add(&request).await.unwrap_err();
+        assert!(refused.to_string().contains("site schedule"));
+        assert!(!here.pairing().await.options.version_deletes);
+        assert_eq!(follower.catalog().site_schedule().await, Ok(None));
     });
 }
 
@@ -508,7 +508,7 @@ fn a_follower_reports_a_comparison_that_fails_there() {
         const LEDGER: &str = "replication/site/ledger";
         lose_row(&there.cluster, BucketId::SYSTEM, LEDGER).await;
         for _ in 0..2 {
-            here.gateway().sites().sync(false).await.unwrap_err();
+            here.gateway().sites().sync().await.unwrap_err();
         }
         assert_eq!(there.problems().await.len(), 1);
         assert!(!ringfort_doctor::site::is_confirmed(&there.pairing().await));

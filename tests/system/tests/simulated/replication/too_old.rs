@@ -167,7 +167,7 @@ fn a_leader_waits_for_the_upgrade_of_its_follower() {
         let key = key.await.unwrap().id;
         here.send("PUT /bucket/key", "x").await;
         expect_pause(&here).await;
-        let refused = leader.sites().sync(false).await;
+        let refused = leader.sites().sync().await;
         assert!(refused.unwrap_err().to_string().contains(OLD_DESTINATION));
         assert!(follower.catalog().access_key(&key).await.unwrap().is_none());
         assert_eq!(there.read("key").await, "NoSuchKey");
@@ -186,7 +186,7 @@ fn a_follower_refuses_a_leader_that_answers_as_too_old() {
         make_old(&there, &here, LEVEL_5).await;
         pass_seconds(10).await;
         here.send("PUT /bucket/key", "x").await;
-        let refused = here.gateway().sites().sync(false).await;
+        let refused = here.gateway().sites().sync().await;
         assert!(refused.unwrap_err().to_string().contains(OLD_SENDER));
         pass_seconds(60).await;
         assert_eq!(there.read("key").await, "NoSuchKey");

@@ -21,6 +21,7 @@ use ringfort_admin_api::site::{
     AddSite, DeleteSite, ExistingItems, InviteSite, PostSiteInvitation, PostSiteSync, PutSite,
     SITE_REMOTE, SiteInfo, SiteOptions, SyncSite,
 };
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -38,6 +39,8 @@ pub(super) struct End {
     pub(super) admins: Admins,
     /// `None`: it is the run's own cluster.
     pub(super) site: Option<Arc<Site>>,
+    /// Whether an ailment has taken its room.
+    pub(super) is_filled: Cell<bool>,
 }
 
 impl End {
@@ -99,11 +102,25 @@ impl End {
         }
     }
 
-    /// `ringfort site sync`.
+    /// `ringfort site sync`. An overwrite names every item that differs, as an operator does who gives all of them up.
     pub(super) async fn sync_site(&self, overwrite: bool) -> Result<SiteInfo, String> {
+        let site = self.sync_reviving(false, Vec::new()).await?;
+        if !overwrite {
+            return Ok(site);
+        }
+        let names = site.differences.into_iter().map(|it| it.name);
+        self.sync_reviving(true, names.collect()).await
+    }
+
+    async fn sync_reviving(
+        &self,
+        overwrite: bool,
+        revive: Vec<String>,
+    ) -> Result<SiteInfo, String> {
         repeat(async || {
             let body = SyncSite {
                 overwrite,
+                revive: revive.clone(),
                 move_aside: None,
             };
             match self.admins.call(PostSiteSync { body }).await?.site {
@@ -142,6 +159,7 @@ impl Pair {
             clients,
             admins,
             site: (side == 1).then(|| Arc::clone(&self.second)),
+            is_filled: Cell::new(false),
         })
     }
 

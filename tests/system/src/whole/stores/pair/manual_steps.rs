@@ -121,6 +121,9 @@ pub(super) async fn carry_out(
         delete_bucket(follower, bucket).await?;
     } else if step.contains("`ringfort site sync` reports") {
         type_in(cluster, leader, "ringfort site sync").await?;
+    } else if let Some(command) = between(step, "Otherwise run `", "`") {
+        // The clients know only the leader's secret of a key.
+        type_in(cluster, leader, command).await?;
     } else if step.contains("or wait until they end") {
         // For a version that the leader has erased, the operator waits. If that retention outlasts the run, only a waiver is left.
         for Reason { bucket, keys, .. } in reasons(why, "other locks") {
@@ -133,9 +136,14 @@ pub(super) async fn carry_out(
                 }
             }
         }
-    } else if step.contains(" room") {
+    } else if step.contains("Mend what `ringfort doctor` and") {
+        // Anything else is a fault of the seed, which ends by itself.
         ailments::make_room(cluster, follower).await?;
-    } else if !ailments::copy_settings(sites, step).await {
+    } else if step.contains("the same value at both sites") {
+        ailments::copy_settings(sites, why).await?;
+    } else if step.contains("start every process that serves S3") {
+        // A gateway that a fault has killed reports again soon after its start.
+    } else {
         return Err(format!(
             "the operator cannot follow \"{step}\", after: {why}"
         ));

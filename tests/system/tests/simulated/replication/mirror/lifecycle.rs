@@ -86,7 +86,7 @@ fn the_leaders_rules_wait_for_a_kept_change_to_arrive() {
             }
         });
         switch(&there, false).await.unwrap();
-        here.gateway().sites().sync(false).await.unwrap();
+        here.gateway().sites().sync().await.unwrap();
         here.expire(OLDER_VERSIONS).await;
         pass_seconds(20).await;
         for version in &shared {

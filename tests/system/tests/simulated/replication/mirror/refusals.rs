@@ -69,8 +69,11 @@ fn a_changed_policy_stops_a_switch_and_its_remedy_keeps_a_revocation() {
         )
         .await;
         leader.catalog().delete_key(&key).await.unwrap();
-        expect_step(&here, StepSite::Leader, "ringfort site sync --overwrite").await;
-        leader.sites().sync(true).await.unwrap();
+        let revive = "ringfort site sync --overwrite --revive=bucket/bucket";
+        leader.sites().overwrite(&[]).await.unwrap();
+        expect_step(&here, StepSite::Leader, revive).await;
+        let named = ["bucket/bucket".to_owned()];
+        leader.sites().overwrite(&named).await.unwrap();
         switch(&here, false).await.unwrap();
         assert_eq!(
             there.ask("GET /bucket?policy", &[], "").await.code(),
@@ -131,7 +134,7 @@ fn a_hundred_changes_push_no_refusal_out_of_the_report() {
         let admin = here.cluster.admin(0);
         admin.call(PostKmsKey { body }).await.unwrap();
         here.send("PUT /bucket?encryption", ENCRYPTION).await;
-        leader.sites().sync(false).await.unwrap();
+        leader.sites().sync().await.unwrap();
         let site = leader.sites().status().await.unwrap().site.unwrap();
         assert!(site.differences_omitted > 0);
         assert!(
@@ -220,7 +223,7 @@ fn a_lock_that_only_the_follower_has_stops_a_switch() {
         settle(&here).await;
         here.send("PUT /bucket/key", "x").await;
         here.catch_up().await;
-        here.gateway().sites().sync(true).await.unwrap();
+        here.gateway().sites().overwrite(&[]).await.unwrap();
         expect_refusal(&here, &["--locks", "--force-account=root"]).await;
         switch_with(&here, waiving(&["other"])).await.unwrap_err();
         switch_with(&here, waiving(&["root"])).await.unwrap();
@@ -234,7 +237,7 @@ fn object_lock_that_only_the_follower_has_gets_a_step_that_works() {
         here.send("PUT /plain", "").await;
         pair(&here, &there).await;
         there.send("PUT /plain?object-lock", ENABLED).await;
-        here.gateway().sites().sync(true).await.unwrap();
+        here.gateway().sites().overwrite(&[]).await.unwrap();
         expect_refusal(&here, &["At the leader, enable object lock for plain."]).await;
         here.send("PUT /plain?object-lock", ENABLED).await;
         switch(&here, false).await.unwrap();

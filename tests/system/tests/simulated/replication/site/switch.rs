@@ -58,7 +58,7 @@ async fn reunite(old: &Site, new: &Site) {
     old.wire.mend();
     new.wire.mend();
     eventually("a comparison", async || {
-        new.gateway().sites().sync(false).await.is_ok()
+        new.gateway().sites().sync().await.is_ok()
     })
     .await;
 }
@@ -167,29 +167,45 @@ fn a_change_at_both_sites_loses_no_revocation_silently() {
         change(&there, disable()).await;
         there.sync().await;
         assert_eq!(there.problems().await, []);
-        there.gateway().sites().sync(true).await.unwrap();
+        there.gateway().sites().overwrite(&[]).await.unwrap();
         assert!(replaced(&there).await.is_empty());
     });
 }
 
 #[test]
-fn a_change_at_the_follower_warns() {
+fn a_follower_takes_only_revocations_and_warns_of_them() {
     static WARNINGS: Mutex<Vec<String>> = Mutex::new(Vec::new());
     on_pair(async |here, there| {
-        for (site, name, count) in [(&here, "first", 0), (&there, "second", 1)] {
-            let admin = site
-                .cluster
-                .admin(0)
-                .warning(|text| WARNINGS.lock().push(text.to_owned()));
-            admin
-                .call(in_root(IdentityChange::CreateUser {
-                    name: name.to_owned(),
-                }))
-                .await
-                .unwrap();
-            assert_eq!(WARNINGS.lock().len(), count);
-        }
-        assert!(WARNINGS.lock()[0].contains("at the leader"));
+        let name = || "ann".to_owned();
+        let [leader, follower] = [&here, &there]
+            .map(|it| it.cluster.admin(0))
+            .map(|it| it.warning(|text| WARNINGS.lock().push(text.to_owned())));
+        let create = || in_root(IdentityChange::CreateUser { name: name() });
+        let refused = follower.call(create()).await.unwrap_err();
+        assert!(refused.to_string().contains("http://first.test"));
+        leader.call(create()).await.unwrap();
+        here.sync().await;
+        assert!(WARNINGS.lock().is_empty());
+
+        let disable = in_root(IdentityChange::DisableUser { name: name() });
+        follower.call(disable).await.unwrap();
+        assert!(WARNINGS.lock()[0].contains("at the leader, http://first.test"));
+        let enable = in_root(IdentityChange::EnableUser { name: name() });
+        follower.call(enable).await.unwrap_err();
+    });
+}
+
+#[test]
+fn a_promoted_site_without_the_key_refuses_uploads() {
+    on_pair(async |here, there| {
+        create_kms_key(&here).await;
+        here.send("PUT /bucket?encryption", ENCRYPTION).await;
+        here.sync().await;
+        lose(&here, &there).await;
+        let refused = there.ask("PUT /bucket/key", &[], "secret").await;
+        assert_eq!(refused.code(), "KMS.NotFoundException");
+        create_kms_key(&there).await;
+        there.send("PUT /bucket/key", "secret").await;
     });
 }
 
@@ -219,28 +235,57 @@ fn a_refused_setting_stops_a_switch() {
 
 #[test]
 fn a_refused_setting_outlasts_a_promotion() {
+    async fn define_target(site: &Site, name: &str) {
+        let definition = TargetDefinition {
+            url: "http://hook.test/".to_owned(),
+            ..TargetDefinition::default()
+        };
+        let body = AddTarget {
+            definition,
+            ..AddTarget::default()
+        };
+        let (name, admin) = (name.to_owned(), site.cluster.admin(0));
+        admin.call(PutTarget { name, body }).await.unwrap();
+    }
+    async fn notify(site: &Site, bucket: &str, target: &str) {
+        let rules = format!(
+            "<NotificationConfiguration><QueueConfiguration><Queue>arn:aws:sqs:::{target}</Queue>\
+             <Event>s3:ObjectCreated:*</Event></QueueConfiguration></NotificationConfiguration>"
+        );
+        site.send(&format!("PUT /{bucket}?notification"), &rules)
+            .await;
+    }
+    async fn names_hook(site: &Site, bucket: &str) -> bool {
+        let answer = site
+            .ask(&format!("GET /{bucket}?notification"), &[], "")
+            .await;
+        String::from_utf8_lossy(&answer.body).contains("hook")
+    }
+
     on_pair(async |here, there| {
-        create_kms_key(&here).await;
+        for site in [&here, &there] {
+            for gateway in &site.cluster.gateways.0 {
+                let receiver = Arc::<Receiver>::default();
+                gateway.lock().config.webhook_client = WebhookClient(Some(receiver));
+            }
+            site.restart_gateways().await;
+            define_target(site, "other").await;
+        }
+        define_target(&here, "hook").await;
         here.send("PUT /changed", "").await;
-        for line in ["PUT /bucket?encryption", "PUT /changed?encryption"] {
-            here.send(line, ENCRYPTION).await;
+        for bucket in ["bucket", "changed"] {
+            notify(&here, bucket, "hook").await;
         }
         here.sync().await;
         lose(&here, &there).await;
         there.send("PUT /bucket?tagging", TAGS).await;
-        let other = ENCRYPTION.replace("<KMSMasterKeyID>payroll</KMSMasterKeyID>", "");
-        there
-            .send(
-                "PUT /changed?encryption",
-                &other.replace("aws:kms", "AES256"),
-            )
-            .await;
+        notify(&there, "changed", "other").await;
         reunite(&here, &there).await;
         assert_eq!(
             here.setting("tagging").await,
             there.setting("tagging").await
         );
-        assert!(names_kms_key(&here, "bucket").await && !names_kms_key(&here, "changed").await);
+        assert!(names_hook(&here, "bucket").await && !names_hook(&here, "changed").await);
         let lacking = (
             site::SiteDifferenceKind::Refused,
             "leader/settings/bucket".to_owned(),
@@ -248,11 +293,11 @@ fn a_refused_setting_outlasts_a_promotion() {
         assert_eq!(there.problems().await, [lacking]);
 
         there.wire.cut();
-        create_kms_key(&there).await;
-        there.gateway().sites().sync(false).await.unwrap_err();
-        eventually("the retry", async || names_kms_key(&there, "bucket").await).await;
+        define_target(&there, "hook").await;
+        there.gateway().sites().sync().await.unwrap_err();
+        eventually("the retry", async || names_hook(&there, "bucket").await).await;
         reunite(&here, &there).await;
-        assert!(!names_kms_key(&there, "changed").await);
+        assert!(!names_hook(&there, "changed").await);
         assert_eq!(there.problems().await, []);
     });
 }

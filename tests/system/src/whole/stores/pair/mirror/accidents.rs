@@ -114,6 +114,21 @@ impl Mirror<'_> {
         self.causes.begin_term();
         self.note("is promoted");
         self.causes.kept.extend(self.erased.drain(..));
+        self.define_default_key().await
+    }
+
+    /// A promoted site refuses uploads until it has the KMS key that the bucket names.
+    async fn define_default_key(&mut self) -> Result<(), String> {
+        let key = super::Provision::KmsKey;
+        if self.leader == 0 || !self.lacks.contains(&key) {
+            return Ok(());
+        }
+        let (admins, path) = (&self.leader().admins, format!("s3/{MAIN}?encryption"));
+        let setting = repeat(async || admins.send(&http::Method::GET, &path, "").await).await?;
+        if String::from_utf8_lossy(&setting.body).contains(key.name()) {
+            key.define(self.leader()).await?;
+            self.lacks.remove(&key);
+        }
         Ok(())
     }
 

@@ -1,0 +1,157 @@
+"""What a pair does without options, and what its commands and its follower refuse."""
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from botocore.exceptions import ClientError
+from harness.clients import error_of, iam_client, s3_client
+from harness.cluster import Keys
+from harness.imports import running_target
+from harness.sites import pair, settle
+from harness.store import Store
+from minio import MinioAdmin
+from minio.credentials import StaticProvider
+from minio.error import MinioAdminException
+
+POLICY = "AmazonS3FullAccess"
+
+pytestmark = pytest.mark.timeout(600)
+
+
+@pytest.fixture
+def sites(tmp_path: Path) -> Iterator[tuple[Store, Store]]:
+    with running_target(tmp_path / "leader") as leader, running_target(tmp_path / "follower") as follower:
+        leader.s3().create_bucket(Bucket="data")
+        yield leader, follower
+
+
+def new_key(site: Store, *flags: str) -> Keys:
+    made = site.ringfort("key", "create", *flags)
+    return Keys(made["access_key"], made["secret_key"])
+
+
+def works(site: Store, key: Keys) -> bool:
+    try:
+        s3_client(f"http://{site.endpoint}", key).list_objects_v2(Bucket="data")
+    except ClientError as error:
+        assert error.response["ResponseMetadata"]["HTTPStatusCode"] == 403
+        return False
+    return True
+
+
+@pytest.mark.parametrize("flags", [(), ("--mirror",)], ids=["bare", "mirror"])
+def test_a_new_pair_erases_copies_and_takes_snapshots(sites, flags):
+    leader, follower = sites
+    pair(leader, follower, *flags)
+    for site in sites:
+        shown = site.ringfort("site", "show")
+        assert (shown["schedule"], shown["is_mirror"]) == ({"every_seconds": 3600, "keep": 72}, bool(flags))
+    version = leader.s3().put_object(Bucket="data", Key="mistake", Body=b"x")["VersionId"]
+    settle(leader)
+    leader.s3().delete_object(Bucket="data", Key="mistake", VersionId=version)
+    settle(leader)
+    assert error_of(lambda: follower.s3().get_object(Bucket="data", Key="mistake")) == (404, "NoSuchKey")
+
+
+def test_a_repeated_pairing_keeps_the_options_that_it_omits(sites):
+    leader, follower = sites
+
+    def options_after(*flags):
+        pair(leader, follower, *flags)
+        options = follower.ringfort("site", "show")["site"]["options"]
+        return options["exclude"], options["bandwidth"], options["version_deletes"]
+
+    assert options_after("--exclude", "data", "--bandwidth", "9MB", "--no-version-deletes") == (["data"], 9_000_000, False)
+    assert options_after("--exclude", "tmp-*") == (["data", "tmp-*"], 9_000_000, False)
+    assert follower.ringfort("bucket", "list")["buckets"] == []
+    assert options_after("--include", "data", "--bandwidth", "none") == (["tmp-*"], None, False)
+    with pytest.raises(AssertionError, match="site schedule"):
+        pair(leader, follower, "--version-deletes")
+    follower.ringfort("site", "schedule", "--every", "1h", "--keep", "3")
+    assert options_after("--version-deletes") == options_after() == (["tmp-*"], None, True)
+
+
+def test_an_overwrite_revives_only_what_it_names(sites):
+    leader, follower = sites
+    for name in ("disabled", "detached"):
+        leader.ringfort("user", "create", name)
+        leader.ringfort("policy", "attach", POLICY, "--user", name)
+    keys = [new_key(leader) for _ in range(3)] + [new_key(leader, "--user", name) for name in ("disabled", "detached")]
+    statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::data/*"}
+    leader.s3().put_bucket_policy(Bucket="data", Policy=json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
+    pair(leader, follower)
+    assert all(works(follower, key) for key in keys)
+
+    revocations = [("key", verb, key.access_key) for verb, key in zip(("delete", "disable", "rotate"), keys, strict=False)]
+    for words in (*revocations, ("user", "disable", "disabled"), ("policy", "detach", POLICY, "--user", "detached")):
+        done = follower.run(*words)
+        assert done.returncode == 0 and "local" in done.stderr and leader.endpoint in done.stderr, done
+    follower.s3().delete_bucket_policy(Bucket="data")
+    follower.s3().put_bucket_tagging(Bucket="data", Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
+
+    leader.ringfort("site", "sync", "--overwrite", codes=(1,))
+    assert not any(works(follower, key) for key in keys)
+    assert error_of(lambda: follower.s3().get_bucket_policy(Bucket="data")) == (404, "NoSuchBucketPolicy")
+    assert error_of(lambda: follower.s3().get_bucket_tagging(Bucket="data")) == (404, "NoSuchTagSet")
+    leader.ringfort("site", "sync", "--overwrite", "--revive", f"key/{keys[0].access_key}", codes=(1,))
+    assert [works(follower, key) for key in keys] == [True, False, False, False, False]
+
+
+def test_a_follower_refuses_other_changes_and_names_the_leader(sites, tmp_path):
+    leader, follower = sites
+    leader.ringfort("user", "create", "ann")
+    key = new_key(leader, "--user", "ann")
+    pair(leader, follower)
+    setup = tmp_path / "setup.yaml"
+    setup.write_text("users:\n  bob: {}\n")
+    for words in (
+        ("key", "create"),
+        ("key", "enable", key.access_key),
+        ("user", "create", "bob"),
+        ("policy", "attach", POLICY, "--user", "ann"),
+        ("apply", setup, "--yes"),
+    ):
+        refused = follower.run(*words)
+        assert refused.returncode != 0 and leader.endpoint in refused.stderr, refused
+
+    # The leader's first key administers the account here, but is no operator.
+    iam = iam_client(f"http://{follower.endpoint}", leader.keys())
+    for call in (lambda: iam.create_user(UserName="bob"), lambda: iam.delete_access_key(UserName="ann", AccessKeyId=key.access_key)):
+        with pytest.raises(ClientError, match=f"ValidationError.*{leader.endpoint}"):
+            call()
+    assert len(iam.list_access_keys(UserName="ann")["AccessKeyMetadata"]) == 1
+    for call in (lambda it: it.user_add("bob", "long-enough"), lambda it: it.group_add("staff", ["ann"])):
+        with pytest.raises(MinioAdminException, match=f"InvalidArgument.*{leader.endpoint}"):
+            call(minio_admin(follower))
+
+    follower.ringfort("operator", "create", "local")
+    leader.ringfort("replication", "failover", "--all", timeout_seconds=180)
+    follower.ringfort("user", "create", "bob")
+
+
+def minio_admin(site: Store) -> MinioAdmin:
+    keys = site.keys()
+    return MinioAdmin(endpoint=site.endpoint, credentials=StaticProvider(keys.access_key, keys.secret_key), secure=False)
+
+
+def test_an_operators_revocation_works_through_iam_and_says_that_it_is_local(sites):
+    leader, follower = sites
+    for name in ("ann", "bob"):
+        leader.ringfort("user", "create", name)
+        leader.ringfort("policy", "attach", POLICY, "--user", name)
+    ann, bob = (new_key(leader, "--user", name) for name in ("ann", "bob"))
+    pair(leader, follower)
+    with pytest.raises(ClientError, match=f"LocalRevocation.*{leader.endpoint}"):
+        iam_client(f"http://{follower.endpoint}", follower.keys()).delete_access_key(UserName="ann", AccessKeyId=ann.access_key)
+    with pytest.raises(MinioAdminException, match=f"LocalRevocation.*{leader.endpoint}"):
+        minio_admin(follower).user_disable("bob")
+    assert [works(site, key) for site in sites for key in (ann, bob)] == [True, True, False, False]
+
+
+def test_a_follower_revokes_even_the_last_admin_key(sites):
+    leader, follower = sites
+    pair(leader, follower, "--existing", "remove")
+    follower.ringfort("key", "delete", leader.keys().access_key)
+    assert not works(follower, leader.keys())
