@@ -94,12 +94,12 @@ need_api_server() {
   fi
 }
 
-# need_directories: OpenLDAP, and Samba as Active Directory. They work only when installed, so Debian is told to start no service
-# meanwhile. Without them, their tests are skipped.
+# need_directories: OpenLDAP, 389 Directory Server, and Samba as Active Directory. They work only when installed, so Debian is told to
+# start no service meanwhile. Without them, their tests are skipped.
 need_directories() (
   local policy=/usr/sbin/policy-rc.d service new=()
   if [ "$(id -u)" -ne 0 ] || ! command -v apt-get >/dev/null; then
-    echo "Run this as root on Debian to install slapd, ldap-utils and samba-ad-dc for the tests with directories."
+    echo "Run this as root on Debian to install slapd, ldap-utils, 389-ds-base and samba-ad-dc for the tests with directories."
     return 0
   fi
   if [ ! -e "$policy" ]; then
@@ -107,7 +107,7 @@ need_directories() (
     printf '#!/bin/sh\nexit 101\n' >"$policy" && chmod +x "$policy"
   fi
   for service in slapd smbd nmbd samba-ad-dc winbind; do [ -e "/etc/init.d/$service" ] || new+=("$service"); done
-  need_packages slapd ldap-utils samba-ad-dc samba-ad-provision || return 1
+  need_packages slapd ldap-utils 389-ds-base samba-ad-dc samba-ad-provision || return 1
   # The new services must not start at the next boot either.
   for service in "${new[@]}"; do [ ! -e "/etc/init.d/$service" ] || update-rc.d "$service" disable || return 1; done
 )
@@ -152,6 +152,23 @@ need_older_minios() {
     micromamba create -q -y -p "$1-$release" -c conda-forge "minio-server=$release" || return 1
     ln -sf "$1-$release/bin/minio" "$1/bin/minio-$release"
   done
+}
+
+# need_keycloak FOLDER: from Maven Central, prepared for a database in memory. It goes beside the peers, as keycloak.
+need_keycloak() {
+  local version=26.7.3 home=$1-keycloak
+  [ -x "$1/bin/keycloak" ] && return 0
+  if command -v mvn >/dev/null; then
+    mkdir -p "$1/bin" "$home" &&
+      mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy "-DoutputDirectory=$home" \
+        "-Dartifact=org.keycloak:keycloak-quarkus-dist:$version:tar.gz" &&
+      tar -xzf "$home/keycloak-quarkus-dist-$version.tar.gz" -C "$home" --strip-components=1 &&
+      rm "$home/keycloak-quarkus-dist-$version.tar.gz" &&
+      "$home/bin/kc.sh" build --db=dev-mem &&
+      ln -sf "$home/bin/kc.sh" "$1/bin/keycloak"
+  else
+    echo "Install Maven 3.10 and Java 25 to run the tests with Keycloak."
+  fi
 }
 
 # need_applications FOLDER: the programs of the guide's recipes. Without them, their tests are skipped.

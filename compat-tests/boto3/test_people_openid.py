@@ -2,6 +2,7 @@
 
 import json
 import time
+import urllib.error
 import urllib.parse
 import urllib.request
 from xml.etree import ElementTree
@@ -103,3 +104,20 @@ def test_keys_pause_when_their_period_ends_and_resume_with_a_sign_in(store, prov
     store.start()
     sign_in(store, provider)
     s3.put_object(Bucket="files", Key="open")
+
+
+def test_no_deletion_readmits_a_disabled_person(store, provider):
+    sign_in(store, provider)
+    name = store.ringfort("user", "test", "ann")["user"]
+    store.ringfort("user", "disable", name)
+    iam, refused = client("iam", store, store.keys()), store.run("user", "delete", name)
+    assert refused.returncode != 0 and "ringfort user enable" in refused.stderr
+    assert error_of(iam.delete_user_policy, UserName=name, PolicyName="minio-disabled") == (409, "DeleteConflict")
+    assert error_of(iam.delete_user, UserName=name) == (409, "DeleteConflict")
+    with pytest.raises(urllib.error.HTTPError, match="403") as refusal:
+        sign_in(store, provider)
+    refusal.value.close()
+    store.ringfort("user", "enable", name)
+    sign_in(store, provider, email="ann@example.com")
+    assert store.ringfort("user", "test", "ann")["user"] == name
+    store.ringfort("user", "delete", name)
