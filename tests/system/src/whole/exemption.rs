@@ -40,6 +40,7 @@ exemptions! {
     FirstWriteAfterJump: SurvivesClocks | AdviceHeals, Design, "after clocks were ahead, a gateway's first write to a partition may get SlowDown";
     SkewedRequests: ValidAnswers, Design, "a gateway whose clock is far off refuses signatures";
     FutureGarbage: Heals, Design, "replicas differ in garbage that is dated far ahead, so their chunks are not compared";
+    RevocationUnfinished: StartsWeakenNothing, Design, "a revocation that has not reported success takes up to a minute to reach every gateway";
 
     // One disk
     FullBeforeUpgrade: FullDiskHeals, Design, "a disk that another program has filled before it had a reserve file cannot record a delete";

@@ -2,6 +2,7 @@
 //!
 //! No start may bring a secret back, begin to store plaintext, or forget the region. Afterwards, new settings must take effect.
 
+use super::exemption::Exemption;
 use super::health::Checker;
 use super::part::{Part, Run, Step};
 use super::promise::Promise;
@@ -36,6 +37,8 @@ const KEYS: [&str; 2] = ["standalone", "of-a-user"];
 const REGION: &str = "us-east-1";
 /// A gateway may answer from its cache for a second.
 const CACHED_FOR: Duration = Duration::from_millis(1_200);
+/// How long a revocation may take to reach every gateway, if its call has not succeeded.
+const UNTOLD_FOR: Duration = Duration::from_secs(60);
 const SETTLES_WITHIN: Duration = Duration::from_secs(90);
 
 /// What one start states.
@@ -72,7 +75,7 @@ pub(super) struct Restarts {
     /// By gateway and key.
     streaks: RefCell<BTreeMap<(usize, usize), Streak>>,
     /// For each key, whether its last revocation is under way or has failed. Its record may then have changed while other gateways
-    /// have not been told, and keep their caches.
+    /// have not been told.
     is_half_revoked: [Cell<bool>; 2],
     /// Whether a start has turned the default encryption off.
     may_be_plain: Cell<bool>,
@@ -245,9 +248,10 @@ impl Restarts {
             .await;
             let secret = found.ok()?.ok()?.map(|it| it.secret.clone());
             let since = self.note_answer((number, key), &gateway, secret.as_deref(), began);
-            // A process that was never told has not brought the secret back. Its answer is as old as its streak.
-            let read_at = match secret.is_some() && self.is_half_revoked[key].get() {
-                true => since,
+            // A process that was never told may keep its answer for a minute, but must not bring a secret back.
+            let is_untold = secret.is_some() && self.is_half_revoked[key].get();
+            let read_at = match is_untold && Exemption::RevocationUnfinished.excuses() {
+                true => began - began.saturating_duration_since(since).min(UNTOLD_FOR),
                 false => began,
             };
             self.judge_answer(key, secret.as_deref(), read_at);
