@@ -252,7 +252,7 @@ def test_a_switch_waits_for_the_leaders_process_settings(tmp_path: Path, setting
         refused = first.run("replication", "failover", "--all")
         assert refused.returncode == 1 and re.findall(r"(--[a-z-]+) is ", refused.stderr) == [setting.split("=")[0]]
         second.stop()
-        second.process.argv.append(setting)
+        second.process.restart_argv.append(setting)
         second.start()
         first.ringfort("replication", "failover", "--all")
         second.s3().put_object(Bucket=BUCKET, Key="key")

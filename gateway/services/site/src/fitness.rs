@@ -40,9 +40,10 @@ const DAMAGE: &str = "damage";
 const HEALTH: &str = "health";
 
 const UPGRADE: &str = "Upgrade and start every process that serves S3, at both sites.";
-const SAME_FLAGS: &str = "Give every process that serves S3 the same value at both sites, and restart it. Leaving out a setting that is recorded or remembered keeps it, so state its value, or `none`.";
+const SAME_FLAGS: &str = "Restart the processes that serve S3 with the leader's values, or else change the leader's. Leaving out a setting that is recorded or remembered keeps it, so state its value, or `none`.";
 const SAME_MINIO: &str = "Start both servers with MinIO's command line and the same variables. If the sites still differ, start both with `--data` instead.";
 const SEND_AGAIN: &str = "Run `ringfort replication show --wait`, which sends lost bodies again.";
+const REPLACE: &str = "Accept that loss, and remove its placeholder with `ringfort replication unsent BUCKET --discard`. Then run `ringfort replication repair BUCKET` at the leader.";
 const MEND: &str = "Mend what `ringfort doctor` and `ringfort damage list` report.";
 
 impl Sites {
@@ -179,6 +180,9 @@ fn to_obstacle(objection: SiteDifference) -> Obstacle {
         MINIO => vec![Follower.manual(SAME_MINIO)],
         DAMAGE => vec![
             Leader.run(SEND_AGAIN),
+            Follower
+                .manual(REPLACE)
+                .only_if("`ringfort damage list` shows lost metadata"),
             Follower.manual(MEND).only_if("that does not help"),
         ],
         _ => vec![Follower.manual(MEND)],
