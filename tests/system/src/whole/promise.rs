@@ -124,7 +124,7 @@ promises! {
     FollowerMirrors: "a follower drops what its leader deletes, and announces nothing",
     CopyEqual: "a follower that has caught up answers as its leader does",
     NoInventedLock: "no site shows a retention that no client has set",
-    SettingsStay: "after a planned switch, uploads get the same encryption and region",
+    SettingsStay: "after a planned switch, requests get the same encryption, region and CORS headers",
     FollowerFit: "a lost body is sent again before a copy is confirmed, and no switch leads to a site that lacks a body or room",
     DiscardUndoes: "a discard leaves no tag, ACL or lock of its own, unless it fails for a lock",
     OneWriter: "a secondary takes no writes, and a primary no replicas",

@@ -5,9 +5,11 @@
 use super::ends::End;
 use super::refusals::type_in;
 use super::view::{VersionName, outcome};
+use crate::clients::document::Element;
 use crate::random::Random;
 use crate::whole::cluster::Cluster;
 use crate::whole::one_disk::records_of;
+use crate::whole::promise::Promise;
 use crate::whole::stores::contents::BucketClient;
 use http::Method;
 use ringfort_catalog::Protections;
@@ -24,11 +26,15 @@ pub(super) const ROTTING_BYTES: usize = 140_000;
 const HEAD_BYTES: u64 = 64;
 /// A process that has restarted has recorded its settings by then, and a node has measured its free space.
 const NOTICED_WITHIN: Duration = Duration::from_secs(5);
-/// The flags that sites differ in, with what a site does without them.
-const FLAGS: [(&str, &str); 2] = [
-    (Protections::DEFAULT_ENCRYPTION, Protections::OFF),
-    (Protections::REGION, "us-east-1"),
+const CORS_ORIGIN: &str = "cors-origin";
+const ORIGIN: &str = "https://app.test";
+/// The flags that sites differ in, with their values. The first is the default.
+const FLAGS: [(&str, &[&str]); 3] = [
+    (Protections::DEFAULT_ENCRYPTION, &ENCRYPTIONS),
+    (Protections::REGION, &["us-east-1", "eu-west-1"]),
+    (CORS_ORIGIN, &[Protections::OFF, ORIGIN]),
 ];
+pub(super) const ENCRYPTIONS: [&str; 3] = [Protections::OFF, "AES256", "aws:kms"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ailment {
@@ -39,54 +45,65 @@ pub(super) enum Ailment {
 
 impl Ailment {
     pub(super) const ALL: [Self; 3] = [Self::Settings, Self::LostBody, Self::NoRoom];
-}
 
-/// Restarts the follower with a default encryption or a region that the leader does not have. Returns that flag.
-pub(super) async fn change_settings(
-    [leader, follower]: [&End; 2],
-    random: &mut Random,
-) -> (&'static str, &'static str) {
-    let mut offered = vec![
-        (Protections::DEFAULT_ENCRYPTION, Protections::OFF),
-        (Protections::DEFAULT_ENCRYPTION, "AES256"),
-        (Protections::DEFAULT_ENCRYPTION, "aws:kms"),
-        (Protections::REGION, "eu-west-1"),
-    ];
-    let own = leader.admins.config().protections;
-    offered.retain(|(name, value)| own.get(name).unwrap_or(Protections::OFF) != *value);
-    let (name, value) = random.pick(&offered);
-    restart_with(follower, name, value).await;
-    (name, value)
-}
-
-/// Gives the follower the leader's value of each flag that `text` names. Returns whether it names any.
-pub(super) async fn copy_settings([leader, follower]: [&End; 2], text: &str) -> bool {
-    let named = Vec::from_iter(
-        FLAGS
-            .iter()
-            .filter(|it| text.contains(&format!("--{}", it.0))),
-    );
-    let own = leader.admins.config().protections;
-    for (name, default) in &named {
-        restart_with(follower, name, own.get(name).unwrap_or(default)).await;
-    }
-    !named.is_empty()
-}
-
-pub(super) async fn restart_with(end: &End, name: &str, value: &str) {
-    end.admins.restart_gateways_with(|config| {
-        config.protections.set(name, value);
-        if name == Protections::REGION {
-            // Clients go on signing for their own region.
-            config.allow_any_region = !FLAGS.contains(&(name, value));
+    /// What a switch breaks if it ignores this.
+    pub(super) const fn promise(self) -> Promise {
+        match self {
+            Self::Settings => Promise::SettingsStay,
+            Self::LostBody | Self::NoRoom => Promise::FollowerFit,
         }
-    });
+    }
+}
+
+/// Restarts the follower with a value that the leader does not have, and returns that flag. The operator hardly waits.
+pub(super) async fn change_settings([leader, follower]: [&End; 2], random: &mut Random) -> String {
+    let (name, values) = random.pick(&FLAGS);
+    let own = value_at(leader, name).unwrap_or(values[0].to_owned());
+    let value = random.pick(&Vec::from_iter(
+        values.iter().copied().filter(|it| *it != own),
+    ));
+    restart_with(follower, name, value);
+    sleep(Duration::from_millis(random.between(500, 6_000))).await;
+    format!("--{name} {value}")
+}
+
+/// Gives the follower the leader's value of each flag that a refusal names.
+pub(super) async fn copy_settings([leader, follower]: [&End; 2], why: &str) -> Result<(), String> {
+    let mut named = FLAGS.to_vec();
+    named.retain(|it| why.contains(&format!("--{} is ", it.0)));
+    if named.is_empty() {
+        return Err(format!(
+            "the sites were given the same settings, but: {why}"
+        ));
+    }
+    for (name, values) in named {
+        let own = value_at(leader, name);
+        restart_with(follower, name, own.as_deref().unwrap_or(values[0]));
+    }
     sleep(NOTICED_WITHIN).await;
+    Ok(())
+}
+
+fn value_at(end: &End, name: &str) -> Option<String> {
+    let mut config = end.admins.config();
+    match name {
+        CORS_ORIGIN => config.cors_origins.pop(),
+        _ => config.protections.0.remove(name),
+    }
+}
+
+pub(super) fn restart_with(end: &End, name: &str, value: &str) {
+    end.admins.restart_gateways_with(|config| match name {
+        CORS_ORIGIN => {
+            config.cors_origins = Vec::from_iter((value == ORIGIN).then(|| value.to_owned()))
+        }
+        _ => config.protections.set(name, value),
+    });
 }
 
 /// Flips a bit in every replica of each body of [`ROTTING`], and lets `verify` find that.
 #[boxed(?Send)]
-pub(super) async fn rot(first: &Cluster, end: &End) -> Result<(), String> {
+pub(super) async fn rot(first: &Cluster, end: &End, random: &mut Random) -> Result<(), String> {
     // An idle disk records how far it is synced. Damage beyond that would pass for a torn write.
     sleep(NOTICED_WITHIN).await;
     let disks = end.of_cluster(first, |it| {
@@ -98,12 +115,10 @@ pub(super) async fn rot(first: &Cluster, end: &End) -> Result<(), String> {
             {
                 let at = record.location;
                 let payload = at.position.offset + HEAD_BYTES + u64::from(at.meta_len);
-                let middle = payload + u64::from(at.payload_len / 2);
+                let offset = payload + random.below(u64::from(at.payload_len));
                 let file = LogReader::file_name(at.position.segment);
-                // Each call flips another bit, so a body that has rotted before stays damaged.
-                let bit = u8::try_from(first.world.trace.elapsed_ms() % 8).unwrap_or(0);
                 disk.platter
-                    .flip_bit(&file, middle + first.world.trace.elapsed_ms() % 999, bit);
+                    .flip_bit(&file, offset, random.pick(&[0, 3, 7]));
             }
         }
     }
@@ -126,12 +141,17 @@ pub(super) async fn check_body(
 
 /// Another program takes all the room on every disk.
 pub(super) async fn fill(first: &Cluster, end: &End) -> Result<(), String> {
+    end.is_filled.set(true);
     end.of_cluster(first, |it| it.leave_free(0))?;
     sleep(NOTICED_WITHIN).await;
     Ok(())
 }
 
+/// Undoes [`fill`]. A disk that a seed's fault has filled stays full until that fault ends.
 pub(super) async fn make_room(first: &Cluster, end: &End) -> Result<(), String> {
+    if !end.is_filled.replace(false) {
+        return Ok(());
+    }
     end.of_cluster(first, |cluster| {
         cluster.machines.iter().for_each(|it| it.lock().make_room());
     })?;
@@ -139,10 +159,12 @@ pub(super) async fn make_room(first: &Cluster, end: &End) -> Result<(), String> 
     Ok(())
 }
 
-/// The bucket's region, and how an upload that names no encryption is stored. The upload is aborted. `None`: a quota refuses it.
+/// The bucket's region, whether a web page may read it, and how an upload that names no encryption is stored. The upload is aborted. `None`: a quota refuses it.
 pub(super) async fn probe_upload(mut bucket: BucketClient) -> Result<Option<String>, String> {
     const KEY: &str = "keep/probe";
-    let head = bucket.ask(Method::HEAD, "", &[], &[], "").await?;
+    let head = bucket
+        .ask(Method::HEAD, "", &[], &[("origin", ORIGIN)], "")
+        .await?;
     let begun = bucket
         .ask(Method::POST, KEY, &[("uploads", "")], &[], "")
         .await?;
@@ -150,12 +172,13 @@ pub(super) async fn probe_upload(mut bucket: BucketClient) -> Result<Option<Stri
         return Ok(None);
     }
     if begun.status().is_success() {
-        let document = crate::clients::document::Element::parse(&begun.body)?;
+        let document = Element::parse(&begun.body)?;
         let upload = [("uploadId", document.text_of("UploadId"))];
         bucket.ask(Method::DELETE, KEY, &upload, &[], "").await?;
     }
     let facts = [
         head.header("x-amz-bucket-region"),
+        head.header("access-control-allow-origin"),
         begun.header("x-amz-server-side-encryption"),
         begun.header("x-amz-server-side-encryption-aws-kms-key-id"),
     ];

@@ -47,6 +47,7 @@ use ringfort_notify::WebhookClient;
 use ringfort_wire::task::boxed;
 use routes::{Emphasis, NOT_DRAWN, Route};
 use serde_json::json;
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -182,7 +183,7 @@ impl Sites<'_> {
             self.workload.past.setup, self.workload.emphasis
         ));
         if self.random.chance(300) {
-            self.draw_default_encryptions().await;
+            self.draw_default_encryptions();
         }
         furnish(&self.ends[0], &mut self.workload).await?;
         self.work(12).await?;
@@ -208,11 +209,11 @@ impl Sites<'_> {
     }
 
     /// Each site has had its own from the start.
-    async fn draw_default_encryptions(&mut self) {
-        let values = [(); 2].map(|()| self.random.pick(&[Protections::OFF, "AES256", "aws:kms"]));
+    fn draw_default_encryptions(&mut self) {
+        let values = [(); 2].map(|()| self.random.pick(&ailments::ENCRYPTIONS));
         self.note(&format!("the default encryptions are {values:?}"));
         for (end, value) in self.ends.iter().zip(values) {
-            ailments::restart_with(end, Protections::DEFAULT_ENCRYPTION, value).await;
+            ailments::restart_with(end, Protections::DEFAULT_ENCRYPTION, value);
         }
         self.may_refuse = values[0] != values[1];
         self.workload.past.has_other_defaults = self.may_refuse;
@@ -325,6 +326,7 @@ async fn build_sites(cluster: &Cluster, error_ms: i64) -> Result<[End; 2], Strin
         clients: second.clients()?,
         admins: second.admins()?,
         site: Some(second),
+        is_filled: Cell::new(false),
     };
     let ends = [first_end(cluster), second];
     for end in &ends {
@@ -341,6 +343,7 @@ fn first_end(cluster: &Cluster) -> End {
         clients: cluster.clients(cluster.world.seed),
         admins: Admins::of(cluster),
         site: None,
+        is_filled: Cell::new(false),
     }
 }
 

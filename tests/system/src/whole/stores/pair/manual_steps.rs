@@ -136,12 +136,12 @@ pub(super) async fn carry_out(
                 }
             }
         }
-    } else if step.contains("Mend what `ringfort doctor` and") {
+    } else if step.contains("mend what `ringfort doctor` and") {
         // Anything else is a fault of the seed, which ends by itself.
         ailments::make_room(cluster, follower).await?;
-    } else if step.contains("the same value at both sites") {
+    } else if step.contains("with the leader's values") {
         ailments::copy_settings(sites, why).await?;
-    } else if step.contains("start every process that serves S3") {
+    } else if step.contains("every process that serves S3") {
         // A gateway that a fault has killed reports again soon after its start.
     } else {
         return Err(format!(

@@ -124,6 +124,10 @@ impl Sites<'_> {
             {
                 return Err(format!("an exact mirror needs its operator: {why}"));
             }
+            let mut commands = handover.steps.iter().filter_map(|it| it.command.as_ref());
+            if commands.any(|it| it.ends_with(" --keep")) {
+                self.note_unsent().await?;
+            }
             match remedies
                 .follow(self.cluster, self.ends.each_ref(), &handover)
                 .await?

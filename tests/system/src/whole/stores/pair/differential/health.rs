@@ -23,7 +23,7 @@ impl Sites<'_> {
         match ailment {
             Ailment::Settings => {
                 let flag = ailments::change_settings(self.ends.each_ref(), &mut self.random).await;
-                self.note(&format!("the follower runs with {flag:?}"));
+                self.note(&format!("the follower runs with {flag}"));
                 self.workload.past.has_other_defaults = true;
             }
             Ailment::LostBody => self.lose_body().await?,
@@ -58,7 +58,7 @@ impl Sites<'_> {
             .wait_for_link(bucket, SITE_REMOTE)
             .await
             .is_ok();
-        ailments::rot(self.cluster, follower).await?;
+        ailments::rot(self.cluster, follower, &mut self.random).await?;
         if !was_confirmed || self.random.chance(500) {
             return Ok(());
         }
@@ -106,10 +106,9 @@ impl Sites<'_> {
     /// The new leader serves the bodies that it had lost, and takes uploads as the old one did `before`.
     #[boxed(?Send)]
     pub(super) async fn check_fit(&mut self, before: &Uploads) -> Result<(), String> {
-        self.check_bodies(0, None).await?;
         let after = self.probe_uploads().await;
-        if self.ailment.take() == Some(Ailment::NoRoom) {
-            self.require(Promise::FollowerFit, Vec::from_iter(after.clone().err()))?;
+        if let Some(ailment) = self.ailment.take() {
+            self.require(ailment.promise(), Vec::from_iter(after.clone().err()))?;
         }
         let changed = after?.into_iter().filter_map(|(bucket, now)| {
             let was = before.get(&bucket).filter(|it| **it != now)?;
@@ -117,7 +116,8 @@ impl Sites<'_> {
                 "an upload to {bucket} got {was}, and now gets {now}"
             ))
         });
-        self.require(Promise::SettingsStay, changed.collect())
+        self.require(Promise::SettingsStay, changed.collect())?;
+        self.check_bodies(0, None).await
     }
 
     pub(super) fn start_nodes(&self) -> Result<(), String> {

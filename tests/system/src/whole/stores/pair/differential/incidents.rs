@@ -219,6 +219,16 @@ impl Sites<'_> {
 
     #[boxed(?Send)]
     async fn keep_unsent(&mut self) -> Result<(), String> {
+        self.note_unsent().await?;
+        let command = "ringfort replication unsent --all --keep --json";
+        type_in(self.cluster, &self.ends[1], command)
+            .await
+            .map(drop)
+    }
+
+    /// The operator is about to keep what the follower lists.
+    #[boxed(?Send)]
+    pub(super) async fn note_unsent(&mut self) -> Result<(), String> {
         let (follower, past) = (&self.ends[1], &mut self.workload.past);
         for role in follower.admins.insist(|| GetBucketRoles {}).await?.roles {
             if !is_demoted(role.role) {
@@ -236,13 +246,7 @@ impl Sites<'_> {
                 past.of(&role.bucket).unsent.extend(questions);
             }
         }
-        type_in(
-            self.cluster,
-            follower,
-            "ringfort replication unsent --all --keep --json",
-        )
-        .await
-        .map(drop)
+        Ok(())
     }
 
     #[boxed(?Send)]

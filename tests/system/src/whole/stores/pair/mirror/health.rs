@@ -21,9 +21,11 @@ impl Mirror<'_> {
         match ailment {
             Ailment::Settings => {
                 let flag = ailments::change_settings(self.ends.each_ref(), &mut self.random).await;
-                self.note(&format!("the follower runs with {flag:?}"));
+                self.note(&format!("the follower runs with {flag}"));
             }
-            Ailment::LostBody => ailments::rot(self.run.cluster, self.follower()).await?,
+            Ailment::LostBody => {
+                ailments::rot(self.run.cluster, &self.ends[1], &mut self.random).await?
+            }
             Ailment::NoRoom => ailments::fill(self.run.cluster, self.follower()).await?,
         }
         self.may_retry = true;
@@ -34,9 +36,7 @@ impl Mirror<'_> {
             self.require(Promise::FollowerFit, read)?;
         }
         let after = ailments::probe_upload(self.leader().main()).await;
-        if ailment == Ailment::NoRoom {
-            self.require(Promise::FollowerFit, after.clone().map(drop))?;
-        }
+        self.require(ailment.promise(), after.clone().map(drop))?;
         if let Some((before, after)) = before.zip(after?) {
             let why = format!("an upload got {before}, and now gets {after}");
             self.require(

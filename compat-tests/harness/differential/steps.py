@@ -1,0 +1,98 @@
+"""The operator of a refused switch. It follows the typed steps, does nothing else, and never waives a difference."""
+
+import json
+import re
+from typing import Any
+
+from .identities import rotate
+from .plan import FLAGS
+from .requests import OWN_KEY, Scene, address, ask, buckets, secret_for, versions, works
+from .site import Site
+
+
+def follow(scene: Scene, refusal: dict[str, Any], with_fallbacks: bool) -> None:
+    steps = [it for it in refusal.get("steps", []) if " --force" not in (it["command"] or "")]
+    for step in sorted(steps, key=lambda it: not it["is_fallback"]):
+        if step["is_fallback"] and not with_fallbacks:
+            continue
+        site = scene.follower if step.get("site") == "follower" else scene.leader
+        if step["command"]:
+            run(scene, site, step["command"].removeprefix("ringfort ").replace("FOLDER", scene.fresh("saved")))
+        else:
+            print("by hand:", step["text"])
+            by_hand(scene, step["text"], refusal["why"])
+
+
+def run(scene: Scene, site: Site, command: str) -> bool:
+    """If `--fetch` cannot read an SSE-C object, downloads it as the error says, and repeats the command."""
+    done = site.cli(command)
+    unread = re.findall(rf"{OWN_KEY}: .*? version (\S+) of .*? S3 client to (\S+), and repeat", done.text)
+    for version, path in unread:
+        for bucket in buckets(site.s3):
+            at = {"Bucket": bucket, "Key": OWN_KEY, "VersionId": version} | secret_for(OWN_KEY)
+            # The guest may own it.
+            for s3 in (site.s3, site.client(scene.secrets[0])):
+                if works(s3.head_object, **at):
+                    (site.folder / path).write_bytes(s3.get_object(**at)["Body"].read())
+    return site.cli(command).is_ok if unread else done.is_ok
+
+
+def by_hand(scene: Scene, step: str, why: str) -> None:
+    """Takes the buckets and keys from the refusal's words."""
+    found = re.findall(r"(\S+): the follower[^;]*?such as (\[.*?\])", why)
+    named = [(bucket, key) for bucket, keys in found for key in json.loads(keys)]
+    if "write or delete those keys" in step:
+        for bucket, key in named:
+            ask(scene.s3.delete_object, Bucket=bucket, Key=key)
+    elif "tags and ACLs again" in step:
+        label_again(scene, named)
+    elif "set the follower's compliance retentions" in step:
+        match_compliance(scene)
+    elif "raise the quota" in step:
+        for bucket in buckets(scene.s3):
+            scene.leader.cli(f"bucket quota {bucket} --objects none")
+    elif "make a KMS key the bucket's default" in step:
+        for bucket in sorted({it[0] for it in named}):
+            encrypt_again(scene, bucket)
+    elif "mend what `ringfort doctor`" in step:
+        mend(scene, why)
+    elif "with the leader's values" in step:
+        scene.follower.restart_with({it: scene.leader.flags[it] for it in FLAGS if f"--{it} is " in why})
+    elif rotated := re.search(r"if key/(\S+) got a new secret at the follower, rotate it here too", step):
+        rotate(scene, rotated[1])
+    else:
+        # No account has a quota here.
+        assert "whether the account has a quota" in step, f"the operator cannot follow {step!r}, after: {why}"
+
+
+def mend(scene: Scene, why: str) -> None:
+    if "a disk is full" in why:
+        scene.follower.set_full(False)
+    if "cannot read some versions" in why:
+        # Only what the leader lacks too may be given up. The next views show whether that is so.
+        for finding in json.loads(scene.follower.cli("doctor --json").out)["findings"]:
+            for step in finding["steps"] if finding["code"] == "versions-lost" else []:
+                if step["command"]:
+                    scene.follower.cli(step["command"].removeprefix("ringfort "))
+
+
+def label_again(scene: Scene, named: list[tuple[str, str]]) -> None:
+    for bucket, key in named:
+        for at in (address(bucket, it) for it in versions(scene.s3, bucket) if it["Key"] == key and "ETag" in it):
+            ask(scene.s3.put_object_tagging, Tagging={"TagSet": [{"Key": "t", "Value": scene.fresh("again")}]}, **at)
+            ask(scene.s3.put_object_acl, ACL="private", **at)
+
+
+def match_compliance(scene: Scene) -> None:
+    for at in (address("locked", it) for it in versions(scene.follower.s3, "locked")):
+        held = ask(scene.follower.s3.get_object_retention, **at)
+        if isinstance(held, dict) and held["Retention"].get("Mode") == "COMPLIANCE":
+            ask(scene.s3.put_object_retention, BypassGovernanceRetention=True, **held, **at)
+
+
+def encrypt_again(scene: Scene, bucket: str) -> None:
+    rule = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "aws:kms", "KMSMasterKeyID": "vault"}}
+    scene.s3.put_bucket_encryption(Bucket=bucket, ServerSideEncryptionConfiguration={"Rules": [rule]})
+    scene.leader.cli("site sync")
+    for site in (scene.follower, scene.leader):
+        site.cli(f"rewrite encrypt {bucket} --reencrypt --wait")
