@@ -161,6 +161,21 @@ impl Catalog {
             .await
     }
 
+    /// Records the attribute with the ids of a directory's people, unless the store has one.
+    ///
+    /// # Errors
+    /// If the record could not be read or changed.
+    #[boxed]
+    pub async fn learn_id_attribute(&self, attribute: &str) -> Result<(), CatalogError> {
+        let mut learnt = Protections::default();
+        learnt.set(Protections::LDAP_ID_ATTRIBUTE, attribute);
+        let decide: Decide = |stored, learnt| match stored.get(Protections::LDAP_ID_ATTRIBUTE) {
+            Some(_) => Protections::default(),
+            None => learnt.clone(),
+        };
+        self.change_protections("ldap", &learnt, decide).await
+    }
+
     /// Stores and audits the changes that `decide` finds between the stored settings and `given`.
     #[boxed]
     async fn change_protections(

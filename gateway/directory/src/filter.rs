@@ -9,11 +9,12 @@ use ringfort_catalog::dn_name;
 const IN_CHAIN: &str = "1.2.840.113556.1.4.1941";
 /// The attribute that lists members by their names. The others list DNs.
 const BY_NAME: &str = "memberUid";
-/// The classes of groups, and the attribute in which each lists its members.
-pub(crate) const GROUP_CLASSES: [(&str, &str); 5] = [
+/// The classes of groups, and the attribute in which each lists its members. Authentik searches only if it knows the last one.
+pub(crate) const GROUP_CLASSES: [(&str, &str); 6] = [
     ("group", "member"),
     ("groupOfNames", "member"),
     ("groupOfMembers", "member"),
+    ("groupOfURLs", "member"),
     ("groupOfUniqueNames", "uniqueMember"),
     ("posixGroup", BY_NAME),
 ];
@@ -24,6 +25,8 @@ pub struct UserFilter {
     template: String,
     /// The clauses with `%s`, in their order.
     pub(crate) clauses: Vec<NameClause>,
+    /// Matches further accounts that count as disabled.
+    pub(crate) disabled: Option<String>,
 }
 
 /// A clause `(attribute=before%safter)`.
@@ -43,13 +46,27 @@ impl UserFilter {
         let template = checked(text)?;
         let clauses = template.split(['(', ')']).filter(|it| it.contains("%s"));
         match clauses.map(NameClause::parse).collect::<Option<Vec<_>>>() {
-            Some(clauses) if !clauses.is_empty() && !template.contains("%d") => {
-                Ok(Self { template, clauses })
-            }
+            Some(clauses) if !clauses.is_empty() && !template.contains("%d") => Ok(Self {
+                template,
+                clauses,
+                disabled: None,
+            }),
             _ => Err(
                 "must compare an attribute with the name %s, without wildcards or %d, as in (uid=%s)",
             ),
         }
+    }
+
+    /// Counts the accounts that this filter matches as disabled.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn set_disabled(&mut self, text: &str) -> Result<(), &'static str> {
+        if text.contains("%s") || text.contains("%d") {
+            return Err("takes neither %s nor %d");
+        }
+        self.disabled = Some(checked(text)?);
+        Ok(())
     }
 
     /// Matches the people with this name.
@@ -148,17 +165,29 @@ pub(crate) fn listing(login: &str, dns: &[String]) -> String {
     }))
 }
 
+/// Matches the groups with these DNs, and their namesakes elsewhere.
+pub(crate) fn groups_named_like(dns: &[String]) -> String {
+    let classes = GROUP_CLASSES.map(|(class, _)| equal("objectClass", class));
+    format!("(&{}{})", any(classes.into_iter()), named_like(dns))
+}
+
 /// Matches the entries with these DNs, and their namesakes elsewhere. No filter for a whole DN works on every server.
 pub(crate) fn named_like(dns: &[String]) -> String {
     let clause = |dn: &String| Some(equal(dn.split_once('=')?.0.trim(), &dn_name(dn)?));
     any(dns.iter().filter_map(clause))
 }
 
-fn equal(attribute: &str, value: &str) -> String {
+pub(crate) fn equal(attribute: &str, value: &str) -> String {
     format!("({attribute}={})", ldap_escape(value))
 }
 
-/// Matches an entry if the searcher may compare all these attributes. Otherwise a clause is neither true nor false.
+pub(crate) fn equal_bytes(attribute: &str, value: &[u8]) -> String {
+    let escaped = value.iter().map(|it| format!("\\{it:02x}"));
+    format!("({attribute}={})", String::from_iter(escaped))
+}
+
+/// Matches an entry if the searcher may compare all these attributes. Otherwise a clause is neither true nor false, except in
+/// Active Directory, which takes a hidden attribute for an absent one.
 pub(crate) fn readable(attributes: &[&str]) -> String {
     let clauses = attributes
         .iter()

@@ -1,13 +1,13 @@
 //! Answers the questions of [`Directory`] with searches on an LDAP server.
 
 use crate::DirectoryError::{self, Incomplete, Unavailable};
-use crate::filter::{GroupFilter, UserFilter, listing, named_like, readable};
-use crate::record::{Record, id_filter, is_below, with_ancestors};
+use crate::filter::{GroupFilter, UserFilter, readable};
+use crate::record::{Record, id_attributes, id_filter, is_below};
 use crate::server::{EVERY_ENTRY, NO_ATTRIBUTES, Server, ServerConfig};
 use crate::{Answer, Directory, Entry, EntryKey};
 use futures_util::FutureExt as _;
 use ldap3::Scope;
-use ringfort_catalog::{PERSON_GROUPS_MAX, dn_key};
+use ringfort_catalog::PERSON_GROUPS_MAX;
 use ringfort_wire::environment::Environment;
 use std::collections::BTreeSet;
 use std::panic::AssertUnwindSafe;
@@ -17,7 +17,7 @@ use tokio::time::timeout;
 /// For a whole question, with all its connections and searches.
 const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 /// A name that nobody has.
-const NOBODY: &str = "ringfort-unknown-name";
+pub(crate) const NOBODY: &str = "ringfort-unknown-name";
 
 /// Where to search, and with which filter.
 #[derive(Clone, Debug)]
@@ -30,9 +30,9 @@ pub struct Search<Filter> {
 
 /// An LDAP server, or Active Directory.
 pub struct LdapDirectory {
-    server: Server,
+    pub(crate) server: Server,
     users: Search<UserFilter>,
-    groups: Option<Search<GroupFilter>>,
+    pub(crate) groups: Option<Search<GroupFilter>>,
     environment: Environment,
 }
 
@@ -72,7 +72,7 @@ impl LdapDirectory {
     }
 
     /// The entries that match below any of the bases, each once.
-    async fn search(
+    pub(crate) async fn search(
         &self,
         bases: &[String],
         filter: &str,
@@ -92,7 +92,7 @@ impl LdapDirectory {
     }
 
     /// The entry with this DN, if it exists and matches.
-    async fn read(
+    pub(crate) async fn read(
         &self,
         dn: &str,
         filter: &str,
@@ -105,6 +105,10 @@ impl LdapDirectory {
         Ok(found.and_then(|mut records| records.pop()))
     }
 
+    pub(crate) async fn matches(&self, dn: &str, filter: &str) -> Result<bool, DirectoryError> {
+        Ok(self.read(dn, filter, NO_ATTRIBUTES).await?.is_some())
+    }
+
     fn missing(&self, base: &str) -> DirectoryError {
         Unavailable(format!(
             "{} has no entry {base}, hides it or refers to another server: check --ldap-user-base, --ldap-group-base and --ldap-bind-dn",
@@ -112,9 +116,13 @@ impl LdapDirectory {
         ))
     }
 
-    async fn find_user(&self, key: EntryKey<'_>) -> Result<Option<Record>, DirectoryError> {
+    async fn find_user(
+        &self,
+        key: EntryKey<'_>,
+        id_attribute: Option<&str>,
+    ) -> Result<Option<Record>, DirectoryError> {
         let Search { bases, filter } = &self.users;
-        let attributes = Record::attributes_for(filter);
+        let attributes = Record::attributes_for(filter, id_attribute);
         let mut records = match key {
             // Samba ignores a NUL and all that follows it, even if it is escaped.
             EntryKey::Login(login) if login.contains('\0') => Vec::new(),
@@ -146,24 +154,25 @@ impl LdapDirectory {
         }
     }
 
-    async fn describe(&self, record: Record) -> Result<Entry, DirectoryError> {
-        let lacks = |what| {
-            Incomplete(format!(
-                "{} shows no {what}: let --ldap-bind-dn read it",
-                record.dn
-            ))
+    async fn describe(
+        &self,
+        record: Record,
+        id_attribute: Option<&str>,
+    ) -> Result<Entry, DirectoryError> {
+        let lacks_id = || {
+            let names = id_attributes(id_attribute).join(" or ");
+            hides(
+                &record,
+                &format!("{names}, its permanent id (see --ldap-id-attribute)"),
+            )
         };
-        let is_disabled =
-            record.is_disabled(self.server.is_active_directory(), self.environment.now_ms());
         let mut entry = Entry {
-            id: record
-                .id()
-                .ok_or_else(|| lacks("permanent id, such as entryUUID or objectGUID"))?,
+            id: record.id(id_attribute).ok_or_else(lacks_id)?,
             dn: record.dn.clone(),
             login: record
                 .login(&self.users.filter)
-                .ok_or_else(|| lacks("attribute under the name in --ldap-user-filter"))?,
-            is_disabled: is_disabled.ok_or_else(|| lacks("userAccountControl"))?,
+                .ok_or_else(|| hides(&record, "attribute under the name in --ldap-user-filter"))?,
+            is_disabled: self.is_disabled(&record).await?,
             groups: Vec::new(),
         };
         if let Some(groups) = self.groups.as_ref().filter(|_| !entry.is_disabled) {
@@ -171,6 +180,23 @@ impl LdapDirectory {
             self.refuse_wide_filter(groups).await?;
         }
         Ok(entry)
+    }
+
+    /// A hidden lock looks like none, so an account is enabled only if the server could have told otherwise.
+    async fn is_disabled(&self, record: &Record) -> Result<bool, DirectoryError> {
+        let root = self.server.root();
+        let is_marked = record.is_disabled(root.is_active_directory(), self.environment.now_ms());
+        if is_marked.ok_or_else(|| hides(record, "userAccountControl, or a malformed time"))? {
+            return Ok(true);
+        }
+        let matches = async |filter: &str| self.matches(&record.dn, filter).await;
+        match (&self.users.filter.disabled, root.lock_attribute()) {
+            (Some(filter), _) if matches(&format!("(!{filter})")).await? => Ok(false),
+            (Some(filter), _) if matches(filter).await? => Ok(true),
+            (Some(_), _) => Err(hides(record, "attribute for --ldap-disabled-filter")),
+            (None, Some(lock)) if !matches(&readable(&[lock])).await? => Err(hides(record, lock)),
+            (None, _) => Ok(false),
+        }
     }
 
     fn dn_of_nobody(&self) -> String {
@@ -198,7 +224,7 @@ impl LdapDirectory {
         let in_chain = groups
             .filter
             .in_chain()
-            .filter(|_| self.server.is_active_directory());
+            .filter(|_| self.server.root().is_active_directory());
         let filter = in_chain.as_ref().unwrap_or(&groups.filter);
         let mut known = BTreeSet::new();
         let mut members = vec![person.dn.clone()];
@@ -221,22 +247,11 @@ impl LdapDirectory {
             }
         }
     }
+}
 
-    /// The highest entries that Ringfort may read above these groups and above their configured bases. Usually, that is one entry:
-    /// the top of the directory.
-    async fn tops(&self, groups: &[String]) -> Result<Vec<String>, DirectoryError> {
-        let bases = self.groups.iter().flat_map(|it| &it.bases);
-        let mut candidates = Vec::from_iter(bases.chain(groups).flat_map(|it| with_ancestors(it)));
-        candidates.sort_by_cached_key(|dn| dn_key(dn).map(|key| (key.len(), key)));
-        candidates.dedup_by_key(|dn| dn_key(dn));
-        let mut tops = Vec::new();
-        for dn in candidates {
-            if !is_below(dn, &tops) && self.server.shows(dn).await? {
-                tops.push(dn.to_owned());
-            }
-        }
-        Ok(tops)
-    }
+fn hides(record: &Record, what: &str) -> DirectoryError {
+    let dn = &record.dn;
+    Incomplete(format!("{dn} shows no {what}: let --ldap-bind-dn read it"))
 }
 
 impl Directory for LdapDirectory {
@@ -255,13 +270,18 @@ impl Directory for LdapDirectory {
         })
     }
 
-    fn authenticate<'a>(&'a self, login: &'a str, password: &'a str) -> Answer<'a, Option<Entry>> {
+    fn authenticate<'a>(
+        &'a self,
+        login: &'a str,
+        password: &'a str,
+        id_attribute: Option<&'a str>,
+    ) -> Answer<'a, Option<Entry>> {
         self.ask(async move {
             // Many servers treat a bind without a password as anonymous, and accept it.
             if password.is_empty() {
                 return Ok(None);
             }
-            let found = match self.find_user(EntryKey::Login(login)).await {
+            let found = match self.find_user(EntryKey::Login(login), id_attribute).await {
                 Err(Incomplete(error)) => {
                     tracing::warn!(
                         ?error,
@@ -279,14 +299,18 @@ impl Directory for LdapDirectory {
             if !self.server.accepts(&record.dn, password).await? {
                 return Ok(None);
             }
-            Ok(Some(self.describe(record).await?).filter(|it| !it.is_disabled))
+            Ok(Some(self.describe(record, id_attribute).await?).filter(|it| !it.is_disabled))
         })
     }
 
-    fn find<'a>(&'a self, key: EntryKey<'a>) -> Answer<'a, Option<Entry>> {
+    fn find<'a>(
+        &'a self,
+        key: EntryKey<'a>,
+        id_attribute: Option<&'a str>,
+    ) -> Answer<'a, Option<Entry>> {
         self.ask(async move {
-            match self.find_user(key).await? {
-                Some(record) => self.describe(record).await.map(Some),
+            match self.find_user(key, id_attribute).await? {
+                Some(record) => self.describe(record, id_attribute).await.map(Some),
                 None => Ok(None),
             }
         })
@@ -308,46 +332,16 @@ impl Directory for LdapDirectory {
         })
     }
 
-    /// It walks up from the person, and the server compares the members. So neither the number nor the size of the groups adds a
-    /// search.
     fn listing<'a>(
         &'a self,
         person: &'a Entry,
         groups: &'a [String],
         was_member: bool,
     ) -> Answer<'a, Vec<String>> {
-        self.ask(async move {
-            let tops = self.tops(groups).await?;
-            let filter = self.groups.as_ref().map(|it| &it.filter);
-            let is_nested = was_member || filter.is_some_and(GroupFilter::counts_nested);
-            let mut members = vec![person.dn.clone()];
-            if !is_nested {
-                // The configured filter may exist to keep the person's other groups below the server's limit.
-                let lists = listing(&person.login, &members);
-                let filter = format!("(&{lists}{})", named_like(groups));
-                let found = self.search(&tops, &filter, NO_ATTRIBUTES).await?;
-                return Ok(Vec::from_iter(found.into_iter().map(|it| it.dn)));
-            }
-            // If the configured search has found every group, the first round finds no new one.
-            members.extend_from_slice(&person.groups);
-            let mut known = BTreeSet::from_iter(person.groups.clone());
-            while !members.is_empty() {
-                let filter = listing(&person.login, &members);
-                let found = self.search(&tops, &filter, NO_ATTRIBUTES).await?;
-                members = Vec::from_iter(found.into_iter().map(|it| it.dn));
-                members.retain(|dn| known.insert(dn.clone()));
-            }
-            Ok(Vec::from_iter(known))
-        })
+        self.ask(self.possible_groups(person, groups, was_member))
     }
 
     fn shows_members<'a>(&'a self, group: &'a str) -> Answer<'a, bool> {
-        self.ask(async move {
-            let record = self.read(group, EVERY_ENTRY, &["objectClass"]).await?;
-            let attributes = record.map(|it| it.member_attributes()).unwrap_or_default();
-            let name = named_like(&[group.to_owned()]);
-            let filter = format!("(&{name}{})", readable(&attributes));
-            Ok(!attributes.is_empty() && self.read(group, &filter, NO_ATTRIBUTES).await?.is_some())
-        })
+        self.ask(self.has_readable_members(group))
     }
 }

@@ -4,6 +4,7 @@
 
 mod filter;
 mod ldap;
+mod members;
 mod record;
 mod server;
 #[cfg(test)]
@@ -19,7 +20,7 @@ use futures_util::future::BoxFuture;
 /// A person, as the directory describes them now.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Entry {
-    /// The id that the entry keeps for life, and that no other entry ever gets: `entryUUID` or `objectGUID`.
+    /// The id that the entry keeps for life, and that no other entry ever gets, as `ATTRIBUTE:VALUE`.
     pub id: String,
     /// Its distinguished name (DN), exactly as the directory returned it.
     pub dn: String,
@@ -65,17 +66,27 @@ pub trait Directory: Send + Sync {
     fn probe(&self) -> Answer<'_, ()>;
 
     /// Returns the one entry with this name, if the password is its own and the account is enabled. A stranger can cause no error
-    /// that depends on whether the name exists.
-    fn authenticate<'a>(&'a self, login: &'a str, password: &'a str) -> Answer<'a, Option<Entry>>;
+    /// that depends on whether the name exists. `id_attribute` is as for [`Directory::find`].
+    fn authenticate<'a>(
+        &'a self,
+        login: &'a str,
+        password: &'a str,
+        id_attribute: Option<&'a str>,
+    ) -> Answer<'a, Option<Entry>>;
 
-    /// Returns an entry if it lies below a base DN for users, and passes their filter.
-    fn find<'a>(&'a self, key: EntryKey<'a>) -> Answer<'a, Option<Entry>>;
+    /// Returns an entry if it lies below a base DN for users, and passes their filter. Its id comes from `id_attribute`, or else
+    /// from the first usual one that it shows. An entry without that id is an error.
+    fn find<'a>(
+        &'a self,
+        key: EntryKey<'a>,
+        id_attribute: Option<&'a str>,
+    ) -> Answer<'a, Option<Entry>>;
 
     /// Returns a group's DN in the directory's spelling, if such an entry lies below a base DN for groups.
     fn find_group<'a>(&'a self, dn: &'a str) -> Answer<'a, Option<String>>;
 
     /// Searches for the person's groups without the configured filter and base DNs. The answer has each of `groups` that lists the
-    /// person, also through other groups where nested groups count. It may have further groups of the person.
+    /// person or that their entry names, also through other groups where nested groups count. It may have further groups of the person.
     ///
     /// If the person `was_member`, nested groups count whatever the settings say, because those may have been changed by mistake.
     fn listing<'a>(
@@ -85,6 +96,6 @@ pub trait Directory: Send + Sync {
         was_member: bool,
     ) -> Answer<'a, Vec<String>>;
 
-    /// Whether a group exists and its members can be read. Otherwise [`Directory::listing`] says nothing about it.
+    /// Whether a group exists and its members can be read, also in its nested groups. Otherwise [`Directory::listing`] says nothing about it.
     fn shows_members<'a>(&'a self, group: &'a str) -> Answer<'a, bool>;
 }

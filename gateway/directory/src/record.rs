@@ -1,37 +1,49 @@
-//! Reads what an entry's attributes say about a person or a group. Pure.
+//! Reads what an entry's attributes say about a person, a group or the server. Pure.
 
-use crate::filter::{GROUP_CLASSES, UserFilter};
+use crate::filter::{GROUP_CLASSES, UserFilter, equal, equal_bytes};
 use ldap3::asn1::StructureTag;
-use ldap3::ldap_escape;
 use ringfort_catalog::{dn_key, dn_name};
 use time::OffsetDateTime;
 use time::macros::format_description;
 
-/// The attributes in which servers keep an entry's permanent id. The first that an entry has counts, so where there is an
-/// `entryUUID`, which nobody can write, no other attribute can claim somebody's id.
+/// The attributes in which servers keep an entry's permanent id. Until the store has chosen one, the first that an entry has counts.
 const IDS: [&str; 4] = ["entryUUID", BINARY_ID, "nsUniqueId", "ipaUniqueID"];
 const BINARY_ID: &str = "objectGUID";
 const CONTROL: &str = "userAccountControl";
 const CONTROL_DISABLED: i64 = 2;
+/// Active Directory counts this time in steps of 100 ns since 1601.
 const EXPIRES: &str = "accountExpires";
-/// When a password policy ends the account, as in 20300101000000Z.
-const ENDS: &str = "pwdEndTime";
+const STEPS_PER_S: i64 = 10_000_000;
+const S_BEFORE_1970: i64 = 11_644_473_600;
 /// The day on which a POSIX account expires, counted from 1970.
 const EXPIRY_DAY: &str = "shadowExpire";
-const DAY_MS: i128 = 86_400_000;
-/// Active Directory counts time in steps of 100 ns since 1601.
-const STEPS_PER_MS: i128 = 10_000;
-const MS_BEFORE_1970: i128 = 11_644_473_600_000;
-/// The values with which administrators disable an account. Any other time of locking follows wrong passwords, which a stranger can
-/// type, so it must not suspend anybody.
+/// The values with which administrators disable an account.
 const LOCKS: [(&str, &str); 3] = [
-    ("nsAccountLock", "true"),
+    (LOCK_OF_389, "true"),
     ("msDS-UserAccountDisabled", "true"),
-    ("pwdAccountLockedTime", "000001010000Z"),
+    ("ak-active", "false"),
 ];
+const LOCK_OF_389: &str = "nsAccountLock";
+const LOCK_OF_OPENLDAP: &str = "pwdAccountLockedTime";
+/// Whether a time disables an account now. Both are in seconds since 1970.
+type Disables = fn(i64, i64) -> bool;
+const TIMES: [(&str, Disables); 4] = [
+    // A later time of locking follows wrong passwords, which a stranger can type, so it must not suspend anybody.
+    (LOCK_OF_OPENLDAP, |time, _| time <= 0),
+    ("pwdStartTime", |time, now| now < time),
+    ("pwdEndTime", |time, now| time <= now),
+    // For FreeIPA, 0 means never.
+    ("krbPrincipalExpiration", |time, now| {
+        0 < time && time <= now
+    }),
+];
+/// The capability by which Active Directory names itself.
+const ACTIVE_DIRECTORY: &str = "1.2.840.113556.1.4.800";
+/// The control that OpenLDAP offers if it has password policies.
+const PASSWORD_POLICY: &str = "1.3.6.1.4.1.42.2.27.8.5.1";
 
 /// An entry, as a search has returned it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Record {
     pub(crate) dn: String,
     /// Each value, with the name of its attribute.
@@ -58,11 +70,12 @@ impl Record {
     }
 
     /// The attributes that describe a person.
-    pub(crate) fn attributes_for(filter: &UserFilter) -> Vec<&str> {
+    pub(crate) fn attributes_for<'a>(filter: &'a UserFilter, id: Option<&'a str>) -> Vec<&'a str> {
         let mut wanted = [
-            &IDS[..],
-            &[CONTROL, EXPIRES, ENDS, EXPIRY_DAY],
+            &id_attributes(id)[..],
+            &[CONTROL, EXPIRES, EXPIRY_DAY],
             &LOCKS.map(|(name, _)| name),
+            &TIMES.map(|(name, _)| name),
         ]
         .concat();
         wanted.extend(filter.clauses.iter().map(|it| it.attribute.as_str()));
@@ -70,8 +83,8 @@ impl Record {
     }
 
     /// The permanent id, as `ATTRIBUTE:VALUE`. A binary value is in hexadecimal.
-    pub(crate) fn id(&self) -> Option<String> {
-        IDS.into_iter().find_map(|name| {
+    pub(crate) fn id(&self, attribute: Option<&str>) -> Option<String> {
+        id_attributes(attribute).into_iter().find_map(|name| {
             let value = match name {
                 BINARY_ID => hex::encode(self.values(name).next()?),
                 _ => self.texts(name).next()?.to_ascii_lowercase(),
@@ -98,21 +111,54 @@ impl Record {
         let number = |name| {
             self.texts(name)
                 .next()
-                .map(str::parse::<i64>)
-                .transpose()
-                .ok()
+                .map_or(Some(0), |it| it.parse().ok())
         };
         // Active Directory leaves out what the searcher may not read.
-        let control = number(CONTROL)?.or((!is_active_directory).then_some(0))?;
-        let now = (i128::from(now_ms) + MS_BEFORE_1970) * STEPS_PER_MS;
-        let has_expired = number(EXPIRES)?.is_some_and(|it| it > 0 && i128::from(it) <= now);
-        let is_past = |day| day > 0 && i128::from(day) * DAY_MS <= i128::from(now_ms);
-        let today = generalized_time(now_ms)?;
-        let has_expired = has_expired
-            || number(EXPIRY_DAY)?.is_some_and(is_past)
-            || self.texts(ENDS).any(|it| it <= today.as_str());
-        let is_locked = LOCKS.iter().any(|(name, value)| self.has(name, value));
-        Some(control & CONTROL_DISABLED != 0 || has_expired || is_locked)
+        if is_active_directory {
+            self.texts(CONTROL).next()?;
+        }
+        let now = i64::try_from(now_ms / 1_000).ok()?;
+        let (control, steps, day) = (number(CONTROL)?, number(EXPIRES)?, number(EXPIRY_DAY)?);
+        let mut is_disabled = control & CONTROL_DISABLED != 0
+            || steps > 0 && steps / STEPS_PER_S - S_BEFORE_1970 <= now
+            || day > 0 && day <= now / 86_400
+            || LOCKS.iter().any(|(name, value)| self.has(name, value));
+        for (name, disables) in TIMES {
+            for text in self.texts(name) {
+                is_disabled |= disables(seconds_of(text)?, now);
+            }
+        }
+        Some(is_disabled)
+    }
+
+    /// Clauses for the groups that a person's entry names by a number. A primary group does not list its members.
+    pub(crate) fn numbered_groups(&self) -> String {
+        let primary = || {
+            let number: u32 = self.texts("primaryGroupID").next()?.parse().ok()?;
+            // The last part of a security id numbers the entry within its domain.
+            let (domain, _) = self.values("objectSid").next()?.split_last_chunk::<4>()?;
+            Some([domain, &number.to_le_bytes()].concat())
+        };
+        let sids = self.values("tokenGroups").map(Vec::from).chain(primary());
+        let posix = |it| format!("(&(objectClass=posixGroup){})", equal("gidNumber", it));
+        let clauses = sids.map(|it| equal_bytes("objectSid", &it));
+        clauses.chain(self.texts("gidNumber").map(posix)).collect()
+    }
+
+    /// Asked of the root entry. Authentik claims to be Active Directory too, but has neither its attributes nor its matching rule.
+    pub(crate) fn is_active_directory(&self) -> bool {
+        self.has("supportedCapabilities", ACTIVE_DIRECTORY)
+            && !self.has("vendorName", "goauthentik.io")
+    }
+
+    /// Asked of the root entry: the attribute with which this server locks accounts, if it could hide that from the searcher.
+    pub(crate) fn lock_attribute(&self) -> Option<&'static str> {
+        if self.has("objectClass", "OpenLDAProotDSE")
+            && self.has("supportedControl", PASSWORD_POLICY)
+        {
+            return Some(LOCK_OF_OPENLDAP);
+        }
+        self.has("vendorName", "389 Project").then_some(LOCK_OF_389)
     }
 
     /// The attributes in which a group lists its members, by its `objectClass`.
@@ -122,17 +168,17 @@ impl Record {
         own.map(|(_, attribute)| attribute).collect()
     }
 
-    pub(crate) fn has(&self, attribute: &str, value: &str) -> bool {
+    fn has(&self, attribute: &str, value: &str) -> bool {
         self.texts(attribute)
             .any(|it| it.eq_ignore_ascii_case(value))
     }
 
-    fn texts(&self, attribute: &str) -> impl Iterator<Item = &str> {
+    pub(crate) fn texts(&self, attribute: &str) -> impl Iterator<Item = &str> {
         self.values(attribute)
             .filter_map(|it| str::from_utf8(it).ok())
     }
 
-    fn values(&self, attribute: &str) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn values(&self, attribute: &str) -> impl Iterator<Item = &[u8]> {
         let named = self
             .values
             .iter()
@@ -141,28 +187,28 @@ impl Record {
     }
 }
 
-/// A time as LDAP writes it, in UTC. Such texts sort by time.
-fn generalized_time(time_ms: u64) -> Option<String> {
-    let time = OffsetDateTime::from_unix_timestamp(i64::try_from(time_ms / 1_000).ok()?).ok()?;
-    time.format(format_description!(
-        "[year][month][day][hour][minute][second]Z"
-    ))
-    .ok()
+/// The chosen attribute, in its usual spelling if it has one; or else all usual ones.
+pub(crate) fn id_attributes(chosen: Option<&str>) -> Vec<&str> {
+    let usual = |name: &str| IDS.into_iter().find(|it| it.eq_ignore_ascii_case(name));
+    chosen.map_or(IDS.to_vec(), |name| vec![usual(name).unwrap_or(name)])
+}
+
+/// Reads a GeneralizedTime (RFC 4517), which may lack minutes and seconds, as seconds since 1970. A fraction is dropped.
+fn seconds_of(text: &str) -> Option<i64> {
+    let (local, zone) = text.split_at(text.find(['Z', '+', '-'])?);
+    let (digits, zone) = (local.split(['.', ',']).next()?, zone.replace('Z', "+"));
+    let form =
+        format_description!("[year][month][day][hour][minute][second][offset_hour][offset_minute]");
+    let time = OffsetDateTime::parse(&format!("{digits:0<14}{zone:0<5}"), form);
+    Some(time.ok()?.unix_timestamp())
 }
 
 /// Matches the entry with this [`Record::id`]. Returns `None` if it is no such id.
 pub(crate) fn id_filter(id: &str) -> Option<String> {
-    let (name, value) = id.split_once(':').filter(|(name, _)| IDS.contains(name))?;
-    let value = match name {
-        BINARY_ID => String::from_iter(
-            hex::decode(value)
-                .ok()?
-                .iter()
-                .map(|it| format!("\\{it:02x}")),
-        ),
-        _ => ldap_escape(value).into_owned(),
-    };
-    Some(format!("({name}={value})"))
+    match id.split_once(':')? {
+        (BINARY_ID, value) => Some(equal_bytes(BINARY_ID, &hex::decode(value).ok()?)),
+        (name, value) => Some(equal(name, value)),
+    }
 }
 
 /// Whether a DN is one of the bases, or lies below one.
@@ -209,7 +255,7 @@ mod tests {
 
     #[test]
     fn only_what_an_administrator_has_decided_disables() {
-        let (past, future) = ((NOW - 1).to_string(), (NOW + 1).to_string());
+        let (past, future) = ((NOW - 1).to_string(), (NOW + STEPS_PER_S).to_string());
         for (attribute, value, expected) in [
             ("userAccountControl", "512", Some(false)),
             ("useraccountcontrol", "66050", Some(true)),
@@ -222,6 +268,21 @@ mod tests {
             ("accountExpires", &past, Some(true)),
             ("pwdEndTime", "20000101000000Z", Some(true)),
             ("pwdEndTime", "29990101000000Z", Some(false)),
+            ("pwdEndTime", "2020010101+02", Some(true)),
+            ("pwdEndTime", "201912312330-0100", Some(false)),
+            ("pwdEndTime", "20191231235959.5Z", Some(true)),
+            ("pwdEndTime", "20191231", None),
+            ("pwdEndTime", "soonZ", None),
+            ("pwdStartTime", "20000101000000Z", Some(false)),
+            ("pwdStartTime", "29990101000000Z", Some(true)),
+            ("krbPrincipalExpiration", "20191231235959Z", Some(true)),
+            ("krbPrincipalExpiration", "20200101000001Z", Some(false)),
+            ("krbPrincipalExpiration", "19700101000000Z", Some(false)),
+            ("ak-active", "FALSE", Some(true)),
+            ("ak-active", "true", Some(false)),
+            ("pwdAccountLockedTime", "00000101000000Z", Some(true)),
+            ("pwdAccountLockedTime", "0000010100Z", Some(true)),
+            ("pwdAccountLockedTime", "19700101000000Z", Some(true)),
             ("shadowExpire", "1", Some(true)),
             ("shadowExpire", "-1", Some(false)),
             ("shadowExpire", "99999", Some(false)),
@@ -243,7 +304,7 @@ mod tests {
 
     #[test]
     fn an_id_finds_its_entry_again() {
-        let id = |values| record("", values).id();
+        let id = |values| record("", values).id(None);
         assert_eq!(id(&[("uid", "ann")]), None);
         assert_eq!(
             id(&[("nsUniqueId", "b"), ("entryuuid", "A-1")]).unwrap(),
@@ -253,7 +314,29 @@ mod tests {
         let binary = id(&[("objectGUID", "A*\0")]).unwrap();
         assert_eq!(id_filter(&binary).unwrap(), r"(objectGUID=\41\2a\00)");
         assert_eq!(id_filter("entryUUID:*").unwrap(), r"(entryUUID=\2a)");
-        assert_eq!(id_filter("uid:ann"), None);
+        assert_eq!(id_filter("ann"), None);
+    }
+
+    #[test]
+    fn no_other_attribute_stands_in_for_the_chosen_one() {
+        let entry = record("", &[("entryUUID", "a"), ("nsUniqueId", "b"), ("uid", "c")]);
+        assert_eq!(entry.id(Some("nsuniqueid")).unwrap(), "nsUniqueId:b");
+        assert_eq!(entry.id(Some("uid")).unwrap(), "uid:c");
+        assert_eq!(entry.id(Some("ipaUniqueID")), None);
+    }
+
+    #[test]
+    fn a_primary_group_is_in_the_persons_domain() {
+        let numbered = |values| record("", values).numbered_groups();
+        assert_eq!(
+            numbered(&[("objectSid", "DOuser"), ("primaryGroupID", "513")]),
+            r"(objectSid=\44\4f\01\02\00\00)"
+        );
+        assert_eq!(
+            numbered(&[("tokenGroups", "*"), ("gidNumber", "7")]),
+            r"(objectSid=\2a)(&(objectClass=posixGroup)(gidNumber=7))"
+        );
+        assert_eq!(numbered(&[("objectSid", "DOuser")]), "");
     }
 
     #[test]

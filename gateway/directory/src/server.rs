@@ -1,10 +1,13 @@
-//! Connections to one LDAP server: TLS, binds and searches. The caller limits the time.
+//! Connections to the LDAP servers of one name: TLS, binds and searches. The caller limits the time.
 //!
 //! A connection carries one search at a time, because servers keep the state of paged results per connection. It is reused only after
 //! a complete answer, so a cancelled search closes it.
 
 use crate::DirectoryError::{self, Incomplete, Unavailable};
 use crate::record::Record;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use ldap3::adapters::PagedResults;
 use ldap3::asn1::{StructureTag, parse_tag};
 use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, LdapError, LdapResult, Scope, StdStream};
@@ -15,15 +18,16 @@ use ringfort_tls::Trust;
 use ringfort_wire::task::spawn_boxed;
 use std::fmt;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
-/// For each of the host's addresses. A domain's name often stands for several servers.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// A domain's name often stands for several servers. If one is silent for so long, the next is asked too.
+const NEXT_AFTER: Duration = Duration::from_secs(3);
 /// Shorter than the time after which firewalls forget an idle connection.
 const REUSED_FOR: Duration = Duration::from_secs(60);
 const IDLE_MAX: usize = 16;
@@ -33,8 +37,14 @@ const ENTRIES_MAX: usize = 10_000;
 pub(crate) const EVERY_ENTRY: &str = "(objectClass=*)";
 /// Asks for entries without their attributes.
 pub(crate) const NO_ATTRIBUTES: &[&str] = &["1.1"];
-/// The capability by which Active Directory names itself.
-const ACTIVE_DIRECTORY: &str = "1.2.840.113556.1.4.800";
+/// What is read of the root entry, which describes the server.
+const ABOUT_SERVER: [&str; 5] = [
+    "objectClass",
+    "vendorName",
+    "namingContexts",
+    "supportedCapabilities",
+    "supportedControl",
+];
 /// The StartTLS request (RFC 4511, section 4.14).
 const START_TLS: &[u8] = b"\x30\x1d\x02\x01\x01\x77\x18\x80\x161.3.6.1.4.1.1466.20037";
 
@@ -45,6 +55,7 @@ const NEEDS_TLS: [u32; 2] = [8, 13];
 const REFERRAL: u32 = 10;
 const NO_SUCH_ENTRY: [u32; 2] = [32, 34];
 const INVALID_CREDENTIALS: u32 = 49;
+const BUSY: [u32; 2] = [51, 52];
 /// How servers refuse an entry above those that they hold or show.
 const REFUSED: [u32; 3] = [1, 50, 53];
 
@@ -78,7 +89,9 @@ pub(crate) struct Server {
     config: ServerConfig,
     /// Connections of Ringfort's own account, and when each was opened.
     idle: Mutex<Vec<(Ldap, Instant)>>,
-    is_active_directory: AtomicBool,
+    /// The address to begin with: the last one that has answered, or that was tried.
+    preferred: Mutex<Option<SocketAddr>>,
+    root: Mutex<Arc<Record>>,
 }
 
 impl fmt::Display for Server {
@@ -97,19 +110,23 @@ impl Server {
         Self {
             config,
             idle: Mutex::default(),
-            is_active_directory: AtomicBool::new(false),
+            preferred: Mutex::default(),
+            root: Mutex::default(),
         }
     }
 
-    /// Known after the first search.
-    pub(crate) fn is_active_directory(&self) -> bool {
-        self.is_active_directory.load(Ordering::Relaxed)
+    /// The entry that describes the server. It is empty before the first search, and if the server hides it.
+    pub(crate) fn root(&self) -> Arc<Record> {
+        Arc::clone(&self.root.lock())
     }
 
     /// Whether the server accepts a password. Only what holds for every DN is an error.
     pub(crate) async fn accepts(&self, dn: &str, password: &str) -> Result<bool, DirectoryError> {
-        let result = self.connect().await?.simple_bind(dn, password).await;
-        let result = result.map_err(|error| self.broken(&error))?;
+        let bind = |mut ldap: Ldap| async move {
+            let result = ldap.simple_bind(dn, password).await;
+            result.map_err(|error| self.broken(&error))
+        };
+        let result = self.at_any_address(bind).await?;
         // The server's text is left out, because it could repeat the password.
         let code = result.rc;
         if NEEDS_TLS.contains(&code) {
@@ -146,7 +163,7 @@ impl Server {
         Ok(!REFUSED.contains(&result.rc) && self.has_base(dn, &result)? && !records.is_empty())
     }
 
-    /// Runs one search on an idle or a new connection.
+    /// Runs one search on an idle connection, or on a new one if that is missing, broken or silent.
     async fn exchange(
         &self,
         base: &str,
@@ -154,18 +171,47 @@ impl Server {
         filter: &str,
         attributes: &[&str],
     ) -> Result<(Vec<Record>, LdapResult), DirectoryError> {
-        let (mut ldap, opened) = match self.take_idle() {
-            Some(idle) => idle,
-            None => (self.sign_in().await?, Instant::now()),
+        let search = |(mut ldap, opened): (Ldap, Instant)| async move {
+            let found = self.search_on(&mut ldap, base, scope, filter, attributes);
+            let (records, result) = found.await?;
+            if BUSY.contains(&result.rc) {
+                return Err(Unavailable(format!("{self} is too busy ({result})")));
+            }
+            let mut idle = self.idle.lock();
+            if idle.len() < IDLE_MAX {
+                idle.push((ldap, opened));
+            }
+            Ok((records, result))
         };
-        let found = self
-            .search_on(&mut ldap, base, scope, filter, attributes)
-            .await?;
-        let mut idle = self.idle.lock();
-        if idle.len() < IDLE_MAX {
-            idle.push((ldap, opened));
-        }
-        Ok(found)
+        let sign_in =
+            |ldap| async move { search((self.sign_in(ldap).await?, Instant::now())).await };
+        let on_idle = self.take_idle().map(|it| search(it).boxed());
+        let on_new = self.at_any_address(sign_in).boxed();
+        first_answer(on_idle.into_iter().chain([on_new]).collect()).await
+    }
+
+    /// Does `work` on a new connection to the first of the name's servers that answers.
+    async fn at_any_address<T: Send, F: Future<Output = Result<T, DirectoryError>> + Send>(
+        &self,
+        work: impl Fn(Ldap) -> F + Sync,
+    ) -> Result<T, DirectoryError> {
+        let found = Resolver::system().resolve(&self.config.host, self.config.port, LOOKUP_TIMEOUT);
+        let mut addresses = found.await.map_err(|error| self.unreachable(&error))?;
+        let preferred = *self.preferred.lock();
+        let first = addresses.iter().position(|it| Some(*it) == preferred);
+        addresses.rotate_left(first.unwrap_or(0));
+        let work = &work;
+        let attempt = |address| async move {
+            // If the question runs out of time, the next one goes on from here.
+            *self.preferred.lock() = Some(address);
+            let answer = work(self.connect(address).await?).await?;
+            *self.preferred.lock() = Some(address);
+            Ok(answer)
+        };
+        first_answer(Vec::from_iter(
+            addresses.into_iter().map(|it| attempt(it).boxed()),
+        ))
+        .await
     }
 
     fn take_idle(&self) -> Option<(Ldap, Instant)> {
@@ -222,9 +268,8 @@ impl Server {
         }
     }
 
-    /// A new connection of Ringfort's own account.
-    async fn sign_in(&self) -> Result<Ldap, DirectoryError> {
-        let mut ldap = self.connect().await?;
+    /// Binds a new connection to Ringfort's own account.
+    async fn sign_in(&self, mut ldap: Ldap) -> Result<Ldap, DirectoryError> {
         if let Some((dn, password)) = &self.config.account {
             let password = password.read("--ldap-bind-password-file").await;
             let password = password.map_err(|error| Unavailable(error.to_string()))?;
@@ -240,29 +285,22 @@ impl Server {
                 )));
             }
         }
-        let name = "supportedCapabilities";
-        let about = self
-            .search_on(&mut ldap, "", Scope::Base, EVERY_ENTRY, &[name])
-            .await;
-        // Other servers may hide this entry. A broken connection fails the next search.
-        if about
-            .iter()
-            .flat_map(|(records, _)| records)
-            .any(|it| it.has(name, ACTIVE_DIRECTORY))
-        {
-            self.is_active_directory.store(true, Ordering::Relaxed);
+        let about = self.search_on(&mut ldap, "", Scope::Base, EVERY_ENTRY, &ABOUT_SERVER);
+        // A server may hide this entry.
+        if let Some(root) = about.await?.0.pop() {
+            *self.root.lock() = Arc::new(root);
         }
         Ok(ldap)
     }
 
-    async fn connect(&self) -> Result<Ldap, DirectoryError> {
+    async fn connect(&self, address: SocketAddr) -> Result<Ldap, DirectoryError> {
         let ServerConfig {
             host,
             is_ldaps,
             tls,
             ..
         } = &self.config;
-        let mut stream = self.dial().await?;
+        let mut stream = dial(address).await.map_err(|it| self.unreachable(&it))?;
         let settings = LdapConnSettings::new();
         let (scheme, settings) = match tls {
             Tls::Verified(trust) => (
@@ -290,27 +328,10 @@ impl Server {
         Ok(ldap)
     }
 
-    async fn dial(&self) -> Result<TcpStream, DirectoryError> {
-        let unreachable = |why: &dyn fmt::Display| {
-            Unavailable(format!(
-                "cannot reach {self} ({why}): check the server and --ldap-url"
-            ))
-        };
-        let found = Resolver::system().resolve(&self.config.host, self.config.port, LOOKUP_TIMEOUT);
-        let mut cause = io::Error::from(io::ErrorKind::TimedOut);
-        for address in found.await.map_err(|error| unreachable(&error))? {
-            match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
-                Ok(Ok(stream)) => {
-                    stream
-                        .set_nodelay(true)
-                        .map_err(|error| unreachable(&error))?;
-                    return Ok(stream);
-                }
-                Ok(Err(error)) => cause = error,
-                Err(elapsed) => cause = elapsed.into(),
-            }
-        }
-        Err(unreachable(&cause))
+    fn unreachable(&self, why: &dyn fmt::Display) -> DirectoryError {
+        Unavailable(format!(
+            "cannot reach {self} ({why}): check the server and --ldap-url"
+        ))
     }
 
     fn broken(&self, error: &LdapError) -> DirectoryError {
@@ -324,6 +345,31 @@ impl Server {
             "{self} has sent a malformed reply: check that --ldap-url names an LDAP server"
         ))
     }
+}
+
+/// Starts each attempt when the one before has failed or is late. A late one goes on, because the question may be slow everywhere.
+pub(crate) async fn first_answer<T>(
+    attempts: Vec<BoxFuture<'_, Result<T, DirectoryError>>>,
+) -> Result<T, DirectoryError> {
+    let (mut waiting, mut running) = (attempts.into_iter(), FuturesUnordered::new());
+    let mut causes = Vec::new();
+    loop {
+        running.extend(waiting.next());
+        match timeout(NEXT_AFTER, running.next()).await {
+            Ok(Some(Err(Unavailable(why)))) => causes.push(why),
+            Ok(Some(answer)) => return answer,
+            Ok(None) => break,
+            Err(_) => {}
+        }
+    }
+    causes.dedup();
+    Err(Unavailable(causes.join("; ")))
+}
+
+async fn dial(address: SocketAddr) -> io::Result<TcpStream> {
+    let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
+    stream.set_nodelay(true)?;
+    Ok(stream)
 }
 
 /// Asks the server to begin TLS. ldap3 could do that, but its parser recurses without a limit, so anybody on the network could end

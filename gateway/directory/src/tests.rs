@@ -1,14 +1,17 @@
 //! The driver against a scripted server on loopback. The full run also tests it against slapd and Samba.
 
 use crate::DirectoryError::{Incomplete, Unavailable};
+use crate::server::first_answer;
 use crate::{
     Directory as _, EntryKey, GroupFilter, LdapDirectory, Search, ServerConfig, Tls, UserFilter,
 };
+use futures_util::FutureExt as _;
 use ldap3::asn1::{PL, StructureTag, parse_tag};
 use parking_lot::Mutex;
 use ringfort_kms::SecretText;
 use ringfort_wire::environment::Environment;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -146,7 +149,7 @@ async fn a_person_binds_with_the_exact_dn_on_a_connection_of_their_own() {
     let (directory, binds) = start(usual).await;
     for _ in 0..2 {
         let found = directory
-            .authenticate("ann", PASSWORD)
+            .authenticate("ann", PASSWORD, None)
             .await
             .unwrap()
             .unwrap();
@@ -168,7 +171,7 @@ async fn only_the_right_password_of_a_known_name_signs_in() {
     let (directory, binds) = start(usual).await;
     for (login, password) in [("ann", ""), ("ann", "wrong"), ("nobody", PASSWORD)] {
         assert_eq!(
-            directory.authenticate(login, password).await,
+            directory.authenticate(login, password, None).await,
             Ok(None),
             "{login} {password}"
         );
@@ -186,8 +189,11 @@ async fn an_ambiguous_name_signs_nobody_in_and_only_operators_learn_why() {
         ]
     };
     let (directory, _) = start(twins).await;
-    assert_eq!(directory.authenticate("ann", PASSWORD).await, Ok(None));
-    let found = directory.find(EntryKey::Login("ann")).await;
+    assert_eq!(
+        directory.authenticate("ann", PASSWORD, None).await,
+        Ok(None)
+    );
+    let found = directory.find(EntryKey::Login("ann"), None).await;
     assert!(matches!(found, Err(Incomplete(why)) if why.contains("uid=twin")));
 }
 
@@ -211,7 +217,7 @@ async fn a_search_that_ends_badly_is_no_answer() {
         let error = start(script)
             .await
             .0
-            .authenticate("ann", PASSWORD)
+            .authenticate("ann", PASSWORD, None)
             .await
             .unwrap_err();
         assert_eq!(matches!(error, Incomplete(_)), others_may_work, "{error}");
@@ -226,16 +232,24 @@ async fn an_id_or_a_dn_finds_only_whom_the_filter_and_the_bases_admit() {
     };
     let (directory, _) = start(moved).await;
     for key in [EntryKey::Id("entryUUID:1"), EntryKey::Dn(ANN)] {
-        assert_eq!(directory.find(key).await, Ok(None));
+        assert_eq!(directory.find(key, None).await, Ok(None));
     }
     let everywhere = |base: &str, _: &str| match base {
         "ou=groups" => vec![done(0)],
         _ => vec![ann(), done(0)],
     };
     let (directory, _) = start(everywhere).await;
-    assert!(directory.find(EntryKey::Dn(ANN)).await.unwrap().is_some());
+    assert!(
+        directory
+            .find(EntryKey::Dn(ANN), None)
+            .await
+            .unwrap()
+            .is_some()
+    );
     assert_eq!(
-        directory.find(EntryKey::Dn("uid=ann,ou=former")).await,
+        directory
+            .find(EntryKey::Dn("uid=ann,ou=former"), None)
+            .await,
         Ok(None)
     );
     assert_eq!(directory.find_group(ANN).await, Ok(None));
@@ -247,7 +261,11 @@ async fn a_filter_that_finds_a_group_for_anybody_signs_nobody_in() {
         "ou=groups" => vec![entry("cn=admins", &[]), done(0)],
         _ => usual(base, filter),
     };
-    let answer = start(wide).await.0.authenticate("ann", PASSWORD).await;
+    let answer = start(wide)
+        .await
+        .0
+        .authenticate("ann", PASSWORD, None)
+        .await;
     assert!(matches!(answer, Err(Unavailable(why)) if why.contains("cn=admins for anybody")));
 }
 
@@ -275,6 +293,7 @@ async fn groups_outside_the_bases_lead_to_a_linked_group() {
     let script = |base: &str, filter: &str| {
         let found = match (base, filter) {
             ("dc=test", _) => return vec![done(50)],
+            ("", _) => return vec![done(0)],
             ("ou=groups", _) => return vec![done(32)],
             (_, "objectClass") => base,
             ("dc=firm,dc=test", _) if filter.contains(TEAM) => LINKED,
@@ -290,9 +309,87 @@ async fn groups_outside_the_bases_lead_to_a_linked_group() {
 }
 
 #[tokio::test]
+async fn a_group_that_only_the_persons_entry_names_is_found() {
+    let script = |base: &str, filter: &str| {
+        let found = match (base, filter) {
+            (ANN, _) => entry(ANN, &[("memberOf", "cn=hiding"), ("gidNumber", "7")]),
+            ("ou=groups", "objectClass") => entry(base, &[]),
+            ("ou=groups", "objectClass posixGroup gidNumber 7") => entry("cn=primary", &[]),
+            _ => return vec![done(0)],
+        };
+        vec![found, done(0)]
+    };
+    let ann = crate::Entry {
+        dn: ANN.to_owned(),
+        ..crate::Entry::default()
+    };
+    let (directory, asked) = (start(script).await.0, ["cn=hiding".to_owned()]);
+    let found = directory.listing(&ann, &asked, false).await;
+    assert_eq!(found.unwrap(), ["cn=hiding", "cn=primary"]);
+}
+
+#[tokio::test]
+async fn a_hidden_lock_confirms_nobody() {
+    let script = |base: &str, filter: &str| match base {
+        "" => vec![entry("", &[("vendorName", "389 Project")]), done(0)],
+        _ => usual(base, filter),
+    };
+    let answer = start(script)
+        .await
+        .0
+        .find(EntryKey::Login("ann"), None)
+        .await;
+    assert!(matches!(answer, Err(Incomplete(why)) if why.contains("shows no nsAccountLock")));
+}
+
+/// Its outpost claims to be Active Directory, and has an id and a lock of its own.
+#[tokio::test]
+async fn authentik_is_not_taken_for_active_directory() {
+    fn authentik<const IS_ACTIVE: bool>(base: &str, filter: &str) -> Vec<Vec<u8>> {
+        let about = [
+            ("supportedCapabilities", "1.2.840.113556.1.4.800"),
+            ("vendorName", "goauthentik.io"),
+        ];
+        let state = if IS_ACTIVE { "TRUE" } else { "FALSE" };
+        match base {
+            "" => vec![entry("", &about), done(0)],
+            "ou=people" => vec![entry(ANN, &[("uid", "9f"), ("ak-active", state)]), done(0)],
+            _ if filter.contains("1.4.1941") => vec![done(1)],
+            _ => usual(base, filter),
+        }
+    }
+    for (script, groups) in [(authentik::<true> as Script, 2), (authentik::<false>, 0)] {
+        let (directory, key) = (start(script).await.0, EntryKey::Login("9f"));
+        let found = directory.find(key, Some("uid")).await.unwrap().unwrap();
+        assert_eq!(
+            (&*found.id, found.is_disabled, found.groups.len()),
+            ("uid:9f", groups == 0, groups)
+        );
+        let without = directory.find(key, None).await;
+        assert!(matches!(without, Err(Incomplete(why)) if why.contains("--ldap-id-attribute")));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_answer_counts_whichever_server_hangs_or_fails() {
+    let after = |seconds, answer: Result<u8, &'static str>| {
+        let late = tokio::time::sleep(Duration::from_secs(seconds));
+        late.map(move |()| answer.map_err(|why| Unavailable(why.to_owned())))
+            .boxed()
+    };
+    let hung = vec![after(900, Ok(1)), after(0, Err("down")), after(0, Ok(3))];
+    assert_eq!(first_answer(hung).await, Ok(3));
+    let slow = vec![after(10, Ok(1)), after(900, Ok(2)), after(0, Err("down"))];
+    assert_eq!(first_answer(slow).await, Ok(1));
+    let failing = vec![after(0, Err("down")), after(5, Err("wrong certificate"))];
+    let both = Unavailable("down; wrong certificate".to_owned());
+    assert_eq!(first_answer(failing).await, Err(both));
+}
+
+#[tokio::test]
 async fn no_password_is_sent_if_starttls_is_refused() {
     let (directory, binds) = start_with(Tls::Unverified, usual).await;
-    let answer = directory.authenticate("ann", PASSWORD).await;
+    let answer = directory.authenticate("ann", PASSWORD, None).await;
     assert!(matches!(answer, Err(Unavailable(why)) if why.contains("StartTLS")));
     assert!(binds.lock().is_empty());
 }
@@ -310,7 +407,11 @@ async fn a_malformed_reply_is_an_error() {
         broken_control,
     ];
     for script in scripts {
-        let answer = start(script).await.0.find(EntryKey::Login("ann")).await;
+        let answer = start(script)
+            .await
+            .0
+            .find(EntryKey::Login("ann"), None)
+            .await;
         assert!(matches!(answer, Err(Unavailable(_))), "{answer:?}");
     }
 }

@@ -23,7 +23,7 @@ pub(crate) fn people(
         return flags.refuse_any(&["ldap-"], "--ldap-url").map(|()| None);
     };
     let server = server(flags, url, password)?;
-    let users = search(
+    let mut users = search(
         "user",
         &flags.ldap_user_base,
         flags.ldap_user_filter.as_deref(),
@@ -37,6 +37,14 @@ pub(crate) fn people(
             GroupFilter::parse(it, is_nested)
         })
     });
+    if let Some(filter) = &flags.ldap_disabled_filter {
+        let set = users.filter.set_disabled(filter);
+        set.map_err(|why| Failure::usage(format!("--ldap-disabled-filter {filter} {why}")))?;
+    }
+    let name = flags.ldap_id_attribute.as_deref().unwrap_or("entryUUID");
+    if name.is_empty() || name.contains(|it: char| !it.is_ascii_alphanumeric() && it != '-') {
+        return Err(Failure::usage("--ldap-id-attribute takes one attribute"));
+    }
     let directory = LdapDirectory::new(server, users, groups.transpose()?, environment.clone());
 
     let check_every = flags
@@ -197,6 +205,10 @@ mod tests {
                 "ldap-group-base = 'dc=a'\nldap-group-filter = '(cn=*)'",
                 "%d",
             ),
+            ("ldap-disabled-filter = '(a=b'", "is no LDAP filter"),
+            ("ldap-disabled-filter = '(uid=%s)'", "neither %s"),
+            ("ldap-id-attribute = 'a,b'", "one attribute"),
+            ("ldap-id-attribute = ''", "one attribute"),
             ("ldap-keys-last = '5m'", "longer than"),
             ("ldap-check-interval = '0'", "at least 1s"),
         ] {

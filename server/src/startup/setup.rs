@@ -7,6 +7,7 @@ use crate::failure::Failure;
 use crate::input::setup_file::LoadedSetup;
 use crate::secrets;
 use crate::settings::gateway::GatewayFlags;
+use ringfort_access::people::People;
 use ringfort_admin_api::figures::quoted;
 use ringfort_admin_api::setup::{Remark, SetupAction, SetupReport};
 use ringfort_catalog::OfferedSecret;
@@ -66,9 +67,11 @@ pub async fn apply(
     let file = Arc::clone(file);
     let (refused, refusals) = watch::channel(Vec::new());
     report_refused(&file, gateway, refusals, stops);
+    let people = Arc::clone(&gateway.identities().people);
     let job = move || {
         until_applied(
             store.clone(),
+            Arc::clone(&people),
             Arc::clone(&file),
             verdict.clone(),
             refused.clone(),
@@ -136,13 +139,14 @@ impl From<SetupError> for Setback {
 /// `verdict` gets a value once the start need not wait any more: the failure that ends it, if any.
 async fn until_applied(
     store: Store,
+    people: Arc<People>,
     file: Arc<LoadedSetup>,
     verdict: watch::Sender<Option<Failure>>,
     refused: watch::Sender<Vec<OfferedSecret>>,
 ) {
     let (mut pause, mut failed_passes, mut last) = (FIRST_PAUSE, 0, String::new());
     let mut failures = Vec::new();
-    while let Err(setback) = pass(&store, &file, &mut failures, &refused).await {
+    while let Err(setback) = pass(&store, &people, &file, &mut failures, &refused).await {
         let why = match setback {
             Setback::Unreadable(why) => why,
             // Only an operator can end this, and needs a running server for it.
@@ -179,6 +183,7 @@ async fn until_applied(
 #[boxed]
 async fn pass(
     store: &Store,
+    people: &People,
     file: &LoadedSetup,
     failures: &mut Vec<Remark>,
     refused: &watch::Sender<Vec<OfferedSecret>>,
@@ -188,6 +193,7 @@ async fn pass(
         ..PlanOptions::default()
     };
     let mut plan = store.plan(file.setup(), options).await?;
+    plan.check_links(people).await?;
     if !plan.mistakes.is_empty() {
         let buckets = store.catalog.list_buckets().await;
         return Err(Setback::Mistakes {

@@ -24,15 +24,19 @@ impl Directory for OneEntry {
         ready(self.0.lock().clone().map(drop)).boxed()
     }
 
-    fn authenticate<'a>(&'a self, login: &'a str, password: &'a str) -> Answer<'a, Option<Entry>> {
-        self.find(EntryKey::Login(if password == PASSWORD {
-            login
-        } else {
-            ""
-        }))
+    fn authenticate<'a>(
+        &'a self,
+        login: &'a str,
+        password: &'a str,
+        _: Option<&'a str>,
+    ) -> Answer<'a, Option<Entry>> {
+        self.find(
+            EntryKey::Login(if password == PASSWORD { login } else { "" }),
+            None,
+        )
     }
 
-    fn find<'a>(&'a self, key: EntryKey<'a>) -> Answer<'a, Option<Entry>> {
+    fn find<'a>(&'a self, key: EntryKey<'a>, _: Option<&'a str>) -> Answer<'a, Option<Entry>> {
         let is_meant =
             |it: &Entry| [EntryKey::Login(&it.login), EntryKey::Id(&it.id)].contains(&key);
         ready(self.0.lock().clone().map(|it| Some(it).filter(is_meant))).boxed()
@@ -46,8 +50,9 @@ impl Directory for OneEntry {
         ready(Ok(Vec::new())).boxed()
     }
 
-    fn shows_members<'a>(&'a self, _: &'a str) -> Answer<'a, bool> {
-        ready(Ok(false)).boxed()
+    fn shows_members<'a>(&'a self, group: &'a str) -> Answer<'a, bool> {
+        let is_staff = ringfort_catalog::dn_key(group).is_some_and(|it| it == STAFF);
+        ready(self.0.lock().clone().map(|_| is_staff)).boxed()
     }
 }
 
@@ -273,6 +278,16 @@ async fn lists_show_links_and_people() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_a_group_that_the_directory_confirms_is_linked() {
+    let company = Company::new().await;
+    assert_eq!(company.link("link-group", "cn=stuff,dc=example").await, 400);
+    *company.directory.0.lock() = Err(DirectoryError::Unavailable("it is down".to_owned()));
+    assert_eq!(company.link("link-group", STAFF).await, 503);
+    let linked = company.process.catalog.linked_groups("firm").await.unwrap();
+    assert_eq!(linked.links().count(), 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_explanation_says_that_keys_are_stopped() {
     let company = Company::with_ann().await;
     let (catalog, name) = (&company.process.catalog, BucketName::parse("one").unwrap());
@@ -336,4 +351,15 @@ async fn a_deleted_policy_in_a_claim_shows_as_a_suspension() {
         assert_eq!(person["is_paused"], true, "{person}");
         says(&person["suspension"], "deleted policy");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_test_calls_no_key_paused_that_still_works() {
+    let company = Company::with_ann().await;
+    company.edit(|it| it.is_disabled = true);
+    let test = company.test("ann").await;
+    assert_eq!(test["person"]["is_paused"], false);
+    says(&test["warnings"], "until the next check");
+    company.check().await;
+    assert_eq!(company.test("ann").await["person"]["is_paused"], true);
 }

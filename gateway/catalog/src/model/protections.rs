@@ -41,6 +41,8 @@ impl Protections {
     pub const REGION: &str = "region";
     /// The account in which people become users.
     pub const PEOPLE_ACCOUNT: &str = "people-account";
+    /// The attribute with the permanent ids of a directory's people. Unless a start states it, the store learns it from them.
+    pub const LDAP_ID_ATTRIBUTE: &str = "ldap-id-attribute";
 
     /// The value of a setting, unless it is absent or off.
     #[must_use]
@@ -90,7 +92,8 @@ impl Protections {
             |name: &&str| name.starts_with(provider.prefix) || *name == Self::PEOPLE_ACCOUNT;
         let names = self.in_force().map(|(name, _)| name).filter(is_its);
         let mut missing = std::iter::once(provider.switch).chain(names);
-        missing.find(|name| !given.0.contains_key(*name))
+        // Every process takes the id's attribute from the record.
+        missing.find(|name| !given.0.contains_key(*name) && *name != Self::LDAP_ID_ATTRIBUTE)
     }
 
     /// Why a process with the settings `given` does not act as these stored ones say, and what helps. `region` is the one that it
@@ -167,8 +170,9 @@ mod tests {
 
     #[test]
     fn a_provider_needs_each_of_its_stored_settings() {
-        let stored =
-            of("ldap-url=a ldap-keys-last=1h ldap-nested-groups=none people-account=staff");
+        let stored = of(
+            "ldap-url=a ldap-keys-last=1h ldap-nested-groups=none people-account=staff ldap-id-attribute=uid",
+        );
         for (given, missing) in [
             ("", Some("ldap-url")),
             ("ldap-url=b", Some("ldap-keys-last")),

@@ -70,10 +70,8 @@ pub(super) async fn enrolled_user(
 ) -> AdminResult<Identity> {
     call.require(actions, &call.arn("*"), &call.context)?;
     let key = dn_key(name).map_or(EntryKey::Login(name), |_| EntryKey::Dn(name));
-    let entry = directory(call)?
-        .find(key)
-        .await
-        .map_err(SignInError::from)?;
+    directory(call)?;
+    let entry = call.people.look_up(key).await?;
     let entry = entry.ok_or_else(|| AdminError::no_such(USER))?;
     let person = Person {
         dn: entry.dn,
@@ -142,7 +140,9 @@ pub(super) async fn linked_group(call: &Call, dn: &str, actions: &[&str]) -> Adm
         return Ok(group.clone());
     }
 
-    let link: GroupLink = format!("ldap:{dn}").parse().map_err(AdminError::invalid)?;
+    let text = format!("ldap:{dn}");
+    let link: GroupLink = text.parse().map_err(AdminError::invalid)?;
+    call.people.check_link(call.account(), &text).await?;
     let taken = groups.iter().map(|it| it.name.as_str());
     let mut names = Names::new(taken, count_max(GROUP), name_bytes_max(GROUP));
     let name = names

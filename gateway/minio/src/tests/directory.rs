@@ -58,11 +58,16 @@ impl Directory for FakeDirectory {
         self.answer(())
     }
 
-    fn authenticate<'a>(&'a self, login: &'a str, _: &'a str) -> Answer<'a, Option<Entry>> {
-        self.find(EntryKey::Login(login))
+    fn authenticate<'a>(
+        &'a self,
+        login: &'a str,
+        _: &'a str,
+        _: Option<&'a str>,
+    ) -> Answer<'a, Option<Entry>> {
+        self.find(EntryKey::Login(login), None)
     }
 
-    fn find<'a>(&'a self, key: EntryKey<'a>) -> Answer<'a, Option<Entry>> {
+    fn find<'a>(&'a self, key: EntryKey<'a>, _: Option<&'a str>) -> Answer<'a, Option<Entry>> {
         let entries = self.entries.lock().unwrap().clone();
         self.answer(entries.into_iter().find(|entry| match key {
             EntryKey::Login(login) => entry.login.eq_ignore_ascii_case(login),

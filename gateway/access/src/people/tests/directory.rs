@@ -29,6 +29,8 @@ pub(super) struct State {
     pub(super) is_listing_truncated: bool,
     /// Whether nested groups are turned off.
     pub(super) is_flat: bool,
+    /// The attributes that show ids, in their order. Without any, an id names no attribute.
+    pub(super) id_attributes: Vec<&'static str>,
     pub(super) is_down: bool,
     pub(super) questions: usize,
     /// Happens once, after the next answer about a person has been prepared.
@@ -76,17 +78,29 @@ impl Directory for FakeDirectory {
         self.answer(|_| Ok(()))
     }
 
-    fn authenticate<'a>(&'a self, login: &'a str, password: &'a str) -> Answer<'a, Option<Entry>> {
+    fn authenticate<'a>(
+        &'a self,
+        login: &'a str,
+        password: &'a str,
+        attribute: Option<&'a str>,
+    ) -> Answer<'a, Option<Entry>> {
         let is_right = [PASSWORD, ""].contains(&password);
-        let found = self.find(EntryKey::Login(login));
+        let found = self.find(EntryKey::Login(login), attribute);
         async move { Ok(found.await?.filter(|it| is_right && !it.is_disabled)) }.boxed()
     }
 
-    fn find<'a>(&'a self, key: EntryKey<'a>) -> Answer<'a, Option<Entry>> {
+    fn find<'a>(
+        &'a self,
+        key: EntryKey<'a>,
+        attribute: Option<&'a str>,
+    ) -> Answer<'a, Option<Entry>> {
         let answer = self.answer(|state| {
             let found = state.entries.iter().find(|entry| match key {
                 EntryKey::Login(login) => entry.login.to_lowercase() == login.to_lowercase(),
-                EntryKey::Id(id) => entry.id == id,
+                EntryKey::Id(id) => match id.split_once(':') {
+                    Some((name, id)) => state.id_attributes.contains(&name) && entry.id == id,
+                    None => entry.id == id,
+                },
                 EntryKey::Dn(dn) => dn_key(&entry.dn) == dn_key(dn),
             });
             let Some(mut entry) = found.cloned() else {
@@ -94,6 +108,12 @@ impl Directory for FakeDirectory {
             };
             if state.truncated.contains(&entry.login) {
                 return Err(DirectoryError::Incomplete("too many results".to_owned()));
+            }
+            if let Some(name) = attribute.or(state.id_attributes.first().copied()) {
+                if !state.id_attributes.contains(&name) {
+                    return Err(DirectoryError::Incomplete(format!("it shows no {name}")));
+                }
+                entry.id = format!("{name}:{}", entry.id);
             }
             let nested = entry.groups.iter().filter_map(|it| state.parents.get(it));
             entry

@@ -79,6 +79,47 @@ async fn a_local_user_is_never_adopted_and_a_renamed_person_keeps_their_user() {
     assert_eq!(user_id("röb (*)").await, bob);
 }
 
+/// A disabled person got a second user, which was enabled, once the directory showed another of their ids.
+#[tokio::test(start_paused = true)]
+async fn the_store_keeps_the_attribute_of_its_first_id() {
+    let company = Company::new().await;
+    let show = |names: &[&'static str]| company.directory.0.lock().id_attributes = names.to_vec();
+    show(&["nsUniqueId"]);
+    company.directory.add("bob", &[STAFF]);
+    let (_, bob) = (company.key_of("ann").await, company.key_of("bob").await);
+    let disabled = company.catalog().set_user_disabled("root", "ann", true);
+    disabled.await.unwrap();
+
+    show(&["entryUUID", "nsUniqueId"]);
+    assert_eq!(company.sign_in("ann").await, Err("AccessDenied"));
+    assert!(company.sign_in("bob").await.is_ok());
+
+    show(&["entryUUID"]);
+    let fault = company.service.people.check().await.unwrap();
+    assert!(fault.unwrap().contains("shows no nsUniqueId"));
+    assert_eq!(company.sign_in("ann").await, Err("ServiceUnavailable"));
+    assert!(company.works(&bob).await);
+    assert_eq!(company.user_names().await, ["ann", "bob"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_link_needs_the_directorys_word() {
+    let company = Company::new().await;
+    let (people, link) = (&company.service.people, format!("ldap:{STAFF}"));
+    assert_eq!(people.check_link("root", &link).await, Ok(()));
+    let is_denied = |it| matches!(it, Err(SignInError::Denied(_)));
+    assert!(is_denied(people.check_link("other", &link).await));
+    company.directory.0.lock().hidden.push(STAFF.to_owned());
+    assert!(is_denied(people.check_link("root", &link).await));
+
+    company.directory.0.lock().is_down = true;
+    let unchecked = people.check_link("root", &link).await;
+    assert!(matches!(unchecked, Err(SignInError::Directory(_))));
+    assert_eq!(people.check_link("root", "oidc:staff").await, Ok(()));
+    let without = People::off(company.catalog().clone());
+    assert!(without.check_link("root", &link).await.is_err());
+}
+
 #[tokio::test(start_paused = true)]
 async fn policies_see_the_directorys_spelling_of_a_name() {
     let company = Company::new().await;
