@@ -1,16 +1,20 @@
 """A slapd that is down, limits its answers, hides members, or has 5,000 people."""
 
 import json
+import os
+import signal
+import socket
 import time
 import zipfile
 from collections.abc import Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 from harness.directory import GROUPS, PASSWORD, PEOPLE, ROOT, SignInError, Slapd, ldif, running, sign_in
 from harness.imports import running_target
 from harness.people import DENY, STOPPED, link_at, own_key, restart, serving, upload, wait_for_check, wait_for_upload
-from harness.process import wait_until
+from harness.process import ManagedProcess, wait_until
 from harness.store import Store
 
 
@@ -162,6 +166,111 @@ def test_groups_may_list_names_or_unique_members(slapd: Slapd, tmp_path: Path) -
         slapd.modify(posix, "delete", "memberUid")
         slapd.modify(unique, "delete", "uniqueMember", ann)
         wait_for_upload([url], key, "done")
+
+
+def test_a_hidden_top_hides_no_nested_denial(slapd: Slapd, tmp_path: Path) -> None:
+    """The team is in another branch than any base or linked group, so only the denying group's own list leads there."""
+    ann, bob, teams = slapd.add_person("ann"), slapd.add_person("bob"), f"ou=teams,{ROOT}"
+    team = f"cn=team,{teams}"
+    slapd.apply(ldif(teams, [("objectClass", "organizationalUnit")]) + ldif(team, slapd.group("team")))
+    reconfigure(slapd, f"access to dn.base={ROOT} by * none")
+    with serving(tmp_path, slapd.flags(nested_groups="true")) as store:
+        url = f"http://{store.endpoint}"
+        link_at(store, "staff", slapd.add_group("staff", ann, bob))
+        link_at(store, "barred", slapd.add_group("barred", team), DENY)
+        barred, free = own_key(url, "ann"), own_key(url, "bob")
+        slapd.join(team, ann)
+        wait_for_upload([url], barred, "AccessDenied")
+        wait_for_upload([url], free, "done")
+        assert "people-groups-unconfirmed" in store.run("doctor").stdout
+
+
+def test_one_entry_keeps_one_user_whichever_id_is_readable(slapd: Slapd, tmp_path: Path) -> None:
+    ann, bob = slapd.add_person("ann"), slapd.add_person("bob")
+    for number, dn in enumerate((ann, bob)):
+        slapd.modify(dn, "add", "employeeNumber", str(number))
+    with serving(tmp_path, slapd.flags()) as store:
+        url = f"http://{store.endpoint}"
+        link_at(store, "staff", slapd.add_group("staff", ann, bob))
+        key = own_key(url, "bob")
+        sign_in(url, "ann")
+        store.ringfort("user", "disable", "ann")
+        wait_for_check(store, "bob")
+
+        # Until a check has given her user the new id, Ann looks like a newcomer.
+        restart(store, slapd.flags(id_attribute="employeeNumber", check_interval="1h"))
+        with pytest.raises(SignInError):
+            sign_in(url, "ann")
+        restart(store, slapd.flags())
+        wait_for_check(store, "bob")
+        with pytest.raises(SignInError, match="disabled your user"):
+            sign_in(url, "ann")
+        test = store.ringfort("user", "test", "bob")
+        assert (test["user"], test["person"]["id"], upload(url, key)) == ("bob", "employeeNumber:1", "done")
+
+
+def test_only_a_group_that_the_directory_shows_is_linked(slapd: Slapd, tmp_path: Path) -> None:
+    ann = slapd.add_person("ann")
+    staff, other, hiding = (slapd.add_group(it, ann) for it in ("staff", "other", "hiding"))
+    slapd.hide(hiding, "member")
+    file = tmp_path / "setup.yaml"
+
+    def declare(*dns: str) -> None:
+        file.write_text(json.dumps({"groups": {"staff": {"links": [f"ldap:{it}" for it in dns]}}}))
+
+    with serving(tmp_path, slapd.flags()) as store:
+
+        def links() -> list[str]:
+            return [link for group in store.ringfort("group", "list")["groups"] for link in group["links"]]
+
+        def refusals(dn: str) -> list[str]:
+            declare(staff, dn)
+            runs = [store.run("group", "add-user", "staff", "--link", f"ldap:{dn}"), store.run("apply", file, "--yes")]
+            assert all(it.returncode != 0 for it in runs) and links() == [f"ldap:{staff}"]
+            return [it.stdout + it.stderr for it in runs]
+
+        link_at(store, "staff", staff)
+        for wrong in (f"cn=stuff,{GROUPS}", GROUPS, ann, hiding):
+            assert all(f"has no group {wrong}" in it for it in refusals(wrong))
+        slapd.stop()
+        assert all("cannot" in it for it in refusals(other))
+        declare(staff)
+        store.ringfort("apply", file, "--yes")
+
+        # A start waits for the directory, too.
+        declare(staff, other)
+        store.stop()
+        store.process.restart_argv = [*store.process.argv, f"--setup={file}"]
+        store.process.start()
+        store.process.log_with("the set-up file is not applied yet")
+        slapd.start()
+        store.wait_ready()
+        wait_until(lambda: len(links()) == 2, "the new link", 60, 0.5)
+
+
+@pytest.mark.skipif(os.getuid() != 0, reason="a hosts file of its own needs root")
+def test_a_hung_server_blocks_no_healthy_one(slapd: Slapd, tmp_path: Path) -> None:
+    """The name's first address accepts connections, and never answers. Later, the server with the open connections hangs too."""
+    staff, hosts = slapd.add_group("staff", slapd.add_person("ann")), tmp_path / "hosts"
+    hosts.write_text("".join(f"127.0.0.{it} directory.test\n" for it in (1, 2, 3)))
+    slapd.stop()
+    servers = []
+    for number in (2, 3):
+        argv = [*slapd.process.argv[:-1], f"ldap://127.0.0.{number}:{slapd.ldap_port}"]
+        servers.append(ManagedProcess("slapd", argv, tmp_path / f"slapd{number}.log", env=slapd.env))
+    flags = slapd.flags(url=f"ldap://directory.test:{slapd.ldap_port}", tls="off", ca_file=None)
+    store = Store(tmp_path, more=flags)
+    store.process.argv[:0] = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', str(hosts)]
+    with socket.create_server(("127.0.0.1", slapd.ldap_port), backlog=64), ExitStack() as stack:
+        for process in (*servers, store.process):
+            stack.callback(process.kill)
+            process.start()
+        store.wait_ready()
+        link_at(store, "staff", staff)
+        for server in servers:
+            server.send(signal.SIGSTOP)
+            sign_in(f"http://{store.endpoint}", "ann")
+            server.send(signal.SIGCONT)
 
 
 def import_people(store: Store, dns: list[str], folder: Path) -> None:

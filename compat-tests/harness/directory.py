@@ -1,4 +1,4 @@
-"""Real directories on loopback, with TLS: OpenLDAP's slapd, and Samba as Active Directory.
+"""Real directories on loopback, with TLS: OpenLDAP's slapd, 389 Directory Server, and Samba as Active Directory.
 
     with running("slapd", folder) as directory:
         ann = directory.add_person("ann")               # Her password is PASSWORD.
@@ -6,12 +6,15 @@
         store = Store(folder, more=directory.flags()).start()
         keys = sign_in(f"http://{store.endpoint}", "ann")
 
-A test file that imports the fixture `directory` runs against both. A test is skipped if its server is not installed.
+A test file that imports the fixture `directory` runs against slapd and Samba. A test is skipped if its server is not installed.
 """
 
 import base64
+import hashlib
 import os
+import pwd
 import random
+import re
 import shutil
 import subprocess
 import urllib.error
@@ -50,7 +53,7 @@ def ldif(dn: str, lines: Lines) -> str:
 
 
 class Directory:
-    """What both servers have in common. `ldap_port` offers StartTLS."""
+    """What the servers have in common. `ldap_port` offers StartTLS."""
 
     kind: str
     programs: tuple[str, ...]
@@ -99,6 +102,14 @@ class Directory:
     def apply(self, changes: str, check: bool = True) -> bool:
         """Applies LDIF as the administrator."""
         return self.run("ldapmodify", "-a", "-x", "-H", self.url, "-D", self.admin_dn, "-w", ADMIN_PASSWORD, text=changes, check=check)
+
+    def accepts(self, dn: str, password: str = PASSWORD) -> bool:
+        """The server's own answer to a sign-in."""
+        return self.run("ldapmodify", "-x", "-H", self.url, "-D", dn, "-w", password, check=False)
+
+    def hide(self, dn: str, attribute: str = "entry") -> None:
+        """Hides an attribute from the reader, or else the whole entry."""
+        raise NotImplementedError
 
     def modify(self, dn: str, change: str, attribute: str, *values: str | bytes) -> None:
         """`change` is add, delete or replace."""
@@ -200,6 +211,8 @@ class Slapd(Directory):
             *("database mdb", f"directory {self.folder}/database", "maxsize 200000000", "dbnosync", f"suffix {ROOT}"),
             *(f"rootdn {self.admin_dn}", f"rootpw {ADMIN_PASSWORD}", "index objectClass,uid,member,memberUid,entryUUID eq"),
             more,
+            *(f"access to filter=(description=hides-{it}) attrs={it} by * none" for it in ("member", "entryUUID", "pwdAccountLockedTime")),
+            "access to filter=(description=hides-entry) by * none",
             *("access to attrs=userPassword by * auth", "access to * by users read", "overlay ppolicy"),
         ]
         (self.folder / "slapd.conf").write_text("\n".join(lines) + "\n")
@@ -229,6 +242,76 @@ class Slapd(Directory):
 
     def enable(self, dn: str) -> None:
         self.modify(dn, "delete", "pwdAccountLockedTime")
+
+    def hide(self, dn: str, attribute: str = "entry") -> None:
+        self.modify(dn, "add", "description", f"hides-{attribute}")
+
+
+class Ds389(Directory):
+    """Like the sample rules of 389, its rules show only some attributes: `nsUniqueId`, but not `entryUUID`."""
+
+    kind, programs = "389", ("ns-slapd", "certutil", "pk12util")
+    admin_dn, reader_dn = "cn=Directory Manager", f"cn=reader,{ROOT}"
+    user_filter, group_filter = Slapd.user_filter, Slapd.group_filter
+    person = Slapd.person
+
+    def __init__(self, folder: Path) -> None:
+        super().__init__(folder, "127.0.0.1", *free_ports(2))
+        argv = ["ns-slapd", "-d", "0", "-D", folder, "-i", folder / "pid"]
+        self.process = ManagedProcess("389", argv, folder / "389.log", env=self.env)
+
+    def create(self) -> None:
+        """Its installer would write all over the machine, so this fills in the installer's template."""
+        values = {
+            "fqdn": "localhost",
+            "ds_port": f"{self.ldap_port}\nnsslapd-listenhost: {self.host}\nnsslapd-security: on\n"
+            f"nsslapd-secureport: {self.ldaps_port}\nnsslapd-securelistenhost: {self.host}",
+            "ds_user": pwd.getpwuid(os.getuid()).pw_name,
+            "rootdn": self.admin_dn,
+            "ds_passwd": "{SHA256}" + base64.b64encode(hashlib.sha256(ADMIN_PASSWORD.encode()).digest()).decode(),
+            "ds_suffix": ROOT,
+            "db_lib": "bdb",
+            "ldapi_enabled": "off",
+            "ldapi_autobind": "off",
+            "config_dir": self.folder,
+            "cert_dir": self.folder,
+            "schema_dir": self.folder / "schema",
+        }
+        for name in ("lock", "tmp", "ldif", "bak", "run", "inst", "log", "db"):
+            (self.folder / f"{name}_dir").mkdir()
+        template = Path("/usr/share/dirsrv/data/template-dse.ldif").read_text()
+        filled = re.sub("%([a-z_]+)%", lambda it: str(values.get(it[1], self.folder / it[1].replace("_home", ""))), template)
+        (self.folder / "dse.ldif").write_text(filled)
+        shutil.copytree("/etc/dirsrv/config", self.folder, dirs_exist_ok=True)
+        shutil.copytree("/etc/dirsrv/schema", self.folder / "schema")
+        self.run(*"openssl pkcs12 -export -in server.pem -inkey server.key -name Server-Cert -passout pass: -out server.p12".split())
+        self.run(*"certutil -N -d . --empty-password".split())
+        self.run(*"certutil -A -d . -n authority -t C,, -i ca.pem".split())
+        self.run("pk12util", "-i", "server.p12", "-d", ".", "-W", "")
+        self.start()
+        self.modify("cn=config", "replace", "passwordStorageScheme", "SSHA256")  # Its default is slow on purpose.
+        database: Lines = [("objectClass", "extensibleObject"), ("objectClass", "nsBackendInstance"), ("nsslapd-suffix", ROOT)]
+        self.apply(ldif("cn=people,cn=ldbm database,cn=plugins,cn=config", database))
+        mapping: Lines = [("objectClass", "extensibleObject"), ("nsslapd-state", "backend"), ("nsslapd-backend", "people")]
+        self.apply(ldif(f'cn="{ROOT}",cn=mapping tree,cn=config', [*mapping, ("objectClass", "nsMappingTree"), ("cn", ROOT)]))
+        shown = "objectClass || uid || cn || member || memberUid || memberOf || gidNumber || nsUniqueId || nsAccountLock || employeeType"
+        rule = f'(targetattr="{shown}")(version 3.0; acl "read"; allow (read, search, compare) userdn="ldap:///all";)'
+        root = ldif(ROOT, [("objectClass", "domain"), ("aci", rule)])
+        folders = "".join(ldif(it, [("objectClass", "organizationalUnit")]) for it in (PEOPLE, GROUPS))
+        self.apply(root + folders + ldif(self.reader_dn, [("objectClass", "person"), ("sn", "-"), ("userPassword", READER_PASSWORD)]))
+
+    def group(self, name: str) -> Lines:
+        return [("objectClass", "groupOfNames")]
+
+    def disable(self, dn: str) -> None:
+        self.modify(dn, "replace", "nsAccountLock", "true")
+
+    def enable(self, dn: str) -> None:
+        self.modify(dn, "delete", "nsAccountLock")
+
+    def hide(self, dn: str, attribute: str = "entry") -> None:
+        target = "*" if attribute == "entry" else attribute
+        self.modify(dn, "add", "aci", f'(targetattr="{target}")(version 3.0; acl "hide"; deny (all) userdn="ldap:///anyone";)')
 
 
 class Samba(Directory):
@@ -281,11 +364,25 @@ class Samba(Directory):
     def enable(self, dn: str) -> None:
         self.modify(dn, "replace", "userAccountControl", "512")
 
+    def tool(self, *words: str) -> None:
+        self.run("samba-tool", *words, "-s", "etc/smb.conf", "-H", "private/sam.ldb")
+
+    def hide(self, dn: str, attribute: str = "entry") -> None:
+        guids = {
+            "entry": "",
+            "member": "bf9679c0-0de6-11d0-a285-00aa003049e2",
+            "memberOf": "bf967991-0de6-11d0-a285-00aa003049e2",
+            "objectGUID": "bf9679e7-0de6-11d0-a285-00aa003049e2",
+            "userAccountControl": "bf967a68-0de6-11d0-a285-00aa003049e2",
+            "tokenGroups": "b7c69e6d-2cc7-11d2-854e-00a0c983f608",
+        }
+        self.tool("dsacl", "set", f"--objectdn={dn}", f"--sddl=({'OD' if guids[attribute] else 'D'};;RP;{guids[attribute]};;AU)")
+
 
 @contextmanager
 def running(kind: str, folder: Path) -> Iterator[Directory]:
-    """`kind` is slapd or samba."""
-    server = Slapd(folder / kind) if kind == "slapd" else Samba(folder / kind)
+    """`kind` is slapd, 389 or samba."""
+    server = {"slapd": Slapd, "389": Ds389, "samba": Samba}[kind](folder / kind)
     try:
         server.create()
         yield server
