@@ -175,7 +175,12 @@ impl Directory for SimulatedDirectory {
         self.ask(|_| Ok(()))
     }
 
-    fn authenticate<'a>(&'a self, login: &'a str, password: &'a str) -> Answer<'a, Option<Entry>> {
+    fn authenticate<'a>(
+        &'a self,
+        login: &'a str,
+        password: &'a str,
+        _: Option<&'a str>,
+    ) -> Answer<'a, Option<Entry>> {
         self.ask(move |state| {
             let found = state.find(EntryKey::Login(login));
             let found = found.filter(|(id, it)| id.as_str() == password && !it.is_disabled);
@@ -183,7 +188,7 @@ impl Directory for SimulatedDirectory {
         })
     }
 
-    fn find<'a>(&'a self, key: EntryKey<'a>) -> Answer<'a, Option<Entry>> {
+    fn find<'a>(&'a self, key: EntryKey<'a>, _: Option<&'a str>) -> Answer<'a, Option<Entry>> {
         self.ask(move |state| state.find(key).map(|it| state.entry(it)).transpose())
     }
 
