@@ -202,6 +202,7 @@ def test_one_entry_keeps_one_user_whichever_id_is_readable(slapd: Slapd, tmp_pat
         with pytest.raises(SignInError):
             sign_in(url, "ann")
         restart(store, slapd.flags())
+        wait_until(lambda: store.run("user", "test", "bob").returncode == 0, "the new ids", 30, 0.5)
         wait_for_check(store, "bob")
         with pytest.raises(SignInError, match="disabled your user"):
             sign_in(url, "ann")
@@ -221,7 +222,7 @@ def test_only_a_group_that_the_directory_shows_is_linked(slapd: Slapd, tmp_path:
     with serving(tmp_path, slapd.flags()) as store:
 
         def links() -> list[str]:
-            return [link for group in store.ringfort("group", "list")["groups"] for link in group["links"]]
+            return [link for group in store.ringfort("group", "list") for link in group["links"]]
 
         def refusals(dn: str) -> list[str]:
             declare(staff, dn)
