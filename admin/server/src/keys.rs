@@ -12,6 +12,7 @@ use ringfort_admin_api::message::{
 use ringfort_admin_api::rights::Right;
 use ringfort_catalog::{AccessKey, Catalog, CatalogError, KeyTerms, NewKey, Role, SharedLimit};
 use ringfort_policy::Policy;
+use ringfort_site::Sites;
 
 pub(crate) async fn create(
     state: AdminState,
@@ -107,7 +108,7 @@ pub(crate) async fn delete(
 ) -> Result<Deleted, ApiError> {
     let catalog = &state.catalog;
     authorize_change(catalog, &caller, &id).await?;
-    let account = account_unless_last(&state, &id).await?;
+    let account = account_unless_last(catalog, &state.sites, &id).await?;
     catalog.delete_any_key(&id).await?;
     tracing::info!(access_key = %id, "deleted an access key");
     caller.changed(&account, "DeleteAccessKey", &id, "");
@@ -129,7 +130,7 @@ pub(crate) async fn set_status(
             .await?;
         account
     } else {
-        account_unless_last(&state, &id).await?
+        account_unless_last(catalog, &state.sites, &id).await?
     };
     catalog.set_key_active(&id, status.is_active).await?;
     let word = if status.is_active {
@@ -244,15 +245,18 @@ pub(crate) fn is_unrestricted(key: &AccessKey) -> bool {
 
 /// The account of a key. Refuses the last key with full rights, so that a mistake cannot lock everybody out. A follower
 /// cannot create another one first, and must always be able to revoke.
-async fn account_unless_last(state: &AdminState, id: &str) -> Result<String, ApiError> {
-    let catalog = &state.catalog;
+async fn account_unless_last(
+    catalog: &Catalog,
+    sites: &Sites,
+    id: &str,
+) -> Result<String, ApiError> {
     let Some(key) = catalog.stored_key(id).await? else {
         // The change that follows reports the unknown key.
         return Ok(String::new());
     };
     let is_other = |other: &AccessKey| other.id != id && is_unrestricted(other);
     let is_last = is_unrestricted(&key) && !catalog.list_keys().await?.iter().any(is_other);
-    if is_last && state.sites.admit_change(&key.owner, true).await?.is_none() {
+    if is_last && sites.admit_change(&key.owner, true).await?.is_none() {
         return Err(ApiError::conflict(
             "LastAdminKey",
             "this is the last key with the role admin and without a list of buckets: create another one first, with `ringfort key create --role admin`",
