@@ -39,7 +39,7 @@ const MINIO: &str = "minio";
 const DAMAGE: &str = "damage";
 const HEALTH: &str = "health";
 
-const UPGRADE: &str = "Upgrade and start every process that serves S3, at both sites.";
+const UPGRADE: &str = "Upgrade every process that serves S3. Do the same at the leader.";
 const SAME_FLAGS: &str = "Restart the processes that serve S3 with the leader's values, or else change the leader's. Leaving out a setting that is recorded or remembered keeps it, so state its value, or `none`.";
 const SAME_MINIO: &str = "Start both servers with MinIO's command line and the same variables. If the sites still differ, start both with `--data` instead.";
 const SEND_AGAIN: &str = "Run `ringfort replication show --wait`, which sends lost bodies again.";
