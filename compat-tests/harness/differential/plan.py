@@ -36,7 +36,7 @@ class Plan:
     encryptions: list[str]
     rounds: list[Round]
     # The requests between two events.
-    steps: int = 16
+    steps: int = 12
 
     @classmethod
     def draw(cls, seed: int) -> Self:

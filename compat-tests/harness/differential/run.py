@@ -110,6 +110,9 @@ class Run:
         self.work(0.5)
         scene.leader.cli("site sync")
         before = self.read(scene.leader)
+        # A new bucket gets its versioning only with its link.
+        unlinked = {it for it in buckets(scene.s3) if "Status" not in before["bucket_versioning", it]}
+        before = {it: answer for it, answer in before.items() if it[1] not in unlinked or it[0] in ("bucket", "listed")}
         self.set_lines(True)
         old.start()
         scene.leader.cli("site sync")
@@ -206,15 +209,16 @@ class Run:
         scene, refusals = self.scene, list[str]()
         # This gives new buckets their versioning.
         scene.leader.cli("site sync")
+        before = self.read(scene.leader) | view.probe(scene.leader)
         while True:
-            before = self.read(scene.leader) | view.probe(scene.leader)
             done = scene.leader.cli("replication failover --all --json")
             if done.is_ok:
                 return before
             refusal = json.loads(done.out or "{}")
             why = re.sub(r"20\d\d-\S+|lag \w+", "", refusal.get("why") or done.text)
             assert refusals.count(why) < SAME_REFUSALS_MAX and len(refusals) < REFUSALS_MAX, f"the steps lead nowhere: {why}"
-            steps.follow(scene, refusal, with_fallbacks=why in refusals)
+            if steps.follow(scene, refusal, with_fallbacks=why in refusals):
+                before = self.read(scene.leader) | view.probe(scene.leader)
             refusals.append(why)
             self.counts["refusals"] += 1
 

@@ -10,17 +10,21 @@ from .requests import OWN_KEY, Scene, address, ask, buckets, secret_for, version
 from .site import Site
 
 
-def follow(scene: Scene, refusal: dict[str, Any], with_fallbacks: bool) -> None:
+def follow(scene: Scene, refusal: dict[str, Any], with_fallbacks: bool) -> bool:
+    """Returns whether the steps may have changed what clients read at the leader. Sending must not."""
+    has_changed = False
     steps = [it for it in refusal.get("steps", []) if " --force" not in (it["command"] or "")]
     for step in sorted(steps, key=lambda it: not it["is_fallback"]):
         if step["is_fallback"] and not with_fallbacks:
             continue
         site = scene.follower if step.get("site") == "follower" else scene.leader
+        has_changed |= site is scene.leader and not (step["command"] or "").startswith(("ringfort replication", "ringfort site sync"))
         if step["command"]:
             run(scene, site, step["command"].removeprefix("ringfort ").replace("FOLDER", scene.fresh("saved")))
         else:
             print("by hand:", step["text"])
             by_hand(scene, step["text"], refusal["why"])
+    return has_changed
 
 
 def run(scene: Scene, site: Site, command: str) -> bool:
@@ -56,20 +60,24 @@ def by_hand(scene: Scene, step: str, why: str) -> None:
             encrypt_again(scene, bucket)
     elif "mend what `ringfort doctor`" in step:
         mend(scene, why)
-    elif "with the leader's values" in step:
+    elif "state its value" in step:
         scene.follower.restart_with({it: scene.leader.flags[it] for it in FLAGS if f"--{it} is " in why})
     elif rotated := re.search(r"if key/(\S+) got a new secret at the follower, rotate it here too", step):
         rotate(scene, rotated[1])
     else:
-        # No account has a quota here.
-        assert "whether the account has a quota" in step, f"the operator cannot follow {step!r}, after: {why}"
+        # No account has a quota here, and only bodies rot.
+        assert "whether the account has a quota" in step or "shows lost metadata" in step, (
+            f"the operator cannot follow {step!r}, after: {why}"
+        )
 
 
 def mend(scene: Scene, why: str) -> None:
     if "a disk is full" in why:
         scene.follower.set_full(False)
     if "cannot read some versions" in why:
-        # Only what the leader lacks too may be given up. The next views show whether that is so.
+        for bucket, key, version in re.findall(r"s3://([^/]+)/(.*) \(version (\S+)\)", scene.follower.cli("damage list").out):
+            is_there = works(scene.s3.head_object, Bucket=bucket, Key=key, VersionId=version, **secret_for(key))
+            assert not is_there, f"the steps give up {bucket}/{key} {version}, which the leader has"
         for finding in json.loads(scene.follower.cli("doctor --json").out)["findings"]:
             for step in finding["steps"] if finding["code"] == "versions-lost" else []:
                 if step["command"]:

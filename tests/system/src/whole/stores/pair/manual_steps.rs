@@ -139,8 +139,10 @@ pub(super) async fn carry_out(
     } else if step.contains("mend what `ringfort doctor` and") {
         // Anything else is a fault of the seed, which ends by itself.
         ailments::make_room(cluster, follower).await?;
-    } else if step.contains("with the leader's values") {
+    } else if step.contains("state its value") {
         ailments::copy_settings(sites, why).await?;
+    } else if step.contains("shows lost metadata") {
+        // Only bodies rot in every replica.
     } else if step.contains("every process that serves S3") {
         // A gateway that a fault has killed reports again soon after its start.
     } else {

@@ -3,6 +3,7 @@
 //! Commands run in the real code of `ringfort`, at the site that their step names. If the same refusal comes again and again, the next
 //! fallback follows.
 
+use super::ailments;
 use super::ends::End;
 use super::manual_steps;
 use crate::whole::cluster::Cluster;
@@ -42,6 +43,11 @@ impl Remedies {
         refusal: &Handover,
     ) -> Result<Followed, String> {
         let why = refusal.why.as_deref().unwrap_or_default();
+        if refusal.steps.is_empty() && sites[1].is_filled.get() && why.contains("disks are full") {
+            // A follower without a free byte may be unable to answer, and then only the error says what to do.
+            ailments::make_room(cluster, sites[1]).await?;
+            return Ok(Followed::Steps(Vec::new()));
+        }
         let seen = self.seen.entry(why.to_owned()).or_default();
         // The first remedy gets two tries, because it may only start something.
         let place = seen.saturating_sub(1);
