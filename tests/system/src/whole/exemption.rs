@@ -40,6 +40,7 @@ exemptions! {
     FirstWriteAfterJump: SurvivesClocks | AdviceHeals, Design, "after clocks were ahead, a gateway's first write to a partition may get SlowDown";
     SkewedRequests: ValidAnswers, Design, "a gateway whose clock is far off refuses signatures";
     FutureGarbage: Heals, Design, "replicas differ in garbage that is dated far ahead, so their chunks are not compared";
+    RevocationUnfinished: StartsWeakenNothing, Design, "a revocation that has not reported success takes up to a minute to reach every gateway";
 
     // One disk
     FullBeforeUpgrade: FullDiskHeals, Design, "a disk that another program has filled before it had a reserve file cannot record a delete";
@@ -76,7 +77,7 @@ exemptions! {
 
     // Two sites
     RetentionKept: CopyEqual, Design, "without `site mirror`, a follower keeps a retention until it ends by the follower's clocks";
-    RewriteStaysLocal: CopyEqual, Design, "each site encrypts its existing objects by itself, and a switch asks for that";
+    RewriteStaysLocal: CopyEqual, Design, "each site encrypts by its own rewrites and its own default, and a switch asks for equal encryption";
     ComplianceStays: SwitchWorks, Design, "no step undoes a COMPLIANCE retention that a deposed site never sent";
     ExpiredCopyRevived: FollowerMirrors, Design, "a rollback or an unsent erasure has revived an object whose key the leader no longer has, and no comparison may erase it";
     OlderCopyKept: SwitchInvisible, Design, "an erased version stays at one site until it is sent back, and no switch makes it current, if the pair lacks `--version-deletes` or an accident has lost its erasure";

@@ -5,11 +5,13 @@ use super::mirror::{Provision, TIER_HOST};
 use super::{BUCKET, Mode, Pair};
 use crate::clients::cluster::Cluster as Clients;
 use crate::whole::admin::Admins;
+use crate::whole::cluster::Cluster;
 use crate::whole::feature::Feature;
 use crate::whole::objects::MAIN;
 use crate::whole::part::Run;
 use crate::whole::stores::commands::{remote, repeat};
 use crate::whole::stores::contents::BucketClient;
+use crate::whole::stores::site::Site;
 use ringfort_admin_api::failover::{
     Handover, HandoverOutcome, PostHandover, PostRoleRemoval, PostStandby, PostUnsentPage,
     RoleChange, UnsentChange, UnsentRequest,
@@ -19,7 +21,9 @@ use ringfort_admin_api::site::{
     AddSite, DeleteSite, ExistingItems, InviteSite, PostSiteInvitation, PostSiteSync, PutSite,
     SITE_REMOTE, SiteInfo, SiteOptions, SyncSite,
 };
+use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// The run's own cluster, and the second one.
 pub(super) const HOSTS: [&str; 2] = ["first.test", "second.test"];
@@ -33,9 +37,25 @@ pub(super) struct End {
     pub(super) id: SiteId,
     pub(super) clients: Clients,
     pub(super) admins: Admins,
+    /// `None`: it is the run's own cluster.
+    pub(super) site: Option<Arc<Site>>,
+    /// Whether an ailment has taken its room.
+    pub(super) is_filled: Cell<bool>,
 }
 
 impl End {
+    /// Reaches its machines. `first` is the run's own cluster.
+    pub(super) fn of_cluster<T>(
+        &self,
+        first: &Cluster,
+        get: impl FnOnce(&Cluster) -> T,
+    ) -> Result<T, String> {
+        match &self.site {
+            Some(site) => site.of_cluster(get),
+            None => Ok(get(first)),
+        }
+    }
+
     pub(super) fn bucket(&self) -> BucketClient {
         BucketClient::new(&self.clients, BUCKET)
     }
@@ -82,11 +102,25 @@ impl End {
         }
     }
 
-    /// `ringfort site sync`.
+    /// `ringfort site sync`. An overwrite names every item that differs, as an operator does who gives all of them up.
     pub(super) async fn sync_site(&self, overwrite: bool) -> Result<SiteInfo, String> {
+        let site = self.sync_reviving(false, Vec::new()).await?;
+        if !overwrite {
+            return Ok(site);
+        }
+        let names = site.differences.into_iter().map(|it| it.name);
+        self.sync_reviving(true, names.collect()).await
+    }
+
+    async fn sync_reviving(
+        &self,
+        overwrite: bool,
+        revive: Vec<String>,
+    ) -> Result<SiteInfo, String> {
         repeat(async || {
             let body = SyncSite {
                 overwrite,
+                revive: revive.clone(),
                 move_aside: None,
             };
             match self.admins.call(PostSiteSync { body }).await?.site {
@@ -124,6 +158,8 @@ impl Pair {
             id,
             clients,
             admins,
+            site: (side == 1).then(|| Arc::clone(&self.second)),
+            is_filled: Cell::new(false),
         })
     }
 

@@ -1,5 +1,6 @@
 //! The steps of a refused switch that are no command. The operator takes the buckets and keys from the refusal's words.
 
+use super::ailments;
 use super::ends::End;
 use super::refusals::type_in;
 use crate::clients::client::Answer;
@@ -120,6 +121,9 @@ pub(super) async fn carry_out(
         delete_bucket(follower, bucket).await?;
     } else if step.contains("`ringfort site sync` reports") {
         type_in(cluster, leader, "ringfort site sync").await?;
+    } else if let Some(command) = between(step, "Otherwise run `", "`") {
+        // The clients know only the leader's secret of a key.
+        type_in(cluster, leader, command).await?;
     } else if step.contains("or wait until they end") {
         // For a version that the leader has erased, the operator waits. If that retention outlasts the run, only a waiver is left.
         for Reason { bucket, keys, .. } in reasons(why, "other locks") {
@@ -132,6 +136,15 @@ pub(super) async fn carry_out(
                 }
             }
         }
+    } else if step.contains("mend what `ringfort doctor` and") {
+        // Anything else is a fault of the seed, which ends by itself.
+        ailments::make_room(cluster, follower).await?;
+    } else if step.contains("state its value") {
+        ailments::copy_settings(sites, why).await?;
+    } else if step.contains("shows lost metadata") {
+        // Only bodies rot in every replica.
+    } else if step.contains("every process that serves S3") {
+        // A gateway that a fault has killed reports again soon after its start.
     } else {
         return Err(format!(
             "the operator cannot follow \"{step}\", after: {why}"

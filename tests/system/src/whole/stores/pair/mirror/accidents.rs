@@ -54,7 +54,7 @@ impl Mirror<'_> {
         self.note_revived(undeleted).await
     }
 
-    /// The second site returns to an image of its machine, whether it leads or follows.
+    /// The second site returns to images of its machines, whether it leads or follows.
     pub(super) async fn rollback(&mut self) -> Result<(), String> {
         self.check_follower().await?;
         let kept = self.causes.kept.clone();
@@ -114,6 +114,21 @@ impl Mirror<'_> {
         self.causes.begin_term();
         self.note("is promoted");
         self.causes.kept.extend(self.erased.drain(..));
+        self.define_default_key().await
+    }
+
+    /// A promoted site refuses uploads until it has the KMS key that the bucket names.
+    async fn define_default_key(&mut self) -> Result<(), String> {
+        let key = super::Provision::KmsKey;
+        if self.leader == 0 || !self.lacks.contains(&key) {
+            return Ok(());
+        }
+        let (admins, path) = (&self.leader().admins, format!("s3/{MAIN}?encryption"));
+        let setting = repeat(async || admins.send(&http::Method::GET, &path, "").await).await?;
+        if String::from_utf8_lossy(&setting.body).contains(key.name()) {
+            key.define(self.leader()).await?;
+            self.lacks.remove(&key);
+        }
         Ok(())
     }
 
@@ -164,8 +179,8 @@ impl Mirror<'_> {
                 );
             }
             let staying: &[Aspect] = match change.kind {
-                UnsentKind::Labels => &[Aspect::Tags, Aspect::Hold, Aspect::Retention, Aspect::Acl],
                 _ if discards && change.error.is_none() => &[],
+                UnsentKind::Labels => &[Aspect::Tags, Aspect::Hold, Aspect::Retention, Aspect::Acl],
                 UnsentKind::Object | UnsentKind::DeleteMarker => &[Aspect::Listed],
             };
             let name = (change.key, change.version_id);
