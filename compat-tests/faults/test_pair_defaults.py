@@ -99,6 +99,25 @@ def test_an_overwrite_revives_only_what_it_names(sites):
     assert [works(follower, key) for key in keys] == [True, False, False, False, False]
 
 
+def test_the_leaders_edit_of_a_key_does_not_undo_its_rotation_at_the_follower(sites):
+    leader, follower = sites
+    leaked = new_key(leader)
+    pair(leader, follower)
+
+    def rotate(site):
+        return type(leaked)(leaked.access_key, site.ringfort("key", "rotate", leaked.access_key)["secret_key"])
+
+    local = rotate(follower)
+    for requests in (500, 600):
+        leader.ringfort("key", "limit", leaked.access_key, "--requests", requests)
+        leader.ringfort("site", "sync", codes=(0, 1))
+        assert follower.ringfort("key", "limit", leaked.access_key) == leader.ringfort("key", "limit", leaked.access_key)
+        assert (works(follower, leaked), works(follower, local)) == (False, True)
+    shared = rotate(leader)
+    leader.ringfort("site", "sync", codes=(0, 1))
+    assert [works(follower, key) for key in (leaked, local, shared)] == [False, False, True]
+
+
 def test_a_follower_refuses_other_changes_and_names_the_leader(sites, tmp_path):
     leader, follower = sites
     leader.ringfort("user", "create", "ann")

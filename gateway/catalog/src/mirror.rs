@@ -114,6 +114,19 @@ impl IdentityRecord {
             ))),
         }
     }
+
+    /// This key, with the secret of `other`. Returns `None` unless both are keys.
+    #[must_use]
+    pub fn with_secret_of(&self, other: &Self) -> Option<Self> {
+        let [key, other] = [self, other].map(|it| record::decode::<KeyRecord>(&it.bytes).ok());
+        let secret = other?.secret;
+        let bytes = record::encode(&KeyRecord { secret, ..key? });
+        Some(Self {
+            bytes,
+            account: self.account.clone(),
+            ..*self
+        })
+    }
 }
 
 impl BucketRecord {

@@ -116,6 +116,8 @@ async fn an_abandoned_upload_leaves_the_line() {
         let mut writer = rig.coordinator.body_writer(owner(), 0, None);
         writer.push(data.clone()).await.unwrap();
         writers.push(writer);
+        // Lets its transfer join the line.
+        tokio::task::yield_now().await;
     }
     let stores = Arc::new(AtomicU32::new(0));
     let counted = Arc::clone(&stores);

@@ -132,7 +132,7 @@ impl Sites {
         let differing = work.differing_users();
         let mut preparations = Vec::new();
         for change in &changes {
-            preparations.push(self.prepare(*change, &differing).boxed());
+            preparations.push(self.prepare(pair, *change, &differing).boxed());
         }
         let prepared = run_all(preparations).await;
         let mut prepared = prepared

@@ -1,6 +1,7 @@
 //! Prepares and commits a follower's changes.
 
-use crate::inventory::{Item, bucket_of, is_check, is_linked};
+use crate::inventory::{Item, bucket_of, digest, is_check, is_linked};
+use crate::plan::{kind_of, replaces_change};
 use crate::record::Pair;
 use crate::work::{Change, Written};
 use crate::{SiteError, Sites};
@@ -34,10 +35,11 @@ impl Sites {
     /// Prepares a change, or refuses it if this site's record is damaged. `differing`: the users that are not the leader's.
     pub(crate) async fn prepare<'a>(
         &self,
+        pair: &Pair,
         change: Change<'a>,
         differing: &[&str],
     ) -> Result<Step<'a>, SiteError> {
-        match self.prepare_write(change, differing).await {
+        match self.prepare_write(pair, change, differing).await {
             Err(SiteError::Catalog(error)) if error.damage().is_some() => Ok(Step::Over(
                 Written::Partly(change.facts.agreed, error.to_string()),
             )),
@@ -47,6 +49,7 @@ impl Sites {
 
     async fn prepare_write<'a>(
         &self,
+        pair: &Pair,
         change: Change<'a>,
         differing: &[&str],
     ) -> Result<Step<'a>, SiteError> {
@@ -63,6 +66,7 @@ impl Sites {
                 if is_check(name) {
                     self.catalog.adopt_check(&mut record, differing).await?;
                 }
+                let record = self.keep_rotation(pair, change, record).await?;
                 let write = self.catalog.prepare_identity(name, Some(&record)).await?;
                 Step::Identity(write, Written::Copied(digest))
             }
@@ -80,6 +84,24 @@ impl Sites {
             (Some(_), Some(Item::Settings(settings))) => Step::Settings(settings, digest),
             _ => return Err(SiteError::Invalid(format!("{name:?} is of another kind"))),
         })
+    }
+
+    /// If the leader has edited a key whose secret was replaced only here, the edit arrives without the old secret.
+    async fn keep_rotation(
+        &self,
+        pair: &Pair,
+        change: Change<'_>,
+        offered: IdentityRecord,
+    ) -> Result<IdentityRecord, SiteError> {
+        if kind_of(change.name) == "key"
+            && replaces_change(change.facts)
+            && let Some(own) = self.catalog.identity_record(change.name).await?
+            && let Some(unrotated) = own.with_secret_of(&offered)
+            && change.facts.agreed == Some(digest(&pair.secret, &unrotated.bytes))
+        {
+            return Ok(offered.with_secret_of(&own).unwrap_or(offered));
+        }
+        Ok(offered)
     }
 
     async fn prepare_bucket<'a>(

@@ -1,7 +1,7 @@
 //! Tests the timeouts that close a connection whose client stops sending or reading. They use tokio's paused clock.
 
 use super::*;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
+use tokio::io::{AsyncWriteExt as _, DuplexStream, duplex};
 
 const SECOND: Duration = Duration::from_secs(1);
 const TIMEOUTS: Timeouts = Timeouts {
@@ -212,6 +212,6 @@ async fn a_body_is_read_in_smaller_pieces_as_requests_crowd_in() {
     assert_eq!(guard.read(&mut buffer).await.unwrap(), head.len());
     client.write_all(&vec![7; 1 << 20]).await.unwrap();
     assert_eq!(guard.read(&mut buffer).await.unwrap(), buffer.len());
-    requests.forget_permits(REQUESTS_MAX);
+    let _held: Vec<_> = std::iter::from_fn(|| requests.take()).collect();
     assert_eq!(guard.read(&mut buffer).await.unwrap(), (16 << 10) - 1);
 }
