@@ -3,6 +3,7 @@
 import json
 from collections.abc import Iterator
 from pathlib import Path
+from urllib.request import Request, urlopen
 
 import pytest
 from botocore.exceptions import ClientError
@@ -71,6 +72,17 @@ def test_a_repeated_pairing_keeps_the_options_that_it_omits(sites):
         pair(leader, follower, "--version-deletes")
     follower.ringfort("site", "schedule", "--every", "1h", "--keep", "3")
     assert options_after("--version-deletes") == options_after() == (["tmp-*"], None, True)
+
+
+def test_the_admin_api_keeps_the_options_that_a_request_omits(sites):
+    leader, follower = sites
+    pair(leader, follower, "--exclude", "data", "--bandwidth", "9MB")
+    before = leader.ringfort("site", "show")["site"]["options"]
+    token = (leader.data / "admin-token").read_text().strip()
+    headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
+    body = json.dumps({"options": {"bandwidth": None}}).encode()
+    with urlopen(Request(f"http://{leader.admin}/admin/v1/site", body, headers, method="PUT")) as answer:
+        assert json.load(answer)["site"]["options"] == before | {"bandwidth": None}
 
 
 def test_an_overwrite_revives_only_what_it_names(sites):

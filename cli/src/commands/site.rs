@@ -239,7 +239,7 @@ async fn add(args: &AddArgs) -> Result<ExitCode, Failure> {
     let body = AddSite {
         requires_schedule: options.version_deletes,
         invitation,
-        options,
+        options: options.into(),
     };
     client.call(PutSite { body }).await.map_err(strict)?;
     if args.mirror {

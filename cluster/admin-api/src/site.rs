@@ -4,6 +4,7 @@ use crate::client::REMOTE_TIMEOUT;
 use crate::endpoints;
 use crate::snapshot::SnapshotSchedule;
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
 use utoipa::ToSchema;
 
 /// The remote that leads to the paired site. It is offered to no account.
@@ -104,6 +105,29 @@ impl SiteOptions {
     }
 }
 
+/// The fields of [`SiteOptions`] that a request states.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct StatedOptions(Map<String, Value>);
+
+impl From<SiteOptions> for StatedOptions {
+    fn from(options: SiteOptions) -> Self {
+        Self(json!(options).as_object().cloned().unwrap_or_default())
+    }
+}
+
+impl StatedOptions {
+    /// Takes what they omit from `earlier`.
+    ///
+    /// # Errors
+    /// If a field is unknown, or has the wrong type.
+    pub fn over(&self, earlier: SiteOptions) -> serde_json::Result<SiteOptions> {
+        let Self(mut all) = earlier.into();
+        all.extend(self.0.clone());
+        serde_json::from_value(all.into())
+    }
+}
+
 /// Pairs this site with a follower.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -111,8 +135,9 @@ pub struct AddSite {
     /// The follower's invitation; `None` keeps the current follower.
     #[serde(default)]
     pub invitation: Option<String>,
-    /// They replace all earlier ones.
-    pub options: SiteOptions,
+    /// An omitted option keeps its value. In a new pair, erasures follow.
+    #[schema(value_type = SiteOptions)]
+    pub options: StatedOptions,
     /// Whether erasures may begin to follow only with a schedule of snapshots at both sites. A new follower and this site get
     /// one if they have none. An existing follower without one refuses.
     #[serde(default = "yes")]

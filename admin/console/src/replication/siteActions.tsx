@@ -141,7 +141,7 @@ export function lead(site?: Site) {
         peer_url: values.text("url").trim(),
         own_url: values.text("own_url").trim(),
         exclude: splitList(values.text("exclude")),
-        bandwidth: givenBytes(values, "bandwidth"),
+        bandwidth: givenBytes(values, "bandwidth") ?? null,
         ca_pem: (await givenFile(values, "ca")?.text()) ?? old?.ca_pem,
         version_deletes: values.has("version_deletes"),
       };

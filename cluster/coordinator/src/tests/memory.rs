@@ -1,7 +1,6 @@
 //! Tests that the memory limit for bodies holds, and that slow or stalled clients do not block others.
 
 use super::*;
-use crate::memory::{ChunkDemand, MemoryBudget, SMALLEST_BUFFER_BYTES};
 use futures_util::future::join_all;
 use futures_util::{FutureExt as _, TryStreamExt as _};
 use tokio::time::{sleep, timeout};

@@ -167,10 +167,13 @@ impl Sites {
     #[boxed]
     pub async fn add(&self, request: &AddSite) -> Result<(), SiteError> {
         let mut pair = self.pair_for(request.invitation.as_deref()).await?;
-        let begins_erasing =
-            request.options.version_deletes && !pair.pairing.options.version_deletes;
-        let needs_schedules = request.requires_schedule && begins_erasing;
-        pair.pairing.options = request.options.clone();
+        let mut earlier = pair.pairing.options.clone();
+        let was_erasing = earlier.version_deletes;
+        earlier.version_deletes |= pair.pairing.peer.is_none();
+        let options = request.options.over(earlier);
+        let options = options.map_err(|it| SiteError::Invalid(format!("options: {it}")))?;
+        let needs_schedules = request.requires_schedule && options.version_deletes && !was_erasing;
+        pair.pairing.options = options.clone();
         pair.pairing.standing().check_leads()?;
         self.check_options(&pair)?;
         let (peer, own) = (self.peer(&pair)?, pair.pairing.standing());
@@ -197,7 +200,7 @@ impl Sites {
             let pairing = pairing.ok_or(SiteError::Busy)?;
             pairing.meet(&other)?;
             pairing.standing().check_flow(&other)?;
-            (pairing.options, pairing.sending.sent) = (request.options.clone(), None);
+            (pairing.options, pairing.sending.sent) = (options.clone(), None);
             Ok(())
         };
         self.update_pairing(store).await?;

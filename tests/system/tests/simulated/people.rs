@@ -66,7 +66,8 @@ fn on_pair(test: impl AsyncFnOnce(Site, Site) + Send + 'static) {
                 peer_url: "http://second.test".to_owned(),
                 own_url: "http://first.test".to_owned(),
                 ..SiteOptions::default()
-            },
+            }
+            .into(),
         };
         here.gateway().sites().add(&request).await.unwrap();
         here.sync().await;

@@ -49,7 +49,8 @@ pub(super) async fn invite(follower: &Site, version_deletes: bool) -> AddSite {
             own_url: "http://leader.test".to_owned(),
             version_deletes,
             ..SiteOptions::default()
-        },
+        }
+        .into(),
     }
 }
 

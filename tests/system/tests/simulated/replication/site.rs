@@ -37,7 +37,8 @@ async fn pair_up(here: &Site, there: &Site, existing: impl Into<Option<site::Exi
             peer_url: "http://second.test".to_owned(),
             own_url: "http://first.test".to_owned(),
             ..SiteOptions::default()
-        },
+        }
+        .into(),
     };
     here.gateway().sites().add(&request).await.unwrap();
     here.sync().await;
@@ -449,7 +450,8 @@ fn erasures_begin_to_follow_only_with_schedules() {
                 own_url: "http://first.test".to_owned(),
                 version_deletes: true,
                 ..SiteOptions::default()
-            },
+            }
+            .into(),
             requires_schedule: true,
         };
         let (leader, follower) = (here.gateway(), there.gateway());

@@ -272,7 +272,8 @@ impl Sites<'_> {
                 peer_url: format!("http://{}", HOSTS[1]),
                 version_deletes,
                 ..SiteOptions::default()
-            },
+            }
+            .into(),
         };
         leader
             .admins

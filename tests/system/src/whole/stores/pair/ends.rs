@@ -277,7 +277,7 @@ impl Pair {
             body: AddSite {
                 requires_schedule: false,
                 invitation: invitation.clone(),
-                options: options.clone(),
+                options: options.clone().into(),
             },
         };
         leader.admins.insist(add).await?;
