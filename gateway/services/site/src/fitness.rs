@@ -50,13 +50,23 @@ impl Sites {
     /// Asks the other site why it is unfit.
     #[boxed]
     pub(crate) async fn unfitness_of_peer(&self) -> Result<Vec<Obstacle>, SiteError> {
+        let mut objections = self.inspect_peer().await?;
+        // `replication show --wait` ends at the first link that is blocked, so it may never reach the lost bodies.
+        if objections.iter().any(|it| it.name == DAMAGE) {
+            self.replicator.check_pair_links().await?;
+            objections = self.inspect_peer().await?;
+        }
+        Ok(objections.into_iter().map(to_obstacle).collect())
+    }
+
+    #[boxed]
+    async fn inspect_peer(&self) -> Result<Vec<SiteDifference>, SiteError> {
         let pair = self.pair().await?;
         let peer = self.peer(&pair)?;
         let (own, _) = self.greet(&pair, &peer).await?;
         let settings = self.settings_of(&self.gateways().await).await?;
         let (_, outcome) = peer.call(own, Purpose::Inspect(settings)).await?;
-        let objections = outcome.map_or_else(|| vec![unknown()], |it| it.refused);
-        Ok(objections.into_iter().map(to_obstacle).collect())
+        Ok(outcome.map_or_else(|| vec![unknown()], |it| it.refused))
     }
 
     /// Why this site is unfit to take over from one whose gateways have the settings `leaders`.

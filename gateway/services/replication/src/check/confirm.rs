@@ -11,9 +11,9 @@ use crate::link::reason::SyncReason;
 use crate::state::check_record::{CheckRecord, Findings, REPLACED};
 use crate::state::record::{LinkIncarnation, LinkName, to_position};
 use crate::status::SurveyedLink;
-use crate::{ReplicationError, Replicator};
+use crate::{ReplicationError, Replicator, SITE_REMOTE};
 use ringfort_admin_api::feed::FeedPosition;
-use ringfort_admin_api::replication::{CheckedCopies, CopyFaults, LinkState};
+use ringfort_admin_api::replication::{CheckedCopies, CopyFaults, LinkInfo, LinkState};
 use ringfort_catalog::skip::skip_damaged;
 use ringfort_jobs::Step;
 use ringfort_objects::history::KeyHistory;
@@ -129,6 +129,20 @@ impl Replicator {
             is_checked,
             links,
         })
+    }
+
+    /// Checks every link to the paired site, even one with failing keys. That sends the bodies that the site has lost.
+    #[boxed]
+    pub async fn check_pair_links(&self) -> Result<(), ReplicationError> {
+        let is_to_site = |link: &LinkInfo| link.remote == SITE_REMOTE;
+        for info in self.links().await?.into_iter().filter(is_to_site) {
+            for link in self.survey_bucket(&info.bucket).await? {
+                if link.is_copied && is_to_site(&link.info) {
+                    self.check_link(&link).await?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Makes the scheduled check, unless another gateway does. `More` means that the next one may be due already.
