@@ -43,8 +43,7 @@ impl Remedies {
         refusal: &Handover,
     ) -> Result<Followed, String> {
         let why = refusal.why.as_deref().unwrap_or_default();
-        if refusal.steps.is_empty() && sites[1].is_filled.get() && why.contains("disks are full") {
-            // A follower without a free byte may be unable to answer, and then only the error says what to do.
+        if refusal.steps.is_empty() && ailments::says_full(sites[1], why) {
             ailments::make_room(cluster, sites[1]).await?;
             return Ok(Followed::Steps(Vec::new()));
         }
