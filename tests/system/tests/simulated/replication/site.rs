@@ -469,7 +469,7 @@ fn erasures_begin_to_follow_only_with_schedules() {
         follower.catalog().set_site_schedule(None).await.unwrap();
         leader.sites().add(&request).await.unwrap();
         let mut keeping = request.clone();
-        keeping.options.version_deletes = false;
+        keeping.options = serde_json::from_str(r#"{"version_deletes": false}"#).unwrap();
         leader.sites().add(&keeping).await.unwrap();
         let refused = leader.sites().add(&request).await.unwrap_err();
         assert!(refused.to_string().contains("site schedule"));
