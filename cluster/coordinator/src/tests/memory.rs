@@ -1,6 +1,7 @@
 //! Tests that the memory limit for bodies holds, and that slow or stalled clients do not block others.
 
 use super::*;
+use crate::memory::SMALLEST_BUFFER_BYTES;
 use futures_util::future::join_all;
 use futures_util::{FutureExt as _, TryStreamExt as _};
 use tokio::time::{sleep, timeout};
