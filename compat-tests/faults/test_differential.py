@@ -1,6 +1,7 @@
 """After a planned switch, no client can tell two real sites apart, whatever has befallen them before.
 
 RINGFORT_PAIR_SEED is the first of the ten seeds, which are otherwise fresh. A seed fixes the draws, but not the servers' timing.
+Together they take about eight minutes of one core, and wait for longer than that.
 """
 
 import os

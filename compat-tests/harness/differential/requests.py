@@ -67,6 +67,8 @@ class Scene:
     secrets: list[tuple[str, str]] = field(default_factory=list)
     # The buckets, keys and ids of the versions that clients have erased.
     erased: set[tuple[str, ...]] = field(default_factory=set)
+    # The kept copies whose loss the follower's operator has accepted, because the leader could not send them again.
+    given_up: list[dict[str, str]] = field(default_factory=list)
     # The names of deleted buckets.
     free_names: list[str] = field(default_factory=list)
     serial: int = 0

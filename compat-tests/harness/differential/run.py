@@ -192,6 +192,9 @@ class Run:
         if self.plan.setup == "keeps erased versions":
             self.judge.kept_copies |= scene.erased
         self.compare("the switch", before, self.read(scene.leader) | view.probe(scene.leader), self.judge)
+        while scene.given_up:
+            # No repair can send it back, so the operator erases it again.
+            ask(scene.s3.delete_object, **scene.given_up.pop())
         if not self.settle():
             report = scene.leader.cli("replication show").text
             if self.judge.kept_keys and "keeps its longer or stricter retention" in report:

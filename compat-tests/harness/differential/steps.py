@@ -78,6 +78,7 @@ def mend(scene: Scene, why: str) -> None:
         for bucket, key, version in re.findall(r"s3://([^/]+)/(.*) \(version (\S+)\)", scene.follower.cli("damage list").out):
             is_there = works(scene.s3.head_object, Bucket=bucket, Key=key, VersionId=version, **secret_for(key))
             assert not is_there, f"the steps give up {bucket}/{key} {version}, which the leader has"
+            scene.given_up.append({"Bucket": bucket, "Key": key, "VersionId": version})
         for finding in json.loads(scene.follower.cli("doctor --json").out)["findings"]:
             for step in finding["steps"] if finding["code"] == "versions-lost" else []:
                 if step["command"]:
