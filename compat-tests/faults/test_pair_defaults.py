@@ -10,6 +10,7 @@ from botocore.exceptions import ClientError
 from harness.clients import error_of, iam_client, s3_client
 from harness.cluster import Keys
 from harness.imports import running_target
+from harness.process import wait_until
 from harness.sites import pair, settle
 from harness.store import Store
 from minio import MinioAdmin
@@ -83,6 +84,22 @@ def test_the_admin_api_keeps_the_options_that_a_request_omits(sites):
     body = json.dumps({"options": {"bandwidth": None}}).encode()
     with urlopen(Request(f"http://{leader.admin}/admin/v1/site", body, headers, method="PUT")) as answer:
         assert json.load(answer)["site"]["options"] == before | {"bandwidth": None}
+
+
+def test_a_followers_set_up_file_brings_back_nothing_that_the_leader_has_revoked(sites, tmp_path):
+    leader, follower = sites
+    shop, setup = Keys("shop-key", "secret-of-shop-123456"), tmp_path / "setup.yaml"
+    (tmp_path / "secret").write_text(shop.secret_key)
+    user = {"policies": [POLICY], "keys": {shop.access_key: {"secret": {"file": str(tmp_path / "secret")}}}}
+    setup.write_text(json.dumps({"users": {"shop": user}, "buckets": {"data": {"policy": "download"}, "own": {}}}))
+    pair(leader, follower, "--exclude", "own")
+    follower.stop()
+    follower.process.restart_argv += ["--setup", str(setup)]
+    follower.start()
+    wait_until(lambda: "applied the set-up file" in follower.process.log_path.read_text(), "the set-up")
+    assert [it["name"] for it in follower.ringfort("bucket", "list")["buckets"]] == ["data", "own"]
+    assert not works(follower, shop)
+    assert error_of(lambda: follower.s3().get_bucket_policy(Bucket="data")) == (404, "NoSuchBucketPolicy")
 
 
 def test_an_overwrite_revives_only_what_it_names(sites):

@@ -155,7 +155,11 @@ pub async fn run(action: &str, call: &QueryRequest) -> IamResult {
     }
     let (reply, warning) = answered?;
     warning.map_or(Ok(reply), |it| {
-        Err(QueryError::new(409, "LocalRevocation", it))
+        Err(QueryError::new(
+            409,
+            "LocalRevocation",
+            format!("Done, but {it}"),
+        ))
     })
 }
 

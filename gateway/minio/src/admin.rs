@@ -125,7 +125,13 @@ impl MinioAdmin {
         if route.is_change() {
             call.audit(replied.as_ref().err());
         }
-        let local = |it| Err(AdminError::new(409, "LocalRevocation", it));
+        let local = |it| {
+            Err(AdminError::new(
+                409,
+                "LocalRevocation",
+                format!("Done, but {it}"),
+            ))
+        };
         replied.and_then(|reply| call.warning.map_or(Ok(reply), local))
     }
 }

@@ -1,6 +1,6 @@
 //! Applies the file of `--setup`: before S3 opens, or as soon as that is possible.
 //!
-//! It never removes anything, and brings back no revoked secret.
+//! It never removes anything, and brings back no revoked secret. At a follower, it leaves alone what comes from the leader.
 //! Several processes may do it at once, because every change is safe to repeat.
 
 use crate::failure::Failure;
@@ -15,6 +15,7 @@ use ringfort_catalog::skip::MaybeDamage as _;
 use ringfort_gateway::Gateway;
 use ringfort_jobs::report::{self, STALE_SECRET_JOB};
 use ringfort_setup::{Author, PlanOptions, SetupError, Store};
+use ringfort_site::Sites;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,10 +69,12 @@ pub async fn apply(
     let (refused, refusals) = watch::channel(Vec::new());
     report_refused(&file, gateway, refusals, stops);
     let people = Arc::clone(&gateway.identities().people);
+    let sites = gateway.sites().clone();
     let job = move || {
         until_applied(
             store.clone(),
             Arc::clone(&people),
+            sites.clone(),
             Arc::clone(&file),
             verdict.clone(),
             refused.clone(),
@@ -140,13 +143,14 @@ impl From<SetupError> for Setback {
 async fn until_applied(
     store: Store,
     people: Arc<People>,
+    sites: Sites,
     file: Arc<LoadedSetup>,
     verdict: watch::Sender<Option<Failure>>,
     refused: watch::Sender<Vec<OfferedSecret>>,
 ) {
     let (mut pause, mut failed_passes, mut last) = (FIRST_PAUSE, 0, String::new());
     let mut failures = Vec::new();
-    while let Err(setback) = pass(&store, &people, &file, &mut failures, &refused).await {
+    while let Err(setback) = pass(&store, &people, &sites, &file, &mut failures, &refused).await {
         let why = match setback {
             Setback::Unreadable(why) => why,
             // Only an operator can end this, and needs a running server for it.
@@ -184,6 +188,7 @@ async fn until_applied(
 async fn pass(
     store: &Store,
     people: &People,
+    sites: &Sites,
     file: &LoadedSetup,
     failures: &mut Vec<Remark>,
     refused: &watch::Sender<Vec<OfferedSecret>>,
@@ -193,6 +198,9 @@ async fn pass(
         ..PlanOptions::default()
     };
     let mut plan = store.plan(file.setup(), options).await?;
+    if let Some(pair) = sites.followed().await.map_err(SetupError::Catalog)? {
+        plan.leave_to_leader(&pair);
+    }
     plan.check_links(people).await?;
     if !plan.mistakes.is_empty() {
         let buckets = store.catalog.list_buckets().await;

@@ -21,6 +21,7 @@ use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
 use ringfort_admin_api::setup::{
     FieldChange, Remark, SetupAction, SetupChange, SetupReport, SetupRisk,
 };
+use ringfort_admin_api::site::SiteOptions;
 use ringfort_catalog::OfferedSecret;
 use ringfort_s3::ownership::ObjectOwnership;
 use serde_json::Value;
@@ -339,6 +340,20 @@ impl Plan {
             .filter(|it| kinds.contains(&it.item.kind));
         let grants = changes.filter(|it| it.action == SetupAction::Create || !it.risks.is_empty());
         grants.map(|it| it.item.account.as_str()).collect()
+    }
+
+    /// Drops the changes to whatever a follower gets from its leader. They would undo what was revoked there.
+    pub fn leave_to_leader(&mut self, pair: &SiteOptions) {
+        self.changes.retain(|Change { item, .. }| {
+            let owner = self.bucket_owners.get(&item.name);
+            match item.kind {
+                Kind::KmsKey | Kind::Target | Kind::Remote | Kind::Tier => true,
+                Kind::Bucket => {
+                    pair.excludes(&item.name) || owner.is_some_and(|it| it == OPERATORS_ACCOUNT)
+                }
+                _ => item.account == OPERATORS_ACCOUNT,
+            }
+        });
     }
 
     /// Adds a mistake for each new link that [`People::check_link`] refuses. Old links need no directory.

@@ -34,7 +34,17 @@ impl Sites {
     /// If the pairing could not be read.
     #[boxed]
     pub async fn is_following(&self) -> Result<bool, CatalogError> {
-        Ok(self.admit_change("", true).await?.is_some())
+        Ok(self.followed().await?.is_some())
+    }
+
+    /// The pair's options, if this site follows another.
+    ///
+    /// # Errors
+    /// If the pairing could not be read.
+    #[boxed]
+    pub async fn followed(&self) -> Result<Option<SiteOptions>, CatalogError> {
+        let follows = |it: &Pairing| !it.is_leading && it.peer.is_some();
+        Ok(self.pairing().await?.filter(follows).map(|it| it.options))
     }
 
     /// Decides about a change to an account's keys or identities. A follower makes only revocations, and gets the warning for
@@ -48,12 +58,10 @@ impl Sites {
         account: &str,
         is_revocation: bool,
     ) -> Result<Option<String>, CatalogError> {
-        let follows = |it: &Pairing| !it.is_leading && it.peer.is_some();
-        let pairing = self.pairing().await?.filter(follows);
-        match pairing.map(|it| it.options.peer_url) {
+        match self.followed().await?.map(|it| it.peer_url) {
             Some(_) if account == OPERATORS_ACCOUNT => Ok(None),
             Some(url) if is_revocation => Ok(Some(format!(
-                "the change was made, but it is local to this follower: repeat it at the leader, {url}"
+                "a change at this follower is only local: repeat it at the leader, {url}"
             ))),
             Some(url) => Err(CatalogError::Invalid(format!(
                 "this site follows another: change keys and identities at the leader, {url}. If that is down, an operator can revoke them here"
