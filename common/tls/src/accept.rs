@@ -53,7 +53,7 @@ impl Acceptor {
         if first[0].is_ascii_uppercase() {
             return Ok(Greeted::Http(stream));
         }
-        let stream = BufReader::with_capacity(buffer_bytes, stream);
+        let stream = BufReader::with_capacity(buffer_bytes.max(1), stream);
         let limit = Some(RUSTLS_BUFFER_BYTES + buffer_bytes);
         let handshake = self.0.accept_with(stream, |it| it.set_buffer_limit(limit));
         let stream = handshake.await?;

@@ -52,7 +52,9 @@ impl Directory for OneEntry {
 
     fn shows_members<'a>(&'a self, group: &'a str) -> Answer<'a, bool> {
         let is_staff = ringfort_catalog::dn_key(group).is_some_and(|it| it == STAFF);
-        ready(self.0.lock().clone().map(|_| is_staff)).boxed()
+        // As on many servers, a group goes with its last member.
+        let shows = |it: Entry| is_staff && !it.groups.is_empty();
+        ready(self.0.lock().clone().map(shows)).boxed()
     }
 }
 

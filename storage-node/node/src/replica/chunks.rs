@@ -44,7 +44,7 @@ impl DiskReplica {
             .look_up(|it| it.has_chunk(request.chunk.id))
             .await;
         if is_here.map_err(node_error)? && !self.is_damaged(request.chunk.id) {
-            // Check the epoch again: the partition's members may have changed while the data was being hashed.
+            // Check the epoch again: the partition's members may have changed during the lookup.
             let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
             return Ok(match check_epoch(&guard, request.epoch) {
                 Ok(()) => StoreChunkReply::Stored,

@@ -1,6 +1,7 @@
 //! Tests which chunks a new member copies, and what happens if no old member can read a chunk.
 
 use super::*;
+use futures_util::FutureExt as _;
 
 /// A chunk is copied even if only one member has it and no object refers to it, because its writer may be about to commit.
 #[tokio::test(flavor = "multi_thread")]
@@ -27,29 +28,31 @@ async fn an_unnamed_chunk_is_copied_too() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_chunk_that_is_there_is_not_acknowledged_in_an_epoch_that_has_passed_meanwhile() {
     let cluster = Cluster::new().await;
-    let (_, mut request) = store_on_the_first(&cluster).await;
-    // Large enough to be hashed on another thread.
-    let data = Bytes::from(vec![9; 2 << 20]);
-    (request.chunk.len, request.chunk.digest) = (2 << 20, blake3::hash(&data).into());
-    let mut version = 1;
-    loop {
-        let mut request = request.clone();
-        request.epoch = Epoch(version);
-        assert!(version < 1_000, "the digest is never awaited");
-        let stored = cluster
-            .disk(0)
-            .store_chunk(request, data.clone(), CachePolicy::Keep);
-        let mut stored = std::pin::pin!(stored);
-        // The first poll usually returns while another thread is still computing the digest.
-        let begun = futures_util::poll!(&mut stored);
-        version += 1;
-        let row = stable_on(&[(0, 1), (1, 1), (2, 1)]);
-        cluster.take_in(version, row).await;
-        if begun.is_pending() {
-            let late = stored.await.unwrap();
-            assert!(matches!(late, StoreChunkReply::Refused(_)), "{late:?}");
-            return;
-        }
+    let (_, request) = store_on_the_first(&cluster).await;
+    let disk = cluster.disk(0);
+    let mut stored =
+        Box::pin(disk.store_chunk(request, Bytes::from(vec![9; 5_000]), CachePolicy::Keep));
+    while_lookups_wait(disk.engine(), &mut || {
+        assert!((&mut stored).now_or_never().is_none())
+    });
+    cluster
+        .take_in(2, stable_on(&[(0, 1), (1, 1), (2, 1)]))
+        .await;
+    let late = stored.await.unwrap();
+    assert!(matches!(late, StoreChunkReply::Refused(_)), "{late:?}");
+}
+
+/// Runs `work` while it holds all of a disk's permits for lookups.
+fn while_lookups_wait(engine: &ringfort_engine::Engine, work: &mut dyn FnMut()) {
+    let holding = engine.look_up(|_| {
+        while_lookups_wait(engine, work);
+        Ok(())
+    });
+    if tokio::task::coop::unconstrained(holding)
+        .now_or_never()
+        .is_none()
+    {
+        work();
     }
 }
 
