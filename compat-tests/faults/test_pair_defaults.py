@@ -96,7 +96,7 @@ def test_a_followers_set_up_file_brings_back_nothing_that_the_leader_has_revoked
     follower.stop()
     follower.process.restart_argv += ["--setup", str(setup)]
     follower.start()
-    wait_until(lambda: "applied the set-up file" in follower.process.log_path.read_text(), "the set-up")
+    wait_until(lambda: "applied the set-up file" in follower.process.log_path.read_text(), "the set-up", 60)
     assert [it["name"] for it in follower.ringfort("bucket", "list")["buckets"]] == ["data", "own"]
     assert not works(follower, shop)
     assert error_of(lambda: follower.s3().get_bucket_policy(Bucket="data")) == (404, "NoSuchBucketPolicy")

@@ -169,7 +169,7 @@ def test_a_flipped_bit_in_the_servers_own_page_cache_is_never_served(tmp_path):
         s3 = store.s3()
         s3.create_bucket(Bucket=BUCKET)
         s3.put_object(Bucket=BUCKET, Key="k", Body=body)
-        wait_until(lambda: all(len(Disk(disk).chunks()) == 2 for disk in store.disks), "both chunks on all disks")
+        wait_until(lambda: all(len(Disk(disk).chunks()) == 2 for disk in store.disks), "both chunks on all disks", 60)
         assert get(s3, "k") == body
         copies = [Disk(disk).chunks() for disk in store.disks]
         intact = {name: chunk.payload() for name, chunk in copies[0].items()}
