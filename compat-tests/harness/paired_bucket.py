@@ -49,7 +49,14 @@ class PairedBucket(LinkedBucket):
     def _switch(self) -> None:
         """The follower takes over, with the leader's key."""
         self.cluster.admin("site", "sync")
-        self.cluster.admin("replication", "failover", "--all", timeout_seconds=180)
+        # The cluster's gateways serve websites and take old signatures, and the follower does neither.
+        try:
+            self.cluster.admin("replication", "failover", "--all", timeout_seconds=180)
+        except AssertionError as refusal:
+            assert "--allow-signature-v2 is" in str(refusal), refusal
+        else:
+            raise AssertionError("the switch has ignored the sites' settings")
+        self.cluster.admin("replication", "failover", "--all", "--force", timeout_seconds=180)
         s3_client(f"http://{self.remote.endpoint}", self.cluster.keys).put_object(Bucket=self.name, Key="switched", Body=b"there")
         self.remote.ringfort("replication", "show", self.name, "--wait")
         assert self.s3.get_object(Bucket=self.name, Key="switched")["Body"].read() == b"there"

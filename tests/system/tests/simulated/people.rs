@@ -211,7 +211,7 @@ fn a_check_that_follows_changes_no_rights_and_fills_no_log() {
 }
 
 #[test]
-fn after_a_switch_only_the_new_leader_checks() {
+fn after_a_switch_only_the_new_leader_suspends_people() {
     on_pair(async |here, there| {
         let (ann, bob) = (
             hire(&[&here, &there], "ann").await,
@@ -224,6 +224,11 @@ fn after_a_switch_only_the_new_leader_checks() {
         sleep(Duration::from_secs(2)).await;
         edit(&[&here], "ann", |it| it.is_removed = true);
         edit(&[&there], "bob", |it| it.is_removed = true);
+        sleep(Duration::from_secs(5)).await;
+        assert_eq!(there.sync().await, []);
+        assert_eq!(there.access(&ann).await, Allowed);
+        // The follower can only pause her, and only while its own directory disagrees.
+        edit(&[&here], "ann", |it| it.is_removed = false);
         sleep(Duration::from_secs(5)).await;
         assert_eq!(there.sync().await, []);
         for site in [&here, &there] {
@@ -266,6 +271,8 @@ fn a_check_gives_no_time_to_people_who_differ_at_the_follower() {
         assert_eq!(here.access(&ann).await, Allowed);
         let pause_ms = catalog.keys_pause_ms(&eve, &person).await.unwrap();
         assert!(pause_ms < here.cluster.clients(0).now_ms());
+        // A follower enables nobody, but a promotion lifts that rule.
+        here.gateway().sites().promote().await.unwrap();
         let name = "bob".to_owned();
         here.change(IdentityChange::EnableUser { name }).await;
         assert_eq!(here.access(&bob).await, Stopped);
