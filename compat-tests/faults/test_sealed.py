@@ -165,22 +165,22 @@ def test_damage_on_disk_is_never_served_and_a_read_has_it_repaired(three):
 def test_a_flipped_bit_in_the_servers_own_page_cache_is_never_served(tmp_path):
     """One process reads its own cache in small pieces, and must go on from another disk in the middle of a chunk."""
     store, body = Store(tmp_path, disks=("a", "b", "c"), more=("--partitions", "16")).start(), os.urandom((6 << 20) + 17)
+    folders = [store.data / "disk1", *store.disks[1:]]
     try:
         s3 = store.s3()
         s3.create_bucket(Bucket=BUCKET)
         s3.put_object(Bucket=BUCKET, Key="k", Body=body)
-        wait_until(lambda: all(len(Disk(disk).chunks()) == 2 for disk in store.disks), "both chunks on all disks", 60)
+        wait_until(lambda: all(len(Disk(disk).chunks()) == 2 for disk in folders), "both chunks on all disks", 60)
         assert get(s3, "k") == body
-        copies = [Disk(disk).chunks() for disk in store.disks]
-        intact = {name: chunk.payload() for name, chunk in copies[0].items()}
+        intact = {name: chunk.payload() for name, chunk in Disk(folders[0]).chunks().items()}
         # The reader prefers one disk for each chunk, so each disk is the only intact one in turn.
-        for spared in store.disks:
-            for disk in set(store.disks) - {spared}:
+        for spared in folders:
+            for disk in set(folders) - {spared}:
                 for chunk in Disk(disk).chunks().values():
                     if chunk.payload() == intact[chunk.name]:
                         flip(chunk.path, chunk.payload_at + (700 << 10), 3)
             assert get(s3, "k", Range=f"bytes=5-{len(body) - 2}") == body[5:-1]
-            for disk in store.disks:
+            for disk in folders:
                 for chunk in Disk(disk).chunks().values():
                     overwrite(chunk, intact[chunk.name])
     finally:
