@@ -5,6 +5,7 @@ import re
 import shlex
 import sys
 import tomllib
+import zlib
 from pathlib import Path
 
 import pytest
@@ -185,13 +186,17 @@ def is_external(cluster):
 
 
 @pytest.fixture
-def make_bucket(s3):
+def make_bucket(request, cluster, s3, is_external):
+    """No client can tell that a bucket compresses, so about half of all tests get such buckets. A test's name decides."""
     made = []
+    compresses = not is_external and zlib.crc32(request.node.name.encode()) % 2
 
     def make(**settings):
         name = fresh_name()
         s3.create_bucket(Bucket=name, **settings)
         made.append(name)
+        if compresses:
+            cluster.set_compression(name, "encrypted-too")
         return name
 
     yield make

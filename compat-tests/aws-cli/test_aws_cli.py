@@ -6,7 +6,7 @@ import urllib.request
 import pytest
 from harness.cli import AwsCli
 from harness.cluster import Keys
-from harness.made import made_bytes, make_tree, tree_digest
+from harness.made import make_tree, tree_digest, varied_bytes
 from harness.names import fresh_name
 
 # When the CLI sends and verifies checksums. That changes only requests with bodies.
@@ -43,7 +43,7 @@ def test_rb_force_empties_first(aws):
 @pytest.mark.parametrize("size", [0, 1, 100_000, 64 << 20])
 @with_and_without_checksums
 def test_cp_up_and_down(aws, bucket, tmp_path, size):
-    body = made_bytes(size, size)
+    body = varied_bytes(size, size)
     (tmp_path / "up").write_bytes(body)
     aws.run("s3", "cp", str(tmp_path / "up"), f"s3://{bucket}/dir/k")
     aws.run("s3", "cp", f"s3://{bucket}/dir/k", str(tmp_path / "down"))
@@ -55,7 +55,7 @@ def test_cp_up_and_down(aws, bucket, tmp_path, size):
 @pytest.mark.parametrize("algorithm", ["CRC64NVME", "CRC32C", "SHA256"])
 @with_and_without_checksums
 def test_cp_with_checksum_algorithms(aws, bucket, tmp_path, algorithm):
-    body = made_bytes(algorithm, 17 << 20)
+    body = varied_bytes(algorithm, 17 << 20)
     (tmp_path / "up").write_bytes(body)
     done = aws.try_run("s3", "cp", str(tmp_path / "up"), f"s3://{bucket}/k", "--checksum-algorithm", algorithm)
     if done.returncode and b"botocore[crt]" in done.stderr:
@@ -73,7 +73,7 @@ def test_cp_streams_between_pipes(aws, bucket):
 
 @with_and_without_checksums
 def test_cp_between_keys_and_mv(aws, bucket, tmp_path):
-    (tmp_path / "f").write_bytes(made_bytes("mv", 9 << 20))
+    (tmp_path / "f").write_bytes(varied_bytes("mv", 9 << 20))
     aws.run("s3", "cp", str(tmp_path / "f"), f"s3://{bucket}/a")
     aws.run("s3", "cp", f"s3://{bucket}/a", f"s3://{bucket}/b c+ü")
     aws.run("s3", "mv", f"s3://{bucket}/a", f"s3://{bucket}/moved")
@@ -238,14 +238,14 @@ def test_reads_of_settings_and_versions(aws, bucket, tmp_path):
 
 def test_s3api_ranges_conditions_parts_and_waiters(aws, bucket, tmp_path):
     api = s3api(aws, bucket)
-    (tmp_path / "f").write_bytes(made_bytes("api", 6 << 20))
+    (tmp_path / "f").write_bytes(varied_bytes("api", 6 << 20))
     out = str(tmp_path / "out")
     etag = api("put-object", "--key", "k", "--body", str(tmp_path / "f"))["ETag"]
     aws.run("s3api", "wait", "bucket-exists", "--bucket", bucket)
     aws.run("s3api", "wait", "object-exists", "--bucket", bucket, "--key", "k")
     got = api("get-object", "--key", "k", "--range", "bytes=5-9", out)
     assert got["ContentRange"] == f"bytes 5-9/{6 << 20}"
-    assert (tmp_path / "out").read_bytes() == made_bytes("api", 6 << 20)[5:10]
+    assert (tmp_path / "out").read_bytes() == varied_bytes("api", 6 << 20)[5:10]
     key = ["--bucket", bucket, "--key", "k"]
     assert "304" in refused(aws, "s3api", "get-object", *key, "--if-none-match", etag, out)
     assert "PreconditionFailed" in refused(aws, "s3api", "get-object", *key, "--if-match", '"0"', out)

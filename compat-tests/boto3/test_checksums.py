@@ -7,7 +7,7 @@ import zlib
 import pytest
 from awscrt import checksums as crt
 from harness.clients import error_of
-from harness.made import made_bytes
+from harness.made import varied_bytes
 from harness.raw import RawConnection, request_bytes
 from harness.sigv4 import (
     STREAMING_SIGNED_TRAILER,
@@ -118,7 +118,7 @@ def put_streaming(cluster, bucket, key, body, trailers, mode):
 @pytest.mark.parametrize("mode", [STREAMING_SIGNED_TRAILER, STREAMING_UNSIGNED_TRAILER])
 @pytest.mark.parametrize("algorithm", ALGORITHMS)
 def test_as_a_trailer(s3, bucket, cluster, algorithm, mode):
-    body = made_bytes(algorithm, 200_001)
+    body = varied_bytes(algorithm, 200_001)
     name = f"x-amz-checksum-{algorithm.lower()}"
     answer = put_streaming(cluster, bucket, "k", body, [(name, checksum(algorithm, body))], mode)
     assert answer.status == 200, answer
@@ -152,7 +152,7 @@ def upload(s3, bucket, algorithm, kind, parts):
     return made["UploadId"], done
 
 
-PARTS = [made_bytes(1, PART_BYTES), made_bytes(2, PART_BYTES), made_bytes(3, 777)]
+PARTS = [varied_bytes(1, PART_BYTES), varied_bytes(2, PART_BYTES), varied_bytes(3, 777)]
 
 
 @pytest.mark.parametrize("algorithm", [a for a in ALGORITHMS if a != "CRC64NVME"])

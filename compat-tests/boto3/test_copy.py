@@ -4,7 +4,7 @@ import datetime
 
 import pytest
 from harness.clients import error_of, s3_client
-from harness.made import made_bytes
+from harness.made import varied_bytes
 
 PAST = datetime.datetime(2001, 1, 1, tzinfo=datetime.timezone.utc)
 FUTURE = datetime.datetime(2100, 1, 1, tzinfo=datetime.timezone.utc)
@@ -53,7 +53,7 @@ def test_onto_itself_needs_a_change(s3, bucket, source):
 
 
 def test_onto_itself_with_a_large_body(s3, bucket):
-    body = made_bytes("self copy", 9 << 20)
+    body = varied_bytes("self copy", 9 << 20)
     s3.put_object(Bucket=bucket, Key="k", Body=body)
     for i in range(3):
         s3.copy_object(
@@ -64,7 +64,7 @@ def test_onto_itself_with_a_large_body(s3, bucket):
 
 
 def test_a_copy_outlives_its_source(s3, bucket):
-    body = made_bytes("outlives", 9 << 20)
+    body = varied_bytes("outlives", 9 << 20)
     s3.put_object(Bucket=bucket, Key="src", Body=body)
     s3.copy_object(Bucket=bucket, Key="dst", CopySource={"Bucket": bucket, "Key": "src"})
     s3.delete_object(Bucket=bucket, Key="src")
@@ -149,7 +149,7 @@ def test_an_unknown_directive_is_refused(s3, bucket, source):
 def test_managed_copy_of_a_large_object_goes_by_parts(s3, bucket):
     from boto3.s3.transfer import TransferConfig
 
-    body = made_bytes("managed", 17 << 20)
+    body = varied_bytes("managed", 17 << 20)
     s3.put_object(Bucket=bucket, Key="src", Body=body)
     parts = TransferConfig(multipart_threshold=8 << 20, multipart_chunksize=8 << 20)
     s3.copy({"Bucket": bucket, "Key": "src"}, bucket, "dst", Config=parts)

@@ -8,7 +8,7 @@ import pytest
 from harness.clients import error_of
 from harness.fetch import fetch
 from harness.forms import send
-from harness.made import made_bytes
+from harness.made import varied_bytes
 
 KEY = b"k" * 32
 CUSTOMER = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": KEY}
@@ -30,7 +30,7 @@ def test_transfers_in_parts_from_a_customers_key_to_the_buckets_default(s3, leni
     rule = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "aws:kms"}, "BucketKeyEnabled": True}
     s3.put_bucket_encryption(Bucket=bucket, ServerSideEncryptionConfiguration={"Rules": [rule]})
     assert lenient.get_bucket_encryption(Bucket=bucket)["ServerSideEncryptionConfiguration"]["Rules"] == [rule]
-    body = made_bytes("encrypted", 9 << 20)
+    body = varied_bytes("encrypted", 9 << 20)
     lenient.upload_fileobj(io.BytesIO(body), bucket, "k", ExtraArgs=CUSTOMER)
     source_key = {f"CopySource{name}": value for name, value in CUSTOMER.items()}
     lenient.copy({"Bucket": bucket, "Key": "k"}, bucket, "copy", ExtraArgs=source_key)

@@ -4,10 +4,10 @@ import hashlib
 
 import pytest
 from harness.clients import error_of, s3_client
-from harness.made import made_bytes
+from harness.made import varied_bytes
 
 MIN_PART = 5 << 20
-BODIES = [made_bytes(f"part{i}", MIN_PART + i) for i in range(2)] + [b"the end"]
+BODIES = [varied_bytes(f"part{i}", MIN_PART + i) for i in range(2)] + [b"the end"]
 
 
 def start(s3, bucket, key="m", **kwargs):
@@ -188,7 +188,7 @@ def test_list_uploads_pages_by_key_then_by_upload(s3, bucket):
 
 
 def test_upload_part_copy_whole_and_range(s3, bucket):
-    source = made_bytes("copy source", MIN_PART + 1000)
+    source = varied_bytes("copy source", MIN_PART + 1000)
     s3.put_object(Bucket=bucket, Key="source", Body=source)
     upload = start(s3, bucket)
     copy = {"Bucket": bucket, "Key": "m", "UploadId": upload, "CopySource": {"Bucket": bucket, "Key": "source"}}

@@ -9,12 +9,12 @@ import time
 import pytest
 from botocore.exceptions import ClientError
 from harness.clients import error_of
-from harness.made import made_bytes
+from harness.made import varied_bytes
 
 
 @pytest.mark.parametrize("size", [0, 1, 4095, 65536, 131072, 131073, 1 << 20, (4 << 20) - 1, 4 << 20, (9 << 20) + 17])
 def test_a_body_reads_back_byte_for_byte(s3, bucket, size):
-    body = made_bytes(size, size)
+    body = varied_bytes(size, size)
     put = s3.put_object(Bucket=bucket, Key="k", Body=body)
     assert put["ETag"] == f'"{hashlib.md5(body).hexdigest()}"'
     got = s3.get_object(Bucket=bucket, Key="k")
@@ -28,7 +28,7 @@ def test_a_body_reads_back_byte_for_byte(s3, bucket, size):
 
 def test_a_reader_may_pause(s3, bucket):
     """As a program does that works on each piece before it reads the next."""
-    body = made_bytes("pause", 24 << 20)
+    body = varied_bytes("pause", 24 << 20)
     s3.put_object(Bucket=bucket, Key="k", Body=body)
     answer = s3.get_object(Bucket=bucket, Key="k")["Body"]
     first = answer.read(1000)
@@ -70,7 +70,7 @@ def test_an_overwrite_replaces_body_headers_and_metadata(s3, bucket):
     ],
 )
 def test_a_range_gives_just_those_bytes(s3, bucket, asked, first, last):
-    body = made_bytes("range", (4 << 20) + 100)
+    body = varied_bytes("range", (4 << 20) + 100)
     s3.put_object(Bucket=bucket, Key="k", Body=body)
     first = first if first >= 0 else len(body) + first
     last = len(body) - 1 if last is None else last
@@ -289,7 +289,7 @@ def test_content_md5_is_checked(s3, bucket):
 
 
 def test_upload_file_and_download_file_go_multipart(s3, bucket, tmp_path):
-    body = made_bytes("transfer", 20 << 20)
+    body = varied_bytes("transfer", 20 << 20)
     (tmp_path / "up").write_bytes(body)
     s3.upload_file(str(tmp_path / "up"), bucket, "k", ExtraArgs={"ContentType": "x/y", "Metadata": {"m": "1"}})
     head = s3.head_object(Bucket=bucket, Key="k")
@@ -309,7 +309,7 @@ def test_upload_fileobj_of_unknown_length(s3, bucket):
         def read(self, n=-1):
             return self.inner.read(n)
 
-    body = made_bytes("fileobj", 9 << 20)
+    body = varied_bytes("fileobj", 9 << 20)
     s3.upload_fileobj(NoSeek(body), bucket, "k")
     out = io.BytesIO()
     s3.download_fileobj(bucket, "k", out)

@@ -12,7 +12,7 @@ from botocore.exceptions import ClientError
 from harness.clients import LoopbackNames, error_of, s3_client
 from harness.cluster import BASE_DOMAIN, REGION
 from harness.fetch import fetch
-from harness.made import made_bytes
+from harness.made import varied_bytes
 from harness.names import fresh_name
 from harness.sigv4 import Signer, wire_query
 
@@ -57,7 +57,7 @@ def test_presigned_upload_part(s3, bucket):
 
 def test_what_comes_with_a_read_is_passed_over(s3, bucket):
     """Some HTTP libraries send a body with every request; S3 does not look at a GET's."""
-    body = made_bytes("read", 9 << 20)
+    body = varied_bytes("read", 9 << 20)
     s3.put_object(Bucket=bucket, Key="k", Body=body)
     asked = {"Bucket": bucket, "Key": "k"}
     for ignored in (b"{}", b"GET / HTTP/1.1\r\n\r\n" * 10_000):
@@ -241,7 +241,7 @@ def test_payload_and_checksum_modes(cluster, bucket, signing, calculation, valid
         request_checksum_calculation=calculation, response_checksum_validation=validation,
     )  # fmt: skip
     for size in (0, 10, 300_000):
-        body = made_bytes(size, size)
+        body = varied_bytes(size, size)
         s3.put_object(Bucket=bucket, Key="k", Body=io.BytesIO(body))
         assert s3.get_object(Bucket=bucket, Key="k")["Body"].read() == body
     upload = s3.create_multipart_upload(Bucket=bucket, Key="m")["UploadId"]
@@ -256,7 +256,7 @@ def test_payload_and_checksum_modes(cluster, bucket, signing, calculation, valid
 def test_request_forms_of_aws_cli_v2(cluster, bucket, tmp_path, algorithm):
     """v2 sends CRC64NVME with every upload, full-object for multipart, and validates what it reads."""
     s3 = s3_client(cluster.endpoints[0], cluster.keys)
-    body = made_bytes("v2", 20 << 20)
+    body = varied_bytes("v2", 20 << 20)
     (tmp_path / "up").write_bytes(body)
     s3.upload_file(str(tmp_path / "up"), bucket, "k", ExtraArgs={"ChecksumAlgorithm": algorithm})
     s3.download_file(bucket, "k", str(tmp_path / "down"))
@@ -289,7 +289,7 @@ def test_what_one_gateway_wrote_the_other_shows_at_once(s3, s3_other):
     assert name in [b["Name"] for b in s3_other.list_buckets()["Buckets"]]
     for i in range(50):
         writer, reader = (s3, s3_other) if i % 2 else (s3_other, s3)
-        key, body = f"k{i % 7}", made_bytes(i, 1000 if i % 5 else 300_000)
+        key, body = f"k{i % 7}", varied_bytes(i, 1000 if i % 5 else 300_000)
         etag = writer.put_object(Bucket=name, Key=key, Body=body)["ETag"]
         assert reader.get_object(Bucket=name, Key=key)["Body"].read() == body
         assert reader.head_object(Bucket=name, Key=key)["ETag"] == etag
@@ -320,7 +320,7 @@ def test_many_clients_at_once(cluster, bucket):
     clients = [s3_client(e, cluster.keys) for e in cluster.endpoints]
 
     def one(i):
-        body = made_bytes(i, 5000 * (i % 9))
+        body = varied_bytes(i, 5000 * (i % 9))
         clients[i % 2].put_object(Bucket=bucket, Key=f"c/{i}", Body=body)
         return clients[(i + 1) % 2].get_object(Bucket=bucket, Key=f"c/{i}")["Body"].read() == body
 

@@ -6,7 +6,7 @@ from urllib.parse import urlencode
 import pytest
 from harness.clients import error_of, s3_client
 from harness.cluster import Keys
-from harness.made import made_bytes
+from harness.made import varied_bytes
 
 
 def tag_set(tags):
@@ -39,7 +39,7 @@ def test_an_object_is_put_with_tags_and_they_change_without_it(s3, s3_other, buc
 
 def test_large_objects_and_uploads_have_tags(s3, bucket):
     place = {"Bucket": bucket, "Key": "m"}
-    body = made_bytes("tags", 6 << 20)
+    body = varied_bytes("tags", 6 << 20)
     upload = s3.create_multipart_upload(**place, Tagging="a=1&b", StorageClass="GLACIER")["UploadId"]
     parts = []
     for number, data in enumerate((body, b"end"), 1):

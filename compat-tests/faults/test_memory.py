@@ -1,4 +1,4 @@
-"""A gateway's memory with hundreds of clients, fast and stalled, with replicas and with an erasure code."""
+"""A gateway's memory with hundreds of clients, fast and stalled, with replicas, with an erasure code and with compression."""
 
 import asyncio
 import collections
@@ -15,6 +15,8 @@ from urllib.parse import urlsplit
 import pytest
 from harness.clients import s3_client
 from harness.cluster import FEW_PARTITIONS, Cluster
+from harness.made import made_hex
+from harness.process import wait_until
 
 pytestmark = [
     pytest.mark.skipif("RINGFORT_BIN" not in os.environ, reason="needs processes of its own"),
@@ -32,8 +34,8 @@ BUCKET, PIECE = "crowd", 256 << 10
 class Crowd:
     """Plain sockets and presigned URLs: a thousand SDK clients would be slower than the gateway."""
 
-    def __init__(self, cluster, clients, size):
-        self.s3, self.clients, self.body = s3_client(cluster.endpoints[0], cluster.keys), clients, memoryview(os.urandom(size))
+    def __init__(self, cluster, clients, body):
+        self.s3, self.clients, self.body = s3_client(cluster.endpoints[0], cluster.keys), clients, memoryview(body)
         self.s3.create_bucket(Bucket=BUCKET)
         self.checksum = zlib.crc32(self.body)
         # Signed in advance: the gateway closes connections that stay silent.
@@ -96,15 +98,17 @@ class Crowd:
             return time.monotonic() - began
 
 
-@pytest.mark.parametrize("code", [None, "2+1"])
+@pytest.mark.parametrize(("code", "compression"), [(None, "off"), ("2+1", "off"), (None, "on"), ("2+1", "on")])
 @pytest.mark.parametrize(("clients", "size_mib"), [(300, 6), (1000, 2)])
-def test_memory_stays_within_the_limit(clients, size_mib, code):
+def test_memory_stays_within_the_limit(clients, size_mib, code, compression):
     resource.setrlimit(resource.RLIMIT_NOFILE, [resource.getrlimit(resource.RLIMIT_NOFILE)[1]] * 2)
-    settings = {**FEW_PARTITIONS, "RINGFORT_BODY_MEMORY_MIB": str(LIMIT_MIB)}
+    settings = {**FEW_PARTITIONS, "RINGFORT_BODY_MEMORY_MIB": str(LIMIT_MIB), "RINGFORT_DEFAULT_COMPRESSION": compression}
+    # A body that shrinks only to half needs much room in both forms.
+    body = made_hex("crowd", size_mib * MIB) if compression == "on" else os.urandom(size_mib * MIB)
     cluster = Cluster(gateways=1, settings={**settings, **({"RINGFORT_CODE": code} if code else {})}).start()
     try:
-        gateway, crowd = cluster.gateways[0], Crowd(cluster, clients, size_mib * MIB)
-        figures = {"clients": clients, "code": code, "idle_mib": gateway.memory()["VmRSS"] // MIB}
+        gateway, crowd = cluster.gateways[0], Crowd(cluster, clients, body)
+        figures = {"clients": clients, "code": code, "compression": compression, "idle_mib": gateway.memory()["VmRSS"] // MIB}
         for name, transfer in (("put", crowd.put), ("get", crowd.get)):
             if name == "get" and code:
                 # Reads have to decode.
@@ -121,6 +125,9 @@ def test_memory_stays_within_the_limit(clients, size_mib, code):
         limit = max(LIMIT_MIB, LIMIT_MIB // 2 + clients // 8)
         assert max(figures["put_peak_mib"], figures["get_peak_mib"]) <= figures["idle_mib"] + limit + SLACK_MIB
         assert not cluster.panics()
+        if compression == "on":
+            saved_bytes = wait_until(lambda: cluster.admin("bucket", "show", BUCKET)["saved_bytes"], "compressed bodies", 60)
+            print(json.dumps({"saved_share": round(saved_bytes / clients / len(body), 2)}))
     finally:
         print(collections.Counter(re.findall(r'status=\d+ code="\w*"|(?:WARN|ERROR) .{60}', cluster.gateways[0].log_path.read_text())))
         cluster.stop()

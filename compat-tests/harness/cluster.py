@@ -241,6 +241,13 @@ class Cluster:
         with _opener.open(request, timeout=60) as answer:
             return json.load(answer)
 
+    def set_compression(self, bucket: str, compression: str) -> None:
+        """Asks the first gateway, which then knows the setting at once."""
+        url = f"http://{self.gateway_admin[0]}/admin/v1/buckets/{bucket}/compression"
+        headers = {"Authorization": f"Bearer {self.admin_token}", "Content-Type": "application/json"}
+        body = json.dumps({"compression": compression}).encode()
+        _opener.open(urllib.request.Request(url, body, headers, method="PUT"), timeout=60).close()
+
     def is_whole(self, asked=0):
         """Whether every partition has all its replicas, and none moves."""
         p = self.status(asked)["partitions"]

@@ -20,6 +20,35 @@ def made_bytes(seed, size):
     return random.Random(f"bytes/{seed}").randbytes(size)
 
 
+def made_log(seed: object, size: int) -> bytes:
+    """Lines that all differ, and that shrink to about a fifth."""
+    dice, lines, length = random.Random(f"log/{seed}"), [], 0
+    while length < size:
+        bits = dice.getrandbits(24)
+        lines.append(b"%010d INFO gateway-%d answered GET /photos/%x.jpg with 200 OK for a client of ours\n" % (length, bits % 3, bits))
+        length += len(lines[-1])
+    return b"".join(lines)[:size]
+
+
+def made_hex(seed: object, size: int) -> bytes:
+    """Digits that shrink to half."""
+    return bytes(made_bytes(seed, size // 2 + 1).hex()[:size].encode())
+
+
+def made_mixture(seed: object, size: int) -> bytes:
+    """Stretches of a log, of digits and of random bytes. Each is about a quarter of the whole."""
+    dice, body = random.Random(f"mixture/{seed}"), bytearray()
+    while len(body) < size:
+        body += dice.choice((made_log, made_hex, made_bytes))(dice.random(), 1 + dice.randrange(size // 2 + 1))
+    return bytes(body[:size])
+
+
+def varied_bytes(seed: object, size: int) -> bytes:
+    """One of the kinds above, for tests that do not depend on how well a body shrinks."""
+    kind = random.Random(f"kind/{seed}/{size}").choice((made_log, made_hex, made_mixture, made_bytes))
+    return kind(seed, size)
+
+
 class SeededStream(io.RawIOBase):
     """`size` bytes; 64 different blocks of 1 MiB over and over, each stamped with its index in the first 8 bytes."""
 
@@ -102,7 +131,8 @@ def make_tree(folder, files, seed=1, age_seconds=3600):
             size = rng.randrange(100_000, 400_000)
         path = folder.joinpath(*parts, name)
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_bytes(rng.randbytes(size))
+        body = rng.randbytes(size)
+        path.write_bytes(varied_bytes(i, size) if i % 2 else body)
         os.utime(path, (made_at, made_at))
         made[str(path.relative_to(folder))] = size
     return made
