@@ -12,6 +12,7 @@ import io
 import struct
 import sys
 from collections.abc import Iterator
+from compression import zstd
 from pathlib import Path
 
 from cryptography.exceptions import InvalidTag
@@ -22,6 +23,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 ROW, CHUNK, LINK = 1, 3, 16
 SEALED_INLINE, SEALED_CHUNKS, SEALED_LISTED = 3, 4, 5
 FRAME_BYTES, TAG_BYTES = 65536, 16
+COMPRESSED_BODY, ZSTD_BLOCKS = 0x0729, 1
 SSE_C, IN_VAULT, ENVELOPE_SEALED_BYTES = 0, 2, 64
 
 
@@ -50,12 +52,14 @@ class Postcard(io.BytesIO):
     def chunk_refs(self) -> list[tuple[bytes, int, bytes]]:
         return [(self.read(16), self.number(), self.read(32)) for _ in range(self.number())]
 
-    def skip_to_body_place(self) -> None:
+    def skip_to_body_place(self) -> int:
+        """Returns the object's size."""
         _version = self.number(), self.read(16)
         _owner = self.read(16) if self.number() else (self.read(16), self.number())
-        _modified, _size, _etag = self.number(), self.number(), self.string()
+        _modified, size, _etag = self.number(), self.number(), self.string()
         _headers, _metadata = ([(self.string(), self.string()) for _ in range(self.number())] for _ in range(2))
         _checksums, _part_count = self.checksums(), self.number()
+        return size
 
 
 def derive(key: bytes, label: bytes, data: bytes) -> bytes:
@@ -93,6 +97,12 @@ def open_frames(data_key: bytes, salt: bytes, frames: bytes) -> bytes:
     return b"".join(cipher.decrypt(number.to_bytes(12, "big"), frames[at : at + step], None) for number, at in starts)
 
 
+def unpack(packed: bytes, plain_len: int) -> bytes:
+    """The blocks are consecutive zstd frames, so a reader of all of them can skip their table."""
+    blocks = -(-plain_len // int.from_bytes(packed[:4], "little"))
+    return zstd.decompress(packed[4 + 4 * blocks :])
+
+
 def chunk_mac(salt: bytes, k: int, stored: bytes) -> int:
     keys = [salt[:11] + len(stored).to_bytes(3, "little") + bytes([k, index]) for index in range(k)] or [salt]
     step, mac = 16 * -(-len(stored) // (16 * len(keys))), 0
@@ -111,7 +121,7 @@ def decrypt(disks: list[Path], key: bytes, keys: list[bytes], unwrapped: bytes |
     state, inline = Postcard(row[1:]), row[int.from_bytes(state_len, "little") :]
     if state.read(1) != b"\1":
         sys.exit("these disks hold no such object")
-    state.skip_to_body_place()
+    size = state.skip_to_body_place()
     place = state.number()
     if place < SEALED_INLINE:
         sys.exit("the object is not sealed")
@@ -120,14 +130,19 @@ def decrypt(disks: list[Path], key: bytes, keys: list[bytes], unwrapped: bytes |
         _parts = [(state.number(), state.number(), state.checksums()) for _ in range(state.number())]
     if place == SEALED_LISTED:
         refs = Postcard(b"".join(chunks[chunk_id] for chunk_id, _, _ in refs)[1:]).chunk_refs()
-    data_key = (unwrapped or unwrap(state.string(), keys)) if state.number() else state.read(32)
-    yield open_frames(data_key, inline[:16], inline[16:])
+    is_wrapped = state.number()
+    stored_key = state.string() if is_wrapped else state.read(32)
+    data_key = (unwrapped or unwrap(stored_key, keys)) if is_wrapped else stored_key
+    extensions = {state.number(): state.string() for _ in range(state.number())}
+    content = open_frames(data_key, inline[:16], inline[16:])
+    yield unpack(content, size) if content and COMPRESSED_BODY in extensions else content
     for chunk_id, length, digest in refs:
         fragments = (chunks.get(chunk_id[:15] + bytes([chunk_id[15] & 0xC0 | index]), b"") for index in range(32))
         salt, stored = digest[:16], (chunks.get(chunk_id) or b"".join(fragments))[:length]
         if len(stored) != length or chunk_mac(salt, digest[31] // 8, stored) != int.from_bytes(digest[16:28], "big"):
             sys.exit(f"chunk {chunk_id.hex()} is damaged, or on another disk")
-        yield open_frames(data_key, salt, stored)
+        content = open_frames(data_key, salt, stored)
+        yield unpack(content, int.from_bytes(digest[28:31], "little")) if digest[31] % 8 == ZSTD_BLOCKS else content
 
 
 if __name__ == "__main__":

@@ -97,6 +97,18 @@ def overwrite(record, payload):
         file.write(payload.ljust(STORED_SIZE, b"\0"))
 
 
+def test_another_library_decompresses_what_is_stored(tmp_path):
+    cluster = Cluster(gateways=1, settings=FEW_PARTITIONS)
+    with running(cluster) as s3:
+        cluster.admin("bucket", "compression", BUCKET, "encrypted-too")
+        cluster.admin("kms", "export", "--output", str(tmp_path / "keys"))
+        bodies = {"inline": b"inline " * 1000, "chunks": os.urandom(4 << 20) + os.urandom(200_000).hex().encode()}
+        for key, body in bodies.items():
+            s3.put_object(Bucket=BUCKET, Key=key, Body=body, ServerSideEncryption="AES256")
+            assert decrypted(cluster, key, "--key-file", tmp_path / "keys") == body
+        wait_until(lambda: (cluster.admin("bucket", "show", BUCKET)["saved_bytes"] or 0) > 190_000, "the savings", 60)
+
+
 def test_another_library_decrypts_what_is_stored(three):
     cluster, s3 = three
     bodies = [os.urandom(5 << 20), os.urandom(1000)]

@@ -14,6 +14,7 @@ from harness.cli import AwsCli
 from harness.clients import error_of, s3_client
 from harness.cluster import Cluster, Keys
 from harness.imports import describe, histories, in_parallel, running_target
+from harness.made import made_bytes, made_hex
 from harness.names import fresh_name
 from harness.process import wait_until
 from harness.release import binary_of
@@ -106,6 +107,32 @@ def test_objects_move_out_are_read_and_come_home(store, remote, cold, tmp_path):
     for key in remote_keys(there, cold):
         there.delete_object(Bucket=cold, Key=key)
     assert [describe(s3, **it) for it in named] == expected
+
+
+def test_compressed_objects_stay_so_in_a_tier_and_any_range_reads(store, remote, cold):
+    s3, block, chunk = store.s3(), 256 << 10, 4 << 20
+    store.ringfort("bucket", "compression", "photos", "encrypted-too")
+    store.ringfort(*add(store, remote, "GLACIER_IR", cold))
+    # The blocks of the second chunk share frames, and the third chunk does not shrink.
+    mixed = made_hex(1, chunk) + body(2, chunk) + made_bytes(3, chunk) + made_hex(4, block + 5)
+    bodies = {"inline": made_hex(5, 5_000), "encrypted": made_hex(6, 100_000), "mixed": mixed}
+    for key, data in bodies.items():
+        s3.put_object(Bucket="photos", Key=key, Body=data, **({"ServerSideEncryption": "AES256"} if key == "encrypted" else {}))
+    named = [{"Bucket": "photos", "Key": key} for key in bodies]
+    move_everything(s3, "photos", "GLACIER_IR")
+    wait_until(lambda: count_tiered(s3, named) == 3, "the moves", 60)
+    assert sum(it["Size"] for it in remote.s3().list_objects_v2(Bucket=cold)["Contents"]) < 0.6 * len(mixed)
+
+    def read(key, start, end):
+        return s3.get_object(Bucket="photos", Key=key, Range=f"bytes={start}-{end - 1}")["Body"].read()
+
+    edges = [0, 1, block - 1, block, 5 * block + 1, chunk - 1, chunk, chunk + 9 * block, 2 * chunk + 1, 3 * chunk, len(mixed) - 1, len(mixed)]
+    assert [it for it in itertools.combinations(edges, 2) if read("mixed", *it) != mixed[slice(*it)]] == []
+    assert all(read(key, 1, len(data)) == data[1:] for key, data in bodies.items())
+    s3.delete_bucket_lifecycle(Bucket="photos")
+    store.ringfort("tier", "bring-home", "GLACIER_IR")
+    wait_until(lambda: count_tiered(s3, named) == 0, "the way home", 60)
+    assert all(read(key, 0, len(data)) == data for key, data in bodies.items())
 
 
 def test_objects_of_an_earlier_release_are_sealed_on_their_way_out(remote, cold, tmp_path, monkeypatch):

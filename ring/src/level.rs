@@ -33,6 +33,9 @@ impl Level {
 /// Every process remembers a secret before it replaces or revokes it. So a start can tell that any other secret is a new one.
 pub const KNOWN_SECRETS: Level = Level(7);
 
+/// Buckets may ask for compression, and bodies may be stored compressed.
+pub const COMPRESSION: Level = Level(7);
+
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

@@ -10,6 +10,7 @@ use ringfort_ring::code::Code;
 use ringfort_types::data_key::{DataKey, StoredKey};
 use ringfort_types::fragment::{FragmentSeal, Geometry};
 use ringfort_types::manifest::{BodyList, BodyPlace, ChunkRef, ObjectHead};
+use ringfort_wire::compression::unpack;
 use ringfort_wire::seal::{matches_digest, open_chunk, open_inline};
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -55,23 +56,35 @@ pub(crate) fn copy(
     mut write: impl FnMut(&[u8]) -> Result<(), ExtractError>,
 ) -> Result<(), BodyError> {
     let mut size = 0;
-    let mut pass = |plain: Bytes| {
-        size += plain.len() as u64;
-        write(&plain)
+    // `unpacked_len` is the length of the plaintext, if the content is compressed.
+    let mut pass = |content: Bytes, unpacked_len: Option<u64>| -> Result<(), BodyError> {
+        size += unpacked_len.unwrap_or(content.len() as u64);
+        let Some(len) = unpacked_len else {
+            return Ok(write(&content)?);
+        };
+        for block in unpack(content, len, 0..len).map_err(lost)? {
+            write(&block.map_err(lost)?)?;
+        }
+        Ok(())
     };
     if head.body.is_inline() {
-        pass(match key {
+        let content = match key {
             Some(key) => open_inline(key, inline).map_err(lost)?,
             None => inline.clone(),
-        })?;
+        };
+        pass(content, head.packed_size().map(|_| head.size))?;
     }
     for chunk in list(disks, &head.body)?.chunks {
         let stored = read_chunk(disks, &chunk)?;
-        let all = 0..head.body.plain_len(&chunk).unwrap_or(0);
-        pass(match key {
-            Some(key) => open_chunk(key, &chunk, &all, stored).map_err(lost)?,
-            None => stored,
-        })?;
+        let Some(key) = key else {
+            pass(stored, None)?;
+            continue;
+        };
+        let content = open_chunk(key, &chunk, &(0..chunk.content_len()), stored).map_err(lost)?;
+        pass(
+            content,
+            chunk.is_compressed().then(|| chunk.plain_len().into()),
+        )?;
     }
     if size != head.size {
         return Err(lost(format!("its body has {size} of {} bytes", head.size)));

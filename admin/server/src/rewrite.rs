@@ -38,6 +38,7 @@ pub(crate) async fn start(
         RewriteKind::Encrypt => RewriteAction::Encrypt,
         RewriteKind::Reencrypt => RewriteAction::Reencrypt,
         RewriteKind::Relocate => RewriteAction::Relocate,
+        RewriteKind::Recompress => RewriteAction::Recompress,
     };
     let names: Vec<BucketName> = match &request.bucket {
         Some(name) => vec![parse(name)?],
@@ -45,7 +46,7 @@ pub(crate) async fn start(
         None => return Err(CatalogError::Invalid("name the bucket to encrypt".to_owned()).into()),
     };
     let (mut started, mut busy) = (RewriteList::default(), Vec::new());
-    if action != RewriteAction::Relocate {
+    if !action.relocates() {
         for (key, error) in catalog.kms().refresh().await.map_err(CatalogError::Kms)? {
             started.warnings.push(format!(
                 "the KMS key {key} was not checked for a rotation in Vault, and a bucket that needs it waits for it: {error}"
@@ -170,6 +171,7 @@ fn describe(state: &AdminState, job: RewriteJob) -> RewriteInfo {
             RewriteAction::Encrypt => RewriteKind::Encrypt,
             RewriteAction::Reencrypt => RewriteKind::Reencrypt,
             RewriteAction::Relocate => RewriteKind::Relocate,
+            RewriteAction::Recompress => RewriteKind::Recompress,
         },
         state: if job.is_done && progress.failed > 0 {
             RewriteState::Failed

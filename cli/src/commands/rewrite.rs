@@ -1,4 +1,4 @@
-//! `ringfort rewrite`: encrypts or moves existing objects, and rewraps their keys. With `--wait`, exit code 1 if any version was skipped.
+//! `ringfort rewrite`: encrypts, compresses or moves existing objects, and rewraps their keys. With `--wait`, exit code 1 if any version was skipped.
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{Column, bytes, missing, moment, print_columns, success_if};
@@ -42,6 +42,9 @@ pub(crate) enum RewriteCommand {
         /// Show what would move, and its disk space before and after. Changes nothing
         #[arg(long, conflicts_with = "wait")]
         preview: bool,
+        /// Also compress or decompress objects, as their bucket's setting says. For encrypted ones, this needs their keys
+        #[arg(long, conflicts_with = "preview")]
+        recompress: bool,
         #[command(flatten)]
         args: WaitArgs,
     },
@@ -92,13 +95,19 @@ pub(crate) async fn run(command: RewriteCommand) -> Result<ExitCode, Failure> {
         RewriteCommand::Relocate {
             bucket,
             preview,
+            recompress,
             args,
         } => {
             if preview {
                 preview_relocation(&args.admin, bucket).await?;
                 return Ok(ExitCode::SUCCESS);
             }
-            (Some(RewriteKind::Relocate), bucket, args)
+            let action = if recompress {
+                RewriteKind::Recompress
+            } else {
+                RewriteKind::Relocate
+            };
+            (Some(action), bucket, args)
         }
         RewriteCommand::List(args) => (None, None, args),
         RewriteCommand::Show { bucket, args } => (None, Some(bucket), args),

@@ -18,7 +18,7 @@ endpoints! {
         response: RewriteList;
 }
 
-/// What a rewrite does. Only `relocate` changes objects with SSE-C.
+/// What a rewrite does. Objects with SSE-C are only ever moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum RewriteKind {
@@ -30,6 +30,8 @@ pub enum RewriteKind {
     Reencrypt,
     /// Moves bodies to where their storage class keeps new ones.
     Relocate,
+    /// Also compresses or decompresses bodies, as their bucket's setting says.
+    Recompress,
 }
 
 /// How far a rewrite is.

@@ -2,8 +2,11 @@
 
 use super::{Coordinator, ReadError, StoredBody, SuspectBody, WriteError};
 use bytes::{Bytes, BytesMut};
+use ringfort_types::compressed::packed_size;
 use ringfort_types::data_key::{BodyKey, DataKey, StoredKey};
 use ringfort_types::manifest::{BodyList, BodyPlace, ChunkOwner, ChunkRef, ObjectHead};
+use ringfort_types::sealed::compressed_salt;
+use ringfort_wire::compression::{PackOptions, pack};
 use ringfort_wire::seal::seal_inline;
 use ringfort_wire::task::{boxed, spawn_boxed};
 use std::sync::Arc;
@@ -17,6 +20,8 @@ pub struct Body {
     pub(super) owner: ChunkOwner,
     pub(super) key: Option<BodyKey>,
     pub(super) stored: StoredBody,
+    /// How to compress an inline body, if at all.
+    pub(super) packing: Option<PackOptions>,
     pub(super) is_kept: bool,
 }
 
@@ -26,6 +31,7 @@ pub struct Body {
 /// those extra chunks, unless [`PlacedBody::keep`] was called.
 pub struct PlacedBody {
     place: BodyPlace,
+    packed_size: Option<u64>,
     list: Option<Box<Body>>,
 }
 
@@ -49,6 +55,7 @@ impl Coordinator {
             .iter()
             .map(|part| part.size)
             .reduce(u64::saturating_add);
+        let packed_size = key.as_ref().and_then(|_| packed_size(&list.chunks));
         let place = BodyPlace::chunks(list, key);
         let size = place.plain_size(place.named_chunks().as_slice());
         if size.is_none() || size_of_parts.is_some_and(|parts| Some(parts) != size) {
@@ -57,7 +64,7 @@ impl Coordinator {
         }
 
         if encoded.len() <= BodyList::INLINE_MAX_BYTES {
-            return Ok(PlacedBody::of(place));
+            return Ok(PlacedBody::of(place, packed_size));
         }
 
         let mut writer = self.body_writer(owner.clone(), 0, None);
@@ -66,8 +73,41 @@ impl Coordinator {
         let list = Box::new(writer.finish().await?);
         Ok(PlacedBody {
             place: BodyPlace::external_list(list.chunks().to_vec(), place.key().cloned()),
+            packed_size,
             list: Some(list),
         })
+    }
+
+    /// Returns the location of an inline body, and the bytes to store for it. With `packing`, compresses it if it shrinks.
+    ///
+    /// Encrypts the body only if its data key is wrapped, that is, encrypted under another key. An unwrapped key would be stored
+    /// right next to the bytes, so it would protect nothing.
+    #[must_use]
+    pub fn place_inline(
+        &self,
+        plain: &Bytes,
+        key: Option<&BodyKey>,
+        packing: Option<PackOptions>,
+    ) -> (PlacedBody, Bytes) {
+        let packed = packing.and_then(|options| pack(plain, options));
+        let packed_size = packed.as_ref().map(|it| it.len() as u64);
+        let content = packed.unwrap_or_else(|| plain.clone());
+        let Some(key) = key.filter(|key| key.stored().envelope().is_some()) else {
+            return (PlacedBody::of(BodyPlace::INLINE, packed_size), content);
+        };
+        let place = BodyPlace::sealed_inline(key.stored().clone());
+        let sealed = self.seal_inline(key.data_key(), &content, packed_size.is_some());
+        (PlacedBody::of(place, packed_size), sealed)
+    }
+
+    /// Seals the content of an inline body, under a salt that also suits a chunk with the same content.
+    #[must_use]
+    pub fn seal_inline(&self, key: &DataKey, content: &[u8], is_compressed: bool) -> Bytes {
+        let mut salt = self.environment().random_id();
+        if is_compressed {
+            salt = compressed_salt(salt);
+        }
+        seal_inline(key, salt, content)
     }
 
     /// The chunks and parts of a body. Fetches the list if it is itself stored in chunks.
@@ -184,8 +224,8 @@ impl Body {
     #[boxed]
     pub async fn place(&self) -> Result<(PlacedBody, Bytes), WriteError> {
         if let StoredBody::Inline(plain) = &self.stored {
-            let (place, bytes) = self.place_inline(plain);
-            return Ok((PlacedBody::of(place), bytes));
+            let key = self.key.as_ref();
+            return Ok(self.coordinator.place_inline(plain, key, self.packing));
         }
         let list = BodyList {
             chunks: self.chunks().to_vec(),
@@ -195,21 +235,6 @@ impl Body {
         // `body_place` returns a boxed future, which keeps this future small for inline writes.
         let placed = self.coordinator.body_place(&self.owner, list, key);
         Ok((placed.await?, Bytes::new()))
-    }
-
-    /// Returns the location of an inline body, and the bytes to store for it.
-    ///
-    /// Encrypts the body only if its data key is wrapped, that is, encrypted under another key. An unwrapped key would be stored
-    /// right next to the bytes, so it would protect nothing.
-    fn place_inline(&self, plain: &Bytes) -> (BodyPlace, Bytes) {
-        match &self.key {
-            Some(key) if key.stored().envelope().is_some() => {
-                let salt = self.coordinator.environment().random_id();
-                let sealed = seal_inline(key.data_key(), salt, plain);
-                (BodyPlace::sealed_inline(key.stored().clone()), sealed)
-            }
-            _ => (BodyPlace::INLINE, plain.clone()),
-        }
     }
 
     /// Keeps the chunks when the body is dropped. Call this once a write that refers to them may have been sent.
@@ -225,9 +250,18 @@ impl Body {
 
 impl PlacedBody {
     /// Wraps a location whose chunk list needs no extra chunks.
+    fn of(place: BodyPlace, packed_size: Option<u64>) -> Self {
+        Self {
+            place,
+            packed_size,
+            list: None,
+        }
+    }
+
+    /// Returns what to record as the object's [packed size](ObjectHead::packed_size), together with [`Self::place`].
     #[must_use]
-    pub fn of(place: BodyPlace) -> Self {
-        Self { place, list: None }
+    pub fn packed_size(&self) -> Option<u64> {
+        self.packed_size
     }
 
     /// Returns the location to record in the object's metadata.

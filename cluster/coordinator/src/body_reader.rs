@@ -1,6 +1,6 @@
 //! Streams a body's plaintext chunk by chunk, fetching ahead while the current one is sent. Every byte is verified.
 
-use super::fetch::ChunkRead;
+use super::fetch::{ChunkRead, join};
 use super::{BucketRef, Coordinator, ReadError, Reservation};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -10,6 +10,7 @@ use ringfort_types::data_key::{DataKey, StoredKey};
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::{BodyPlace, ChunkOwner, ChunkRef, ObjectHead};
 use ringfort_types::sealed::FRAME_BYTES;
+use ringfort_wire::compression::{BLOCK_BYTES_MAX, unpack};
 use ringfort_wire::seal::open_inline;
 use std::collections::VecDeque;
 use std::future::ready;
@@ -55,7 +56,7 @@ impl Coordinator {
     ) -> BodyStream {
         let key = data_key(&head.body, unwrapped);
         if head.body.is_inline() {
-            let body = key.and_then(|key| read_inline(inline, key.as_ref(), &range));
+            let body = key.and_then(|key| read_inline(head, inline, key.as_ref(), &range));
             return Box::pin(stream::once(ready(body)));
         }
 
@@ -176,6 +177,8 @@ impl Download {
 
     /// Reads the next piece without waiting, if this process has it in the page cache.
     fn read_cached(&mut self) -> Option<Vec<Bytes>> {
+        // Decompressing takes long enough to deserve a task of its own.
+        self.pieces.front().filter(|it| !it.0.is_compressed())?;
         let (chunk, range, memory) = self.next_piece(CACHED_PIECE_BYTES)?;
         let parts = self
             .coordinator
@@ -208,7 +211,12 @@ impl Download {
         let first_frame = wanted.start - wanted.start % FRAME_BYTES;
         let bytes = (wanted.end - first_frame).min(bytes_max);
         let memory = self.coordinator.inner.memory.reserve_piece(bytes as usize);
-        let end = first_frame + u32::try_from(memory.bytes).unwrap_or(bytes);
+        let mut end = first_frame + u32::try_from(memory.bytes).unwrap_or(bytes);
+        // A block that two pieces share is decoded twice.
+        let last_block = end - end % BLOCK_BYTES_MAX;
+        if end < wanted.end && last_block > wanted.start && chunk.is_compressed() {
+            end = last_block;
+        }
         Some((*chunk, wanted.start..end, memory))
     }
 
@@ -230,6 +238,7 @@ fn attach(memory: Reservation, mut parts: Vec<Bytes>) -> Vec<Bytes> {
 }
 
 fn read_inline(
+    head: &ObjectHead,
     stored: Bytes,
     key: Option<&DataKey>,
     range: &Range<u64>,
@@ -240,6 +249,10 @@ fn read_inline(
             open_inline(key, &stored).map_err(|error| ReadError::Corrupt(error.to_string()))?
         }
     };
+    if head.packed_size().is_some() {
+        let blocks = unpack(body, head.size, range.clone())?;
+        return Ok(join(blocks.collect::<Result<_, _>>()?));
+    }
     let start = usize::try_from(range.start).unwrap_or(usize::MAX);
     let end = usize::try_from(range.end).unwrap_or(usize::MAX);
     if start <= end && end <= body.len() {

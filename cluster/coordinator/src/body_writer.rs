@@ -13,6 +13,7 @@ use ringfort_ring::pool::ChunkHome;
 use ringfort_types::data_key::{BodyKey, DataKey};
 use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
+use ringfort_wire::compression::PackOptions;
 use ringfort_wire::task::boxed;
 use ringfort_wire::timeline::Timeline;
 use std::pin::pin;
@@ -47,6 +48,8 @@ pub struct BodyWriter {
     inline_max: usize,
     /// The body's storage class. `None` means `STANDARD`.
     class: Option<ClassName>,
+    /// `None` unless the body is to be compressed.
+    packing: Option<PackOptions>,
     /// How long the body is likely to be.
     expected: usize,
     /// How many bytes of the body have gone into chunks so far.
@@ -97,6 +100,7 @@ impl Coordinator {
             key,
             inline_max,
             class: None,
+            packing: None,
             expected: 0,
             chunked: 0,
             buffer: BytesMut::new(),
@@ -118,6 +122,13 @@ impl BodyWriter {
         if self.coordinator.has_own_home(self.class) {
             self.inline_max = 0;
         }
+        self
+    }
+
+    /// With `packing`, compresses those parts of the body that shrink. It must come from [`Coordinator::packing`].
+    #[must_use]
+    pub fn packed(mut self, packing: Option<PackOptions>) -> Self {
+        self.packing = packing;
         self
     }
 
@@ -236,6 +247,7 @@ impl BodyWriter {
             owner: self.owner.clone(),
             key: self.key.take(),
             stored,
+            packing: self.packing,
             is_kept: false,
         })
     }
@@ -269,6 +281,11 @@ impl BodyWriter {
             let taken = chunk.push(data);
             self.chunked += taken;
             data = &data[taken..];
+            if chunk.is_block_full() {
+                chunk.end_block();
+                // A block takes about a millisecond, and `data` may hold many.
+                tokio::task::yield_now().await;
+            }
             if chunk.is_full() {
                 self.send_chunk(chunk).await?;
             } else {
@@ -295,7 +312,8 @@ impl BodyWriter {
         let memory = self.reserve(&demand).await?;
         let key = self.key.as_ref().map(BodyKey::data_key);
         let environment = self.coordinator.environment();
-        Ok(ChunkBuilder::new(memory, key, demand.code, environment))
+        let chunk = ChunkBuilder::new(memory, key, demand.code, self.packing, environment);
+        Ok(chunk)
     }
 
     async fn reserve(&mut self, demand: &ChunkDemand) -> Result<Reservation, WriteError> {
@@ -334,7 +352,7 @@ impl BodyWriter {
     fn continue_run(&self, drawn: ChunkId) -> Option<ChunkId> {
         let last = self.chunks.last()?;
         code_of(&*self.coordinator.layout()?, drawn)?;
-        let continues = last.len >= ChunkRef::PLAIN_MAX_BYTES
+        let continues = last.plain_len() >= ChunkRef::PLAIN_MAX_BYTES
             && !self.chunks.len().is_multiple_of(RUN_CHUNKS)
             && ChunkHome::of_chunk(last.id.0) == ChunkHome::of_chunk(drawn.0)
             && self.coordinator.can_store(last.id);
@@ -348,7 +366,7 @@ impl BodyWriter {
         }
     }
 
-    async fn send_chunk(&mut self, builder: ChunkBuilder) -> Result<(), WriteError> {
+    async fn send_chunk(&mut self, mut builder: ChunkBuilder) -> Result<(), WriteError> {
         let pace = if Instant::now() < builder.due() {
             let grown = builder.plain_len().saturating_mul(4);
             grown.max(self.pace.unwrap_or(0))
@@ -359,7 +377,8 @@ impl BodyWriter {
 
         self.await_transfers(self.coordinator.chunks_in_flight().saturating_sub(1))
             .await?;
-        let id = self.draw_id(builder.stored_len());
+        // The stored length decides whether the chunk is coded, so the id has to wait for it.
+        let id = self.draw_id(builder.close());
         let id = self.continue_run(id).unwrap_or(id);
         let code = self.coordinator.layout().and_then(|it| code_of(&it, id));
         let outgoing = builder.finish(id, code)?;

@@ -23,7 +23,7 @@ use ringfort_wire::transport::Lane;
 use std::ops::Range;
 
 impl Coordinator {
-    /// Returns bytes `range` of a chunk's plaintext, verified, or `None` if that would take any wait.
+    /// Returns bytes `range` of a chunk's decrypted content, verified, or `None` if that would take any wait.
     pub(super) fn read_cached(
         &self,
         chunk: ChunkRef,

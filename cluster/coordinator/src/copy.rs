@@ -141,7 +141,7 @@ impl Coordinator {
         moves: &Semaphore,
     ) -> Result<Body, CopyError> {
         let class = to.class.as_deref();
-        let plain_len = u64::from(source.seal().map_or(source.len, |seal| seal.plain_len));
+        let plain_len = u64::from(source.plain_len());
         let drawn = self
             .check_link(&source, class)
             .and_then(|()| self.draw_link_id(source.id).ok_or(MoveReason::Unavailable));
@@ -184,6 +184,7 @@ impl Coordinator {
             owner: to.owner.clone(),
             key: to.key.clone(),
             stored: StoredBody::Chunks(chunks),
+            packing: None,
             is_kept: false,
         }
     }

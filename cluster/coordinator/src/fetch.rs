@@ -37,9 +37,10 @@ use tracing::warn;
 const DAMAGED_ATTEMPTS_MAX: usize = 3;
 
 /// A request to read a range of one chunk.
+#[derive(Clone)]
 pub(super) struct ChunkRead {
     pub(super) chunk: ChunkRef,
-    /// The wanted bytes: offsets in the plaintext if there is a `key`, and in the stored bytes otherwise.
+    /// The wanted bytes: offsets in the decrypted content if there is a `key`, and in the stored bytes otherwise.
     pub(super) range: Range<u32>,
     pub(super) key: Option<DataKey>,
     /// The object or upload that the chunk belongs to.
@@ -78,7 +79,7 @@ impl ChunkRead {
     }
 }
 
-fn join(parts: Vec<Bytes>) -> Bytes {
+pub(super) fn join(parts: Vec<Bytes>) -> Bytes {
     match <[Bytes; 1]>::try_from(parts) {
         Ok([only]) => only,
         Err(parts) => parts.concat().into(),
@@ -181,7 +182,8 @@ impl Coordinator {
         self.start_fetch(read).await.map(drop)
     }
 
-    /// Starts to read a range of a chunk. Dropping the returned future cancels the read.
+    /// Starts to read a range of a chunk. Dropping the returned future cancels the read. With a key, the range and the result are
+    /// plaintext, even if the chunk is compressed.
     ///
     /// The read runs in its own task. Otherwise a slow client would delay polling, and make the replica look slow.
     pub(super) fn start_fetch(
@@ -191,7 +193,10 @@ impl Coordinator {
         let coordinator = self.clone();
         let mut task = JoinSet::new();
         task.spawn(Timeline::inherit(async move {
-            let fetched = coordinator.fetch_chunk(&read).await;
+            let fetched = match read.key.is_some() && read.chunk.is_compressed() {
+                true => coordinator.fetch_compressed(&read).await,
+                false => coordinator.fetch_chunk(&read).await,
+            };
             if let (Err(ReadError::Corrupt(_)), Some(owner)) = (&fetched, &read.owner) {
                 let suspicion = Suspicion::of_chunk(owner, read.chunk.id, FoundBy::Read);
                 coordinator.suspect_damage(suspicion);
@@ -207,7 +212,7 @@ impl Coordinator {
     }
 
     /// Reads a range of a chunk, with retries. Returns the bytes as consecutive buffers.
-    async fn fetch_chunk(&self, read: &ChunkRead) -> Result<Vec<Bytes>, ReadError> {
+    pub(super) async fn fetch_chunk(&self, read: &ChunkRead) -> Result<Vec<Bytes>, ReadError> {
         let chunk = read.chunk;
         let range = &read.range;
         let mut damage = KnownDamage::default();

@@ -13,6 +13,7 @@ mod chunk_index;
 mod chunks;
 mod clocks;
 mod coded;
+mod compressed_read;
 mod congestion;
 mod copy;
 mod deletion_hold;
@@ -109,6 +110,7 @@ use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::Layout;
 use ringfort_types::id::{InvocationDigest, OperationId};
+use ringfort_wire::compression::PackOptions;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{CallError, NodeErrorCode};
 use ringfort_wire::locks::RwLock;
@@ -133,6 +135,8 @@ pub struct CoordinatorOptions {
     pub inline_max_bytes: usize,
     /// A body is cut into chunks of this many bytes, at most [`ringfort_types::manifest::ChunkRef::PLAIN_MAX_BYTES`].
     pub chunk_bytes: usize,
+    /// How bodies are compressed, in buckets that ask for it.
+    pub packing: PackOptions,
     /// How many chunks of one body are in flight at once, while memory is plentiful.
     pub chunks_in_flight: usize,
     /// The most memory for all bodies that are being read or written.
@@ -168,6 +172,7 @@ impl Default for CoordinatorOptions {
         Self {
             inline_max_bytes: 128 * 1024,
             chunk_bytes: 4 * 1024 * 1024,
+            packing: PackOptions::default(),
             chunks_in_flight: 4,
             body_memory_bytes: 256 << 20,
             operation_timeout: Duration::from_secs(20),
@@ -350,6 +355,19 @@ impl Coordinator {
     #[must_use]
     pub fn inline_max(&self) -> usize {
         self.inner.options.inline_max_bytes
+    }
+
+    /// Returns how much of a body a full chunk holds.
+    #[must_use]
+    pub fn chunk_bytes(&self) -> usize {
+        self.inner.options.chunk_bytes
+    }
+
+    /// Returns how bodies are compressed, or `None` while the cluster's feature level does not allow it.
+    #[must_use]
+    pub fn packing(&self) -> Option<PackOptions> {
+        let is_allowed = self.layout()?.level >= ringfort_ring::level::COMPRESSION;
+        is_allowed.then_some(self.inner.options.packing)
     }
 
     /// Returns the memory budget for the small buffers of all requests together: HTTP buffers and inline bodies.

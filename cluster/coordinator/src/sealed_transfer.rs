@@ -112,7 +112,8 @@ impl BodyWriter {
             return Ok(None);
         };
         let len = u32::from_le_bytes(len);
-        let seal = ChunkSeal::parse(&digest, len);
+        // No sender compresses SSE-C bodies. Nothing here could check such a chunk's length, or its feature level.
+        let seal = ChunkSeal::parse(&digest, len).filter(|seal| !seal.is_compressed);
         let Some(seal) = seal.filter(|_| (1..=ChunkRef::MAX_BYTES).contains(&len)) else {
             return Ok(None);
         };

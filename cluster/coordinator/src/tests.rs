@@ -3,6 +3,7 @@
 
 mod busy;
 mod chunks;
+mod compressed;
 mod dead_rows;
 mod edits;
 mod full_disks;

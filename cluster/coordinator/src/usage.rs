@@ -28,12 +28,29 @@ impl Coordinator {
     /// The figure is based on the median of each partition's replicas. It can be off while several replicas of a partition lag.
     #[boxed]
     pub async fn usage(&self, buckets: &[BucketRef]) -> Vec<Option<Usage>> {
+        self.totals(buckets, |id| id).await
+    }
+
+    /// How many bytes compression saves in one copy of each bucket's versions. Otherwise like [`Self::usage`].
+    #[boxed]
+    pub async fn saved_bytes(&self, buckets: &[BucketRef]) -> Vec<Option<u64>> {
+        let totals = self.totals(buckets, BucketId::savings).await;
+        totals.into_iter().map(|it| Some(it?.bytes)).collect()
+    }
+
+    /// Adds up what the replicas of each bucket's partitions have counted under the id that `counter` derives from the bucket's.
+    async fn totals(
+        &self,
+        buckets: &[BucketRef],
+        counter: fn(BucketId) -> BucketId,
+    ) -> Vec<Option<Usage>> {
         let Some(view) = self.view() else {
             return vec![None; buckets.len()];
         };
         let mut usage = Vec::with_capacity(buckets.len());
         for some in buckets.chunks(UsageRequest::MAX) {
-            let said = self.ask_usage(some).await;
+            let ids = some.iter().map(|bucket| counter(bucket.id)).collect();
+            let said = self.ask_usage(ids).await;
             usage.extend(some.iter().map(|bucket| {
                 let places = places_of(*bucket, &view).into_iter();
                 let places = places.map(|(_, place)| (place.partition, place));
@@ -41,7 +58,7 @@ impl Coordinator {
                 let places: BTreeMap<PartitionId, Place> = places.collect();
                 let mut sum = Usage::default();
                 for place in places.values() {
-                    sum += of_partition(bucket.id, place, &said)?;
+                    sum += of_partition(counter(bucket.id), place, &said)?;
                 }
                 Some(sum)
             }));
@@ -49,10 +66,8 @@ impl Coordinator {
         usage
     }
 
-    async fn ask_usage(&self, buckets: &[BucketRef]) -> UsageReports {
-        let request = UsageRequest {
-            buckets: buckets.iter().map(|bucket| bucket.id).collect(),
-        };
+    async fn ask_usage(&self, buckets: Vec<BucketId>) -> UsageReports {
+        let request = UsageRequest { buckets };
         let layout = self.layout();
         let nodes = layout.iter().flat_map(|layout| &layout.nodes);
         let mut asked: FuturesUnordered<_> = nodes

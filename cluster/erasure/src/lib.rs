@@ -49,13 +49,12 @@ pub fn finish_and_encode(
     id: ChunkId,
     sealer: ChunkSealer,
 ) -> Result<(ChunkRef, Bytes, Vec<Fragment>), CodingError> {
-    let (data, salt, plain_len) = sealer.finish_without_mac();
-    let stripe = EncodedStripe::of_chunk(code, &salt, &data)?;
+    let (data, seal) = sealer.finish_without_mac();
+    let stripe = EncodedStripe::of_chunk(code, &seal.salt, &data)?;
     let seal = ChunkSeal {
-        salt,
         mac: combine_macs(stripe.shards.values().take(code.k()).map(|it| it.mac)),
-        plain_len,
         mac_fragments: stripe.key.geometry.k(),
+        ..seal
     };
     let len = u32::try_from(data.len()).map_err(|_| CodingError::NotCoded)?;
     let chunk = ChunkRef {

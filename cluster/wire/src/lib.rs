@@ -5,6 +5,7 @@ pub mod blocking;
 pub mod buffers;
 pub mod cause;
 pub mod client;
+pub mod compression;
 pub mod crc;
 pub mod disk_waits;
 pub mod environment;

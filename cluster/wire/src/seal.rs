@@ -13,7 +13,9 @@ use cipher::FrameCipher;
 use ringfort_types::data_key::DataKey;
 use ringfort_types::fragment::{FragmentSeal, Geometry, StripeKey, combine_macs};
 use ringfort_types::manifest::ChunkRef;
-use ringfort_types::sealed::{ChunkSeal, FRAME_BYTES, Mac, Salt, TAG_BYTES, sealed_len};
+use ringfort_types::sealed::{
+    ChunkSeal, FRAME_BYTES, Mac, Salt, TAG_BYTES, compressed_salt, sealed_len,
+};
 use std::ops::Range;
 use subtle::ConstantTimeEq as _;
 
@@ -30,7 +32,9 @@ pub struct ChunkSealer {
     cipher: FrameCipher,
     salt: Salt,
     buffer: Buffer,
-    plain_len: usize,
+    content_len: usize,
+    /// The length of the plaintext, if the content is its packed form.
+    unpacked_len: Option<usize>,
     sums: Option<FrameSums>,
 }
 
@@ -42,9 +46,25 @@ impl ChunkSealer {
             cipher: FrameCipher::new(key, &salt),
             salt,
             buffer: Buffer::for_disk(capacity + capacity.div_ceil(FRAME) * TAG),
-            plain_len: 0,
+            content_len: 0,
+            unpacked_len: None,
             sums: None,
         }
+    }
+
+    /// A sealer for the packed form of `plain_len` bytes.
+    #[must_use]
+    pub fn compressed(key: &DataKey, random: Salt, packed_len: usize, plain_len: usize) -> Self {
+        Self {
+            unpacked_len: Some(plain_len),
+            ..Self::new(key, compressed_salt(random), packed_len)
+        }
+    }
+
+    /// The length of the bytes to store.
+    #[must_use]
+    pub fn stored_len(&self) -> u32 {
+        sealed_len(u32::try_from(self.content_len).expect("a chunk has a few megabytes"))
     }
 
     /// Also computes the checksums that a disk stores, while each frame is in the processor's cache. Call this before any push.
@@ -52,17 +72,17 @@ impl ChunkSealer {
         self.sums = Some(FrameSums::default());
     }
 
-    /// Appends plaintext, which must fit the capacity.
+    /// Appends content, which must fit the capacity.
     pub fn push(&mut self, mut data: &[u8]) {
         while !data.is_empty() {
-            let (number, filled) = (self.plain_len / FRAME, self.plain_len % FRAME);
+            let (number, filled) = (self.content_len / FRAME, self.content_len % FRAME);
             let (piece, rest) = data.split_at(data.len().min(FRAME - filled));
             let frame = &mut self.buffer[number * (FRAME + TAG)..];
             frame[filled..][..piece.len()].copy_from_slice(piece);
             if filled + piece.len() == FRAME {
                 self.seal_frame(number, FRAME);
             }
-            self.plain_len += piece.len();
+            self.content_len += piece.len();
             data = rest;
         }
     }
@@ -70,34 +90,32 @@ impl ChunkSealer {
     /// The bytes to store, their digest, and their checksums if they were kept.
     #[must_use]
     pub fn finish(mut self) -> (Bytes, [u8; 32], Option<FrameSums>) {
-        let (frames, salt, plain_len) = self.end();
-        let seal = ChunkSeal {
-            salt,
-            mac: mac(&salt, &frames),
-            plain_len,
-            mac_fragments: 0,
-        };
+        let (frames, mut seal) = self.end();
+        seal.mac = mac(&seal.salt, &frames);
         (frames, seal.to_digest(), self.sums)
     }
 
-    /// The bytes to store, their salt, and the length of the plaintext.
+    /// The bytes to store, and their seal with a MAC of zeros.
     #[must_use]
-    pub fn finish_without_mac(mut self) -> (Bytes, Salt, u32) {
+    pub fn finish_without_mac(mut self) -> (Bytes, ChunkSeal) {
         self.end()
     }
 
-    fn end(&mut self) -> (Bytes, Salt, u32) {
-        let plain_len = u32::try_from(self.plain_len).expect("a chunk has a few megabytes");
-        let (number, filled) = (self.plain_len / FRAME, self.plain_len % FRAME);
+    fn end(&mut self) -> (Bytes, ChunkSeal) {
+        let (number, filled) = (self.content_len / FRAME, self.content_len % FRAME);
         if filled > 0 {
             self.seal_frame(number, filled);
         }
         let frames = std::mem::take(&mut self.buffer).freeze();
-        (
-            frames.slice(..sealed_len(plain_len) as usize),
-            self.salt,
-            plain_len,
-        )
+        let plain_len = self.unpacked_len.unwrap_or(self.content_len);
+        let seal = ChunkSeal {
+            salt: self.salt,
+            mac: Mac::default(),
+            plain_len: plain_len.try_into().expect("a chunk has a few megabytes"),
+            mac_fragments: 0,
+            is_compressed: self.unpacked_len.is_some(),
+        };
+        (frames.slice(..self.stored_len() as usize), seal)
     }
 
     fn seal_frame(&mut self, number: usize, plain_len: usize) {
@@ -109,7 +127,8 @@ impl ChunkSealer {
     }
 }
 
-/// Bytes `range` of a chunk's plaintext. `frames` are the stored bytes that [`ChunkRef::frames_of`] names.
+/// Bytes `range` of a chunk's content, which is its plaintext unless the chunk is compressed. `frames` are the stored bytes that
+/// [`ChunkRef::frames_of`] names.
 ///
 /// # Errors
 /// Unless they are exactly those bytes.
@@ -121,7 +140,7 @@ pub fn open_chunk(
 ) -> Result<Bytes, OpenError> {
     let seal = chunk.seal().ok_or(OpenError)?;
     if range.is_empty()
-        || range.end > seal.plain_len
+        || range.end > chunk.content_len()
         || frames.len() != chunk.frames_of(range).len()
     {
         return Err(OpenError);

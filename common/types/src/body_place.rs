@@ -153,11 +153,12 @@ impl ObjectHead {
     #[must_use]
     pub fn inline_len(&self) -> u64 {
         if !self.body.is_inline() {
-            0
-        } else if self.body.key().is_some() {
-            sealed_inline_len(self.size)
-        } else {
-            self.size
+            return 0;
+        }
+        let content_len = self.packed_size().unwrap_or(self.size);
+        match self.body.key() {
+            Some(_) => sealed_inline_len(content_len),
+            None => content_len,
         }
     }
 }

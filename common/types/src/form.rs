@@ -111,6 +111,10 @@ extension_tags! {
     CORS = 1 / 40, Compared;
     /// The website configuration of a bucket.
     WEBSITE = 1 / 41, Compared;
+    /// Which of a bucket's new objects are compressed.
+    BUCKET_COMPRESSION = 7 / 40, Compared;
+    /// The length of an object or a part after compression.
+    COMPRESSED_BODY = 7 / 41, Local;
     /// The quota of a bucket.
     QUOTA = 1 / 70, Compared;
     /// The rate limit of a bucket or an access key.

@@ -4,6 +4,7 @@ pub mod access_list;
 pub mod alias;
 mod body_place;
 pub mod catalog;
+pub mod compressed;
 pub mod damage;
 pub mod data_key;
 pub mod event;

@@ -5,6 +5,7 @@
 //! raises the version byte (see [`crate::form`]).
 
 use crate::access_list::access_list;
+use crate::compressed::PACKED_SIZE;
 use crate::data_key::{KEY_ORIGIN, UPLOAD_KEY};
 use crate::extensions::Extension;
 pub use crate::extensions::Extensions;
@@ -307,6 +308,7 @@ impl HasExtensions for KeyState {
     fn check(&self) -> Result<(), DecodeError> {
         if let Some(head) = &self.head {
             read_lock(&head.extensions)?;
+            head.extensions.get(PACKED_SIZE)?;
             head.check_tier()?;
         }
         for upload in &self.uploads {
@@ -320,6 +322,7 @@ impl HasExtensions for KeyState {
             check_forms([&head.extensions], ExtensionTag::ALL)?;
             read_lock(&head.extensions)?;
             access_list(&head.extensions)?;
+            head.extensions.get(PACKED_SIZE)?;
             head.check_tier()?;
         }
         self.extensions.get(crate::rewrites::REWRITES)?;
@@ -447,7 +450,7 @@ impl PartState {
         let replaced = self
             .replaced()
             .into_iter()
-            .map(|chunk| u64::from(chunk.seal().map_or(chunk.len, |seal| seal.plain_len)));
+            .map(|chunk| u64::from(chunk.plain_len()));
         replaced.fold(
             self.part.as_ref().map_or(0, |part| part.size),
             u64::saturating_add,

@@ -8,6 +8,8 @@
 //! ```
 //!
 //! Only the last frame may be short. The plain length is little-endian.
+//!
+//! What the frames hold is the chunk's *content*. That is its plaintext or, in a compressed chunk, the packed form of it.
 
 use crate::manifest::ChunkRef;
 use std::ops::Range;
@@ -16,9 +18,12 @@ use std::ops::Range;
 pub const FRAME_BYTES: u32 = 64 * 1024;
 /// The tag that ends each frame.
 pub const TAG_BYTES: u32 = 16;
-/// The only codec so far: the plaintext is not compressed.
 const CODEC_IDENTITY: u8 = 0;
+const CODEC_ZSTD_BLOCKS: u8 = 1;
 const CODEC_BITS: u32 = 3;
+/// Ends the salt of a compressed chunk. Such a chunk's stored length does not follow from its digest, so these bytes take the place
+/// of that test. In a fragment's digest, they would name an impossible number of fragments.
+const COMPRESSED_MARK: [u8; 3] = *b"zst";
 
 /// Random bytes, drawn for each sealing, from which its key is derived.
 pub type Salt = [u8; 16];
@@ -36,6 +41,8 @@ pub struct ChunkSeal {
     pub plain_len: u32,
     /// Unless it is 0, the MAC [combines](crate::fragment::combine_macs) those of so many data fragments, wherever the chunk is now.
     pub mac_fragments: u8,
+    /// If so, the salt must come from [`compressed_salt`].
+    pub is_compressed: bool,
 }
 
 impl ChunkSeal {
@@ -48,7 +55,11 @@ impl ChunkSeal {
         let (mac, rest) = rest.split_at_mut(size_of::<Mac>());
         salt.copy_from_slice(&self.salt);
         mac.copy_from_slice(&self.mac);
-        let form = self.mac_fragments << CODEC_BITS | CODEC_IDENTITY;
+        let codec = match self.is_compressed {
+            true => CODEC_ZSTD_BLOCKS,
+            false => CODEC_IDENTITY,
+        };
+        let form = self.mac_fragments << CODEC_BITS | codec;
         rest.copy_from_slice(&[low, middle, high, form]);
         digest
     }
@@ -64,11 +75,21 @@ impl ChunkSeal {
         };
         let plain_len = u32::from_le_bytes([low, middle, high, 0]);
         let (mac_fragments, codec) = (form >> CODEC_BITS, form % (1 << CODEC_BITS));
-        (codec == CODEC_IDENTITY && sealed_len(plain_len) == stored_len).then_some(Self {
+        let is_valid = match codec {
+            CODEC_IDENTITY => sealed_len(plain_len) == stored_len,
+            CODEC_ZSTD_BLOCKS => {
+                salt.ends_with(&COMPRESSED_MARK)
+                    && (1..=ChunkRef::PLAIN_MAX_BYTES).contains(&plain_len)
+                    && sealed_len(content_len(stored_len)) == stored_len
+            }
+            _ => false,
+        };
+        is_valid.then_some(Self {
             salt,
             mac,
             plain_len,
             mac_fragments,
+            is_compressed: codec == CODEC_ZSTD_BLOCKS,
         })
     }
 }
@@ -80,13 +101,44 @@ impl ChunkRef {
         ChunkSeal::parse(&self.digest, self.len)
     }
 
-    /// The stored bytes of the frames that hold a range of a sealed chunk's plaintext.
+    /// Whether a sealed chunk is compressed.
     #[must_use]
-    pub fn frames_of(&self, plain: &Range<u32>) -> Range<u32> {
-        let start = plain.start - plain.start % FRAME_BYTES;
-        let end = plain.end.next_multiple_of(FRAME_BYTES);
+    pub fn is_compressed(&self) -> bool {
+        self.seal().is_some_and(|seal| seal.is_compressed)
+    }
+
+    /// How many of a body's bytes it holds, judging by its digest alone.
+    #[must_use]
+    pub fn plain_len(&self) -> u32 {
+        self.seal().map_or(self.len, |seal| seal.plain_len)
+    }
+
+    /// The length of a sealed chunk's content.
+    #[must_use]
+    pub const fn content_len(&self) -> u32 {
+        content_len(self.len)
+    }
+
+    /// The stored bytes of the frames that hold a range of a sealed chunk's content.
+    #[must_use]
+    pub fn frames_of(&self, content: &Range<u32>) -> Range<u32> {
+        let start = content.start - content.start % FRAME_BYTES;
+        let end = content.end.next_multiple_of(FRAME_BYTES);
         sealed_len(start)..sealed_len(end).min(self.len)
     }
+}
+
+/// Turns random bytes into the salt of a compressed chunk or inline body.
+#[must_use]
+pub fn compressed_salt(mut random: Salt) -> Salt {
+    let start = random.len() - COMPRESSED_MARK.len();
+    random[start..].copy_from_slice(&COMPRESSED_MARK);
+    random
+}
+
+/// The inverse of [`sealed_len`].
+const fn content_len(stored_len: u32) -> u32 {
+    stored_len.saturating_sub(stored_len.div_ceil(FRAME_BYTES + TAG_BYTES) * TAG_BYTES)
 }
 
 /// The length of the frames that hold `plain_len` bytes.

@@ -6,6 +6,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Body, BodyStream, BodyWriter, Coordinator, ReadError};
+use ringfort_kms::{Envelope, Scheme};
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::payload::{BodyDigests, PayloadReader};
 use ringfort_s3::stored_checksums;
@@ -14,6 +15,7 @@ use ringfort_types::labels;
 use ringfort_types::manifest::{
     BodyList, BodyOwner, ChunkOwner, Extensions, ObjectHead, StoredChecksum,
 };
+use ringfort_wire::compression::PackOptions;
 use ringfort_wire::task::boxed;
 use std::ops::Range;
 
@@ -170,6 +172,7 @@ impl ObjectHandle<'_> {
             BodyOwner::Upload(_) => 0,
         };
 
+        let packing = self.packing(body_options.key.as_ref().map(BodyKey::stored));
         let mut writer = self
             .coordinator()
             .body_writer(
@@ -177,9 +180,22 @@ impl ObjectHandle<'_> {
                 inline_max,
                 body_options.key,
             )
-            .in_class(labels::storage_class(body_options.labels));
+            .in_class(labels::storage_class(body_options.labels))
+            .packed(packing);
         writer.expect(length);
         Ok(writer)
+    }
+
+    /// Returns how to compress a new body with this key, or `None` if it must stay as it is.
+    ///
+    /// A compressed length says something about the content. So an encrypted body is compressed only if the bucket asks for that.
+    /// An SSE-C body never is, because other sites receive its chunks as they are.
+    pub(crate) fn packing(&self, key: Option<&StoredKey>) -> Option<PackOptions> {
+        let envelope = key.and_then(StoredKey::envelope);
+        let is_managed = |it| Envelope::decode(it).is_ok_and(|it| it.scheme() != Scheme::Customer);
+        let is_wanted =
+            self.bucket.compresses(envelope.is_some()) && envelope.is_none_or(is_managed);
+        is_wanted.then(|| self.coordinator().packing())?
     }
 
     pub(crate) fn chunk_owner(&self, owner: BodyOwner) -> Result<ChunkOwner, OperationError> {

@@ -8,10 +8,9 @@ use bytes::Bytes;
 use ringfort_catalog::failure::OperationError;
 use ringfort_s3::encryption::EncryptionRequest;
 use ringfort_s3::payload::BodyDigests;
-use ringfort_types::data_key::StoredKey;
+use ringfort_types::data_key::{BodyKey, StoredKey};
 use ringfort_types::manifest::BodyPlace;
 use ringfort_wire::environment::Environment;
-use ringfort_wire::seal::seal_inline;
 
 /// A new object awaiting its commit, with everything needed to adapt it if the bucket's settings change.
 pub struct PendingPut {
@@ -52,14 +51,17 @@ impl PendingPut {
 
         let key = self.cipher.key.as_ref();
         let wrapped = key.filter(|key| key.stored().envelope().is_some());
+        let packing = handle.packing(key.map(BodyKey::stored));
+        let becomes_encrypted = wrapped.is_some() && head.body.envelope().is_none();
         if head.body.is_inline() {
-            (head.body, self.object.inline) = match wrapped {
-                Some(key) => (
-                    BodyPlace::sealed_inline(key.stored().clone()),
-                    seal_inline(key.data_key(), environment.random_id(), &self.inline),
-                ),
-                None => (BodyPlace::INLINE, self.inline.clone()),
-            };
+            let (placed, inline) = handle
+                .coordinator()
+                .place_inline(&self.inline, key, packing);
+            (head.body, self.object.inline) = (placed.place().clone(), inline);
+            head.set_packed_size(placed.packed_size());
+        } else if becomes_encrypted && head.packed_size().is_some() && packing.is_none() {
+            // The chunks are compressed, which the bucket does not allow for encrypted objects.
+            return Err(OperationError::BucketChanged);
         } else if head.body.key().is_some() {
             let stored = key.map(|key| key.stored().clone());
             head.body = match head.body.embedded_list() {

@@ -275,7 +275,7 @@ impl ObjectHandle<'_> {
             ..self.coordinator().operation(invocation)
         };
 
-        let head = ObjectHead {
+        let mut head = ObjectHead {
             version: Ballot::ZERO,
             owner: BodyOwner::Operation(id),
             modified_ms: 0,
@@ -288,6 +288,7 @@ impl ObjectHandle<'_> {
             body: list.place().clone(),
             extensions: options.labels,
         };
+        head.set_packed_size(list.packed_size());
         let mut pending = PendingPut {
             object: NewObject { head, inline },
             request: options.encryption,

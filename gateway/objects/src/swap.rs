@@ -5,6 +5,7 @@
 //! to replace the old body. The jobs for rewrites, tiering and lifecycle rules decide when that happens.
 
 mod body;
+mod compression;
 mod copy;
 mod head;
 

@@ -69,9 +69,14 @@ impl Sums {
     }
 
     /// Adds a row's usage, or a change in it. `key` is the row's index key.
-    pub(crate) fn add_usage(&mut self, key: &[u8], partition: PartitionId, change: UsageDelta) {
-        if let Some(bucket) = key.first_chunk() {
-            self.add((Some(BucketId(*bucket)), partition), change);
+    pub(crate) fn add_usage(&mut self, key: &[u8], partition: PartitionId, mut change: UsageDelta) {
+        if let Some(bucket) = key.first_chunk().copied().map(BucketId) {
+            let saved = UsageDelta {
+                bytes: std::mem::take(&mut change.saved_bytes),
+                ..UsageDelta::default()
+            };
+            self.add((Some(bucket), partition), change);
+            self.add((Some(bucket.savings()), partition), saved);
         }
     }
 

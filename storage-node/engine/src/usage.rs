@@ -27,20 +27,23 @@ const ROWS_AT_ONCE: usize = 1_000;
 pub(crate) struct UsageDelta {
     pub(crate) objects: i64,
     pub(crate) bytes: i64,
+    /// What compression saves. In a stored total this is 0, because the savings have a total of their own.
+    pub(crate) saved_bytes: i64,
 }
 
 impl UsageDelta {
-    fn object(size: Option<u64>) -> Self {
-        size.map_or_else(Self::default, |size| Self {
+    fn object(key: &KeyUsage) -> Self {
+        key.size.map_or_else(Self::default, |size| Self {
             objects: 1,
+            saved_bytes: i64::try_from(key.saved_bytes).unwrap_or(i64::MAX),
             ..Self::part(Some(size))
         })
     }
 
     pub(crate) fn part(size: Option<u64>) -> Self {
         Self {
-            objects: 0,
             bytes: i64::try_from(size.unwrap_or(0)).unwrap_or(i64::MAX),
+            ..Self::default()
         }
     }
 }
@@ -49,6 +52,7 @@ impl AddAssign for UsageDelta {
     fn add_assign(&mut self, more: Self) {
         self.objects = self.objects.saturating_add(more.objects);
         self.bytes = self.bytes.saturating_add(more.bytes);
+        self.saved_bytes = self.saved_bytes.saturating_add(more.saved_bytes);
     }
 }
 
@@ -59,6 +63,7 @@ impl Neg for UsageDelta {
         Self {
             objects: -self.objects,
             bytes: -self.bytes,
+            saved_bytes: -self.saved_bytes,
         }
     }
 }
@@ -67,6 +72,7 @@ impl Neg for UsageDelta {
 #[derive(PartialEq, Default)]
 struct KeyUsage {
     size: Option<u64>,
+    saved_bytes: u64,
     /// The key's version history, or `None` if there are no rows for older versions.
     versions: Option<Versions>,
     /// The ids of versions that are excluded from usage although their rows may exist. Such a version has been removed, or is
@@ -88,6 +94,7 @@ impl KeyUsage {
         removed.extend(state.merges().reserved);
         Self {
             size: state.head.as_ref().map(|head| head.size),
+            saved_bytes: state.head.as_ref().map_or(0, |head| head.saved_bytes()),
             versions: state.has_noted_versions().then(|| state.versions()),
             removed,
             hidden: state.hidden().ids().collect(),
@@ -113,7 +120,7 @@ impl KeyUsage {
 /// all: the upload may have ended, or the version may have been deleted.
 fn held(table: RowTable, row: Option<&RowEntry>) -> UsageDelta {
     match table {
-        RowTable::Objects => UsageDelta::object(KeyUsage::read(row).size),
+        RowTable::Objects => UsageDelta::object(&KeyUsage::read(row)),
         RowTable::Parts => {
             let state = row.and_then(|row| PartState::decode(&row.state).ok());
             UsageDelta::part(state.as_ref().map(PartState::bytes_held))
@@ -159,8 +166,8 @@ impl Store {
         let old = KeyUsage::read(old);
         let new = KeyUsage::read(new);
         if is_in(at.0, &at.1) {
-            sum += UsageDelta::object(new.size);
-            sum += -UsageDelta::object(old.size);
+            sum += UsageDelta::object(&new);
+            sum += -UsageDelta::object(&old);
         }
         for (bytes, row) in self.disputed_versions(&key, &old, &new)? {
             let id = self.named(RowTable::Objects, &bytes)?.key.split().1;

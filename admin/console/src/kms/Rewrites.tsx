@@ -12,7 +12,13 @@ import { cancelRewrite, encryptExisting, isOver, rewrap } from "./rewriteActions
 
 type Rewrite = Received<"RewriteInfo">;
 
-const KINDS = { encrypt: "Encrypt", reencrypt: "Encrypt again", rewrap: "Rewrap", relocate: "Relocate" };
+const KINDS = {
+  encrypt: "Encrypt",
+  reencrypt: "Encrypt again",
+  rewrap: "Rewrap",
+  relocate: "Relocate",
+  recompress: "Recompress",
+};
 
 export function Rewrites() {
   const list = useLive("rewrites", () => unwrap(admin.GET("/admin/v1/rewrites")));

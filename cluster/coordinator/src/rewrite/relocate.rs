@@ -66,11 +66,11 @@ impl Coordinator {
             } else {
                 self.inline_max_of(bucket)
             };
-            let len = u32::try_from(head.size).unwrap_or(u32::MAX);
-            return Ok((len as usize > inline_max).then(|| Relocation {
+            let len = u32::try_from(head.size - head.saved_bytes()).unwrap_or(u32::MAX);
+            return Ok((head.size > inline_max as u64).then(|| Relocation {
                 from: "inline".to_owned(),
                 to: describe(&layout, new_id(len)),
-                disk_bytes_before: head.size * u64::from(layout.replicas),
+                disk_bytes_before: u64::from(len) * u64::from(layout.replicas),
                 disk_bytes_after: disk_bytes(&layout, new_id(len), len),
             }));
         }
@@ -111,6 +111,7 @@ pub fn inline_as_chunk(head: &ObjectHead, inline: &Bytes) -> Result<(ChunkRef, B
         mac: mac(salt, frames),
         plain_len: head.size.try_into().map_err(|_| damaged())?,
         mac_fragments: 0,
+        is_compressed: head.packed_size().is_some(),
     };
     let chunk = ChunkRef {
         id: ChunkId::default(),

@@ -10,7 +10,8 @@ use ringfort_types::rewrites::{RetiredBody, Rewrites};
 use std::collections::HashSet;
 
 /// The optional fields of an object's metadata that describe how it is stored, and so are replaced together with its body.
-const STORAGE_TAGS: [ExtensionTag; 3] = [
+const STORAGE_TAGS: [ExtensionTag; 4] = [
+    ExtensionTag::COMPRESSED_BODY,
     ExtensionTag::KMS_LABEL,
     ExtensionTag::STORAGE_CLASS,
     PART_DIGESTS_TAG,

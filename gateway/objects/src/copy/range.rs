@@ -19,6 +19,7 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Body, ChunkIndex, CopyDestination, MoveReason, ReadError, metrics};
 use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::payload::{BodyDigests, PayloadReader};
+use ringfort_types::data_key::BodyKey;
 use ringfort_types::labels;
 use ringfort_types::manifest::{BodyOwner, ChunkRef, Extensions};
 use ringfort_wire::task::boxed;
@@ -184,7 +185,8 @@ impl ObjectHandle<'_> {
         let mut writer = self
             .coordinator()
             .body_writer(to.owner.clone(), 0, to.key.clone())
-            .in_class(to.class.as_deref());
+            .in_class(to.class.as_deref())
+            .packed(self.packing(to.key.as_ref().map(BodyKey::stored)));
         if !piece.is_empty() {
             let length = piece.end - piece.start;
             writer.expect(length);
@@ -235,7 +237,7 @@ impl ObjectHandle<'_> {
 /// Objects become fragmented when a client emulates appending with a multipart upload. The client copies the object as the first
 /// part, and uploads new data as the second. Each such append leaves one more short chunk.
 fn is_fragmented(chunks: &[ChunkRef]) -> bool {
-    let lengths = || chunks.iter().map(|it| u64::from(it.len));
+    let lengths = || chunks.iter().map(|it| u64::from(it.plain_len()));
     let total = lengths().sum::<u64>();
     let longest = lengths().max().unwrap_or(0);
     (chunks.len() as u64).saturating_sub(SHORT_CHUNKS_MAX) * longest > 4 * total

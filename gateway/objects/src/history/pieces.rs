@@ -198,7 +198,8 @@ impl ObjectHandle<'_> {
                 .await?
         };
 
-        let piece = part_head(size, body.chunks().to_vec(), units.end - units.start);
+        let mut piece = part_head(size, body.chunks().to_vec(), units.end - units.start);
+        piece.note_packed_size();
         self.write_piece(id, FIRST_PIECE + units.start, &piece, Some(body))
             .await
     }
@@ -274,6 +275,7 @@ impl ObjectHandle<'_> {
         let mut head = upload.head(object, body.clone());
         head.checksums = checksums;
         head.extensions = object.labels.clone();
+        head.set_packed_size(placed.packed_size());
         let label = upload.header.extensions.bytes(ExtensionTag::KMS_LABEL);
         head.extensions
             .set_bytes(ExtensionTag::KMS_LABEL, label.map(<[u8]>::to_vec));

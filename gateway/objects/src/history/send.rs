@@ -47,8 +47,7 @@ impl ObjectHandle<'_> {
         version: &ObjectVersion,
     ) -> Result<Vec<u64>, OperationError> {
         let chunks = self.body_list(&version.head).await?.chunks.into_iter();
-        let sizes = chunks.map(|it| it.seal().map_or(it.len, |seal| seal.plain_len));
-        Ok(sizes.map(u64::from).collect())
+        Ok(chunks.map(|it| it.plain_len().into()).collect())
     }
 
     /// Streams encrypted chunks of an SSE-C body ([`ReplicaBody::Sealed`]) for replication. `wanted` selects the chunks by index,

@@ -52,6 +52,7 @@ impl Transfer<'_> {
             body: list.place().clone(),
             extensions: object.labels,
         };
+        head.set_packed_size(list.packed_size());
         self.cipher
             .seal_checksums(&mut head.checksums, self.handle.coordinator().environment());
         self.cipher.set_label(&mut head.extensions);

@@ -152,6 +152,7 @@ impl ObjectHandle<'_> {
             ..inherited_head(upload, list.place().clone())
         };
         head.set_part_digests(digests);
+        head.set_packed_size(list.packed_size());
         let completion = Completion {
             upload: upload.id,
             parts_digest: parts_digest_of(&options.parts),

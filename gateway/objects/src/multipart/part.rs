@@ -311,6 +311,7 @@ impl ObjectHandle<'_> {
         };
         cipher.seal_checksums(&mut part.checksums, self.coordinator().environment());
         part.set_crc64(digests.crc64.filter(|_| !cipher.hides_digests));
+        part.note_packed_size();
         upload.mark_part(&mut part);
 
         let mut mutation = PartMutation {

@@ -14,7 +14,7 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Body, BodySwap, ClassChange, PlacedBody, SwapOutcome, WriteError};
 use ringfort_jobs::RateLimiter;
 use ringfort_s3::encryption::{EncryptionRequest, ManagedEncryption};
-use ringfort_types::data_key::DataKey;
+use ringfort_types::data_key::{BodyKey, DataKey};
 use ringfort_types::id::UploadId;
 use ringfort_types::labels;
 use ringfort_types::manifest::{BodyList, BodyOwner, ObjectHead};
@@ -109,7 +109,19 @@ impl ObjectHandle<'_> {
             .open_cipher(version.head.body.key(), None, KeyUse::Body)
             .await?;
         let to = self.new_cipher(&request, None).await?;
+        let ciphers = CipherChange {
+            from: &from,
+            to: &to,
+        };
+        self.stage_sealed(version, ciphers).await
+    }
 
+    /// Stores a version's plaintext again, under an internal upload of its own.
+    pub(super) async fn stage_sealed(
+        &self,
+        version: ObjectVersion,
+        ciphers: CipherChange<'_>,
+    ) -> Result<StagedBody, OperationError> {
         let coordinator = self.coordinator();
         let row = self.row();
         // The write that replaces a body can carry inline bytes only for the key's newest version. So for an older version, even
@@ -126,10 +138,6 @@ impl ObjectHandle<'_> {
             opened.ok_or_else(backlogged)?
         };
 
-        let ciphers = CipherChange {
-            from: &from,
-            to: &to,
-        };
         let limiter = coordinator.rewrite_limiter();
         let staging = self.seal_again(*self, version, ciphers, owner, stays_inline, limiter);
         self.while_open(owner, staging.boxed()).await
@@ -266,7 +274,8 @@ impl ObjectHandle<'_> {
         };
         let mut writer = coordinator
             .body_writer(chunk_owner.clone(), inline_max, to.key.clone())
-            .in_class(class);
+            .in_class(class)
+            .packed(self.packing(to.key.as_ref().map(BodyKey::stored)));
         writer.expect(old.size);
 
         let plaintext =
@@ -293,6 +302,7 @@ impl ObjectHandle<'_> {
             )
         };
         new.body = placed.place().clone();
+        new.set_packed_size(placed.packed_size());
         Ok(StagedBody {
             old,
             new,

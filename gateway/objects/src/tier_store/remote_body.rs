@@ -15,6 +15,7 @@ use ringfort_types::data_key::DataKey;
 use ringfort_types::manifest::{BodyList, ChunkRef};
 use ringfort_types::sealed::FRAME_BYTES;
 use ringfort_types::tier::{RemoteName, TieredBody, TieredList};
+use ringfort_wire::compression::{BlockTable, TABLE_BYTES_MAX};
 use ringfort_wire::seal::{matches_digest, open_chunk, open_inline};
 use std::ops::Range;
 use std::sync::Arc;
@@ -169,7 +170,7 @@ impl ReadPurpose {
 }
 
 impl RemoteBody {
-    /// Streams a range of the plaintext, keeping one frame in memory at a time.
+    /// Streams a range of the plaintext, keeping one frame in memory at a time, and one block if it is compressed.
     pub(crate) fn plaintext(
         self,
         coordinator: &Coordinator,
@@ -183,6 +184,8 @@ impl RemoteBody {
             offset: range.start,
             remaining: range.end.saturating_sub(range.start),
             download: None,
+            table: None,
+            frame: None,
             _memory: coordinator.reserve_download(),
         };
         Box::pin(stream::try_unfold(Box::new(reader), FrameReader::next))
@@ -272,7 +275,12 @@ struct FrameReader {
     /// The position of the next byte to read, counted from the start of chunk `index`. The offset may exceed that chunk's length.
     offset: u64,
     remaining: u64,
-    download: Option<Download>,
+    /// The open download, and the bytes of the segment that it has yet to deliver.
+    download: Option<(Download, Range<u64>)>,
+    /// The table of chunk `index`, if that is compressed and the table has been read.
+    table: Option<BlockTable>,
+    /// The number and content of the frame of chunk `index` that was read last. Compressed blocks share frames.
+    frame: Option<(u32, Bytes)>,
     _memory: Reservation,
 }
 
@@ -282,24 +290,79 @@ impl FrameReader {
             return Ok(None);
         }
         let (chunk, start) = self.seek()?;
-        let frame_end = (start - start % FRAME_BYTES + FRAME_BYTES).min(plain_len(&chunk));
-        let range = start..frame_end.min(clamped(u64::from(start) + self.remaining));
-        let frame = chunk.frames_of(&range);
-        let mut download = match self.download.take() {
-            Some(download) => download,
+        let wanted = start..plain_len(&chunk).min(clamped(u64::from(start) + self.remaining));
+        let plain = match chunk.is_compressed() {
+            true => self.read_block(&chunk, wanted).await?,
+            false => self.read_frame(&chunk, wanted).await?,
+        };
+        self.offset += plain.len() as u64;
+        self.remaining -= plain.len() as u64;
+        Ok(Some((plain, self)))
+    }
+
+    /// Returns the first bytes of a range of a compressed chunk's plaintext, up to the end of their block.
+    async fn read_block(
+        &mut self,
+        chunk: &ChunkRef,
+        wanted: Range<u32>,
+    ) -> Result<Bytes, ReadError> {
+        let table = match self.table.clone() {
+            Some(table) => table,
             None => {
-                let from = self.body.offset_of(self.index) + u64::from(frame.start);
-                let wanted = from..self.end_in_segment();
-                self.body.get(self.index / SEGMENT_CHUNKS, wanted).await?
+                let front = self.read_frame(chunk, 0..chunk.content_len()).await?;
+                let table = BlockTable::parse(&front, plain_len(chunk), chunk.content_len())?;
+                self.table.insert(table).clone()
+            }
+        };
+        let range = wanted.start..wanted.end.min(table.block_end(wanted.start));
+        let mut missing = table.locate(&range)?;
+        let mut packed = Vec::with_capacity(missing.len());
+        while !missing.is_empty() {
+            let part = self.read_frame(chunk, missing.clone()).await?;
+            missing.start += clamped(part.len() as u64);
+            packed.extend_from_slice(&part);
+        }
+        Ok(table.unpack_first(&range, &mut packed.into())?)
+    }
+
+    /// Returns the first bytes of a range of a chunk's content, up to the end of their frame.
+    async fn read_frame(
+        &mut self,
+        chunk: &ChunkRef,
+        wanted: Range<u32>,
+    ) -> Result<Bytes, ReadError> {
+        let number = wanted.start / FRAME_BYTES;
+        let start = number * FRAME_BYTES;
+        let whole = start..chunk.content_len().min(start + FRAME_BYTES);
+        let content = match self.frame.take() {
+            Some((last, content)) if last == number => content,
+            _ => self.fetch_frame(chunk, &whole).await?,
+        };
+        let part = (wanted.start - start) as usize..(wanted.end.min(whole.end) - start) as usize;
+        self.frame = Some((number, content.clone()));
+        Ok(content.slice(part))
+    }
+
+    async fn fetch_frame(
+        &mut self,
+        chunk: &ChunkRef,
+        content: &Range<u32>,
+    ) -> Result<Bytes, ReadError> {
+        let frame = chunk.frames_of(content);
+        let from = self.body.offset_of(self.index) + u64::from(frame.start);
+        let (mut download, left) = match self.download.take() {
+            Some((download, left)) if left.start == from && !left.is_empty() => (download, left),
+            _ => {
+                let wanted = from..self.end_in_segment()?;
+                let download = self.body.get(self.index / SEGMENT_CHUNKS, wanted.clone());
+                (download.await?, wanted)
             }
         };
         let sealed = download.take(frame.len()).await?;
-        let plain =
-            open_chunk(&self.key, &chunk, &range, sealed).map_err(|_| download.damaged())?;
-        self.offset += plain.len() as u64;
-        self.remaining -= plain.len() as u64;
-        self.download = Some(download);
-        Ok(Some((plain, self)))
+        let opened =
+            open_chunk(&self.key, chunk, content, sealed).map_err(|_| download.damaged())?;
+        self.download = Some((download, from + frame.len() as u64..left.end));
+        Ok(opened)
     }
 
     /// Moves on to the chunk that holds the next byte, and returns it with that byte's offset.
@@ -311,6 +374,7 @@ impl FrameReader {
             }
             self.offset -= len;
             self.index += 1;
+            (self.table, self.frame) = (None, None);
             if self.index.is_multiple_of(SEGMENT_CHUNKS) {
                 self.download = None;
             }
@@ -318,19 +382,28 @@ impl FrameReader {
         Err(ReadError::Corrupt("a range is beyond its body".to_owned()))
     }
 
-    /// Returns the offset at which the download of the current segment can stop. A segment is one object in the remote store.
+    /// Returns the offset at which a download from the current segment can stop. A segment is one object in the remote store.
     ///
-    /// Data is decrypted in whole frames, so the offset is rounded up to the end of a frame.
-    fn end_in_segment(&self) -> u64 {
+    /// Data is decrypted in whole frames, so the offset is rounded up to the end of a frame. If the range begins or ends within a
+    /// compressed chunk, the download stops after that chunk's table, which says where the next one must begin and end.
+    fn end_in_segment(&self) -> Result<u64, ReadError> {
         let last = self.body.segment(self.index / SEGMENT_CHUNKS).end;
         let mut end = self.body.offset_of(self.index);
         let mut wanted = self.offset + self.remaining;
+        let (mut skipped, mut table) = (self.offset, self.table.as_ref());
         for chunk in &self.body.list.chunks[self.index..last] {
             let len = clamped(wanted).min(plain_len(chunk));
-            end += u64::from(chunk.frames_of(&(0..len)).end);
+            let content_end = match table.take() {
+                Some(table) => table.locate(&(0..len))?.end,
+                None if len == 0 || !chunk.is_compressed() => len,
+                None if skipped == 0 && len == plain_len(chunk) => chunk.content_len(),
+                None => return Ok(end + u64::from(chunk.frames_of(&(0..TABLE_BYTES_MAX)).end)),
+            };
+            end += u64::from(chunk.frames_of(&(0..content_end)).end);
             wanted -= u64::from(len);
+            skipped = 0;
         }
-        end
+        Ok(end)
     }
 }
 

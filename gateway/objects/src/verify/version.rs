@@ -2,15 +2,19 @@
 //! concurrent deletion also removes its chunks.
 
 use crate::tier_store::TierStores;
+use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use futures_util::future::try_join_all;
 use ringfort_coordinator::{BucketRef, Coordinator, ReadError};
 use ringfort_kms::{EnvelopeVerifier, KmsError};
 use ringfort_ring::piece::chunk_of;
 use ringfort_ring::register::versions::Version;
+use ringfort_types::data_key::{DataKey, StoredKey};
 use ringfort_types::id::{ChunkId, ObjectKey, RowKey};
 use ringfort_types::manifest::{BodyPlace, ChunkRef, KeyState};
 use ringfort_types::tier::TieredBody;
+use ringfort_wire::compression::unpack;
+use ringfort_wire::seal::open_chunk;
 use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -307,7 +311,7 @@ impl VersionChecker<'_> {
     }
 
     /// Checks one chunk, and returns how many of the body's bytes were read. An encrypted chunk is checked by its MAC, which
-    /// needs no key.
+    /// needs no key. A compressed one is also decoded, unless that would take a key from the KMS.
     async fn read_chunk(&self, body: &BodyPlace, chunk: ChunkRef) -> Result<u64, CheckError> {
         let failed = |error| CheckError {
             error,
@@ -319,9 +323,25 @@ impl VersionChecker<'_> {
         }
         let _memory = self.coordinator.reserve_whole(&chunk).await;
         let read = self.coordinator.read_chunk(chunk, 0..chunk.len).await;
-        read.map_err(failed)?;
+        let stored = read.map_err(failed)?;
+        if let Some(StoredKey::Bare(key)) = body.key()
+            && chunk.is_compressed()
+        {
+            check_blocks(key, &chunk, stored).await.map_err(failed)?;
+        }
         Ok(body.plain_len(&chunk).unwrap_or(chunk.len).into())
     }
+}
+
+async fn check_blocks(key: &DataKey, chunk: &ChunkRef, stored: Bytes) -> Result<(), ReadError> {
+    let packed = open_chunk(key, chunk, &(0..chunk.content_len()), stored);
+    let packed = packed.map_err(|error| ReadError::Corrupt(error.to_string()))?;
+    let plain_len = chunk.plain_len().into();
+    for block in unpack(packed, plain_len, 0..plain_len)? {
+        drop(block?);
+        tokio::task::yield_now().await;
+    }
+    Ok(())
 }
 
 fn holds(state: &KeyState, to_check: &VersionToCheck) -> bool {

@@ -3,7 +3,7 @@
 //! An outage or a busy key pauses a rewrite at its cursor. A version that cannot be rewritten is counted and skipped.
 
 use super::rewrite_version;
-use crate::record::{RewriteAction, RewriteJob, RewriteProgress, Rewrites};
+use crate::record::{RewriteJob, RewriteProgress, Rewrites};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use ringfort_catalog::failure::{OperationError, RetryScope};
 use ringfort_catalog::{Bucket, CachedPoll};
@@ -144,7 +144,7 @@ impl BucketRewrite<'_> {
             progress.total = usage.map(|it| it.objects);
         }
         let is_first_step = progress.after == self.job.progress.after;
-        if is_first_step && self.job.action == RewriteAction::Relocate {
+        if is_first_step && self.job.action.relocates() {
             // By an older layout, versions would seem to be in place already.
             coordinator.refresh_layout().await?;
         }

@@ -4,6 +4,7 @@
 use ringfort_catalog::{Bucket, Catalog, CatalogError, Record, Register, Update};
 use ringfort_jobs::Lease;
 use ringfort_ring::ballot::Ballot;
+use ringfort_ring::level;
 use ringfort_types::id::{BucketId, ObjectKey};
 use ringfort_types::manifest::Extensions;
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,7 @@ use std::collections::BTreeMap;
 const ACTIVE: &str = "rewrite/";
 const FINISHED: &str = "rewritten/";
 
-/// What a rewrite does. Only `Relocate` changes versions with SSE-C. The order of the variants is on disk.
+/// What a rewrite does. Only `Relocate` and `Recompress` move versions with SSE-C. The order of the variants is on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RewriteAction {
     /// Wraps each data key under the current generation of its key. No chunk moves.
@@ -23,6 +24,8 @@ pub enum RewriteAction {
     Reencrypt,
     /// Moves bodies to where their storage class keeps new ones. It needs no key.
     Relocate,
+    /// Also compresses or decompresses bodies, as the bucket's setting says. It needs feature level 7.
+    Recompress,
 }
 
 impl RewriteAction {
@@ -30,6 +33,12 @@ impl RewriteAction {
     #[must_use]
     pub const fn encrypts(self) -> bool {
         matches!(self, Self::Encrypt | Self::Reencrypt)
+    }
+
+    /// Whether it moves bodies to where their storage class keeps new ones.
+    #[must_use]
+    pub const fn relocates(self) -> bool {
+        matches!(self, Self::Relocate | Self::Recompress)
     }
 }
 
@@ -92,12 +101,16 @@ impl Rewrites<'_> {
     /// busy with another action.
     ///
     /// # Errors
-    /// If the register could not be read or changed.
+    /// If the action needs a higher feature level, or the register could not be read or changed.
     pub async fn start(
         self,
         bucket: &Bucket,
         action: RewriteAction,
     ) -> Result<Option<RewriteJob>, CatalogError> {
+        if action == RewriteAction::Recompress {
+            let current = self.0.coordinator().layout().map(|it| it.level);
+            level::require("compression", level::COMPRESSION, current)?;
+        }
         let job = RewriteJob {
             lease: Lease::default(),
             bucket: bucket.name.as_str().to_owned(),

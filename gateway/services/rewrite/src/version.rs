@@ -55,7 +55,13 @@ async fn try_rewrite(
 ) -> Result<RewriteOutcome, OperationError> {
     let own = match (action, version.head.body.envelope().is_some()) {
         (RewriteAction::Rewrap, _) => return object.rewrap(&version.head).await,
-        (RewriteAction::Relocate, _) => return relocate(object, version, None).await,
+        (RewriteAction::Recompress, _) if object.needs_recompression(&version).await? => {
+            let staged = object.stage_recompression(version).await?;
+            return object.swap_in(staged).await;
+        }
+        (RewriteAction::Relocate | RewriteAction::Recompress, _) => {
+            return relocate(object, version, None).await;
+        }
         (RewriteAction::Encrypt | RewriteAction::Reencrypt, false) => {
             Some(ManagedEncryption::default())
         }

@@ -218,7 +218,7 @@ impl Ciphertext {
             Some(key) => (key.clone(), inline.clone()),
             None => {
                 let key = coordinator.new_data_key();
-                let sealed = seal_inline(&key, coordinator.environment().random_id(), inline);
+                let sealed = coordinator.seal_inline(&key, inline, head.packed_size().is_some());
                 (StoredKey::Bare(key), sealed)
             }
         };

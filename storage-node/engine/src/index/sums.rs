@@ -66,7 +66,11 @@ pub(super) fn decode(key: &[u8], stored: &[u8]) -> Result<(SumKey, UsageDelta), 
     let mut read = || {
         let partition = PartitionId(key.u32()?);
         let [objects, bytes] = [value.array()?, value.array()?].map(i64::from_le_bytes);
-        let sum = UsageDelta { objects, bytes };
+        let sum = UsageDelta {
+            objects,
+            bytes,
+            saved_bytes: 0,
+        };
         Some(((key.array().map(BucketId), partition), sum))
     };
     read().ok_or_else(|| doubt("a sum is too short"))

@@ -21,13 +21,15 @@ use std::collections::BTreeMap;
 use std::collections::HashMap;
 
 const PARTITION: PartitionId = PartitionId(3);
+/// What compression saves in each version.
+const SAVED_BYTES: u64 = 1;
 
 fn at(time: u64) -> Ballot {
     Ballot::last_at(Timestamp(time))
 }
 
 fn head(version: u64, size: u64) -> Option<Box<ObjectHead>> {
-    Some(Box::new(ObjectHead {
+    let mut head = Box::new(ObjectHead {
         version: at(version),
         owner: BodyOwner::Operation(OperationId {
             id: [1; 16],
@@ -42,7 +44,9 @@ fn head(version: u64, size: u64) -> Option<Box<ObjectHead>> {
         part_count: 0,
         body: BodyPlace::INLINE,
         extensions: Default::default(),
-    }))
+    });
+    head.set_packed_size(Some(size - SAVED_BYTES));
+    Some(head)
 }
 
 fn upload(number: u64) -> UploadId {
@@ -193,7 +197,13 @@ fn counted(engine: &Engine) -> Option<Usage> {
             .iter()
             .all(|(partition, _)| *partition == PARTITION)
     );
-    Some(by_partition.first().map_or_else(Usage::default, |it| it.1))
+    let usage = by_partition.first().map_or_else(Usage::default, |it| it.1);
+    let saved = engine
+        .usage(BUCKET.savings())?
+        .first()
+        .map_or(0, |it| it.1.bytes);
+    assert_eq!(saved, usage.objects * SAVED_BYTES);
+    Some(usage)
 }
 
 #[test]

@@ -161,6 +161,7 @@ mod tests {
             mac: [2; 12],
             plain_len: 1_008,
             mac_fragments: 2,
+            is_compressed: false,
         };
         let chunk = ChunkRef {
             id: id(1, Piece::Whole),

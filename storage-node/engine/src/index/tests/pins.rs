@@ -61,6 +61,7 @@ fn the_bytes_are_pinned() {
         let (key, value) = sums::encode(
             (bucket, PartitionId(1)),
             UsageDelta {
+                saved_bytes: 0,
                 objects: 2,
                 bytes: 3,
             },
