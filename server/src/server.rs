@@ -4,6 +4,7 @@
 //! lists; with several nodes, a folder for each. The gateway reaches the nodes by function calls.
 
 mod bucket_folders;
+mod compression;
 mod expected;
 mod first_bucket;
 mod folders;
@@ -55,6 +56,7 @@ use first_bucket::FirstBucket;
 use home::ServerHome;
 use inheritance::Inheritance;
 use manifest::ServerManifest;
+use ringfort_catalog::Compression;
 use ringfort_control::file::FolderLock;
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_gateway::Gateway;
@@ -107,6 +109,8 @@ struct ServerProcess {
     given: Option<GivenKeys>,
     /// Whether the catalog has yet to learn that the store drops leading slashes.
     owes_slash_rule: bool,
+    /// Whether MinIO's settings have stated the default compression, which is then meant for existing buckets too.
+    has_minio_compression: bool,
     /// `None` with several nodes.
     store: Option<Store>,
     /// Turns true when the catalog has the first key, so that further disks copy the file that says so.
@@ -172,7 +176,7 @@ impl ProcessKind for ServerProcess {
         let is_new = takeover.is_incomplete() || home.is_unused() && scratch.is_none();
         let inherited = match is_new {
             _ if !is_minio => None,
-            true => Some(for_new_store),
+            true => Some(for_new_store.clone()),
             false => made.as_ref().and_then(|it| it.inheritance.clone()),
         };
         let stored = inherited
@@ -193,6 +197,15 @@ impl ProcessKind for ServerProcess {
         if is_minio {
             plan.add_webhooks(&mut variables);
         }
+        let mut has_minio_compression = false;
+        if given.default_compression.is_none() && (is_minio || takeover.is_incomplete()) {
+            let stored = inherited.as_ref().unwrap_or(&for_new_store).stored();
+            if let Some(setting) = compression::take_default(&mut variables, stored, is_new) {
+                plan.gateway.protections.set_default_compression(setting);
+                has_minio_compression = setting != Compression::Off;
+            }
+        }
+        takeover.compression = plan.gateway.protections.default_compression();
         plan.has_takeover = takeover.is_active();
         plan.gateway.ignore_disabled_acls = is_minio;
         plan.gateway.translates_bucket_policies = is_minio;
@@ -258,6 +271,7 @@ impl ProcessKind for ServerProcess {
             key: None,
             given: None,
             owes_slash_rule: false,
+            has_minio_compression,
             store: None,
             is_prepared: watch::Sender::new(false),
             is_serving: Arc::default(),
@@ -429,6 +443,15 @@ impl ProcessKind for ServerProcess {
         Box::pin(self.takeover.run(process, gateway)).await?;
         if self.args.task != Task::Serve {
             return Ok(());
+        }
+        if self.has_minio_compression {
+            let (catalog, mut stops) = (gateway.catalog().clone(), process.stops.clone());
+            spawn_boxed(async move {
+                tokio::select! {
+                    () = compression::spread(&catalog) => {}
+                    _ = stops.wait_for(|ends| *ends) => {}
+                }
+            });
         }
         first_bucket::create(gateway, std::mem::take(&mut self.buckets), &process.stops).await;
         if self.args.has_minio_defaults || self.is_minio && run_as::is_set() {

@@ -132,6 +132,30 @@ test("a bucket gets versions, a lock and a quota, and is emptied and deleted", a
   expect(await api("GET", "s3")).not.toContain("doomed");
 });
 
+test("a new bucket gets the default compression, shows what it saves, and can turn it off", async () => {
+  async function setDefault(setting: string) {
+    await visit(["overview"]);
+    await press("Default compression");
+    await field("Setting").selectOption(setting);
+    await submit("Save");
+  }
+  await signIn();
+  await setDefault("on");
+  await see("--default-compression", region("Recorded settings"));
+  await api("PUT", "s3/packed");
+  await setDefault("off");
+
+  await put("packed", "log", "the same line again\n".repeat(10_000));
+  await visit(["buckets", "packed", "settings"]);
+  await see("On, except for encrypted objects", region("Compression"));
+  await see(/Saves 19\d.* KiB of 195/, region("Compression"));
+  await press("Edit", region("Compression"));
+  await field("Setting").selectOption("off");
+  await see("ringfort bucket compression packed off", dialog());
+  await submit("Save");
+  await see(/^Off$/, region("Compression"));
+});
+
 test("default encryption applies to uploads, and a rewrite shows its progress", async () => {
   await openTab("sealed", "settings");
   await press("Edit", region("Encryption"));

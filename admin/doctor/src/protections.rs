@@ -1,13 +1,24 @@
 //! Findings about processes whose settings or secrets differ from the store's. Each process words them itself, as a job's error.
 
-use super::problem;
+use super::advice::run;
+use super::{note, problem};
 use ringfort_admin_api::finding::FindingCode;
 use ringfort_admin_api::health::Finding;
 use ringfort_admin_api::jobs::JobInfo;
 use ringfort_admin_api::message::ClusterStatus;
 use ringfort_jobs::report::{PROTECTIONS_JOB, STALE_SECRET_JOB};
+use ringfort_ring::level;
 
 pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    if status.features.level < level::COMPRESSION.0
+        && let Some(setting) = status.protections.get("default-compression")
+    {
+        let (code, needed) = (FindingCode::CompressionWaits, level::COMPRESSION);
+        let what = format!(
+            "Compression waits for feature level {needed}: the store's default, {setting}, has no effect yet."
+        );
+        findings.push(note(code, "", what, run(code.definition().remedy)));
+    }
     for process in status.jobs.iter().flat_map(|list| &list.processes) {
         findings.extend(
             process

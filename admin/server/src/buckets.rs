@@ -4,7 +4,7 @@ use crate::caller::{Caller, DEFAULT_ACCOUNT};
 use crate::error::ApiError;
 use crate::quotas::{self, usage_of};
 use crate::rate_limits;
-use crate::{AdminState, bucket_traits};
+use crate::{AdminState, bucket_traits, compression};
 use ringfort_admin_api::message::{
     BucketInfo, BucketList, DeleteBucket, Deleted, GetBucket, GetBuckets, PostBucket,
 };
@@ -22,7 +22,8 @@ pub(crate) async fn list(
     buckets.retain(|bucket| caller.may_read(&bucket.owner));
     let references: Vec<_> = buckets.iter().map(|bucket| bucket.reference).collect();
     let usage = usage_of(&state.coordinator, &references).await;
-    let buckets = buckets.iter().zip(usage);
+    let saved = state.coordinator.saved_bytes(&references).await;
+    let buckets = buckets.iter().zip(usage.into_iter().zip(saved));
     Ok(BucketList {
         buckets: buckets
             .map(|(it, usage)| to_info(&state, &caller, it, usage))
@@ -43,12 +44,22 @@ pub(crate) async fn create(
             "there is no such account: check its name, or create it with `ringfort account create`",
         ));
     }
+    let wanted = request.compression.as_deref();
+    let wanted = wanted
+        .map(|it| compression::admit(&state, it))
+        .transpose()?;
     let sharing = Sharing::new(state.default_object_ownership, owner);
     let created = state
         .catalog
         .create_sharded_bucket(&name, owner, request.shards, &sharing);
     match created.await? {
-        CreateOutcome::New(bucket) => Ok(to_info(&state, &caller, &bucket, None)),
+        CreateOutcome::New(mut bucket) => {
+            if wanted.is_some() {
+                state.catalog.set_compression(&bucket, wanted).await?;
+                bucket = state.catalog.require_bucket(name.as_str()).await?;
+            }
+            Ok(to_info(&state, &caller, &bucket, (None, None)))
+        }
         CreateOutcome::AlreadyYours(_) | CreateOutcome::Exists => Err(ApiError::conflict(
             "BucketAlreadyExists",
             "the bucket exists, and its shards cannot change: choose another name",
@@ -63,12 +74,9 @@ pub(crate) async fn info(
 ) -> Result<BucketInfo, ApiError> {
     let bucket = state.catalog.require_bucket(&name).await?;
     let usage = usage_of(&state.coordinator, &[bucket.reference]).await;
-    Ok(to_info(
-        &state,
-        &caller,
-        &bucket,
-        usage.into_iter().next().flatten(),
-    ))
+    let saved = state.coordinator.saved_bytes(&[bucket.reference]).await;
+    let usage = usage.into_iter().zip(saved).next().unwrap_or_default();
+    Ok(to_info(&state, &caller, &bucket, usage))
 }
 
 pub(crate) async fn delete(
@@ -87,7 +95,7 @@ fn to_info(
     state: &AdminState,
     caller: &Caller,
     bucket: &Bucket,
-    usage: Option<UsageInfo>,
+    (usage, saved_bytes): (Option<UsageInfo>, Option<u64>),
 ) -> BucketInfo {
     BucketInfo {
         name: bucket.name.as_str().to_owned(),
@@ -99,6 +107,8 @@ fn to_info(
         usage,
         quota: quotas::to_info(bucket.quota),
         rate_limit: rate_limits::to_info(bucket.rate_limit),
+        compression: Some(bucket.compression.unwrap_or_default().to_string()),
+        saved_bytes,
         traits: bucket_traits::visible(state, caller, bucket),
     }
 }

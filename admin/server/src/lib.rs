@@ -16,6 +16,7 @@ mod bucket_traits;
 mod buckets;
 mod caller;
 mod clones;
+mod compression;
 mod console;
 mod damage;
 mod error;

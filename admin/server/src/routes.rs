@@ -75,6 +75,8 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::ReadAccounts), sign_in_test::run)
         .add(Operator(Right::ManageAccounts), buckets::create).followed()
         .add(Operator(Right::ManageAccounts), buckets::delete).followed()
+        .add(BucketAdmin(Right::ManageAccounts), compression::set_of_bucket).followed()
+        .add(Operator(Right::ManageAccounts), compression::set_default).followed()
         .add(Operator(Right::ReadCluster), health::status)
         .add(Operator(Right::ReadCluster), health::doctor)
         .add(Operator(Right::ReadCluster), health::overview)

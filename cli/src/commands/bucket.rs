@@ -5,15 +5,17 @@ use crate::commands::bucket_clone::{self, CloneArgs, ClonesCommand};
 use crate::commands::bucket_restore::{self, BucketRestoreArgs};
 use crate::commands::feed::{self, FeedCommand, WatchArgs};
 use crate::commands::lifecycle::{self, LifecycleArgs};
-use crate::commands::output::{Column, moment, print_columns, printable};
+use crate::commands::output::{Column, bytes, moment, print_columns, printable};
 use crate::commands::quota::{self, QuotaArgs, usage_in_words};
 use crate::commands::rate_limit::{self, RateLimitArgs};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
 use ringfort_admin_api::client::AdminError;
+use ringfort_admin_api::compression::{CompressionSetting, PutBucketCompression};
 use ringfort_admin_api::message::{
     BucketInfo, CreateBucket, DeleteBucket, GetBucket, GetBuckets, PostBucket,
 };
+use ringfort_catalog::Compression;
 
 /// What to do with buckets.
 #[derive(Subcommand)]
@@ -32,6 +34,8 @@ pub(crate) enum BucketCommand {
     Quota(QuotaArgs),
     /// Show or set a bucket's rate limit: requests and bytes per second
     Limit(RateLimitArgs),
+    /// Turn compression on or off for a bucket's new objects
+    Compression(CompressionArgs),
     /// Put a versioned bucket back to a point in time or a snapshot, by adding versions
     Restore(BucketRestoreArgs),
     /// Make a new, writable bucket from a snapshot, or resume an incomplete clone
@@ -57,6 +61,9 @@ pub(crate) struct CreateArgs {
     /// The account that owns it [default: root]
     #[arg(long, visible_alias = "account")]
     owner: Option<String>,
+    /// Compress its objects: off, on, or encrypted-too to include SSE-S3 and SSE-KMS [default: the store's --default-compression]
+    #[arg(long, value_name = "SETTING")]
+    compression: Option<Compression>,
     #[command(flatten)]
     admin: AdminArgs,
 }
@@ -68,6 +75,15 @@ pub(crate) struct InfoArgs {
     name: String,
     #[command(flatten)]
     admin: AdminArgs,
+}
+
+/// Which bucket, and its new setting.
+#[derive(Args)]
+pub(crate) struct CompressionArgs {
+    #[command(flatten)]
+    bucket: InfoArgs,
+    /// off, on, or encrypted-too to include objects with SSE-S3 and SSE-KMS
+    setting: Compression,
 }
 
 /// Runs the command.
@@ -85,6 +101,7 @@ pub(crate) async fn run(command: BucketCommand) -> Result<(), Failure> {
         BucketCommand::Feed(command) => feed::run(command).await,
         BucketCommand::Watch(args) => feed::watch(&args).await,
         BucketCommand::Limit(args) => rate_limit::run_of_bucket(&args).await,
+        BucketCommand::Compression(args) => set_compression(args).await,
     }
 }
 
@@ -93,6 +110,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
         name: args.name,
         owner: args.owner,
         shards: args.shards,
+        compression: args.compression.map(|it| it.to_string()),
     };
     let bucket = args.admin.call(PostBucket { body: request }).await?;
     args.admin.print(&bucket, |bucket| {
@@ -100,6 +118,21 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
             "Created the bucket {}. Shards: {}.",
             bucket.name,
             bucket.shards
+        );
+    })
+}
+
+async fn set_compression(args: CompressionArgs) -> Result<(), Failure> {
+    let (InfoArgs { name, admin }, compression) = (args.bucket, args.setting.to_string());
+    let (shown, body) = (
+        printable(&name).into_owned(),
+        CompressionSetting { compression },
+    );
+    let set = admin.call(PutBucketCompression { name, body }).await?;
+    admin.print(&set, |_| {
+        outln!("The compression of {shown} is now {}.", args.setting);
+        outln!(
+            "To convert its existing objects, run `ringfort rewrite relocate {shown} --recompress`."
         );
     })
 }
@@ -147,6 +180,12 @@ async fn info(args: &InfoArgs) -> Result<(), Failure> {
         let [objects, size] = usage_in_words(bucket.usage);
         outln!("objects     {objects}");
         outln!("size        {size}, counting older versions and the parts of unfinished uploads");
+        let compression = printable(bucket.compression.as_deref().unwrap_or("off"));
+        outln!("compression {compression}");
+        if let Some((saved, usage)) = bucket.saved_bytes.filter(|it| *it > 0).zip(bucket.usage) {
+            let (saved, stored) = (bytes(saved), bytes(usage.bytes.saturating_sub(saved)));
+            outln!("saved       {saved}, which leaves {stored} before redundancy");
+        }
         outln!("quota       {}", quota::in_words(&bucket.quota));
         let limit = rate_limit::in_words(&bucket.rate_limit);
         outln!("limit       {limit}");

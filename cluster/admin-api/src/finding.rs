@@ -391,6 +391,8 @@ findings! {
     AuditTargetFailing = "audit-target-failing", Cluster, [], "Repair the target. Look for lost records in the process's own log.";
     /// A process lacks a setting that the store has recorded, or runs with another value.
     SettingsConflict = "settings-conflict", Cluster, [], "Restart it with the settings that `ringfort status` shows, or state the new ones on every process.";
+    /// The store's default compression has no effect, because the feature level is too low.
+    CompressionWaits = "compression-waits", Cluster, [], "Once you no longer need to go back to the previous release, run `ringfort layout apply --level 7`.";
     /// A start has not applied a secret from a variable or a set-up file, because it may be one that was revoked.
     StaleSecret = "stale-secret", Cluster, [], "Correct the variable or the file, and restart. Or set its secret with the command that the finding names.";
     /// A disk takes five times as long as the others to answer.

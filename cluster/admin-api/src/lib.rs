@@ -13,6 +13,7 @@ pub mod change;
 pub mod claim;
 pub mod client;
 pub mod clone;
+pub mod compression;
 pub mod control_set;
 pub mod damage;
 pub mod effect;

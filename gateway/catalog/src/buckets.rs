@@ -2,6 +2,7 @@
 
 use super::Catalog;
 use super::bucket_register::{self, StepOutcome};
+use super::compression::COMPRESSION;
 use super::error::CatalogError;
 use super::model::bucket::{Bucket, Sharing};
 use super::record::{BucketPhase, BucketRecord, RecordError};
@@ -106,7 +107,10 @@ impl Catalog {
                     false => CreateOutcome::Exists,
                 });
             }
-            let mut record = configure(self.new_bucket(name, owner));
+            let mut record = self.new_bucket(name, owner);
+            let default = self.default_compression().await?;
+            record.extensions.set(COMPRESSION, default.as_ref());
+            let mut record = configure(record);
             if !(1..=SHARDS_MAX).contains(&record.shard_count) {
                 return Err(CatalogError::Invalid(format!(
                     "a bucket must have 1 to {SHARDS_MAX} shards"
@@ -355,6 +359,7 @@ pub(super) fn to_bucket(name: &BucketName, record: &BucketRecord) -> Result<Buck
         lock: record.lock().map_err(corrupt)?,
         quota: record.quota().map_err(corrupt)?,
         rate_limit: record.rate_limit().map_err(corrupt)?,
+        compression: record.compression().map_err(corrupt)?,
         policy: record.policy().map_err(corrupt)?.map(Arc::new),
         policy_source: record.policy_source().map_err(corrupt)?.map(Arc::new),
         has_unasked_versions: record.has_unasked_versions(),

@@ -22,7 +22,8 @@ pub(crate) const PREFIX: &str = "clone/";
 /// Stands in for the name of an import. No import's name has a slash.
 const CLOSED_BY: &str = "/clone";
 /// The settings that a clone inherits. Each protects objects, and none admits anybody or sends anything.
-const INHERITED: [ExtensionTag; 2] = [
+const INHERITED: [ExtensionTag; 3] = [
+    ExtensionTag::BUCKET_COMPRESSION,
     ExtensionTag::BUCKET_ENCRYPTION,
     ExtensionTag::PUBLIC_ACCESS_BLOCK,
 ];

@@ -17,6 +17,7 @@ mod bucket_tags;
 mod buckets;
 mod clones;
 mod closed_buckets;
+mod compression;
 mod credentials;
 mod declared;
 mod definitions;
@@ -100,6 +101,7 @@ pub use model::bucket::{
     Bucket, BucketImport, BucketPairing, BucketPolicy, BucketRole, KeptCopy, PolicySource,
     RoleState, Sharing, Term,
 };
+pub use model::compression::Compression;
 pub use model::dn::{dn_key, dn_name};
 pub use model::feed::{FeedState, LogPosition, Subscription};
 pub use model::key::{

@@ -1,6 +1,7 @@
 //! Buckets and access keys as plain values. Nothing here reads or writes a register.
 
 pub(crate) mod bucket;
+pub(crate) mod compression;
 pub(crate) mod dn;
 pub(crate) mod feed;
 pub(crate) mod key;

@@ -179,7 +179,7 @@ impl Catalog {
 
     /// Stores and audits the changes that `decide` finds between the stored settings and `given`.
     #[boxed]
-    async fn change_protections(
+    pub(super) async fn change_protections(
         &self,
         by: &str,
         given: &Protections,

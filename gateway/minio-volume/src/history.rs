@@ -56,6 +56,14 @@ pub struct Part {
     pub(crate) stored_size: u64,
 }
 
+impl Version {
+    /// The length of its body after MinIO's compression and encryption, and before the erasure code.
+    #[must_use]
+    pub fn stored_size(&self) -> u64 {
+        (self.parts.iter()).fold(0, |sum, it| sum.saturating_add(it.stored_size))
+    }
+}
+
 struct Vote<'a> {
     drive: &'a Arc<dyn Drive>,
     /// The drive's position in the set.

@@ -53,6 +53,8 @@ const TABLE: &[(&str, Class, &str)] = &[
     ("STORAGE_CLASS_STANDARD", Inherited(""), "see `ringfort layout`"),
     ("API_STALE_UPLOADS_EXPIRY", Inherited("24h"), "give the buckets a lifecycle rule that aborts uploads"),
     ("API_STALE_UPLOADS_CLEANUP_INTERVAL", Inherited("6h"), ""),
+    ("COMPRESSION_ENABLE COMPRESSION_ALLOW_ENCRYPTION COMPRESS COMPRESS_ENABLE COMPRESS_ALLOW_ENCRYPTION", Inherited("off"),
+        "see --default-compression"),
     ("IDENTITY_LDAP_SERVER_ADDR IDENTITY_OPENID_CONFIG_URL*", Variable, PROVIDER),
     ("AUDIT_WEBHOOK_ENDPOINT*", Variable, AUDIT),
     ("IDENTITY_LDAP_*", Honoured, "see --ldap-url"),
@@ -68,11 +70,12 @@ const TABLE: &[(&str, Class, &str)] = &[
     ("POLICY_PLUGIN_* POLICY_OPA_* IDENTITY_PLUGIN_* IDENTITY_TLS_* KMS_KES_* KMS_VAULT_* KMS_ENCLAVE KMS_API_KEY KMS_SSE_KEY \
       AUDIT_KAFKA_* ETCD_* LAMBDA_WEBHOOK_* DISTRIBUTED_NODES", Harmless, ""),
     ("PROMETHEUS_*", Harmless, "metrics are at /metrics on the admin port"),
+    ("COMPRESS*", Harmless, "Ringfort decides by an object's bytes, not by its name or type"),
     ("NOTIFY_*", Harmless, "see `ringfort target`"),
     // These tune MinIO, its console or its image.
     ("API_REQUESTS_* API_CLUSTER_* API_READY_* API_REMOTE_* API_LIST_* API_EXTEND_* API_REPLICATION_* API_TRANSITION_* API_DELETE_* \
       API_ODIRECT API_DISABLE_ODIRECT API_GZIP_OBJECTS API_SYNC_EVENTS API_SELECT_* API_SECURE_CIPHERS API_CORS_* BATCH_* BROWSER_* \
-      CACHE* CALLHOME_* CERT_PASSWD CI_CD COMPRESS* CONSOLE_* CRAWLER_* CREDENTIALS_* DRIVE_* ERASURE_SET_DRIVE_COUNT HEAL_* \
+      CACHE* CALLHOME_* CERT_PASSWD CI_CD CONSOLE_* CRAWLER_* CREDENTIALS_* DRIVE_* ERASURE_SET_DRIVE_COUNT HEAL_* \
       HTTP_TRACE ILM_* LICENSE LOG* MEMLIMIT OPTS PUBLIC_IPS REGION_COMMENT ROOTDISK_* ROOTDRIVE_* SCANNER_* SITE_NAME STORAGE_CLASS_* \
       SUBNET_* UPDATE* *_COMMENT UID GID USERNAME GROUPNAME SKIP_CLIENT FORCE_NEW_KEYS STARTUP_TIMEOUT APACHE_*", Harmless, ""),
     // MinIO reads none of these. Applications that share its environment do, or Kubernetes sets them for each service.

@@ -27,6 +27,7 @@ use crate::startup::Process;
 use checkpoint::Checkpoint;
 use decision::{Action, Facts, Found, decide};
 use record::{Stage, TakeoverRecord};
+use ringfort_catalog::Compression;
 use ringfort_control::file::FolderLock;
 use ringfort_gateway::Gateway;
 use ringfort_minio::stored::inherited_settings;
@@ -57,6 +58,8 @@ pub(super) struct Takeover {
     pub(super) folders: Vec<PathBuf>,
     /// MinIO's drives, as far as they are present.
     pub(super) drives: Vec<PathBuf>,
+    /// The compression that this start gives to new buckets.
+    pub(super) compression: Option<Compression>,
     record: TakeoverRecord,
     /// The value of `MINIO_KMS_SECRET_KEY`.
     kms_key: Option<String>,
@@ -120,6 +123,7 @@ impl Takeover {
             }),
             drives: drives.collect(),
             record,
+            compression: None,
             kms_key: None,
             root_user: String::new(),
             started_ms: Environment::os().now_ms(),
@@ -339,6 +343,7 @@ impl Takeover {
                 drives,
                 &self.kms_key,
                 &self.root_user,
+                self.compression,
                 attempt_ms,
             );
             (
@@ -349,6 +354,7 @@ impl Takeover {
         let loaded = saved_as.as_ref().and_then(|it| it.0.load());
         let mut survey = loaded.unwrap_or_else(|| Survey {
             started_ms: Environment::os().now_ms(),
+            compression: self.compression.unwrap_or_default(),
             ..Survey::default()
         });
         let walk = move || {

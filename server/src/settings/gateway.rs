@@ -11,6 +11,7 @@ const ADMIN_PORT_SETTINGS: &[&str] = &[
     "kms-",
     "vault-",
     "default-encryption",
+    "default-compression",
     "allow-sse-c-over-http",
     "lifecycle-day",
     "background-floor-",
@@ -85,6 +86,10 @@ macro_rules! with_gateway_settings {
             /// it for all gateways [default: as recorded]
             #[arg(long, env = "RINGFORT_DEFAULT_ENCRYPTION")]
             default_encryption: Option<String>,
+            /// The compression of new buckets: `off`, `on`, or `encrypted-too` to include SSE-S3 and SSE-KMS. The store records it
+            /// for all gateways [default: as recorded, or else off]
+            #[arg(long, env = "RINGFORT_DEFAULT_COMPRESSION", value_name = "SETTING")]
+            default_compression: Option<String>,
             /// Where static websites are served; the port must differ from the S3 port
             #[arg(long, env = "RINGFORT_WEBSITE_LISTEN", value_parser = $crate::settings::listen_at)]
             #[serde(deserialize_with = "crate::settings::read_listen_at")]

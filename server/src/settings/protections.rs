@@ -18,7 +18,8 @@ use std::path::{Path, PathBuf};
 pub(crate) const FILE: &str = "protections.json";
 
 /// The settings that the catalog records.
-pub(super) const RECORDED: [&str; 15] = [
+pub(super) const RECORDED: [&str; 16] = [
+    Protections::DEFAULT_COMPRESSION,
     Protections::DEFAULT_ENCRYPTION,
     Protections::REGION,
     Protections::PEOPLE_ACCOUNT,
@@ -39,7 +40,9 @@ pub(super) const RECORDED: [&str; 15] = [
 const TURNED_OFF_BY_NONE: [&str; 4] = ["tls-cert", "base-domain", "public-url", "audit-target"];
 
 /// Parts of the names of the settings that each site of a pair chooses for itself. A switch compares all others.
-const OF_ONE_SITE: [&str; 14] = [
+const OF_ONE_SITE: [&str; 15] = [
+    // A switch compares the store's record, which operators can change while this process runs.
+    Protections::DEFAULT_COMPRESSION,
     "-file",
     "-folder",
     "tls",
@@ -153,7 +156,10 @@ pub(crate) fn add_stated(
     protections: &mut Protections,
 ) -> Result<(), Failure> {
     for (name, value) in fields(flags)? {
-        if RECORDED.contains(&name.as_str()) {
+        if name == Protections::DEFAULT_COMPRESSION {
+            let refuse = |why| Failure::usage(format!("--{name} {}: {why}", text(&value)));
+            protections.set_default_compression(text(&value).parse().map_err(refuse)?);
+        } else if RECORDED.contains(&name.as_str()) {
             let is_off = value == false;
             protections.set(
                 &name,

@@ -148,7 +148,8 @@ impl Process {
             parts.recovery.clone(),
         );
         let sampler = HealthSampler::new(state.clone(), Arc::clone(&parts.foreign));
-        let metrics = Metrics::new(self.recorder.clone(), parts.nodes.clone(), sampler);
+        let catalog = parts.gateway.catalog().clone();
+        let metrics = Metrics::new(self.recorder.clone(), parts.nodes.clone(), sampler, catalog);
         metrics.start_upkeep(parts.gateway.coordinator().jobs(), &self.stops);
         let api = ringfort_admin_server::router(state).layer(Extension(Arc::clone(&parts.foreign)));
         listen::routes(api, metrics, Arc::clone(&parts.ready))

@@ -1,5 +1,6 @@
 import { bucketTags, useSetting } from "../s3/settings";
 import { TagsCard } from "../ui/TagsCard";
+import { CompressionCard } from "./CompressionCard";
 import { EncryptionCard } from "./EncryptionCard";
 import { LockCard } from "./LockCard";
 import { usePermissions } from "./permissions";
@@ -20,6 +21,7 @@ export function SettingsTab({ bucket }: { bucket: string }) {
         {may("GetBucketWebsite") && <WebsiteCard bucket={bucket} />}
         <QuotaCard bucket={bucket} />
         <RateLimitCard bucket={bucket} />
+        <CompressionCard bucket={bucket} />
         {may("GetBucketTagging") && (
           <TagsCard
             tags={tags}

@@ -1,9 +1,11 @@
 import { ShieldAlert, ShieldCheck, ShieldEllipsis } from "lucide-react";
 import { admin, unwrap } from "../api/admin";
+import { editDefaultCompression } from "../buckets/CompressionCard";
 import { FirstSteps } from "../buckets/FirstSteps";
 import { useBuckets } from "../buckets/queries";
 import { bytes, capitalize, dateTime, number, sum, withLocalTimes } from "../lib/format";
 import { useSession } from "../session/session";
+import { Button } from "../ui/Button";
 import { Card, Facts, Page } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { Notice, Prose } from "../ui/status";
@@ -72,11 +74,18 @@ const Start = () => useBuckets().data?.length === 0 && <FirstSteps />;
 
 function Protections({ status }: { status: Status }) {
   const recorded = Object.entries(status.protections ?? {}).map(([name, value]) => [`--${name}`, value]);
+  const edit = () => editDefaultCompression(status.protections?.["default-compression"]);
   return (
-    <Card title="Recorded settings" summary="A start that leaves one of these out does not weaken the store.">
+    <Card
+      title="Recorded settings"
+      summary="A start that leaves one of these out does not weaken the store."
+      actions={useSession().can("ManageAccounts") && <Button onPress={edit}>Default compression</Button>}
+    >
       {status.protections_error && <p>They could not be read: {status.protections_error}</p>}
       {!status.protections_error && recorded.length === 0 && (
-        <p className="muted">No start has stated a default encryption, a region or a provider of people.</p>
+        <p className="muted">
+          No start has stated a default encryption or compression, a region or a provider of people.
+        </p>
       )}
       {recorded.length > 0 && <Facts facts={Object.fromEntries(recorded)} />}
     </Card>

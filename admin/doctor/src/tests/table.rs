@@ -263,6 +263,11 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
         DiskSlow => disk(it).health.get_or_insert_default().slow_since_ms = Some(1),
         AuditTargetFailing => job(it, AUDIT_JOB, "siem", STALLED_UNIT, error),
         SettingsConflict => job(it, ringfort_jobs::report::PROTECTIONS_JOB, "", "", error),
+        CompressionWaits => {
+            it.features.level = 6;
+            it.protections
+                .insert("default-compression".into(), "on".into());
+        }
         StaleSecret => job(
             it,
             ringfort_jobs::report::STALE_SECRET_JOB,

@@ -17,7 +17,7 @@ const BY_S3_PERMISSION: &str = "GET buckets/mine, GET buckets/mine/lifecycle, PO
 const OWN_ADMINISTRATOR: &str = "GET identities/mine, POST identities/mine, GET roles/mine, POST roles/mine, GET roles/mine/mine, \
     DELETE roles/mine/mine, POST buckets/mine/policy/explain, GET buckets/mine/feed, GET buckets/mine/events, \
     POST buckets/mine/snapshots, DELETE buckets/mine/snapshots/mine, PUT buckets/mine/snapshot-schedule, DELETE buckets/mine/snapshot-schedule, \
-    PUT buckets/mine/snapshot-expiry, DELETE buckets/mine/snapshot-hold";
+    PUT buckets/mine/snapshot-expiry, DELETE buckets/mine/snapshot-hold, PUT buckets/mine/compression";
 const READ_ONLY_OPERATOR: &str = "GET status, GET doctor, GET overview, GET traffic, GET layout, POST layout/plan, GET scrub, GET repair, \
     GET targets, GET tiers, GET tiers/mine, GET remotes, GET replication, GET replication/mine, POST replication/mine/check, \
     GET failover, GET site, GET recovery, GET accounts, GET buckets, GET keys, GET identities/mine, GET roles/mine, GET roles/mine/mine, GET buckets/mine, \

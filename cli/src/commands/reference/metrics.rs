@@ -34,6 +34,7 @@ const SECTIONS: &[(&[&str], &str)] = &[
         &["tier_"],
         "Tiers\n\n`tier` is the storage class. Its counters appear with their first event.",
     ),
+    (&["compression_"], "Compression"),
     (&["kms_"], "Encryption keys"),
     (&["disk_", "scrub_"], "Disks\n\n`disk` is the disk's id."),
     (

@@ -49,6 +49,12 @@ pub struct BucketInfo {
     /// Rate limits.
     #[serde(default)]
     pub rate_limit: RateLimitInfo,
+    /// Which of its new objects are compressed: `off`, `on` or `encrypted-too`; `None`: the release cannot compress.
+    #[serde(default)]
+    pub compression: Option<String>,
+    /// By how much compression has shrunk the bytes of `usage`, before redundancy; `None`: that is not known.
+    #[serde(default)]
+    pub saved_bytes: Option<u64>,
     /// What is special about it, as far as the caller may read its settings: `public`, `website`, `versioned`, `locked`,
     /// `encrypted`, `replicated`, `has-replicas`, `sends-events`, `importing`, `read-only`.
     #[serde(default)]
@@ -74,4 +80,7 @@ pub struct CreateBucket {
     /// How many shards its keys are divided into, from 1 to 256; `None`: 16.
     #[serde(default)]
     pub shards: Option<u16>,
+    /// Which of its objects are compressed: `off`, `on` or `encrypted-too`; `None`: the store's default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compression: Option<String>,
 }

@@ -1,5 +1,6 @@
 //! A bucket, and its smaller settings.
 
+use super::compression::Compression;
 use super::feed::FeedState;
 use super::limits::{Quota, RateLimit};
 use super::snapshots::{SnapshotSchedule, Snapshots};
@@ -47,6 +48,8 @@ pub struct Bucket {
     pub quota: Quota,
     /// Its limits per second.
     pub rate_limit: RateLimit,
+    /// Which of its new objects are compressed; `None`: it was never set, so none are.
+    pub compression: Option<Compression>,
     /// Its policy, if it has one.
     pub policy: Option<Arc<BucketPolicy>>,
     /// What that policy was translated from, if that is known.
@@ -78,6 +81,12 @@ pub struct Bucket {
 }
 
 impl Bucket {
+    /// Whether it asks to compress a new object. The caller must rule out SSE-C, which is never compressed.
+    #[must_use]
+    pub fn compresses(&self, is_encrypted: bool) -> bool {
+        self.compression.is_some_and(|it| it.covers(is_encrypted))
+    }
+
     /// What its public access block forbids: nothing if it has none.
     #[must_use]
     pub fn access_block(&self) -> PublicAccessBlock {

@@ -1,5 +1,6 @@
 //! The settings that protect a whole store, and the rules by which a process's own settings meet the stored ones.
 
+use super::compression::Compression;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -37,6 +38,8 @@ impl Protections {
     pub const OFF: &str = "none";
     /// The encryption of new objects for which neither the request nor the bucket names any.
     pub const DEFAULT_ENCRYPTION: &str = "default-encryption";
+    /// The compression of new buckets. Operators can also change it while the store runs.
+    pub const DEFAULT_COMPRESSION: &str = "default-compression";
     /// The region in signatures.
     pub const REGION: &str = "region";
     /// The account in which people become users.
@@ -54,6 +57,20 @@ impl Protections {
     /// States a setting.
     pub fn set(&mut self, name: &str, value: &str) {
         self.0.insert(name.to_owned(), value.to_owned());
+    }
+
+    /// The compression of new buckets, unless it is off.
+    #[must_use]
+    pub fn default_compression(&self) -> Option<Compression> {
+        self.get(Self::DEFAULT_COMPRESSION)?.parse().ok()
+    }
+
+    /// States the compression of new buckets.
+    pub fn set_default_compression(&mut self, setting: Compression) {
+        match setting {
+            Compression::Off => self.set(Self::DEFAULT_COMPRESSION, Self::OFF),
+            on => self.set(Self::DEFAULT_COMPRESSION, &on.to_string()),
+        }
     }
 
     /// The settings that are on, with their values.

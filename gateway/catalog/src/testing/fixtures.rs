@@ -80,6 +80,7 @@ pub fn bucket(name: &str, owner: &str) -> Bucket {
         snapshots: Default::default(),
         policy_source: None,
         has_unasked_versions: false,
+        compression: None,
         handed_over_ms: None,
         kept: None,
         snapshot_schedule: None,

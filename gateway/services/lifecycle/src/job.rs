@@ -461,6 +461,7 @@ mod tests {
                 feed: Default::default(),
                 policy_source: None,
                 has_unasked_versions: false,
+                compression: None,
                 handed_over_ms: None,
                 kept: None,
                 snapshot_schedule: None,

@@ -8,7 +8,7 @@ mod definitions;
 use crate::Store;
 use crate::bucket::{BucketSetting, BucketSetup, change_bucket, create_bucket};
 use crate::error::{SetupError, remark};
-use crate::item::{Kind, typed};
+use crate::item::{Kind, compression_of, typed};
 use crate::model::{Quota, RateLimit, Setup};
 use crate::parallel::{CHANGES_AT_ONCE, in_parallel};
 use crate::plan::{Change, Plan, PlanOptions, plan};
@@ -125,6 +125,9 @@ impl Store {
             failures.push(remark(&[], why));
         }
         let others = [KmsKey, Quota, Kind::RateLimit, Target, Remote, Tier, Bucket];
+        for step in [Step::Put, Step::Remove] {
+            failures.extend(run.steps(step, &[Kind::DefaultCompression]).await);
+        }
         failures.extend(run.steps(Step::Put, &others).await);
         failures.extend(
             run.steps(
@@ -240,6 +243,11 @@ impl Run<'_> {
                 Ok(_) | Err(KmsError::KeyExists(_)) => {}
                 Err(error) => return Err(error.into()),
             },
+            Kind::DefaultCompression => {
+                catalog.require_compression()?;
+                let (by, setting) = (self.author.name, compression_of(&change.goal)?);
+                catalog.set_default_compression(by, setting).await?;
+            }
             Kind::Quota => {
                 let quota = typed::<Quota>(&change.goal)?.into();
                 catalog.set_account_quota(&item.account, quota).await?;

@@ -18,14 +18,14 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 macro_rules! bucket_settings {
-    ($($(#[$doc:meta])* $variant:ident: $field:ident: $type:ty,)+) => {
+    ($($(#[$doc:meta])* $variant:ident: $(#[$serde:meta])? $field:ident: $type:ty,)+) => {
         /// A bucket's settings.
         #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(default, deny_unknown_fields)]
         pub struct BucketSetup {
             /// How many shards it has, for good.
             pub shards: Option<u16>,
-            $($(#[$doc])* pub $field: Option<$type>,)+
+            $($(#[$doc])* $(#[$serde])? pub $field: Option<$type>,)+
         }
 
         /// A setting that can change.
@@ -83,6 +83,8 @@ bucket_settings! {
     Quota: quota: Quota,
     /// Its limits per second.
     RateLimit: rate_limit: RateLimit,
+    /// `off`, `on` or `encrypted-too`. Left out unless it is set, because a site of release 0.6.0 refuses the key.
+    Compression: #[serde(skip_serializing_if = "Option::is_none")] compression: String,
     /// Its tags.
     Tags: tags: BTreeMap<String, String>,
     /// Its CORS rules.

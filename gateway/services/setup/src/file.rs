@@ -21,7 +21,14 @@ use ringfort_kms::SecretKey;
 use serde::Deserialize as _;
 use tree::{Content, Node};
 
-const STORE_KEYS: [&str; 5] = ["kms_keys", "targets", "remotes", "tiers", "accounts"];
+const STORE_KEYS: [&str; 6] = [
+    "default_compression",
+    "kms_keys",
+    "targets",
+    "remotes",
+    "tiers",
+    "accounts",
+];
 const ACCOUNT_KEYS: [&str; 8] = [
     "quota",
     "rate_limit",

@@ -5,7 +5,7 @@ use crate::model::Setup;
 use crate::values::is_empty;
 use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
 use ringfort_admin_api::setup::Remark;
-use ringfort_catalog::{IdentityKind, ROOT_ACCOUNT, SHARD_COUNT};
+use ringfort_catalog::{Compression, IdentityKind, ROOT_ACCOUNT, SHARD_COUNT};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -18,6 +18,9 @@ pub(crate) const DEFAULT_SESSION_S: u32 = 3_600;
 /// The field of a bucket that holds its lifecycle rules.
 pub(crate) const LIFECYCLE: &str = "lifecycle";
 
+/// The field of a bucket that holds its compression, and the only field of the store's default for it.
+pub(crate) const COMPRESSION: &str = "compression";
+
 /// What a plan shows in place of a secret.
 pub(crate) const HIDDEN: &str = "(secret)";
 
@@ -28,6 +31,7 @@ pub(crate) type Items = BTreeMap<Item, Fields>;
 /// The kinds of item. Each may refer to those before it, so this is also the order of creation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
+    DefaultCompression,
     KmsKey,
     Policy,
     Group,
@@ -46,6 +50,7 @@ impl Kind {
     /// Its name in sentences, and its key in a set-up.
     pub(crate) const fn words(self) -> (&'static str, &'static str) {
         match self {
+            Self::DefaultCompression => ("default for new buckets", "default_compression"),
             Self::KmsKey => ("KMS key", "kms_keys"),
             Self::Policy => ("policy", "policies"),
             Self::Group => ("group", "groups"),
@@ -73,6 +78,11 @@ impl Kind {
     /// Whether items of this kind decide what access keys may do. They also make an account exist.
     pub(crate) const fn is_access(self) -> bool {
         matches!(self, Self::Policy | Self::Key) || self.identity().is_some()
+    }
+
+    /// Whether it has no name, and is removed by giving it no value.
+    pub(crate) const fn is_nameless(self) -> bool {
+        self.is_limit() || matches!(self, Self::DefaultCompression)
     }
 
     /// Whether an account has at most one, without a name.
@@ -143,14 +153,16 @@ impl Item {
     /// The keys that lead to it in a set-up.
     pub(crate) fn path(&self) -> Vec<String> {
         let mut path = Vec::new();
-        if !self.kind.is_definition() && self.kind != Kind::KmsKey {
+        if !self.kind.is_definition()
+            && !matches!(self.kind, Kind::KmsKey | Kind::DefaultCompression)
+        {
             path.extend(["accounts", self.account.as_str()]);
         }
         if let Some(user) = &self.user {
             path.extend(["users", user.as_str()]);
         }
         path.push(self.kind.words().1);
-        if !self.kind.is_limit() {
+        if !self.kind.is_nameless() {
             path.push(&self.name);
         }
         path.into_iter().map(str::to_owned).collect()
@@ -193,6 +205,9 @@ impl Item {
 
 impl fmt::Display for Item {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.kind == Kind::DefaultCompression {
+            return f.write_str(self.kind.words().0);
+        }
         if self.kind.is_limit() {
             return write!(f, "{} of the account {}", self.kind.words().0, self.account);
         }
@@ -223,6 +238,12 @@ pub(crate) fn typed<T: DeserializeOwned>(fields: &Fields) -> Result<T, Remark> {
     T::deserialize(fields).at(&[])
 }
 
+/// The setting in the fields of the default for new buckets.
+pub(crate) fn compression_of(fields: &Fields) -> Result<Compression, Remark> {
+    let word = fields.get(COMPRESSION).and_then(Value::as_str);
+    word.unwrap_or("off").parse().at(&[])
+}
+
 /// Removes the fields that have their default values, so that equal items have equal maps.
 pub(crate) fn without_defaults(mut fields: Fields) -> Fields {
     fields.retain(|name, value| match name.as_str() {
@@ -246,6 +267,10 @@ impl Setup {
             }
         }
         let mut items = Items::new();
+        if let Some(word) = &self.default_compression {
+            let fields = Fields::from_iter([(COMPRESSION.to_owned(), word.as_str().into())]);
+            items.insert(Item::new(Kind::DefaultCompression, "", ""), fields);
+        }
         for name in &self.kms_keys {
             items.insert(Item::new(Kind::KmsKey, "", name), Fields::new());
         }
@@ -299,9 +324,12 @@ impl Setup {
         if !self.kms_keys.is_empty() {
             json["kms_keys"] = self.kms_keys.iter().cloned().collect();
         }
+        if let Some(word) = &self.default_compression {
+            json["default_compression"] = word.as_str().into();
+        }
         // A user comes before its keys, which go into its map.
         for (item, fields) in self.items() {
-            if item.kind == Kind::KmsKey {
+            if matches!(item.kind, Kind::KmsKey | Kind::DefaultCompression) {
                 continue;
             }
             let shown = without_defaults(fields)

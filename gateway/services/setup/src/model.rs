@@ -13,6 +13,9 @@ pub(crate) const BUILT_IN_POLICY: &str = "arn:aws:iam::aws:policy/";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Setup {
+    /// The compression of new buckets. Left out unless it is set, because release 0.6.0 refuses the key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub default_compression: Option<String>,
     /// The names of the KMS keys besides the master key.
     pub kms_keys: BTreeSet<String>,
     /// The targets of event notifications.

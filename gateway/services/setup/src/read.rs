@@ -80,6 +80,8 @@ impl Store {
             account.quota = (!quota.is_none()).then(|| quota.into());
             account.rate_limit = (!limit.is_none()).then(|| RateLimit::of(limit, None));
         }
+        let default = catalog.default_compression().await?;
+        reader.found.setup.default_compression = default.map(|it| it.to_string());
         let mut buckets = catalog.list_buckets().await?;
         // No file declares a kept copy, so none may prune it.
         buckets.retain(|it| it.kept.is_none());
@@ -88,7 +90,12 @@ impl Store {
         for (bucket, tags) in buckets.iter().zip(tags) {
             match tags {
                 Err(CatalogError::NoSuchBucket) => {}
-                tags => reader.add_bucket(bucket, BucketSetup::of(bucket, &tags?)),
+                tags => {
+                    let mut setup = BucketSetup::of(bucket, &tags?);
+                    // A file that left it out would give the bucket the default.
+                    setup.compression = (setup.compression).or(default.map(|_| "off".to_owned()));
+                    reader.add_bucket(bucket, setup);
+                }
             }
         }
         let buckets = buckets.iter().map(|it| (it.name.as_str(), it)).collect();

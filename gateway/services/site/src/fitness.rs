@@ -3,6 +3,7 @@
 //! The site that wants to hand over sends its settings, and the other answers with its objections. What a site cannot tell is an
 //! objection too.
 
+use crate::job::Task;
 use crate::protocol::Purpose;
 use crate::work::difference;
 use crate::{SiteError, Sites};
@@ -27,7 +28,8 @@ pub(crate) type Settings = BTreeMap<String, String>;
 const SILENT_AFTER_S: u64 = 3 * JOB_REPORT_EVERY.as_secs();
 
 /// The recorded settings that every gateway applies, whatever it was given.
-const APPLIED: [&str; 2] = [
+const APPLIED: [&str; 3] = [
+    Protections::DEFAULT_COMPRESSION,
     Protections::DEFAULT_ENCRYPTION,
     Protections::LDAP_ID_ATTRIBUTE,
 ];
@@ -54,6 +56,12 @@ impl Sites {
         // `replication show --wait` ends at the first link that is blocked, so it may never reach the lost bodies.
         if objections.iter().any(|it| it.name == DAMAGE) {
             self.replicator.check_pair_links().await?;
+            objections = self.inspect_peer().await?;
+        }
+        // This default follows the leader, but only with the next comparison.
+        let is_default = |it: &SiteDifference| it.detail.contains(Protections::DEFAULT_COMPRESSION);
+        if objections.iter().any(is_default) && self.pair().await?.pairing.is_leading {
+            self.work_in_turn(Task::Compare).await?;
             objections = self.inspect_peer().await?;
         }
         Ok(objections.into_iter().map(to_obstacle).collect())

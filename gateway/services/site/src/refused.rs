@@ -82,8 +82,11 @@ impl Sites {
         let actual = BucketSetup::of(&bucket, &self.catalog.bucket_tags(&bucket).await?);
         let (mut saved, mut reasons) = (RefusedSettings::default(), Vec::new());
         for (setting, why) in refusals {
-            setting.copy(wanted, &mut saved.wanted);
-            setting.copy(&actual, &mut saved.actual);
+            // Compression is refused below its feature level, where release 0.6.0 must still be able to read what is saved.
+            if setting != BucketSetting::Compression {
+                setting.copy(wanted, &mut saved.wanted);
+                setting.copy(&actual, &mut saved.actual);
+            }
             reasons.push(why);
         }
         let encoded = (!reasons.is_empty()).then_some(serde_json::to_vec(&saved)?);

@@ -6,7 +6,7 @@ use crate::inventory::{
 use crate::job::Task;
 use crate::kept::kept_copies;
 use crate::obstacles::all_differences;
-use crate::protocol::{OVERWRITE, Offer, Outcome, Peer, Purpose};
+use crate::protocol::{DEFAULT_COMPRESSION, OVERWRITE, Offer, Outcome, Peer, Purpose};
 use crate::record::{Pair, Pairing, Report, Sent, Standing};
 use crate::refused::{KMS_KEYS, TIER};
 use crate::work::CHANGES_MAX;
@@ -197,6 +197,14 @@ impl Sites {
         if let Ok(names) = self.catalog.kms().key_names().await {
             let names = Vec::from_iter(names.iter().map(ToString::to_string));
             items.insert(KMS_KEYS.to_owned(), Item::Settings(names.join("\n")));
+        }
+        // Revocations must not wait for this record either.
+        if let Ok(recorded) = self.catalog.stored_protections().await {
+            let word = recorded
+                .default_compression()
+                .unwrap_or_default()
+                .to_string();
+            items.insert(DEFAULT_COMPRESSION.to_owned(), Item::Settings(word));
         }
         Ok(Offer {
             inventory,

@@ -120,7 +120,8 @@ fn stored_bytes(survey: &Survey, replicas: u8, code: Option<Code>) -> u64 {
     let (k, m) = code.map_or((1, replicas.saturating_sub(1)), |it| {
         (it.k() as u64, it.m() as u64)
     });
-    let large = ((survey.total.bytes - survey.small_bytes) / k).saturating_mul(k + m);
+    let large =
+        ((survey.total.bytes - survey.saved_bytes - survey.small_bytes) / k).saturating_mul(k + m);
     let small = survey.small_bytes * replicas.max(m + 1);
     large.saturating_add(small + survey.total.versions * ROW_BYTES * replicas)
 }
@@ -145,6 +146,15 @@ mod tests {
         assert_eq!(stored_bytes(&survey, 1, None), 1_002_148);
         assert_eq!(stored_bytes(&survey, 3, None), 3_006_444);
         assert_eq!(stored_bytes(&survey, 3, Code::new(2, 2).ok()), 2_006_444);
+    }
+
+    #[test]
+    fn what_compression_saves_needs_no_room() {
+        let survey = Survey {
+            saved_bytes: 900_000,
+            ..survey(1_000_100)
+        };
+        assert_eq!(stored_bytes(&survey, 3, None), 306_444);
     }
 
     #[test]

@@ -5,6 +5,7 @@
 
 use super::record::{Meanings, VolumeFingerprint};
 use ringfort_admin_api::import::ImportAmount;
+use ringfort_catalog::Compression;
 use ringfort_coordinator::CODED_MIN_BYTES;
 use ringfort_minio_volume::{History, SYSTEM_BUCKET, Version, Volume, hash_meaning};
 use ringfort_types::extensions::encode;
@@ -22,7 +23,11 @@ pub(super) struct Survey {
     pub(super) is_complete: bool,
     /// Without the versions that cannot be copied, if the survey is for a copy.
     pub(super) total: ImportAmount,
-    /// The bytes in objects that are too small for an erasure code.
+    /// The compression of the buckets that the versions are copied into.
+    pub(super) compression: Compression,
+    /// How much less than `total` they will take, if they shrink as much as in MinIO.
+    pub(super) saved_bytes: u64,
+    /// The stored bytes of the objects that are too small for an erasure code.
     pub(super) small_bytes: u64,
     /// How many versions have each number of data and parity shards.
     pub(super) codes: BTreeMap<(usize, usize), u64>,
@@ -117,8 +122,14 @@ impl Survey {
         }
         let bytes = version.size;
         self.total += ImportAmount { versions: 1, bytes };
-        if bytes < CODED_MIN_BYTES as u64 {
-            self.small_bytes += bytes;
+        // The store keeps a body as it is unless it shrinks by an eighth.
+        let packed = version.stored_size();
+        let shrinks =
+            self.compression.covers(version.encryption().is_some()) && packed <= bytes - bytes / 8;
+        let stored = if shrinks { packed } else { bytes };
+        self.saved_bytes += bytes - stored;
+        if stored < CODED_MIN_BYTES as u64 {
+            self.small_bytes += stored;
         }
         if !version.is_marker {
             *self

@@ -24,6 +24,7 @@ enum Kept {
 #[rustfmt::skip]
 const SETTINGS: &[(Kept, &str, &str)] = &[
     (Store, "default-encryption", "new objects would be plaintext"),
+    (Store, "default-compression", "new buckets would take more room"),
     (Store, "region", "clients' signatures would fail, and new buckets would get another region"),
     (Store, "people-account", "people would become users of the account root"),
     (Store, "ldap-url oidc-people-issuer", "sign-ins would depend on the gateway, and nobody would notice who has left"),
@@ -125,8 +126,8 @@ fn a_switch_compares_every_setting_but_these() {
         kms-key-file kms-cache-time vault-address vault-token-file vault-ca-file vault-mount vault-namespace vault-master-key
         body-memory-mib background-floor-mib verify-interval oidc-allow-http oidc-client-secret-file oidc-kubernetes-folder
         ldap-tls ldap-ca-file ldap-bind-password-file";
-    // The gateway itself reports whether it has these.
-    const PRESENT: &str = "ldap-url trusted-proxy";
+    // The gateway itself reports whether it has the first two. The store's record has the third.
+    const PRESENT: &str = "ldap-url trusted-proxy default-compression";
     let mut all = names_of::<GatewayFlags>();
     all.retain(|name| OF_ONE_SITE.iter().any(|it| name.contains(it)));
     let listed = Vec::from_iter(OWN.split_whitespace().chain(PRESENT.split_whitespace()));

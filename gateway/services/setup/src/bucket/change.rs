@@ -69,13 +69,16 @@ pub(crate) async fn create_bucket(
     wanted: &BucketSetup,
 ) -> Result<(Arc<Bucket>, &'static [BucketSetting]), SetupError> {
     use BucketSetting::{
-        Acl, Encryption, ObjectLock, Ownership, Policy, PublicAccessBlock, Versioning,
+        Acl, Compression, Encryption, ObjectLock, Ownership, Policy, PublicAccessBlock, Versioning,
     };
     let (settings, mistakes) = Settings::read((owner, name), wanted);
     if let Some((_, mistake)) = mistakes.into_iter().next() {
         return Err(mistake.into());
     }
     check_kms_key(catalog, &settings).await?;
+    if settings.compression.is_some() {
+        catalog.require_compression()?;
+    }
     let table = &settings.table;
     let declared = DeclaredBucket {
         shards: settings.shards,
@@ -84,6 +87,10 @@ pub(crate) async fn create_bucket(
         lock: settings.lock,
         policy: admitted(resolver, &settings, None).await?,
         settings: vec![
+            (
+                ExtensionTag::BUCKET_COMPRESSION,
+                settings.compression.as_ref().map(encode),
+            ),
             (
                 ExtensionTag::BUCKET_ENCRYPTION,
                 table.encryption.as_deref().map(encode),
@@ -97,6 +104,7 @@ pub(crate) async fn create_bucket(
     let name = BucketName::parse(name)?;
     let given: &[BucketSetting] = &[
         Acl,
+        Compression,
         Encryption,
         ObjectLock,
         Ownership,
@@ -201,6 +209,7 @@ async fn set(
                 .set_bucket_rate_limit(bucket, goal.rate_limit)
                 .await?
         }
+        BucketSetting::Compression => catalog.set_compression(bucket, goal.compression).await?,
         BucketSetting::Tags => catalog.set_bucket_tags(bucket, &goal.tags).await?,
         BucketSetting::Feed => {
             let ask = |feed: &mut FeedState| {

@@ -9,7 +9,7 @@ use crate::values::{Document, boolean};
 use ringfort_admin_api::feed::RETENTION_S_MAX;
 use ringfort_admin_api::setup::Remark;
 use ringfort_admin_api::target::MessageFormat;
-use ringfort_catalog::{Bucket, BucketPolicy, Quota, SHARD_COUNT, Sharing};
+use ringfort_catalog::{Bucket, BucketPolicy, Compression, Quota, SHARD_COUNT, Sharing};
 use ringfort_notify::dialect_of;
 use ringfort_replication::SITE_REMOTE;
 use ringfort_s3::event::Dialect;
@@ -49,6 +49,7 @@ pub(crate) struct Settings {
     pub(crate) tags: Tags,
     pub(crate) quota: Quota,
     pub(crate) rate_limit: ringfort_catalog::RateLimit,
+    pub(crate) compression: Option<Compression>,
     pub(crate) feed: Feed,
     pub(crate) snapshot_schedule: Option<ringfort_catalog::SnapshotSchedule>,
 }
@@ -67,6 +68,7 @@ impl Settings {
             lock,
             quota,
             rate_limit,
+            compression,
             policy,
             sharing,
             feed,
@@ -105,6 +107,7 @@ impl Settings {
             tags: tags.clone(),
             quota: *quota,
             rate_limit: *rate_limit,
+            compression: *compression,
             snapshot_schedule: *snapshot_schedule,
             feed: Feed {
                 enabled: feed.is_enabled,
@@ -132,6 +135,7 @@ impl Settings {
             tags: Tags::new(),
             quota: Quota::default(),
             rate_limit: ringfort_catalog::RateLimit::default(),
+            compression: None,
             feed: Feed::default(),
             snapshot_schedule: None,
         };
@@ -188,6 +192,10 @@ impl Settings {
                 }
                 limit.limit().check().at(&[])?;
                 self.rate_limit = limit.limit();
+            }
+            BucketSetting::Compression => {
+                let word = wanted.compression.as_deref();
+                self.compression = word.map(str::parse).transpose().at(&[])?;
             }
             BucketSetting::Tags => {
                 let tags = wanted.tags.clone().into_iter().flatten().collect();
@@ -286,6 +294,7 @@ impl Settings {
             }),
             quota: (!self.quota.is_none()).then(|| self.quota.into()),
             rate_limit: (!self.rate_limit.is_none()).then(|| RateLimit::of(self.rate_limit, None)),
+            compression: self.compression.map(|it| it.to_string()),
             tags: (!self.tags.is_empty()).then(|| self.tags.iter().cloned().collect()),
             cors: (cors.as_deref()).map(|it| to_document(&xml::cors::write_cors(it))),
             website: (website.as_deref()).map(|it| to_document(&xml::website::write_website(it))),

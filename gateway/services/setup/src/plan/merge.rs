@@ -2,7 +2,7 @@
 
 use super::{Draft, normalize};
 use crate::error::remark;
-use crate::item::{Fields, Item, Kind, fields, is_webhook, typed, without_defaults};
+use crate::item::{COMPRESSION, Fields, Item, Kind, fields, is_webhook, typed, without_defaults};
 use crate::model::{BUILT_IN_POLICY, RateLimit};
 use ringfort_catalog::aws_policies;
 use ringfort_catalog::identity_rules::{BOUNDARY_POLICY, DISABLED_POLICY, MINIO_POLICY};
@@ -71,7 +71,7 @@ impl Draft<'_> {
                     }
                 },
             };
-            match item.kind.is_limit() && goal.is_empty() {
+            match item.kind.is_nameless() && goal.is_empty() {
                 true => self.goal.remove(&item),
                 false => self.goal.insert(item, goal),
             };
@@ -102,8 +102,19 @@ impl Draft<'_> {
         if item.kind == Kind::Bucket {
             let default = self.options.default_ownership.name();
             given.entry("ownership").or_insert(default.into());
+            if let Some(default) = self.default_compression()
+                && (prunes || !self.before.contains_key(item))
+            {
+                given.entry(COMPRESSION).or_insert(default.clone());
+            }
         }
         given
+    }
+
+    /// The compression of new buckets in the goal, unless it is off.
+    pub(super) fn default_compression(&self) -> Option<&Value> {
+        let item = Item::new(Kind::DefaultCompression, "", "");
+        self.goal.get(&item)?.get(COMPRESSION)
     }
 
     /// Spells out the names in a list of policies that mean built-in ones. The account's own policy of the same name comes first.

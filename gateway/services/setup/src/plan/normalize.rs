@@ -3,11 +3,14 @@
 use crate::bucket::{BucketSetting, BucketSetup, Settings};
 use crate::definition;
 use crate::error::{At as _, remark, under};
-use crate::item::{DEFAULT_SESSION_S, Fields, Item, Kind, fields, is_webhook, typed};
+use crate::item::{
+    COMPRESSION, DEFAULT_SESSION_S, Fields, Item, Kind, compression_of, fields, is_webhook, typed,
+};
 use crate::model::{Identity, Key, ManagedPolicy, RateLimit};
 use crate::policy::{self, Holder};
 use crate::values::{Document, boolean, is_empty};
 use ringfort_admin_api::setup::Remark;
+use ringfort_catalog::Compression;
 use ringfort_catalog::identity_rules::{
     POLICY_NAME_BYTES_MAX, check_description, check_inline_size, check_name, check_path,
     check_policy_name, check_tags,
@@ -71,6 +74,13 @@ pub(super) fn given_values(item: &Item, given: &Fields) -> Vec<Remark> {
 }
 
 fn values(item: &Item, given: &Fields) -> Result<Fields, Remark> {
+    if item.kind == Kind::DefaultCompression {
+        let compression = match compression_of(given)? {
+            Compression::Off => None,
+            on => Some((COMPRESSION.to_owned(), on.to_string().into())),
+        };
+        return Ok(Fields::from_iter(compression));
+    }
     if item.kind == Kind::KmsKey {
         if KeyName::parse(&item.name).at(&[])?.is_master() {
             return Err(remark(&[], "every store has it: leave it out"));

@@ -261,6 +261,7 @@ impl Risks {
             Setting::Encryption
             | Setting::Quota
             | Setting::RateLimit
+            | Setting::Compression
             | Setting::Tags
             | Setting::Feed
             | Setting::SwitchedOff => {}

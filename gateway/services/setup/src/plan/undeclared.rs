@@ -103,6 +103,7 @@ impl Draft<'_> {
         match name {
             "secret" | "secret_key" | "password" | "signing_secret" | "url" | "format" => true,
             "ownership" => kept == self.options.default_ownership.name(),
+            "compression" => kept == "off" || Some(kept) == self.default_compression(),
             "accounts" => listed(kept).iter().all(|it| it == ROOT_ACCOUNT),
             "versioning" => needs_versions(given),
             _ => false,

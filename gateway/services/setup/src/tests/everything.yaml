@@ -63,6 +63,7 @@ buckets:
       - {Grantee: {ID: acme}, Permission: READ}
     quota: {bytes: 10GB, objects: 1000}
     rate_limit: {requests: 100}
+    compression: encrypted-too
     tags: {team: media}
     cors:
       - {AllowedMethods: [GET, PUT], AllowedOrigins: ["*"], MaxAgeSeconds: 60}

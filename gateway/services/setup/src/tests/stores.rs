@@ -59,6 +59,42 @@ async fn an_export_makes_an_equal_store_and_no_second_run_changes_anything() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_default_compression_reaches_only_new_buckets_unless_the_file_prunes() {
+    let (first, second) = (store(&OneNode::default()), store(&OneNode::default()));
+    let compressed = async |store: &Store| {
+        let buckets = store.catalog.list_buckets().await.unwrap();
+        let on = buckets.iter().filter(|it| it.compresses(false));
+        Vec::from_iter(on.map(|it| it.name.as_str())).join(" ")
+    };
+    apply(&first, "buckets: {old: {}}", PlanOptions::default()).await;
+    let text = "default_compression: on\nbuckets: {old: {}, new: {}, raw: {compression: false}}";
+    apply(&first, text, PlanOptions::default()).await;
+    assert_eq!(compressed(&first).await, "new");
+    assert_eq!(apply(&first, text, PlanOptions::default()).await, [""; 0]);
+
+    let exported = export(&first).await;
+    apply(&second, &exported, PlanOptions::default()).await;
+    assert_eq!(export(&second).await, exported);
+    assert_eq!(compressed(&second).await, "new");
+
+    assert_eq!(
+        apply(&first, text, pruning()).await,
+        ["update bucket old: compression"]
+    );
+    let off = "default_compression: off\nbuckets: {later: {}}";
+    apply(&first, off, PlanOptions::default()).await;
+    assert_eq!(apply(&first, off, PlanOptions::default()).await, [""; 0]);
+    assert_eq!(first.catalog.default_compression().await, Ok(None));
+    assert_eq!(compressed(&first).await, "new old");
+    for wrong in [
+        "default_compression: gzip",
+        "buckets: {old: {compression: gzip}}",
+    ] {
+        assert_eq!(crate::check(&parse(wrong).setup).len(), 1, "{wrong}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_run_that_fails_half_way_is_finished_by_the_next() {
     let whole = store(&OneNode::default());
     apply(&whole, &everything(), PlanOptions::default()).await;
