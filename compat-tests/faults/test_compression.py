@@ -199,6 +199,23 @@ def test_a_length_reveals_secrets_only_on_request(store, setting, encryption, sh
     bucket.assert_intact(**(SSE_C if encryption == SSE_C else {}))
 
 
+def test_a_clone_and_a_rewind_keep_bodies_readable(store):
+    """A clone once dropped the tag that marks a body as compressed."""
+    bucket = Bucket(store, "on")
+    bucket.s3.put_bucket_versioning(Bucket=bucket.name, VersioningConfiguration={"Status": "Enabled"})
+    bucket.put(BODIES)
+    store.ringfort("snapshot", "create", bucket.name, "good")
+    for key in BODIES:
+        bucket.s3.delete_object(**bucket.at(key))
+    assert store.ringfort("bucket", "restore", bucket.name, "--snapshot", "good")["restored"] == len(BODIES)
+    bucket.assert_intact()
+
+    source, bucket.name = bucket.name, fresh_name()
+    assert store.ringfort("bucket", "clone", source, bucket.name, "--snapshot", "good")["state"] == "done"
+    bucket.assert_intact()
+    assert bucket.saved_share() > 0.6
+
+
 def test_a_quota_counts_plain_bytes(store):
     bucket = Bucket(store, "on")
     store.ringfort("bucket", "quota", bucket.name, "--bytes", MIB + 5_000)

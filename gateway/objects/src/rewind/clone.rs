@@ -13,8 +13,9 @@ use ringfort_types::manifest::Extensions;
 use ringfort_wire::task::boxed;
 
 /// The metadata that a cloned object inherits. The source's ACL, lock and replication state only make sense in the original
-/// bucket.
-const INHERITED: [ExtensionTag; 3] = [
+/// bucket. A compressed body cannot be read without its tag.
+const INHERITED: [ExtensionTag; 4] = [
+    ExtensionTag::COMPRESSED_BODY,
     ExtensionTag::STORAGE_CLASS,
     ExtensionTag::TAGS,
     ExtensionTag::KMS_LABEL,
