@@ -2,11 +2,16 @@
 //!
 //! A body is cut into pieces of 16 KiB; each begins with the write's id and the piece's number, and is filled with the id.
 //! The id ends with the body's length, so that whoever reads the first bytes knows all of them.
+//! A [varied](varied_id) body has other bytes after its id, which also follow from the id.
 
 use crate::model::digest;
+use crate::random::mix;
+use crate::texture;
 use bytes::Bytes;
 
 const PIECE_BYTES: usize = 16 * 1024;
+/// Ends the writer's name in the id of a varied body.
+const VARIED: char = '~';
 
 /// The least that a body of ours can have: its id has room.
 pub const BYTES_MIN: usize = 96;
@@ -17,10 +22,17 @@ pub fn id(who: &str, bytes: usize) -> String {
     format!("{who}-{}", bytes.max(BYTES_MIN))
 }
 
+/// Like [`id`], but the body may shrink less or not at all.
+#[must_use]
+pub fn varied_id(who: &str, bytes: usize) -> String {
+    id(&format!("{who}{VARIED}"), bytes)
+}
+
 /// The body of a write. `None`: nobody made such an id.
 #[must_use]
 pub fn of(id: &str) -> Option<Bytes> {
-    let bytes: usize = id.rsplit_once('-')?.1.parse().ok()?;
+    let (who, bytes) = id.rsplit_once('-')?;
+    let bytes: usize = bytes.parse().ok()?;
     let filler = format!("{id}|").repeat(PIECE_BYTES / (id.len() + 1) + 1);
     let mut body = Vec::with_capacity(bytes + PIECE_BYTES);
     let mut piece = 0;
@@ -32,6 +44,10 @@ pub fn of(id: &str) -> Option<Bytes> {
         piece += 1;
     }
     body.truncate(bytes);
+    if who.ends_with(VARIED) {
+        let seed = id.bytes().fold(0, |seed, byte| mix(seed ^ u64::from(byte)));
+        texture::vary(body.get_mut(id.len() + 1..)?, seed);
+    }
     Some(body.into())
 }
 
@@ -78,11 +94,12 @@ mod tests {
     #[test]
     fn a_body_has_its_length_and_says_whose_it_is() {
         for bytes in [BYTES_MIN, 200, PIECE_BYTES, PIECE_BYTES + 1, 3_000_000] {
-            let id = id("r1-c3-17", bytes);
-            let body = of(&id).unwrap();
-            assert_eq!(body.len(), bytes);
-            assert_eq!(id_of(&body), id);
-            assert_eq!(torn(&id, &body), None);
+            for id in [id("r1-c3-17", bytes), varied_id("r1-c3-17", bytes)] {
+                let body = of(&id).unwrap();
+                assert_eq!(body.len(), bytes);
+                assert_eq!(id_of(&body), id);
+                assert_eq!(torn(&id, &body), None);
+            }
         }
     }
 

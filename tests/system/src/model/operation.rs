@@ -5,6 +5,7 @@ use super::digest::{Algorithm, Kind, Promise};
 use super::expected::Refusal;
 use super::labels::{self, Labels, Tags};
 use super::range::Range;
+use crate::texture;
 use bytes::Bytes;
 
 /// The keys of a test: close to each other, and each of them odd in some way.
@@ -57,7 +58,7 @@ pub struct Content {
 }
 
 impl Content {
-    /// The bytes. Any few of them in a row tell where they are, for the first 64 KiB.
+    /// The bytes. Any few of them in a row tell where they are, for the first 64 KiB. Bodies differ in how well they shrink.
     #[must_use]
     pub fn bytes(self) -> Bytes {
         let mut block = Vec::with_capacity(1 << 16);
@@ -69,6 +70,9 @@ impl Content {
         }
         let mut body = block.repeat(self.len / block.len() + 1);
         body.truncate(self.len);
+        if let Some(rest) = body.get_mut(1..) {
+            texture::vary(rest, (self.len as u64) << 8 | u64::from(self.first));
+        }
         body.into()
     }
 }

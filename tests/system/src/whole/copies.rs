@@ -9,7 +9,6 @@ use super::objects::equip;
 use super::part::{Part, Run, Step};
 use super::promise::Promise;
 use super::run::Report;
-use crate::clients::body;
 use crate::clients::client::create_bucket;
 use crate::clients::copier::{Copier, Upload, ranges};
 use crate::model::digest;
@@ -257,7 +256,7 @@ impl<'a> Mover<'a> {
         };
         let mut object = Object {
             path: format!("/{}/{name}", random.pick(&BUCKETS)),
-            body: body::of(&body::id(&name, random.pick(&SIZES))).unwrap_or_default(),
+            body: self.run.body(&name, random.pick(&SIZES)),
             encryption: random.pick(kinds),
             part_len: {
                 let len = random.pick(&PART_SIZES);

@@ -12,6 +12,8 @@ const FEATURES: u64 = 0x6665_6174;
 /// Fresh seeds are times in microseconds, and a cluster draws from two thirds of its seed. Numbers below this one never draw a takeover
 /// or people, so fixed seeds keep their features.
 const FIRST_TAKEOVER_AND_PEOPLE_SEED: u64 = 1_798_970_400_000_000 / 3 * 2;
+/// The same for compression.
+const FIRST_COMPRESSION_SEED: u64 = 1_799_452_800_000_000 / 3 * 2;
 
 /// A feature that the objects of a seed use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -52,6 +54,8 @@ pub enum Feature {
     Takeover,
     /// People from a directory and an OpenID provider sign in, use their own keys, and leave.
     People,
+    /// Buckets compress bodies, and an operator changes that and converts versions in both directions.
+    Compression,
 }
 
 /// Some features.
@@ -78,6 +82,7 @@ impl Feature {
         Self::Quotas,
         Self::Takeover,
         Self::People,
+        Self::Compression,
     ];
 
     /// The feature of that name.
@@ -123,6 +128,9 @@ pub(super) fn draw(seed: u64) -> Features {
     let mut drawn: Features = all.filter(|_| random.chance(permille)).collect();
     if seed < FIRST_TAKEOVER_AND_PEOPLE_SEED {
         drawn.retain(|it| !matches!(it, Feature::Takeover | Feature::People));
+    }
+    if seed < FIRST_COMPRESSION_SEED {
+        drawn.remove(&Feature::Compression);
     }
     Focus::of(seed).fit_features(&mut drawn);
     let needed: Vec<_> = drawn.iter().filter_map(|it| it.needs()).collect();

@@ -7,8 +7,10 @@ use super::run::Report;
 use super::settings::Settings;
 use super::theme::Theme;
 use super::workload::{BesideClients, RegisterClients, workload};
+use crate::clients::body;
 use crate::clients::cluster::Cluster as Clients;
 use crate::clients::register::Register;
+use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::{FuturesOrdered, StreamExt as _};
 use ringfort_gateway::config::GatewayConfig;
@@ -26,6 +28,18 @@ pub struct Run<'a> {
     pub settings: &'a Settings,
     /// What the clients of [`objects`](super::objects) have stored.
     pub model: &'a Model,
+}
+
+impl Run<'_> {
+    /// The body of a write. In seeds with compression, bodies differ in how well they shrink.
+    #[must_use]
+    pub fn body(self, who: &str, bytes: usize) -> Bytes {
+        let id = match self.settings.has(Feature::Compression) {
+            true => body::varied_id(who, bytes),
+            false => body::id(who, bytes),
+        };
+        body::of(&id).unwrap_or_default()
+    }
 }
 
 /// One step of a part. An error ends the run, as a cluster that does not heal. Other broken promises go into the report.
@@ -90,6 +104,9 @@ impl Parts {
         let (cluster, settings) = (run.cluster, run.settings);
         let mut parts = Self::of_theme(run);
         if !settings.features.is_empty() {
+            if settings.has(Feature::Compression) {
+                parts.push(Box::<super::compression::Compressor>::default());
+            }
             // Its check deletes the snapshots, which would keep the others from seeing versions go.
             if settings.has(Feature::Snapshots) {
                 parts.push(Box::<super::snapshots::Snapshots>::default());

@@ -7,7 +7,8 @@ use super::run::Report;
 use crate::random::{Random, mix};
 use futures_util::TryStreamExt as _;
 use futures_util::future::join_all;
-use ringfort_coordinator::{AfterVersion, FoundVersion, ListedVersion, VersionQuery};
+use ringfort_catalog::Bucket;
+use ringfort_coordinator::{AfterVersion, FoundVersion, VersionQuery};
 use ringfort_kms::KeyName;
 use ringfort_objects::swap::RewriteOutcome;
 use ringfort_objects::{Objects, System};
@@ -16,6 +17,7 @@ use ringfort_s3::names::VersionId;
 use ringfort_types::id::ObjectKey;
 use ringfort_wire::message::After;
 use std::cell::Cell;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -97,60 +99,72 @@ async fn rewrite_some(
             .await
             .ok()?;
     }
+    let bucket = draw_bucket(objects, prefix, random).await?;
+    if random.chance(50) {
+        Rewrites(catalog).start(&bucket, Encrypt).await.ok()?;
+    }
+    let listed = first_versions(objects, &bucket).await?;
+    for _ in 0..listed.len().min(4) {
+        let version = &listed[random.index(listed.len())];
+        let action = random.pick(&[Rewrap, Encrypt, Reencrypt, Reencrypt, Relocate]);
+        *rewritten += u64::from(rewrite_listed(objects, &bucket, version, action, random).await?);
+    }
+    Some(())
+}
+
+/// One of the buckets whose names begin with `prefix`.
+pub(super) async fn draw_bucket(
+    objects: &Objects,
+    prefix: &str,
+    random: &mut Random,
+) -> Option<Arc<Bucket>> {
+    let catalog = objects.catalog();
     let names: Vec<_> = catalog
         .bucket_names(prefix, None)
         .try_collect()
         .await
         .ok()?;
-    let bucket = catalog
+    catalog
         .bucket_fresh(names.get(random.index(names.len().max(1)))?)
         .await
-        .ok()??;
-    if random.chance(50) {
-        Rewrites(catalog).start(&bucket, Encrypt).await.ok()?;
-    }
+        .ok()?
+}
+
+/// The first page of a bucket's versions, including those that only snapshots see.
+pub(super) async fn first_versions(
+    objects: &Objects,
+    bucket: &Bucket,
+) -> Option<Vec<FoundVersion>> {
     let query = VersionQuery {
         prefix: String::new(),
         after: AfterVersion::Key(After::Start),
         delimiter: None,
         limit: 50,
     };
-    let listed = catalog
+    let page = objects
         .coordinator()
-        .list_versions(bucket.reference.with_hidden(), &query)
-        .await
-        .ok()?
-        .entries;
-    for _ in 0..listed.len().min(4) {
-        let ListedVersion::Version(FoundVersion {
-            key,
-            version,
-            stamp,
-            ..
-        }) = &listed[random.index(listed.len())]
-        else {
-            continue;
-        };
-        let (key, id) = (
-            ObjectKey::parse(key.as_str())?,
-            VersionId::of(*version, None),
-        );
-        let object = objects.object(&System, &bucket, &key);
-        let rewrite = rewrite_version(
-            object,
-            &id,
-            stamp.is_hidden.then_some(version.id),
-            random.pick(&[Rewrap, Encrypt, Reencrypt, Reencrypt, Relocate]),
-        );
-        // Some stop halfway, as when a lease is lost.
-        let limit_ms = if random.chance(200) {
-            random.between(1, 100)
-        } else {
-            3_000
-        };
-        let outcome = timeout(Duration::from_millis(limit_ms), rewrite).await;
-        *rewritten +=
-            u64::from(matches!(outcome, Ok(Ok(outcome)) if outcome != RewriteOutcome::Unchanged));
-    }
-    Some(())
+        .list_versions(bucket.reference.with_hidden(), &query);
+    Some(page.await.ok()?.take_versions().collect())
+}
+
+/// Returns whether the version is known to have changed.
+pub(super) async fn rewrite_listed(
+    objects: &Objects,
+    bucket: &Bucket,
+    found: &FoundVersion,
+    action: RewriteAction,
+    random: &mut Random,
+) -> Option<bool> {
+    let key = ObjectKey::parse(&found.key)?;
+    let id = VersionId::of(found.version, None);
+    let position = found.stamp.is_hidden.then_some(found.version.id);
+    let rewrite = rewrite_version(objects.object(&System, bucket, &key), &id, position, action);
+    // Some stop halfway, as when a lease is lost.
+    let limit_ms = if random.chance(200) {
+        random.between(1, 100)
+    } else {
+        3_000
+    };
+    let outcome = timeout(Duration::from_millis(limit_ms), rewrite).await;
+    Some(matches!(outcome, Ok(Ok(outcome)) if outcome != RewriteOutcome::Unchanged))
 }

@@ -25,6 +25,7 @@ use ringfort_ring::code::Code;
 use ringfort_ring::level::Level;
 use ringfort_ring::liveness::LivenessSettings;
 use ringfort_storage_node::repair::{GarbagePace, JoinPace, ScrubPace, SweepPace};
+use ringfort_wire::compression::PackOptions;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -524,6 +525,11 @@ pub fn coordinator() -> CoordinatorOptions {
     CoordinatorOptions {
         inline_max_bytes: 1_000,
         chunk_bytes: 4_000,
+        // A compressed chunk has several blocks, of which the last is short. Most inline bodies are compressed too.
+        packing: PackOptions {
+            block_bytes: 1_024,
+            bytes_min: 200,
+        },
         // Few clients are enough to ask both ways: all replicas, and a majority first.
         busy_from: 2,
         // Replicas omit deleted rows even in buckets with few keys.

@@ -4,31 +4,47 @@
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
+use ringfort_catalog::Compression;
 use ringfort_tests::clients::client::Client;
+use ringfort_tests::clients::cluster::Cluster as Clients;
 use ringfort_tests::model::condition::{ReadCondition, Tag, WriteCondition};
 use ringfort_tests::model::digest::{Algorithm, Kind, Promise};
 use ringfort_tests::model::drive::compare;
 use ringfort_tests::model::labels::Labels;
-use ringfort_tests::model::many::{self, Sequences};
+use ringfort_tests::model::many::{self, Compared, Sequences};
 use ringfort_tests::model::operation::{
     At, Content, Directive, Listing, Operation, Shown, ShownParts, Version,
 };
 use ringfort_tests::whole::calm::on_cluster;
+use ringfort_tests::whole::cluster::Cluster;
+use ringfort_tests::whole::compression;
 use std::io::Write as _;
 use std::time::Duration;
+use tokio::sync::watch;
 
 #[test]
 fn a_whole_cluster_answers_what_s3_owes() {
-    check(60, false);
+    check(60, false, false);
 }
 
 /// Few: bodies of 5 MiB are more than a thousand chunks here.
 #[test]
 fn it_does_where_uploads_have_several_parts() {
-    check(2, true);
+    check(2, true, false);
 }
 
-fn check(count: u64, has_large: bool) {
+/// New buckets compress, and an operator changes that and converts their objects meanwhile.
+#[test]
+fn it_does_where_buckets_compress() {
+    check(20, false, true);
+}
+
+#[test]
+fn it_does_where_several_parts_are_compressed() {
+    check(2, true, true);
+}
+
+fn check(count: u64, has_large: bool, compresses: bool) {
     let told = |name: &str| Some(std::env::var(name).ok()?.parse::<u64>().unwrap());
     let since = std::time::UNIX_EPOCH.elapsed().unwrap();
     let wanted = Sequences {
@@ -41,7 +57,10 @@ fn check(count: u64, has_large: bool) {
     };
     on_cluster(wanted.first_seed, async move |cluster| {
         let clients = cluster.clients(wanted.first_seed);
-        let compared = many::run(&clients, wanted).await;
+        let compared = match compresses {
+            true => run_compressed(&cluster, &clients, wanted).await,
+            false => many::run(&clients, wanted).await,
+        };
         // Past the capture of the tests' output: the figures belong in the report of a run that passes.
         let figures = format!(
             "model of S3, seeds from {}: {compared}\n",
@@ -51,6 +70,30 @@ fn check(count: u64, has_large: bool) {
         let differences = compared.differences.join("\n");
         assert!(differences.is_empty(), "{differences}");
     });
+}
+
+async fn run_compressed(cluster: &Cluster, clients: &Clients, wanted: Sequences) -> Compared {
+    let gateway = cluster.gateways.running(0).unwrap();
+    let catalog = gateway.catalog();
+    let set = catalog.set_default_compression("test", Compression::On);
+    set.await.unwrap();
+
+    let (stop, stops) = watch::channel(false);
+    let comparing = async {
+        let compared = many::run(clients, wanted).await;
+        stop.send_replace(true);
+        compared
+    };
+    let varying = compression::vary(cluster, &["model-"], 10, &stops);
+    let (compared, seen) = tokio::join!(comparing, varying);
+    println!("{seen:?}");
+    // Two sequences may well write nothing that shrinks.
+    if !wanted.has_large && wanted.count >= 20 && compared.differences.is_empty() {
+        for kind in ["compressed by rewrite", "unpacked by rewrite"] {
+            assert!(seen.contains_key(kind), "nothing was {kind}: {seen:?}");
+        }
+    }
+    compared
 }
 
 /// Operations go to the two gateways in turn.

@@ -5,6 +5,7 @@ use super::model::{BRIEF, Bucket, COLD, MAIN, THINNED};
 use super::plan::BucketPlan;
 use crate::clients::client::{Client, Request, create_bucket};
 
+use crate::whole::compression;
 use crate::whole::feature::Feature;
 use crate::whole::part::Run;
 use http::Method;
@@ -30,7 +31,7 @@ pub(super) async fn create(run: Run<'_>, bucket: Bucket) -> Result<(), String> {
     Ok(())
 }
 
-/// Gives a bucket the seed's default encryption, and a feed.
+/// Gives a bucket the seed's default encryption, its compression, and a feed.
 ///
 /// # Errors
 /// A request failed.
@@ -39,6 +40,9 @@ pub async fn equip(run: Run<'_>, bucket: &str) -> Result<(), String> {
         <SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
     if BucketPlan::of(run).is_encrypted {
         configure(run, bucket, "encryption", Some(ENCRYPTION)).await?;
+    }
+    if run.settings.has(Feature::Compression) {
+        compression::turn_on(run, bucket).await?;
     }
     if !run.settings.has(Feature::Feed) {
         return Ok(());

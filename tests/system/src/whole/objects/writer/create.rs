@@ -1,7 +1,6 @@
 //! The ways to write an object: at once, in parts, in MinIO's batch upload, or as a copy.
 
 use super::{BATCH, Change, Headers, Writer, mode};
-use crate::clients::body;
 use crate::clients::document::Element;
 use crate::recorded::line::Outcome;
 use crate::whole::feature::Feature;
@@ -64,7 +63,7 @@ impl Writer<'_> {
         let size = self.random.pick(&SIZES) + self.random.index(100);
         let body = match &source {
             Some(source) => source.body.clone(),
-            None => body::of(&body::id(&name, size)).unwrap_or_default(),
+            None => self.run.body(&name, size),
         };
         entry.body = Some(Body(body.clone()));
         if self.has(Feature::Multipart) && self.random.chance(500) {
