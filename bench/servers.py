@@ -133,6 +133,11 @@ class Ringfort(Server):
             wait_until(self.cluster.is_whole, "the code's partitions", READY_SECONDS)
         self.endpoint, self.keys = self.cluster.endpoints[0], self.cluster.keys
         self.processes, self.nodes = self.cluster.processes, self.cluster.nodes
+        self.folder = self.cluster.folder
+
+    def admin(self, *words: str | Path) -> None:
+        assert self.cluster
+        self.cluster.admin(*words)
 
     def keep_refilling(self):
         """Gives a node an empty disk, unless the last one is still being filled."""
@@ -228,6 +233,8 @@ class Minio(Peer):
     """Three nodes with one drive each: two data shards and one parity shard."""
 
     host = "127.0.0.1"
+    # More variables for each process.
+    settings: dict[str, str] = {}
 
     def start_processes(self):
         addresses = [f"{self.host}:{port}" for port in free_ports(self.node_count)]
@@ -240,6 +247,7 @@ class Minio(Peer):
             "MINIO_BROWSER": "off",
             "MINIO_UPDATE": "off",
             "MINIO_CI_CD": "on",  # allows drives on the root file system
+            **self.settings,
         }
         if self.code:
             variables["MINIO_STORAGE_CLASS_STANDARD"] = f"EC:{self.code[1]}"
@@ -260,14 +268,15 @@ class Garage(Peer):
     """Three nodes with a copy each, whatever --code says. It does not fsync."""
 
     keys = Keys("GK" + "a1" * 12, "b2" * 32)
+    copies = 3
 
     def start_processes(self) -> None:
-        self.nodes, ports = [], free_ports(6)
-        for i, (rpc, s3) in enumerate(zip(ports[:3], ports[3:], strict=True)):
+        self.nodes, ports = [], free_ports(2 * self.copies)
+        for i, (rpc, s3) in enumerate(zip(ports[: self.copies], ports[self.copies :], strict=True)):
             (self.folder / f"n{i}.toml").write_text(f"""
                 metadata_dir = "{self.folder}/n{i}/meta"
                 data_dir = "{self.folder}/n{i}/data"
-                replication_factor = 3
+                replication_factor = {self.copies}
                 rpc_bind_addr = "127.0.0.1:{rpc}"
                 rpc_public_addr = "127.0.0.1:{rpc}"
                 rpc_secret = "{"c3" * 32}"
@@ -277,7 +286,7 @@ class Garage(Peer):
             """)
             self.nodes.append(self.spawn(f"n{i}", "-c", f"{self.folder}/n{i}.toml", "server", RUST_LOG="warn"))
             self.wait_for(f"http://127.0.0.1:{s3}", 403)
-        ids = [self.run("node", "id", "-q", node=i).strip() for i in range(3)]
+        ids = [self.run("node", "id", "-q", node=i).strip() for i in range(self.copies)]
         for other in ids[1:]:
             self.run("node", "connect", other)
         for i, node in enumerate(ids):
@@ -285,12 +294,18 @@ class Garage(Peer):
         self.run("layout", "apply", "--version", "1")
         self.run("key", "import", "--yes", self.keys.access_key, self.keys.secret_key)
         self.run("key", "allow", "--create-bucket", self.keys.access_key)
-        self.endpoint = f"http://127.0.0.1:{ports[3]}"
+        self.endpoint = f"http://127.0.0.1:{ports[self.copies]}"
 
     def run(self, *args: str, node: int = 0) -> str:
         done = subprocess.run([self.target, "-c", f"{self.folder}/n{node}.toml", *args], capture_output=True, text=True, check=False)
         assert done.returncode == 0, f"garage {args[0]} {args[1]}: {done.stderr}"
         return done.stdout
+
+
+class GarageOneDisk(Garage):
+    """Garage in one process, with one copy."""
+
+    copies = 1
 
 
 class Seaweed(Peer):

@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from harness.made import made_log
 
 COMPARE = Path(__file__).resolve().parents[2] / "bench" / "compare"
 BINARY = Path(os.environ.get("RINGFORT_BIN", "ringfort"))
@@ -40,6 +41,18 @@ def test_the_server_takes_the_bodies_of_the_imitated_clients(tls, rows):
     for line, row in zip(done.stdout.splitlines()[-len(rows) :], rows, strict=True):
         name, cpu_ms = line.strip("| ").split(" | ")
         assert name.startswith(row) and float(cpu_ms.replace(",", "")) > 0
+
+
+def test_compression_reports_each_goal(tmp_path):
+    (tmp_path / "logs").mkdir()
+    (tmp_path / "logs/a").write_bytes(made_log(1, 5_000_000))
+    argv = command()[:4]
+    argv[1] = COMPARE.with_name("compressed.py")
+    done = subprocess.run([*argv, tmp_path, "--ringfort", BINARY, "--layout", "one-disk", "--scale", "0.01"], capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
+    rows = {cells[0]: cells for cells in (line.strip("| ").split(" | ") for line in done.stdout.splitlines())}
+    assert 0 < float(rows["logs, disk in MB"][-1]) < 2.5
+    assert float(rows["CPU for 64 KiB of a compressed object, to an uncompressed one"][-1]) > 0
 
 
 def test_a_terminated_run_leaves_nothing_behind(tmp_path):
