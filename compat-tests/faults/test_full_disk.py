@@ -3,6 +3,7 @@
 import io
 import os
 import re
+import signal
 import subprocess
 import tarfile
 from contextlib import ExitStack, suppress
@@ -44,13 +45,21 @@ class Scene:
         return point
 
     def clutter(self):
-        """Another program takes every block that it can get."""
-        with (self.disk / "other").open("ab") as file:
+        """Another program takes every block that it can get.
+
+        The server pauses meanwhile. Otherwise the program would also take, by chance, any part of the reserve that compaction spends.
+        The engine's tests cover that race.
+        """
+        with ExitStack() as undo, (self.disk / "other").open("ab") as file:
+            if self.store.process.is_alive:
+                self.store.process.send(signal.SIGSTOP)
+                undo.callback(self.store.process.send, signal.SIGCONT)
+                os.waitid(os.P_PID, self.store.process.pid, os.WSTOPPED)
             for step in 1 << 24, 1 << 20, 1 << 15, 1 << 10:
                 with suppress(OSError):
                     while True:
                         os.posix_fallocate(file.fileno(), os.fstat(file.fileno()).st_size, step)
-        assert os.statvfs(self.disk).f_bavail * os.statvfs(self.disk).f_frsize < 1 << 16
+            assert os.statvfs(self.disk).f_bavail * os.statvfs(self.disk).f_frsize < 1 << 16
 
     def put(self, key, size):
         number = len(self.kept)
@@ -183,7 +192,8 @@ def test_filled_by_another_program(scene):
     for is_crash in True, False:
         scene.restart_at_zero(is_crash)
         scene.await_promise_of_deletes()
-        scene.delete(list(scene.kept)[:10])
+        # What is left in each segment takes a small part of the reserve to copy.
+        scene.delete([it for at, it in enumerate(scene.kept) if at % 3])
     scene.clutter()
     scene.store.ringfort("key", "disable", leaked[0])
     scene.store.ringfort("key", "delete", leaked[1])

@@ -370,7 +370,10 @@ impl Compactor {
     fn choose(&self) -> Option<Cursor> {
         let options = &self.store.options;
         let free = self.store.ask_free_bytes();
-        let room = free.saturating_sub(self.store.left_by_compaction());
+        // With less than that, deletes have stopped already: another program has taken room while a segment was being copied.
+        // Copying its rest is then the only way to free anything.
+        let room = (free.checked_sub(self.store.left_by_compaction()))
+            .unwrap_or_else(|| free.saturating_sub(self.store.left_by_copies()));
         let may_erase_holes = !self.store.must_keep_holes();
         let state = self.store.state.read();
         let emptied = self.emptied.lock();

@@ -75,6 +75,33 @@ fn a_disk_starts_and_deletes_however_often_another_program_takes_the_room() {
     );
 }
 
+/// The program has taken blocks that the reserve gave back for compaction, so too few are left for deletes.
+#[test]
+fn compaction_frees_a_nearly_empty_segment_after_another_program_took_its_room() {
+    let disk = SimulatedDisk::new(1);
+    let engine = create(&disk, with_file());
+    for number in 0..40 {
+        write(&engine, chunk(chunk_id(number), 5, 200_000)).unwrap();
+    }
+    for id in (1..40).map(chunk_id) {
+        write(&engine, Mutation::DeleteChunk { id }).unwrap();
+    }
+    drop(engine);
+    let engine = open(&disk, with_file()).0;
+    now(engine.probe(false)).unwrap();
+
+    let left = held(&disk) / 4 / STEP_BYTES * STEP_BYTES - STEP_BYTES;
+    disk.open("reserve").unwrap().set_len(left).unwrap();
+    clutter(&disk);
+    now(engine.probe(false)).unwrap();
+    assert_eq!(engine.delete_room(), DeleteRoom::Spent);
+
+    compact(&engine);
+    now(engine.probe(false)).unwrap();
+    assert_eq!(engine.delete_room(), DeleteRoom::Enough);
+    assert!(read_chunk(&engine, chunk_id(0)).is_some());
+}
+
 /// Jobs keep writing to the catalog while a log takes every byte that becomes free.
 #[test]
 fn background_writes_do_not_feed_the_reserve_to_another_program() {
