@@ -21,6 +21,7 @@ from harness.faulty_proxy import FAULTS, faulty_proxy
 from harness.import_data import AWKWARD_KEYS, PATH_LIKE_KEYS, numbered_key
 from harness.imports import differences, histories, in_parallel, running_target, unequal, version_differences
 from harness.process import wait_until
+from harness.sites import pair
 
 VERSIONS = int(os.environ.get("RINGFORT_IMPORT_VERSIONS", "2400"))
 BUCKETS = ("plain", "versions", "locked")
@@ -234,6 +235,15 @@ def test_minio_whose_exports_are_files_and_whose_key_only_reads(minio, target):
     here.delete_object(Bucket="locked", Key="ended", VersionId=oldest["ended"])
     for key in ("retained", "held"):
         assert error_of(here.delete_object, Bucket="locked", Key=key, VersionId=oldest[key], BypassGovernanceRetention=True)[0] == 403
+
+
+def test_an_import_creates_no_identity_at_a_follower(tmp_path, minio, target):
+    minio.mc("admin", "user", "add", "peer", "ann", "long-enough")
+    with running_target(tmp_path / "leader") as leader:
+        pair(leader, target)
+        items = target.start_import(minio.endpoint, minio, "--finish", codes=(4,))["items"]
+        assert any("follows another" in it["message"] for it in items), items
+        assert target.ringfort("user", "list") == []
 
 
 def test_minio_with_a_private_authority_a_region_and_a_temporary_key(tmp_path, target):

@@ -1,6 +1,8 @@
 """What a pair does without options, and what its commands and its follower refuse."""
 
 import json
+import os
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from urllib.request import Request, urlopen
@@ -11,6 +13,7 @@ from harness.clients import error_of, iam_client, s3_client
 from harness.cluster import Keys
 from harness.imports import running_target
 from harness.process import wait_until
+from harness.segments import CHUNK, Disk, flip
 from harness.sites import pair, settle
 from harness.store import Store
 from minio import MinioAdmin
@@ -84,6 +87,8 @@ def test_the_admin_api_keeps_the_options_that_a_request_omits(sites):
     body = json.dumps({"options": {"bandwidth": None}}).encode()
     with urlopen(Request(f"http://{leader.admin}/admin/v1/site", body, headers, method="PUT")) as answer:
         assert json.load(answer)["site"]["options"] == before | {"bandwidth": None}
+    audited = [it for it in leader.process.log_path.read_text().splitlines() if "AddSite" in it]
+    assert follower.endpoint in audited[-1]
 
 
 def test_a_followers_set_up_file_brings_back_nothing_that_the_leader_has_revoked(sites, tmp_path):
@@ -104,17 +109,17 @@ def test_a_followers_set_up_file_brings_back_nothing_that_the_leader_has_revoked
 
 def test_an_overwrite_revives_only_what_it_names(sites):
     leader, follower = sites
-    for name in ("disabled", "detached"):
+    for name in ("disabled", "deleted"):
         leader.ringfort("user", "create", name)
         leader.ringfort("policy", "attach", POLICY, "--user", name)
-    keys = [new_key(leader) for _ in range(3)] + [new_key(leader, "--user", name) for name in ("disabled", "detached")]
+    keys = [new_key(leader) for _ in range(3)] + [new_key(leader, "--user", name) for name in ("disabled", "deleted")]
     statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::data/*"}
     leader.s3().put_bucket_policy(Bucket="data", Policy=json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
     pair(leader, follower)
     assert all(works(follower, key) for key in keys)
 
     revocations = [("key", verb, key.access_key) for verb, key in zip(("delete", "disable", "rotate"), keys, strict=False)]
-    for words in (*revocations, ("user", "disable", "disabled"), ("policy", "detach", POLICY, "--user", "detached")):
+    for words in (*revocations, ("user", "disable", "disabled"), ("user", "delete", "deleted")):
         done = follower.run(*words)
         assert done.returncode == 0 and "local" in done.stderr and leader.endpoint in done.stderr, done
     follower.s3().delete_bucket_policy(Bucket="data")
@@ -196,6 +201,80 @@ def test_an_operators_revocation_works_through_iam_and_says_that_it_is_local(sit
     with pytest.raises(MinioAdminException, match=f"LocalRevocation.*{leader.endpoint}"):
         minio_admin(follower).user_disable("bob")
     assert [works(site, key) for site in sites for key in (ann, bob)] == [True, True, False, False]
+
+
+def test_a_follower_takes_no_policy_or_group_away_and_names_a_revocation_that_lasts(sites):
+    leader, follower = sites
+    leader.ringfort("user", "create", "ann")
+    leader.ringfort("group", "create", "staff")
+    leader.ringfort("policy", "attach", POLICY, "--user", "ann")
+    iam_client(f"http://{leader.endpoint}", leader.keys()).add_user_to_group(UserName="ann", GroupName="staff")
+    key = new_key(leader, "--user", "ann")
+    pair(leader, follower)
+
+    advice = f"{leader.endpoint}.*ringfort user disable"
+    for words in (("policy", "detach", POLICY, "--user", "ann"), ("group", "delete", "staff")):
+        refused = follower.run(*words)
+        assert refused.returncode != 0 and re.search(advice, refused.stderr), refused
+    iam = iam_client(f"http://{follower.endpoint}", follower.keys())
+    for call in (
+        lambda: iam.detach_user_policy(UserName="ann", PolicyArn=f"arn:aws:iam::aws:policy/{POLICY}"),
+        lambda: iam.remove_user_from_group(UserName="ann", GroupName="staff"),
+        lambda: iam.delete_user_policy(UserName="ann", PolicyName="denial"),
+    ):
+        with pytest.raises(ClientError, match=f"ValidationError.*{advice}"):
+            call()
+    for call in (
+        lambda it: it.detach_policy(["readwrite"], user="ann"),
+        lambda it: it.group_remove("staff", ["ann"]),
+        lambda it: it.group_disable("staff"),
+    ):
+        with pytest.raises(MinioAdminException, match=f"InvalidArgument.*{advice}"):
+            call(minio_admin(follower))
+    leader.ringfort("site", "sync")
+
+    follower.ringfort("user", "disable", "ann")
+    leader.ringfort("policy", "attach", "AmazonS3ReadOnlyAccess", "--user", "ann")
+    leader.ringfort("site", "sync", codes=(1,))
+    assert not works(follower, key)
+
+
+def test_a_backup_brings_no_identity_back_at_a_follower(sites, tmp_path):
+    leader, follower = sites
+    leader.ringfort("user", "create", "ann")
+    keys = [new_key(leader), new_key(leader, "--user", "ann")]
+    leader.ringfort("backup", "create", "--unsealed", "--output", tmp_path / "backup")
+    leader.ringfort("key", "delete", keys[0].access_key)
+    leader.ringfort("user", "delete", "ann")
+    pair(leader, follower)
+    refused = follower.run("backup", "restore", tmp_path / "backup", "--buckets-and-keys")
+    assert refused.returncode != 0 and leader.endpoint in refused.stdout + refused.stderr, refused
+    assert not any(works(follower, key) for key in keys)
+    assert iam_client(f"http://{follower.endpoint}", follower.keys()).list_users()["Users"] == []
+
+
+def test_the_printed_steps_remove_a_kept_copy_whose_body_is_lost(sites, tmp_path):
+    leader, follower = sites
+    pair(leader, follower, "--no-version-deletes")
+    version = leader.s3().put_object(Bucket="data", Key="key", Body=os.urandom(300_000))["VersionId"]
+    settle(leader)
+    leader.s3().delete_object(Bucket="data", Key="key", VersionId=version)
+    follower.stop()
+    for folder in {it.parent for it in follower.data.rglob("segment-*")}:
+        for record in (it for it in Disk(folder).chunks().values() if it.kind == CHUNK):
+            flip(record.path, record.payload_at, 0)
+    follower.start()
+    follower.run("verify", "--objects")
+
+    refused = leader.run("replication", "failover", "--all", timeout_seconds=180)
+    assert refused.returncode != 0 and "ringfort damage accept" in refused.stderr, refused
+    discard = ("replication", "unsent", "data", "--erased", "--fetch", tmp_path / "saved", "--discard")
+    follower.ringfort("damage", "check", codes=(1,))
+    follower.ringfort(*discard, codes=(1,))
+    follower.ringfort("damage", "accept", "--bucket", "data", "--key", "key", "--version-id", version)
+    assert [(it["key"], it.get("file")) for it in follower.ringfort(*discard)["changes"]] == [("key", None)]
+    leader.ringfort("replication", "failover", "--all", timeout_seconds=180)
+    assert error_of(follower.s3().get_object, Bucket="data", Key="key")[0] == 404
 
 
 def test_a_follower_revokes_even_the_last_admin_key(sites):

@@ -3,6 +3,7 @@
 use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
+use axum::http::StatusCode;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ringfort_admin_api::failover::{
@@ -145,7 +146,8 @@ pub(crate) async fn read(
     PostUnsentRead { bucket, body }: PostUnsentRead,
 ) -> Result<UnsentBytes, ApiError> {
     let piece = state.replicator.read_unsent(&bucket, &body).await?;
-    let base64 = STANDARD.encode(piece);
+    let lost = || ApiError::new(StatusCode::GONE, "LossAccepted", "its body is lost");
+    let base64 = STANDARD.encode(piece.ok_or_else(lost)?);
     Ok(UnsentBytes { base64 })
 }
 

@@ -125,10 +125,11 @@ pub(crate) async fn change(
 ) -> Result<IdentityChanged, ApiError> {
     let catalog = &state.catalog;
     require_existing(catalog, &account).await?;
-    state
-        .sites
-        .admit_change(&account, is_revocation(&change))
-        .await?;
+    let revokes = matches!(
+        change,
+        IdentityChange::DeleteUser { .. } | IdentityChange::DisableUser { .. }
+    );
+    state.sites.admit_change(&account, revokes).await?;
     if let IdentityChange::LinkGroup { link, .. } = &change {
         let checked = state.identities.people.check_link(&account, link).await;
         checked.map_err(|error| match error {
@@ -151,20 +152,6 @@ pub(crate) async fn change(
     let (what, value) = in_audit_log(&change);
     caller.changed(&account, action, &what, value);
     Ok(IdentityChanged { account, done })
-}
-
-/// Whether the change only switches something off, or takes it away.
-const fn is_revocation(change: &IdentityChange) -> bool {
-    matches!(
-        change,
-        IdentityChange::DeleteUser { .. }
-            | IdentityChange::DisableUser { .. }
-            | IdentityChange::DeleteGroup { .. }
-            | IdentityChange::RemoveFromGroup { .. }
-            | IdentityChange::UnlinkGroup { .. }
-            | IdentityChange::DeletePolicy { .. }
-            | IdentityChange::Detach { .. }
-    )
 }
 
 /// Applies the change. Returns AWS's name for it, and a description of what was done.

@@ -11,7 +11,7 @@ use ringfort_admin_api::client::WARNING_HEADER;
 use ringfort_admin_api::rights::Right;
 use ringfort_admin_api::site::{
     DeleteSite, DeleteSiteMirror, DeleteSiteSchedule, GetSite, PostSiteInvitation, PostSiteSync,
-    PutSite, PutSiteMirror, PutSiteSchedule, SiteInvitation, SiteOptions, SiteStatus,
+    PutSite, PutSiteMirror, PutSiteSchedule, SiteInvitation, SiteStatus,
 };
 use ringfort_site::SiteError;
 
@@ -40,9 +40,8 @@ pub(crate) async fn add(
 ) -> Result<SiteStatus, ApiError> {
     caller.require(Right::Backup)?;
     caller.require(Right::Restore)?;
-    state.sites.add(&body).await?;
-    let stated = body.options.over(SiteOptions::default());
-    caller.changed("", "AddSite", &stated.unwrap_or_default().peer_url, "");
+    let peer_url = state.sites.add(&body).await?;
+    caller.changed("", "AddSite", &peer_url, "");
     Ok(state.sites.status().await?)
 }
 

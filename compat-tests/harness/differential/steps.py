@@ -2,6 +2,7 @@
 
 import json
 import re
+import shlex
 from typing import Any
 
 from .identities import rotate
@@ -58,6 +59,8 @@ def by_hand(scene: Scene, step: str, why: str) -> None:
     elif "make a KMS key the bucket's default" in step:
         for bucket in sorted({it[0] for it in named}):
             encrypt_again(scene, bucket)
+    elif "the leader has erased some" in step:
+        give_up_erased(scene)
     elif "mend what `ringfort doctor`" in step:
         mend(scene, why)
     elif "state its value" in step:
@@ -71,11 +74,26 @@ def by_hand(scene: Scene, step: str, why: str) -> None:
         )
 
 
+def damaged(scene: Scene) -> list[tuple[str, str, str]]:
+    return re.findall(r"s3://([^/]+)/(.*) \(version (\S+)\)", scene.follower.cli("damage list").out)
+
+
+def give_up_erased(scene: Scene) -> None:
+    for bucket, key, version in damaged(scene):
+        at = {"Bucket": bucket, "Key": key, "VersionId": version}
+        if not works(scene.s3.head_object, **at, **secret_for(key)):
+            scene.follower.cli(f"damage accept --bucket {bucket} --key {shlex.quote(key)} --version-id {version}")
+            scene.follower.cli(f"replication unsent {bucket} --erased --locks --discard")
+            # A compliance retention may keep it.
+            if not run(scene, scene.follower, f"replication unsent {bucket} --erased --fetch {scene.fresh('saved')} --discard"):
+                scene.given_up.append(at)
+
+
 def mend(scene: Scene, why: str) -> None:
-    if "a disk is full" in why:
+    if "a disk is full" in why or "disks are full" in why:
         scene.follower.set_full(False)
     if "cannot read some versions" in why:
-        for bucket, key, version in re.findall(r"s3://([^/]+)/(.*) \(version (\S+)\)", scene.follower.cli("damage list").out):
+        for bucket, key, version in damaged(scene):
             is_there = works(scene.s3.head_object, Bucket=bucket, Key=key, VersionId=version, **secret_for(key))
             assert not is_there, f"the steps give up {bucket}/{key} {version}, which the leader has"
             scene.given_up.append({"Bucket": bucket, "Key": key, "VersionId": version})

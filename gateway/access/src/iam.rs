@@ -24,8 +24,8 @@ use ringfort_catalog::{IdentityError, IdentityKind};
 
 type IamResult = Result<Reply, QueryError>;
 
-/// How the names of the actions begin that take something away.
-const REVOKING: [&str; 3] = ["Delete", "Detach", "Remove"];
+/// The actions that end a key, a user or a role.
+const REVOKING: [&str; 3] = ["DeleteAccessKey", "DeleteRole", "DeleteUser"];
 
 /// Every action. Handlers and policies see only the parameters that are listed here.
 #[rustfmt::skip]
@@ -132,8 +132,7 @@ pub async fn run(action: &str, call: &QueryRequest) -> IamResult {
             ));
         }
         resolved?;
-        let revokes = REVOKING.iter().any(|it| action.starts_with(it))
-            || call.form.get("Status") == Some("Inactive");
+        let revokes = REVOKING.contains(&action) || call.form.get("Status") == Some("Inactive");
         let warning = match is_change {
             true => call.service.people.admit_change(key, revokes).await?,
             false => None,

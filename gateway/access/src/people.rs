@@ -155,7 +155,8 @@ impl SignedIn {
 pub struct People {
     catalog: Catalog,
     config: PeopleConfig,
-    hooks: Arc<dyn Hooks>,
+    /// What other services decide.
+    pub hooks: Arc<dyn Hooks>,
     throttle: SignInThrottle,
     /// Notified when a sign-in finds that the directory answers, while keys still wait for a check.
     check_wanted: Notify,

@@ -38,23 +38,12 @@ pub(super) const RECORDED: [&str; 15] = [
 /// The remembered settings that `none` turns off. The others are switches, or have their own meaning for that word.
 const TURNED_OFF_BY_NONE: [&str; 4] = ["tls-cert", "base-domain", "public-url", "audit-target"];
 
-/// Parts of the names of the settings that each site of a pair chooses for itself. A switch compares all others.
-const OF_ONE_SITE: [&str; 14] = [
-    "-file",
-    "-folder",
-    "tls",
-    "kms-cache",
-    "vault-",
-    "setup",
-    "drain-",
-    "-mib",
-    "verify-",
-    "audit-",
-    "public-url",
-    "oidc-allow-http",
-    "ldap-url",
-    "trusted-proxy",
-];
+/// The settings that each site of a pair chooses for itself. A switch compares all others. Of the last two, the gateway itself
+/// reports whether it has them.
+const OF_ONE_SITE: &str = "tls-cert tls-key tls-self-signed setup setup-key-file public-url audit-target
+    kms-key-file kms-cache-time vault-address vault-token-file vault-ca-file vault-mount vault-namespace vault-master-key
+    body-memory-mib background-floor-mib verify-interval oidc-allow-http oidc-client-secret-file oidc-kubernetes-folder
+    ldap-tls ldap-ca-file ldap-bind-password-file ldap-url trusted-proxy";
 
 /// What a folder remembers, before and after this start.
 pub(crate) struct Remembered {
@@ -171,7 +160,9 @@ pub(crate) fn add_stated(
 /// The settings that clients can see, with their values. Only the presence of the websites' port counts.
 pub(crate) fn visible(flags: &GatewayFlags) -> Result<BTreeMap<String, String>, Failure> {
     let mut all = fields(flags)?;
-    all.retain(|name, value| *value != false && !OF_ONE_SITE.iter().any(|it| name.contains(it)));
+    all.retain(|name, value| {
+        *value != false && OF_ONE_SITE.split_whitespace().all(|it| it != name)
+    });
     all.entry("website-listen")
         .and_modify(|it| *it = true.into());
     Ok(all.into_iter().map(|it| (it.0, text(&it.1))).collect())

@@ -19,6 +19,17 @@ pub(crate) async fn restore(
     for register in request.registers {
         let record = hex::decode(&register.record).unwrap_or_default();
         let mut entry = BackupEntry::read(&register.name, &record);
+        let account = match &entry {
+            Ok(BackupEntry::Key(key, ..)) => Some(key.owner.as_deref().unwrap_or(ROOT_ACCOUNT)),
+            Ok(BackupEntry::Identity(_, identity)) => Some(identity.account.as_str()),
+            Ok(BackupEntry::Policy(policy)) => Some(policy.account.as_str()),
+            _ => None,
+        };
+        if let Some(account) = account
+            && let Err(refusal) = state.sites.admit_change(account, false).await
+        {
+            entry = Err(refusal.to_string());
+        }
         if entry.is_ok() {
             match catalog.replace_lost_record(&register.name, &record).await {
                 Ok(true) => caller.changed(ROOT_ACCOUNT, "ReplaceLostRecord", &register.name, ""),

@@ -246,8 +246,9 @@ async fn fetch_all(
         .filter(|it| it.change.kind == UnsentKind::Object)
     {
         let name = file_name(&entry.change);
-        entry.change.error = fetch(client, bucket, &entry.change, &folder.join(&name)).await?;
-        entry.file = entry.change.error.is_none().then_some(name);
+        let path = folder.join(&name);
+        entry.change.error = fetch(client, bucket, &entry.change, &path).await?;
+        entry.file = (entry.change.error.is_none() && path.exists()).then_some(name);
     }
     let index = json!({ "bucket": bucket, "changes": entries });
     // Never overwrite an earlier list: after `--discard`, nothing else says which keys the saved files belong to.
@@ -280,9 +281,9 @@ async fn fetch(
     let (partial, mut offset) = (path.with_file_name(partial), 0);
     let failed = |error| cannot_write(path, &error);
     let mut file = File::create(&partial).map_err(failed)?;
-    let give_up = |why: String| {
+    let give_up = |why: Option<String>| {
         std::fs::remove_file(&partial).map_err(failed)?;
-        Ok::<_, Failure>(Some(why))
+        Ok::<_, Failure>(why)
     };
     while offset < change.size {
         let body = UnsentRead {
@@ -310,10 +311,12 @@ async fn fetch(
                     path.display()
                 )));
             }
-            Err(error) => return give_up(error.to_string()),
+            // An operator has accepted the loss of its body.
+            Err(AdminError::Refused { status: 410, .. }) => return give_up(None),
+            Err(error) => return give_up(Some(error.to_string())),
         };
         let Some(piece) = piece else {
-            return give_up("the server's answer has no bytes".to_owned());
+            return give_up(Some("the server's answer has no bytes".to_owned()));
         };
         file.write_all(&piece).map_err(failed)?;
         offset += piece.len() as u64;

@@ -33,7 +33,6 @@ pub(super) async fn update(call: &mut Call) -> AdminResult {
         &format!("group/{name}"),
         format!("{verb} {listed}").trim_end(),
     );
-    call.admit_change(change.is_remove).await?;
     if change.is_remove && names.is_empty() {
         return remove(call, &name).await;
     }

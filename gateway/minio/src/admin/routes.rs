@@ -192,11 +192,10 @@ impl Route {
     /// can tell, from the body.
     pub(super) fn revokes(&self, status: &str) -> Option<bool> {
         match self.path {
-            "set-bucket-quota" | "update-group-members" | "update-service-account" => None,
-            "set-user-status" | "set-group-status" => Some(read_status(status) == Ok(false)),
-            path => {
-                (self.is_change()).then(|| self.method == "DELETE" || path.ends_with("/detach"))
-            }
+            "set-bucket-quota" | "update-service-account" => None,
+            "set-user-status" => Some(read_status(status) == Ok(false)),
+            "remove-user" | "delete-service-account" => Some(true),
+            _ => self.is_change().then_some(false),
         }
     }
 

@@ -78,6 +78,10 @@ impl Pass {
             Some(volume.identities.clone())
         } else if self.request.no_identities {
             None
+        } else if self.worker.people.hooks.is_following().await? {
+            let why = "identities are left out, because this site follows another: import them at the leader, which `ringfort site show` names";
+            items.push(item(ImportSeverity::Skipped, why));
+            None
         } else {
             self.export(given, IAM_EXPORT_PATH, IamExport::read, advice, items)
                 .await

@@ -6,7 +6,8 @@
 use crate::protocol::Purpose;
 use crate::work::difference;
 use crate::{SiteError, Sites};
-use ringfort_admin_api::damage::DamageCause;
+use ringfort_admin_api::damage::{DamageCause::WrongParity, DamageQuery};
+use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
 use ringfort_admin_api::site::{SiteDifference, SiteDifferenceKind::Refused};
 use ringfort_admin_api::step::StepSite::{Follower, Leader};
 use ringfort_catalog::{CatalogError, Protections, ProviderSettings};
@@ -16,6 +17,7 @@ use ringfort_objects::Objects;
 use ringfort_objects::damage::{DamageLog, VerificationPace};
 use ringfort_replication::Obstacle;
 use ringfort_ring::layout::{DiskEntry, DiskStanding};
+use ringfort_wire::cause::FailureCause;
 use ringfort_wire::message::{NodeHealthRequest, ProcessReport};
 use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,6 +45,8 @@ const UPGRADE: &str = "Upgrade every process that serves S3. Do the same at the 
 const SAME_FLAGS: &str = "Restart the processes that serve S3 with the leader's values, or else change the leader's. Leaving out a setting that is recorded or remembered keeps it, so state its value, or `none`.";
 const SAME_MINIO: &str = "Start both servers with MinIO's command line and the same variables. If the sites still differ, start both with `--data` instead.";
 const SEND_AGAIN: &str = "Run `ringfort replication show --wait`, which sends lost bodies again.";
+const RECHECK: &str = "Run `ringfort damage check`, which confirms and lists the losses.";
+const GIVE_UP: &str = "Give each up with `ringfort damage accept --bucket BUCKET --key KEY --version-id ID`. Then delete them with `ringfort replication unsent BUCKET --erased --fetch FOLDER --discard`, after the same with `--locks` instead of `--fetch` if they are locked.";
 const REPLACE: &str = "Accept that loss, and remove its placeholder with `ringfort replication unsent BUCKET --discard`. Then run `ringfort replication repair BUCKET` at the leader.";
 const MEND: &str = "Mend what `ringfort doctor` and `ringfort damage list` report.";
 
@@ -50,7 +54,15 @@ impl Sites {
     /// Asks the other site why it is unfit.
     #[boxed]
     pub(crate) async fn unfitness_of_peer(&self) -> Result<Vec<Obstacle>, SiteError> {
-        let mut objections = self.inspect_peer().await?;
+        let mut objections = match self.inspect_peer().await {
+            // Without a free byte, the other site cannot even record that it was asked.
+            Err(SiteError::Peer(why))
+                if FailureCause::of(&why) == Some(FailureCause::DisksFull) =>
+            {
+                vec![difference(Refused, HEALTH, why)]
+            }
+            objections => objections?,
+        };
         // `replication show --wait` ends at the first link that is blocked, so it may never reach the lost bodies.
         if objections.iter().any(|it| it.name == DAMAGE) {
             self.replicator.check_pair_links().await?;
@@ -96,15 +108,36 @@ impl Sites {
         let unhealthy = |why| difference(Refused, HEALTH, format!("at the follower, {why}"));
         objections.extend(faults.into_iter().map(unhealthy));
 
-        let objects = Objects::new(self.catalog.clone());
-        let log = DamageLog::new(objects, VerificationPace::default());
-        let damage = log.summary().await;
-        let mut causes = damage.groups.iter().map(|it| it.cause);
-        if damage.error.is_some() || causes.any(|it| it != DamageCause::WrongParity) {
+        if self.has_damage().await.unwrap_or(true) {
             let why = "the follower cannot read some versions, or cannot tell whether it can";
             objections.push(difference(Refused, DAMAGE, why.to_owned()));
         }
         Ok(objections)
+    }
+
+    /// Whether the damage log has an unreadable version, other than in a bucket that no switch covers.
+    #[boxed]
+    async fn has_damage(&self) -> Result<bool, SiteError> {
+        let objects = Objects::new(self.catalog.clone());
+        let log = DamageLog::new(objects, VerificationPace::default());
+        let damage = log.summary().await;
+        if damage.error.is_some() || damage.groups.is_empty() {
+            return Ok(damage.error.is_some());
+        }
+        let pairing = self.pair().await?.pairing;
+        let mut own = self.catalog.list_buckets().await?;
+        own.retain(|it| it.owner == OPERATORS_ACCOUNT || pairing.excludes(it.name.as_str()));
+        let is_own = |name: &str| own.iter().any(|it| it.name.as_str() == name);
+        let mut query = DamageQuery::default();
+        loop {
+            let page = log.list(&query).await?;
+            let is_found =
+                (page.versions.iter()).any(|it| it.cause != WrongParity && !is_own(&it.bucket));
+            if is_found || page.next.is_none() {
+                return Ok(is_found);
+            }
+            query.cursor = page.next;
+        }
     }
 
     /// The reports of the running processes that serve S3.
@@ -189,7 +222,10 @@ fn to_obstacle(objection: SiteDifference) -> Obstacle {
         FLAG => vec![Follower.manual(SAME_FLAGS)],
         MINIO => vec![Follower.manual(SAME_MINIO)],
         DAMAGE => vec![
+            // The leader sends no body that is only suspected to be lost.
+            Follower.run(RECHECK),
             Leader.run(SEND_AGAIN),
+            (Follower.manual(GIVE_UP).giving_up_data()).only_if("the leader has erased some"),
             Follower
                 .manual(REPLACE)
                 .only_if("`ringfort damage list` shows lost metadata"),

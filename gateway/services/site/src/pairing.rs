@@ -48,7 +48,8 @@ impl Sites {
     }
 
     /// Decides about a change to an account's keys or identities. A follower makes only revocations, and gets the warning for
-    /// them here. Each site has its own operators, so their account can always change.
+    /// them here. A revocation disables or deletes a key, a user or a role: the leader's next edit would undo any other change, and
+    /// losing a policy or a group can end a denial. Each site has its own operators, so their account can always change.
     ///
     /// # Errors
     /// `Invalid`, which names the leader; or if the pairing could not be read.
@@ -64,7 +65,7 @@ impl Sites {
                 "a change at this follower is only local: repeat it at the leader, {url}"
             ))),
             Some(url) => Err(CatalogError::Invalid(format!(
-                "this site follows another: change keys and identities at the leader, {url}. If that is down, an operator can revoke them here"
+                "this site follows another: change keys and identities at the leader, {url}. If that is down, an operator can revoke access here with `ringfort user disable`, `key disable` or `role delete`"
             ))),
             None => Ok(None),
         }
@@ -169,11 +170,12 @@ impl Sites {
     }
 
     /// Makes the site that has given the invitation follow this one, or changes the options. The job then sends everything.
+    /// Returns the follower's URL.
     ///
     /// # Errors
     /// `Invalid` if this site follows; `Peer` if the other does not accept it, or is too old. Nothing has changed here in these cases.
     #[boxed]
-    pub async fn add(&self, request: &AddSite) -> Result<(), SiteError> {
+    pub async fn add(&self, request: &AddSite) -> Result<String, SiteError> {
         let mut pair = self.pair_for(request.invitation.as_deref()).await?;
         let mut earlier = pair.pairing.options.clone();
         let was_erasing = earlier.version_deletes;
@@ -212,7 +214,7 @@ impl Sites {
             Ok(())
         };
         self.update_pairing(store).await?;
-        self.define_remote(&pair).await
+        self.define_remote(&pair).await.map(|()| options.peer_url)
     }
 
     /// The current pairing, or a new one in which this site leads.

@@ -118,20 +118,12 @@ fn every_setting_is_classified_once() {
     );
 }
 
-/// A new setting is compared unless its name happens to match, so the others are listed here.
 #[test]
-fn a_switch_compares_every_setting_but_these() {
-    const OWN: &str = "tls-cert tls-key tls-self-signed setup setup-key-file public-url audit-target drain-delay drain-timeout
-        kms-key-file kms-cache-time vault-address vault-token-file vault-ca-file vault-mount vault-namespace vault-master-key
-        body-memory-mib background-floor-mib verify-interval oidc-allow-http oidc-client-secret-file oidc-kubernetes-folder
-        ldap-tls ldap-ca-file ldap-bind-password-file";
-    // The gateway itself reports whether it has these.
-    const PRESENT: &str = "ldap-url trusted-proxy";
-    let mut all = names_of::<GatewayFlags>();
-    all.retain(|name| OF_ONE_SITE.iter().any(|it| name.contains(it)));
-    let listed = Vec::from_iter(OWN.split_whitespace().chain(PRESENT.split_whitespace()));
-    all.retain(|it| !listed.contains(&it.as_str()));
-    assert_eq!(all, [""; 0]);
+fn a_switch_compares_every_setting_but_those_of_one_site() {
+    let all = names_of::<GatewayFlags>();
+    for name in OF_ONE_SITE.split_whitespace() {
+        assert!(all.iter().any(|it| it == name), "{name} is no setting");
+    }
 
     let given = "website-listen = '127.0.0.1:80'\nldap-nested-groups = false\nldap-tls = 'off'\noidc-audience = ['a', 'b']";
     let found = serde_json::to_value(visible(&parse(given).unwrap()).unwrap()).unwrap();

@@ -20,6 +20,7 @@ use ringfort_admin_api::failover::{
 };
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, RoleState};
+use ringfort_objects::damage::LoggedDamage;
 use ringfort_objects::history::{
     HistoryEntry, KeyHistory, LOCK_KEPT, LabelStamps, LeaderLabels, ReplicaAcl, ReplicaLabels,
     ReplicationState,
@@ -84,13 +85,14 @@ impl Replicator {
         self.roles_of(vec![bucket.name.clone()]).await
     }
 
-    /// A piece of a version. Whoever may copy the bucket to a remote learns nothing more by this.
+    /// A piece of a version. Whoever may copy the bucket to a remote learns nothing more by this. `None` if an operator has
+    /// accepted that its body is lost, so that nothing is left to save.
     #[boxed]
     pub async fn read_unsent(
         &self,
         bucket: &str,
         request: &UnsentRead,
-    ) -> Result<Vec<u8>, ReplicationError> {
+    ) -> Result<Option<Vec<u8>>, ReplicationError> {
         let bucket = self.bucket(bucket).await?;
         if !bucket.is_demoted() {
             return Err(ReplicationError::invalid(NOT_DEMOTED));
@@ -102,14 +104,19 @@ impl Replicator {
         let mut version = object.find(Some(&id), true).await?;
         object.unlock(&mut version, None, KeyUse::Body).await?;
         let end = request.offset.saturating_add(PIECE_BYTES);
-        let (range, mut piece) = (request.offset..end.min(version.head.size), Vec::new());
-        if !range.is_empty() {
-            let mut body = object.read(&version, range).await?;
-            while let Some(bytes) = body.try_next().await.map_err(OperationError::from)? {
-                piece.extend_from_slice(&bytes);
-            }
+        let range = request.offset..end.min(version.head.size);
+        if range.is_empty() {
+            return Ok(Some(Vec::new()));
         }
-        Ok(piece)
+        let read = async {
+            let body = object.read(&version, range).await?;
+            Ok::<_, OperationError>(body.map_ok(Vec::from).try_concat().await?)
+        };
+        let damage = || (self.objects).logged_damage(bucket.reference.id, &key, &version.head);
+        match read.await {
+            Err(_) if damage().await? == Some(LoggedDamage::Accepted) => Ok(None),
+            piece => Ok(Some(piece?)),
+        }
     }
 
     /// Counts at least one more page. A bucket that has sent everything becomes a secondary.

@@ -259,7 +259,7 @@ fn a_deposed_site_refuses_writes_and_names_what_it_never_sent() {
             offset: 2,
         };
         let piece = here.replicator().read_unsent("bucket", &request).await;
-        assert_eq!(piece.unwrap(), b"sent");
+        assert_eq!(piece.unwrap().unwrap(), b"sent");
 
         there.wire.mend();
         assert!(there.replicator().fail_over(&change()).await.is_err());

@@ -147,11 +147,6 @@ pub(super) async fn fill(first: &Cluster, end: &End) -> Result<(), String> {
     Ok(())
 }
 
-/// A follower without a free byte may be unable to answer a switch. Only the error then says what to do.
-pub(super) fn says_full(follower: &End, error: &str) -> bool {
-    follower.is_filled.get() && error.contains("disks are full")
-}
-
 /// Undoes [`fill`]. A disk that a seed's fault has filled stays full until that fault ends.
 pub(super) async fn make_room(first: &Cluster, end: &End) -> Result<(), String> {
     if !end.is_filled.replace(false) {

@@ -8,6 +8,8 @@ use crate::clients::document::Element;
 use crate::whole::cluster::Cluster;
 use crate::whole::stores::commands::repeat;
 use http::Method;
+use ringfort_admin_api::damage::{DamageQuery, PostDamageList};
+use ringfort_admin_api::figures::quoted;
 use ringfort_admin_api::quota::GetAccounts;
 use ringfort_admin_api::snapshot::GetSnapshots;
 use ringfort_bench::encode::component;
@@ -141,6 +143,8 @@ pub(super) async fn carry_out(
         ailments::make_room(cluster, follower).await?;
     } else if step.contains("state its value") {
         ailments::copy_settings(sites, why).await?;
+    } else if step.contains("the leader has erased some") {
+        give_up_erased(cluster, sites).await?;
     } else if step.contains("shows lost metadata") {
         // Only bodies rot in every replica.
     } else if step.contains("every process that serves S3") {
@@ -149,6 +153,29 @@ pub(super) async fn carry_out(
         return Err(format!(
             "the operator cannot follow \"{step}\", after: {why}"
         ));
+    }
+    Ok(())
+}
+
+/// Accepts the follower's losses of versions that the leader no longer has, and discards those.
+async fn give_up_erased(cluster: &Cluster, [leader, follower]: [&End; 2]) -> Result<(), String> {
+    let list = || PostDamageList {
+        body: DamageQuery::default(),
+    };
+    for lost in follower.admins.insist(list).await?.versions {
+        let (bucket, key, id) = (&lost.bucket, &lost.key, &lost.version_id);
+        let path = format!("{}&versionId={id}", object_path(bucket, key));
+        if send(leader, Method::HEAD, &path, "").await?.status() != 404 {
+            continue;
+        }
+        let key = quoted(key);
+        for words in [
+            format!("damage accept --bucket {bucket} --key {key} --version-id {id}"),
+            format!("replication unsent {bucket} --erased --locks --discard"),
+            format!("replication unsent {bucket} --erased --fetch FOLDER --discard"),
+        ] {
+            type_in(cluster, follower, &format!("ringfort {words}")).await?;
+        }
     }
     Ok(())
 }

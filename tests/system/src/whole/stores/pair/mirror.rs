@@ -25,7 +25,7 @@ use super::ends::End;
 use super::manual_steps::NAMES_KEYS;
 use super::refusals::{Followed, Remedies, changes_leader, type_in};
 use super::view::{VersionName, View};
-use super::{Mode, Pair, ailments};
+use super::{Mode, Pair};
 use crate::clients::cluster::AccessKey;
 use crate::random::{Random, mix};
 use crate::whole::exemption::Exemption;
@@ -246,10 +246,6 @@ impl<'a> Mirror<'a> {
             let refusal = match self.leader().hand_over(whole_site()).await {
                 Ok(None) => return Ok(()),
                 Ok(Some(refusal)) => refusal,
-                Err(why) if ailments::says_full(self.follower(), &why) => {
-                    ailments::make_room(self.run.cluster, self.follower()).await?;
-                    return Err(why);
-                }
                 Err(why) => return Err(format!("{:?}; {why}", self.remove_obstacles().await)),
             };
             if Box::pin(self.follow_steps(&mut remedies, &refusal)).await? {

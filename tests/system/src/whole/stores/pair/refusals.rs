@@ -3,7 +3,6 @@
 //! Commands run in the real code of `ringfort`, at the site that their step names. If the same refusal comes again and again, the next
 //! fallback follows.
 
-use super::ailments;
 use super::ends::End;
 use super::manual_steps;
 use crate::whole::cluster::Cluster;
@@ -43,10 +42,6 @@ impl Remedies {
         refusal: &Handover,
     ) -> Result<Followed, String> {
         let why = refusal.why.as_deref().unwrap_or_default();
-        if refusal.steps.is_empty() && ailments::says_full(sites[1], why) {
-            ailments::make_room(cluster, sites[1]).await?;
-            return Ok(Followed::Steps(Vec::new()));
-        }
         let seen = self.seen.entry(why.to_owned()).or_default();
         // The first remedy gets two tries, because it may only start something.
         let place = seen.saturating_sub(1);

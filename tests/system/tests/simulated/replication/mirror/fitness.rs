@@ -3,6 +3,7 @@
 use super::*;
 use crate::verify::verify;
 use ringfort_admin_api::damage::DamageQuery;
+use ringfort_admin_api::failover::UnsentRead;
 use ringfort_admin_api::replication::Arrival;
 use ringfort_admin_api::verify::VerifyRequest;
 use ringfort_catalog::Protections;
@@ -242,7 +243,7 @@ fn a_lost_body_is_neither_confirmed_nor_switched_to() {
             });
         lose_body(&there, "key", None).await;
         assert!(!is_confirmed(&here).await);
-        expect_refusal(&here, &["cannot read", "replication show --wait"]).await;
+        expect_refusal(&here, &["cannot read", "damage check", "show --wait"]).await;
 
         here.wire.mend();
         assert!(is_confirmed(&here).await);
@@ -261,6 +262,64 @@ fn a_body_that_both_sites_have_lost_stops_a_switch_until_the_follower_accepts_th
         }
         expect_refusal(&here, &["ringfort damage list"]).await;
         accept_losses(&there).await;
+        switch(&here, false).await.unwrap();
+    });
+}
+
+#[test]
+fn a_kept_copy_whose_body_is_lost_needs_no_saving_once_that_is_accepted() {
+    on_sites(false, async |here, there| {
+        let version_id = here.send("PUT /bucket/key", &"x".repeat(200_000)).await;
+        pair(&here, &there).await;
+        erase(&here, "key", &version_id).await;
+        lose_body(&there, "key", None).await;
+        expect_refusal(&here, &["ringfort damage accept", "--erased --fetch"]).await;
+
+        let request = UnsentRead {
+            key: "key".to_owned(),
+            version_id,
+            offset: 0,
+        };
+        let read = async || there.replicator().read_unsent("bucket", &request).await;
+        read().await.unwrap_err();
+        accept_losses(&there).await;
+        assert_eq!(read().await.unwrap(), None);
+        assert_eq!(unsent(&there, true).await.unwrap(), ["key"]);
+        switch(&here, false).await.unwrap();
+    });
+}
+
+#[test]
+fn damage_in_an_excluded_bucket_stops_no_switch() {
+    on_sites(false, async |here, there| {
+        here.send("PUT /shared", "").await;
+        there.send("PUT /bucket", "").await;
+        there.send("PUT /bucket/key", &"x".repeat(200_000)).await;
+        let mut request = invite(&there, false).await;
+        let mut options = request.options.over(SiteOptions::default()).unwrap();
+        options.exclude = vec!["bucket".to_owned()];
+        request.options = options.into();
+        here.gateway().sites().add(&request).await.unwrap();
+        here.gateway().sites().sync().await.unwrap();
+        lose_body(&there, "key", None).await;
+        assert_eq!(damaged(&there).await, 1);
+        switch(&here, false).await.unwrap();
+    });
+}
+
+#[test]
+fn a_follower_without_a_free_byte_refuses_with_a_step() {
+    on_sites(false, async |here, there| {
+        pair(&here, &there).await;
+        there.cluster.leave_free(0);
+        pass_seconds(10).await;
+        // The follower cannot record the revision that this change gives the leader.
+        here.send("PUT /bucket/key", "x").await;
+        pass_seconds(5).await;
+        expect_refusal(&here, &["disks are full", "ringfort doctor"]).await;
+        (there.cluster.machines.iter()).for_each(|it| it.lock().make_room());
+        pass_seconds(10).await;
+        settle(&here).await;
         switch(&here, false).await.unwrap();
     });
 }
