@@ -10,16 +10,10 @@ use aws_sigv4::sign::v4::SigningParams;
 use bytes::Bytes;
 use http::header::ACCEPT_ENCODING;
 use http::{Method, Request};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use ringfort_s3::form::encoded_key;
+use ringfort_s3::percent::encode;
 use std::fmt::Display;
 use std::time::{Duration, UNIX_EPOCH};
-
-const QUERY: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'.')
-    .remove(b'_')
-    .remove(b'~');
-const PATH: &AsciiSet = &QUERY.remove(b'/');
 
 /// A request, which is signed anew for each attempt.
 #[derive(Clone)]
@@ -42,7 +36,7 @@ impl S3Request {
         Self {
             method: Method::GET,
             bucket: String::new(),
-            path_and_query: format!("/{}", utf8_percent_encode(path, PATH)),
+            path_and_query: format!("/{}", encoded_key(path)),
             headers: Vec::new(),
             payload: None,
             admin_body: None,
@@ -52,9 +46,7 @@ impl S3Request {
 
     pub(crate) fn bucket(bucket: &str) -> Self {
         let mut request = Self::path("/");
-        request
-            .path_and_query
-            .extend(utf8_percent_encode(bucket, QUERY));
+        encode(&mut request.path_and_query, bucket.as_bytes(), false);
         request.bucket.push_str(bucket);
         request
     }
@@ -62,9 +54,7 @@ impl S3Request {
     pub(crate) fn object(object: ObjectRef<'_>) -> Self {
         let mut request = Self::bucket(object.bucket);
         request.path_and_query.push('/');
-        request
-            .path_and_query
-            .extend(utf8_percent_encode(object.key, PATH));
+        encode(&mut request.path_and_query, object.key.as_bytes(), true);
         request.query_if_set("versionId", object.version_id.unwrap_or_default())
     }
 
@@ -75,10 +65,9 @@ impl S3Request {
             '?'
         };
         self.path_and_query.push(separator);
-        self.path_and_query.extend(utf8_percent_encode(name, QUERY));
+        encode(&mut self.path_and_query, name.as_bytes(), false);
         self.path_and_query.push('=');
-        self.path_and_query
-            .extend(utf8_percent_encode(value, QUERY));
+        encode(&mut self.path_and_query, value.as_bytes(), false);
         self
     }
 

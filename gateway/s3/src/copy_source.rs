@@ -7,6 +7,7 @@
 use super::error::{ErrorCode, S3Error};
 use super::headers::{MetadataDirective, REDIRECT};
 use super::names::{self, BucketName, VersionId};
+use super::percent;
 use super::storage_class::STORAGE_CLASS;
 use http::HeaderMap;
 use ringfort_types::id::ObjectKey;
@@ -31,8 +32,8 @@ impl CopySource {
         let refuse = |message: &'static str| S3Error::invalid_argument(message, COPY_SOURCE, value);
         let (path, version) = match value.split_once("?versionId=") {
             Some((path, version)) => {
-                let decoded = names::percent_decode(version)
-                    .map_err(|_| refuse("Invalid copy source encoding"))?;
+                let decoded = percent::decode(version.as_bytes(), false)
+                    .ok_or_else(|| refuse("Invalid copy source encoding"))?;
                 (
                     path,
                     Some(VersionId::parse(&String::from_utf8_lossy(&decoded))?),
@@ -49,10 +50,8 @@ impl CopySource {
 
         // Some tools encode the slashes too, so decode the value before splitting it into bucket and key. Here `+` means a space,
         // as in a query string and unlike in a request's path.
-        let decoded = names::percent_decode(&path.replace('+', " "))
-            .ok()
-            .and_then(|bytes| String::from_utf8(bytes).ok())
-            .ok_or_else(|| refuse("Invalid copy source encoding"))?;
+        let decoded =
+            percent::decode_form(path).ok_or_else(|| refuse("Invalid copy source encoding"))?;
         let decoded = decoded.strip_prefix('/').unwrap_or(&decoded);
         let Some((bucket, key)) = decoded.split_once('/') else {
             return Err(refuse("Invalid copy source object key"));

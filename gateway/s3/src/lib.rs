@@ -37,6 +37,7 @@ pub mod ownership;
 pub mod paging;
 pub mod parameters;
 pub mod payload;
+pub mod percent;
 pub mod public_access_block;
 pub mod query;
 pub mod query_headers;

@@ -5,6 +5,7 @@
 
 use super::alias::{self, Alias};
 use super::error::{ErrorCode, S3Error};
+use super::percent;
 use ringfort_types::id::ObjectKey;
 use std::fmt;
 
@@ -104,48 +105,12 @@ fn is_like_ipv4(text: &str) -> bool {
     groups == 4
 }
 
-/// A `%` that is not followed by two hexadecimal digits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PercentDecodeError;
-
-/// Decodes percent-encoding once. `+` stays a plus.
-pub fn percent_decode(raw: &str) -> Result<Vec<u8>, PercentDecodeError> {
-    let mut decoded = Vec::with_capacity(raw.len());
-    let mut rest = raw.as_bytes();
-    while let Some((&byte, after)) = rest.split_first() {
-        if byte != b'%' {
-            decoded.push(byte);
-            rest = after;
-            continue;
-        }
-        let [high, low, after @ ..] = after else {
-            return Err(PercentDecodeError);
-        };
-        let (Some(high), Some(low)) = (hex_digit(*high), hex_digit(*low)) else {
-            return Err(PercentDecodeError);
-        };
-        decoded.push(high << 4 | low);
-        rest = after;
-    }
-    Ok(decoded)
-}
-
-const fn hex_digit(byte: u8) -> Option<u8> {
-    match byte {
-        b'0'..=b'9' => Some(byte - b'0'),
-        b'a'..=b'f' => Some(byte - b'a' + 10),
-        b'A'..=b'F' => Some(byte - b'A' + 10),
-        _ => None,
-    }
-}
-
 /// Decodes a piece of the request URI to text; `InvalidURI` on a bad percent or bytes that are not UTF-8.
 pub fn decode_text(raw: &str) -> Result<String, S3Error> {
     if !raw.contains('%') {
         return Ok(raw.to_owned());
     }
-    percent_decode(raw)
-        .ok()
+    percent::decode(raw.as_bytes(), false)
         .and_then(|bytes| String::from_utf8(bytes).ok())
         .ok_or_else(|| S3Error::new(ErrorCode::InvalidURI).with_extra("URI", raw))
 }

@@ -3,6 +3,7 @@
 
 use super::error::{ErrorCode, S3Error};
 use super::names;
+use super::percent;
 use super::sub_resource::is_known;
 
 /// The maximum length of a request's path and query, before decoding. It leaves room for a fully percent-encoded key of 1,024
@@ -109,15 +110,14 @@ fn decode(raw: &str) -> Result<String, S3Error> {
 /// Decodes a parameter's value. Fails with `InvalidURI` for broken percent-encoding, and with `InvalidArgument` if the result is
 /// not UTF-8.
 fn decode_value(name: &str, raw: &str) -> Result<String, S3Error> {
-    let spaced = raw.replace('+', "%20");
-    match names::percent_decode(&spaced).map(String::from_utf8) {
-        Ok(Err(error)) => Err(S3Error::invalid_argument(
+    match percent::decode(raw.as_bytes(), true).map(String::from_utf8) {
+        Some(Err(error)) => Err(S3Error::invalid_argument(
             "The value of a query parameter must be UTF-8.",
             name,
             String::from_utf8_lossy(error.as_bytes()),
         )),
-        Ok(Ok(text)) => Ok(text),
-        Err(_) => Err(S3Error::new(ErrorCode::InvalidURI).with_extra("URI", raw)),
+        Some(Ok(text)) => Ok(text),
+        None => Err(S3Error::new(ErrorCode::InvalidURI).with_extra("URI", raw)),
     }
 }
 

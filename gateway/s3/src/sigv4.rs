@@ -14,7 +14,6 @@ mod form;
 mod mismatch;
 mod parse;
 mod payload;
-mod percent;
 mod policy;
 mod query;
 mod request_time;

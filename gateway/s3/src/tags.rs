@@ -2,7 +2,7 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/object-tagging.html>).
 
 use super::error::{ErrorCode, S3Error};
-use super::names::percent_decode;
+use super::percent::decode_form;
 use http::HeaderMap;
 use ringfort_types::labels::Tags;
 
@@ -108,8 +108,8 @@ pub fn from_headers(headers: &HeaderMap) -> Result<Tags, S3Error> {
         if value.contains('=') {
             return Err(refused());
         }
-        let key = decode(key).filter(|key| !key.is_empty());
-        let (key, value) = key.zip(decode(value)).ok_or_else(refused)?;
+        let key = decode_form(key).filter(|key| !key.is_empty());
+        let (key, value) = key.zip(decode_form(value)).ok_or_else(refused)?;
         if tags.iter().any(|(known, _)| *known == key) {
             return Err(refused());
         }
@@ -117,11 +117,6 @@ pub fn from_headers(headers: &HeaderMap) -> Result<Tags, S3Error> {
     }
 
     to_set(TaggedResource::Object, tags)
-}
-
-fn decode(text: &str) -> Option<String> {
-    let bytes = percent_decode(&text.replace('+', " ")).ok()?;
-    String::from_utf8(bytes).ok()
 }
 
 /// Returns whether CopyObject gives the new object the source's tags, which is the default, rather than the tags in the request.

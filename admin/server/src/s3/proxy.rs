@@ -1,7 +1,7 @@
 //! Signs a request with the caller's key and streams it through the process's gateway. Policies, quotas, rate limits and the audit
 //! log therefore treat it like any other.
 
-use super::signer::{Mode, encode, object_path, sign_request};
+use super::signer::{Mode, object_path, sign_request};
 use crate::caller::{Caller, DEFAULT_ACCOUNT, token_key};
 use crate::error::ApiError;
 use crate::{AdminState, bucket_lookup};
@@ -18,6 +18,7 @@ use percent_encoding::percent_decode_str;
 use ringfort_catalog::AccessKey;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::origin::is_from_proxy;
+use ringfort_s3::percent::encoded;
 use ringfort_s3::route::route;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -197,7 +198,7 @@ impl ProxiedRequest {
                 b"x-key" => &mut key,
                 b"x-account" => &mut account,
                 _ => {
-                    others.push(format!("{}={}", encode(name), encode(value)));
+                    others.push(format!("{}={}", encoded(name), encoded(value)));
                     continue;
                 }
             };
@@ -209,7 +210,7 @@ impl ProxiedRequest {
         let mut uri = match (bucket, key) {
             (Some(bucket), Some(key)) => object_path(bucket, key),
             (None, Some(_)) => return Err(ApiError::invalid("x-key needs a bucket")),
-            (bucket, None) => format!("/{}", encode(bucket.unwrap_or_default())),
+            (bucket, None) => format!("/{}", encoded(bucket.unwrap_or_default())),
         };
         if !others.is_empty() {
             uri = format!("{uri}?{}", others.join("&"));

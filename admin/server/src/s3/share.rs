@@ -1,6 +1,6 @@
 //! Share links: presigned URLs for the S3 port. A link has its signer's rights at the time it is used.
 
-use super::signer::{Mode, encode, object_path, sign_request};
+use super::signer::{Mode, object_path, sign_request};
 use crate::auth::session::expiry_of;
 use crate::caller::Caller;
 use crate::error::ApiError;
@@ -9,6 +9,7 @@ use axum::http::header::HOST;
 use axum::http::{Request, Uri};
 use ringfort_admin_api::endpoints;
 use ringfort_catalog::AccessKey;
+use ringfort_s3::percent::encoded;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,7 +70,7 @@ pub(crate) async fn create(
     let version = share
         .version_id
         .as_ref()
-        .map(|id| format!("?versionId={}", encode(id)))
+        .map(|id| format!("?versionId={}", encoded(id)))
         .unwrap_or_default();
     let mut request = Request::get(format!("{path}{version}"))
         .header(HOST, &host)
@@ -92,7 +93,7 @@ pub(crate) async fn create(
     sign_request(&mut request, mode, &key, region, now_ms)?;
     // Browsers would resolve these segments. The gateway decodes a path before it verifies the signature.
     if share.key.split('/').any(is_dot_segment) {
-        path = format!("/{}/{}", share.bucket, encode(&share.key));
+        path = format!("/{}/{}", share.bucket, encoded(&share.key));
     }
     let object = format!("{}/{}{version}", share.bucket, share.key);
     caller.changed(

@@ -8,23 +8,13 @@ use aws_sigv4::http_request::{
 };
 use aws_sigv4::sign::v4::SigningParams;
 use axum::http::Request;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use ringfort_catalog::AccessKey;
+use ringfort_s3::percent::encoded;
 use std::time::{Duration, UNIX_EPOCH};
-
-const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'.')
-    .remove(b'_')
-    .remove(b'~');
-
-pub(super) fn encode(text: impl AsRef<[u8]>) -> String {
-    percent_encode(text.as_ref(), RESERVED).to_string()
-}
 
 /// The canonical path of an object.
 pub(super) fn object_path(bucket: &str, key: impl AsRef<[u8]>) -> String {
-    format!("/{}/{}", encode(bucket), encode(key).replace("%2F", "/"))
+    format!("/{}/{}", encoded(bucket), encoded(key).replace("%2F", "/"))
 }
 
 /// What to sign.

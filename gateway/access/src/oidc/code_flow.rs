@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use http::Request;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use ringfort_s3::percent::encoded;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
@@ -17,11 +17,6 @@ use tokio::time::Instant;
 
 /// How long a discovery document is kept, or the failure to get one. Anybody can start a sign-in.
 const DISCOVERY_LIFETIME: Duration = Duration::from_secs(10);
-const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'.')
-    .remove(b'_')
-    .remove(b'~');
 
 /// A sign-in in progress. Keep it secret, and with the browser that started it.
 #[derive(Serialize, Deserialize)]
@@ -218,7 +213,7 @@ impl CodeFlow {
         match secret {
             Some(secret) if has_basic => {
                 let credentials =
-                    STANDARD.encode(format!("{}:{}", encode(client_id), encode(secret)));
+                    STANDARD.encode(format!("{}:{}", encoded(client_id), encoded(secret)));
                 request = request.header(AUTHORIZATION, format!("Basic {credentials}"));
             }
             Some(secret) => form.extend([("client_id", client_id), ("client_secret", secret)]),
@@ -302,14 +297,10 @@ fn client_at<'a>(
         .ok_or(CodeFlowError::UnknownIssuer)
 }
 
-fn encode(text: &str) -> String {
-    utf8_percent_encode(text, RESERVED).to_string()
-}
-
 pub(crate) fn encode_form(fields: &[(&str, &str)]) -> String {
     let pairs = fields
         .iter()
-        .map(|(name, value)| format!("{name}={}", encode(value)));
+        .map(|(name, value)| format!("{name}={}", encoded(value)));
     pairs.collect::<Vec<_>>().join("&")
 }
 

@@ -1,7 +1,7 @@
 //! The form of a request: parameters by name, lists as `Name.member.1`.
 
 use super::error::QueryError;
-use ringfort_s3::names::percent_decode;
+use ringfort_s3::percent::decode_form;
 
 /// The largest form: a policy of 20 KB in which every character is escaped, and some more.
 pub const FORM_BYTES_MAX: usize = 64 * 1024;
@@ -35,7 +35,7 @@ impl QueryParameters {
                 return Err(malformed("The form has too many parameters"));
             }
             let (name, value) = piece.split_once('=').unwrap_or((piece, ""));
-            let (Some(name), Some(value)) = (decode(name), decode(value)) else {
+            let (Some(name), Some(value)) = (decode_form(name), decode_form(value)) else {
                 return Err(malformed(
                     "A parameter is not UTF-8, or its escapes are wrong",
                 ));
@@ -129,11 +129,6 @@ impl QueryParameters {
 
 fn base_name(name: &str) -> &str {
     name.split_once('.').map_or(name, |(list, _)| list)
-}
-
-fn decode(raw: &str) -> Option<String> {
-    let bytes = percent_decode(&raw.replace('+', "%20")).ok()?;
-    String::from_utf8(bytes).ok()
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use super::{malformed, missing};
 use crate::error::{ErrorCode, S3Error};
 use crate::headers::{METADATA_PREFIX, STORED};
 use crate::names::object_key;
+use crate::percent;
 use crate::query_headers::CONDITIONS;
 use crate::tags::{TAGGING, TaggedResource};
 use crate::unsupported::asks_for_protection;
@@ -13,7 +14,7 @@ use crate::xml::tagging::read_tagging;
 use crate::xml::write::DECLARATION;
 use http::header::{HeaderName, HeaderValue};
 use http::{HeaderMap, Uri};
-use percent_encoding::{NON_ALPHANUMERIC, percent_encode, utf8_percent_encode};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use ringfort_types::id::ObjectKey;
 
 /// The placeholder in field values that is replaced by the uploaded file's name.
@@ -278,13 +279,9 @@ fn redirect(address: &str, bucket: &str, key: &str, etag: &str) -> Option<String
 /// A key, percent-encoded for a URL.
 #[must_use]
 pub fn encoded_key(key: &str) -> String {
-    const KEPT: &percent_encoding::AsciiSet = &NON_ALPHANUMERIC
-        .remove(b'-')
-        .remove(b'.')
-        .remove(b'_')
-        .remove(b'~')
-        .remove(b'/');
-    percent_encode(key.as_bytes(), KEPT).to_string()
+    let mut out = String::with_capacity(key.len());
+    percent::encode(&mut out, key.as_bytes(), true);
+    out
 }
 
 /// Writes the `PostResponse` document, which describes the uploaded object. As on S3, it has no namespace.

@@ -3,9 +3,9 @@
 //! As S3 requires, the path and the query are decoded once and encoded once, and the path is not normalised
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html#canonical-request>).
 
-use super::percent::encode;
 use super::query::Query;
 use super::transport::implied_value;
+use crate::percent::encode;
 use http::HeaderMap;
 use http::header::HeaderName;
 

@@ -2,9 +2,9 @@
 //!
 //! `+` is a space here, as in every form encoding. The parameters are interpreted in `route`.
 
-use super::percent::{decode, encode};
 use super::scope::Service;
 use crate::error::{ErrorCode, S3Error};
+use crate::percent::{decode, encoded};
 
 /// The parameters of a request line, decoded, in the order sent.
 pub(super) struct Query(Vec<(Vec<u8>, Vec<u8>)>, ValueOrder);
@@ -105,12 +105,6 @@ impl Query {
         }
         canonical
     }
-}
-
-fn encoded(bytes: &[u8]) -> String {
-    let mut out = String::with_capacity(bytes.len());
-    encode(&mut out, bytes, false);
-    out
 }
 
 #[cfg(test)]

@@ -3,11 +3,11 @@
 use super::canonical::canonical_request;
 use super::chunk_signer::ChunkSigner;
 use super::parse::parse;
-use super::percent::decode;
 use super::query::Query;
 use super::request_time::RequestTime;
 use super::verify::{VerifiedRequest, Verifier};
 use crate::error::S3Error;
+use crate::percent::decode;
 use aws_sigv4::sign::v4::{calculate_signature, generate_signing_key};
 use http::header::HeaderName;
 use http::request::Parts;

@@ -10,7 +10,6 @@ use super::parse::{
     payload_header, use_version_4,
 };
 use super::payload::{PayloadKind, PayloadMode};
-use super::percent::decode;
 use super::query::Query;
 use super::request_time::{RequestTime, extended};
 use super::scope::Service;
@@ -20,6 +19,7 @@ use super::version_2::Version2Auth;
 use crate::encryption::{CUSTOMER_KEY, CUSTOMER_KEY_MD5};
 use crate::error::{ErrorCode, S3Error};
 use crate::operation::Operation;
+use crate::percent::decode;
 use crate::sha256::Sha256;
 use http::header::{HOST, HeaderName, HeaderValue};
 use http::request::Parts;

@@ -12,7 +12,7 @@ use super::request_time::{RequestTime, extended};
 use super::session_token::HEADER as SESSION_TOKEN;
 use crate::error::{ErrorCode, S3Error};
 use crate::host::bucket_label;
-use crate::names::percent_decode;
+use crate::percent;
 use crate::query::Query as Parameters;
 use crate::query_headers::with_query_headers;
 use crate::sub_resource::{NOT_SERVED, SERVED};
@@ -229,7 +229,9 @@ fn signed_parameters(
     spelling: Spelling,
     is_body_fixed: bool,
 ) -> Result<Vec<u8>, S3Error> {
-    let decode = |text| percent_decode(text).map_err(|_| S3Error::new(ErrorCode::InvalidURI));
+    let decode = |text: &str| {
+        percent::decode(text.as_bytes(), false).ok_or_else(|| S3Error::new(ErrorCode::InvalidURI))
+    };
     let mut signed = Vec::new();
     for pair in raw_query.split('&') {
         let (name, value) = match pair.split_once('=') {

@@ -69,7 +69,7 @@ fn signed(
 
 fn encoded(bytes: &[u8], keep_slash: bool) -> String {
     let mut out = String::new();
-    super::super::percent::encode(&mut out, bytes, keep_slash);
+    crate::percent::encode(&mut out, bytes, keep_slash);
     out
 }
 

@@ -1,9 +1,9 @@
-//! Percent encoding as signatures require it.
+//! Percent encoding (RFC 3986) for paths, queries and forms, in the strict form that signatures require.
 
 use std::fmt::Write as _;
 
 /// Undoes percent encoding; `None` for a `%` that is not followed by two hex digits.
-pub(super) fn decode(raw: &[u8], plus_is_space: bool) -> Option<Vec<u8>> {
+pub(crate) fn decode(raw: &[u8], plus_is_space: bool) -> Option<Vec<u8>> {
     if memchr::memchr2(b'%', b'+', raw).is_none() {
         return Some(raw.to_vec());
     }
@@ -26,8 +26,21 @@ pub(super) fn decode(raw: &[u8], plus_is_space: bool) -> Option<Vec<u8>> {
     Some(decoded)
 }
 
+/// Decodes a name or a value of a form, in which `+` is a space; `None` for a bad `%`, or if the result is not UTF-8.
+#[must_use]
+pub fn decode_form(raw: &str) -> Option<String> {
+    String::from_utf8(decode(raw.as_bytes(), true)?).ok()
+}
+
+/// Encodes one segment of a path, or one name or value of a query.
+pub fn encoded(text: impl AsRef<[u8]>) -> String {
+    let mut out = String::with_capacity(text.as_ref().len());
+    encode(&mut out, text.as_ref(), false);
+    out
+}
+
 /// Appends `bytes` to `out`, percent-encoding everything but `A–Z a–z 0–9 - . _ ~`. With `keep_slash`, `/` is not encoded either.
-pub(super) fn encode(out: &mut String, bytes: &[u8], keep_slash: bool) {
+pub fn encode(out: &mut String, bytes: &[u8], keep_slash: bool) {
     for &byte in bytes {
         match byte {
             b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
