@@ -11,6 +11,7 @@ pub mod control;
 pub mod copy_source;
 pub mod cors;
 pub mod dialect;
+mod digits;
 pub mod empty_headers;
 mod encoded_words;
 pub mod encryption;

@@ -3,6 +3,7 @@
 //! Every number is checked and capped here; continuation tokens are interpreted by [`super::token`] and the code that issued
 //! them.
 
+use super::digits::decimal;
 use super::error::S3Error;
 use super::query::Query;
 
@@ -105,7 +106,7 @@ pub fn part_number(query: &Query) -> Result<Option<u16>, S3Error> {
     let Some(text) = query.get_non_empty("partNumber") else {
         return Ok(None);
     };
-    match digits(text) {
+    match decimal::<u32>(text) {
         Some(number @ 1..=10_000) => Ok(u16::try_from(number).ok()),
         _ => Err(S3Error::invalid_argument(
             "Part number must be an integer between 1 and 10000, inclusive",
@@ -142,11 +143,11 @@ fn number(query: &Query, name: &'static str) -> Result<Option<u32>, S3Error> {
         return Ok(None);
     };
     // S3 parses these numbers as signed 32-bit integers, and refuses larger ones.
-    match digits(text).filter(|number| i32::try_from(*number).is_ok()) {
+    match decimal::<u32>(text).filter(|number| i32::try_from(*number).is_ok()) {
         Some(number) => Ok(Some(number)),
         None if text
             .strip_prefix('-')
-            .is_some_and(|rest| digits(rest).is_some()) =>
+            .is_some_and(|rest| decimal::<u32>(rest).is_some()) =>
         {
             Err(S3Error::invalid_argument(
                 format!("Argument {name} must be an integer between 0 and 2147483647"),
@@ -160,14 +161,6 @@ fn number(query: &Query, name: &'static str) -> Result<Option<u32>, S3Error> {
             text,
         )),
     }
-}
-
-/// Parses a decimal number without a sign or white space.
-fn digits(text: &str) -> Option<u32> {
-    if text.is_empty() || !text.bytes().all(|b| b.is_ascii_digit()) {
-        return None;
-    }
-    text.parse().ok()
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! beyond the object is shortened, and only one that lies entirely outside it is an error. The source range of UploadPartCopy is
 //! parsed strictly, because silently copying the wrong bytes would corrupt the new object.
 
+use super::digits::decimal;
 use super::error::{ErrorCode, S3Error};
 use http::header::CONTENT_RANGE;
 
@@ -81,8 +82,8 @@ impl RangeSpec {
             (true, false) => Some(Self::Last(decimal(last)?)),
             (false, true) => Some(Self::From(decimal(first)?)),
             (false, false) => {
-                let first = decimal(first)?;
-                let last = decimal(last)?;
+                let first: u64 = decimal(first)?;
+                let last: u64 = decimal(last)?;
                 (first <= last).then_some(Self::Between(first, last))
             }
         }
@@ -153,7 +154,7 @@ impl CopyRange {
             .ok()
             .and_then(|text| text.strip_prefix("bytes="))
             .and_then(|set| set.split_once('-'))
-            .and_then(|(first, last)| Some((decimal(first)?, decimal(last)?)));
+            .and_then(|(first, last)| Some((decimal::<u64>(first)?, decimal::<u64>(last)?)));
         match parsed {
             Some((first, last)) if first <= last => Ok(Self { first, last }),
             _ => Err(S3Error::invalid_argument(
@@ -186,14 +187,6 @@ impl CopyRange {
         )
         .with_extra("ActualObjectSize", size.to_string()))
     }
-}
-
-/// Parses a decimal number. Returns `None` if it has a sign or white space, or overflows.
-fn decimal(text: &str) -> Option<u64> {
-    if text.is_empty() || !text.bytes().all(|b| b.is_ascii_digit()) {
-        return None;
-    }
-    text.parse().ok()
 }
 
 #[cfg(test)]

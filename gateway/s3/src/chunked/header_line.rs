@@ -24,9 +24,8 @@ impl ChunkHeader {
             return Err(malformed());
         }
         // The size has at most 16 hex digits, which is 64 bits, so this cannot overflow.
-        let size = size.iter().fold(0, |size: u64, digit| {
-            (size << 4) | u64::from(hex_value(*digit))
-        });
+        let size = str::from_utf8(size).map_err(|_| malformed())?;
+        let size = u64::from_str_radix(size, 16).map_err(|_| malformed())?;
         let signature = if is_signed {
             let mut signature = [0; 32];
             let digits = extension
@@ -40,14 +39,6 @@ impl ChunkHeader {
             return Err(malformed());
         };
         Ok(Self { size, signature })
-    }
-}
-
-fn hex_value(digit: u8) -> u8 {
-    match digit {
-        b'0'..=b'9' => digit - b'0',
-        b'a'..=b'f' => digit - b'a' + 10,
-        _ => digit.wrapping_sub(b'A').wrapping_add(10),
     }
 }
 

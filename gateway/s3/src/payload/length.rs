@@ -1,5 +1,6 @@
 //! Reads the length of a request's data from its headers.
 
+use crate::digits;
 use crate::error::{ErrorCode, S3Error};
 use http::header::CONTENT_LENGTH;
 use http::{HeaderMap, HeaderValue};
@@ -34,9 +35,5 @@ pub fn body_length(headers: &HeaderMap, is_streaming: bool) -> Result<u64, S3Err
 }
 
 fn decimal(value: &HeaderValue) -> Option<u64> {
-    let text = value.to_str().ok()?;
-    text.bytes()
-        .all(|b| b.is_ascii_digit())
-        .then(|| text.parse().ok())
-        .flatten()
+    digits::decimal(value.to_str().ok()?)
 }

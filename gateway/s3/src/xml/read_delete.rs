@@ -6,6 +6,7 @@
 use super::DELETE_BYTES_MAX;
 use super::malformed::{malformed, missing, too_many, unexpected, wrong_value};
 use super::read::{ElementEvent, require_body, set_once, walk};
+use crate::digits::decimal;
 use crate::error::{ErrorCode, S3Error};
 use crate::names::{self, VersionId};
 use crate::time;
@@ -128,9 +129,7 @@ fn boolean(text: &str) -> Result<bool, S3Error> {
 
 fn number(text: &str) -> Result<u64, S3Error> {
     let text = text.trim();
-    let is_plain = text.bytes().all(|b| b.is_ascii_digit());
-    let size = text.parse().ok().filter(|_| is_plain);
-    size.ok_or_else(|| wrong_value("Size", text, "a number of bytes"))
+    decimal(text).ok_or_else(|| wrong_value("Size", text, "a number of bytes"))
 }
 
 #[cfg(test)]

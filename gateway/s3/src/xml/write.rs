@@ -166,6 +166,15 @@ impl Document {
         }
     }
 
+    /// Writes a `CommonPrefixes` element for each prefix of a listing.
+    pub(super) fn common_prefixes(&mut self, prefixes: &[String], encodes_url: bool) {
+        for prefix in prefixes {
+            self.open("CommonPrefixes");
+            self.name("Prefix", prefix, encodes_url);
+            self.close("CommonPrefixes");
+        }
+    }
+
     /// Writes a name that the client needs exactly, such as a key. Characters that XML forbids are written as references such as
     /// `&#x1;`, instead of being replaced with U+FFFD.
     #[inline(always)]

@@ -190,11 +190,7 @@ fn rest_of_page(mut document: Document, page: &ListPage) -> String {
         object.write_details(&mut document);
         document.close("Contents");
     }
-    for prefix in &page.common_prefixes {
-        document.open("CommonPrefixes");
-        document.name("Prefix", prefix, page.encodes_url);
-        document.close("CommonPrefixes");
-    }
+    document.common_prefixes(&page.common_prefixes, page.encodes_url);
     document.finish()
 }
 

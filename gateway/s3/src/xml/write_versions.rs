@@ -82,11 +82,7 @@ pub fn list_versions(page: &VersionsPage) -> String {
     for version in &page.versions {
         write_version(&mut document, version, page.encodes_url);
     }
-    for prefix in &page.common_prefixes {
-        document.open("CommonPrefixes");
-        document.name("Prefix", prefix, page.encodes_url);
-        document.close("CommonPrefixes");
-    }
+    document.common_prefixes(&page.common_prefixes, page.encodes_url);
     document.finish()
 }
 
