@@ -156,22 +156,10 @@ fn has_started(key: &AccessKey, claims: &Claims, signing_key: &[u8]) -> bool {
 
 /// A key with the same rights and the same identity in policies as `parent`, whether that has a name or only an id.
 fn of_key(parent: &AccessKey) -> AccessKey {
-    let itself = || Principal {
-        kind: "User",
-        arn: parent.arn(),
-        id: parent.id.clone(),
-        tags: Vec::new(),
-        policies: Vec::new(),
-        limits: Vec::new(),
-        is_disabled: false,
-        withheld_from_initiator: Vec::new(),
-        person: None,
-        confirmation: None,
-    };
     let principal = parent.principal.clone();
     AccessKey {
         name: parent.user_name().to_owned(),
-        principal: Some(principal.unwrap_or_else(|| Arc::new(itself()))),
+        principal: Some(principal.unwrap_or_else(|| Arc::new(parent.own_principal()))),
         ..parent.clone()
     }
 }

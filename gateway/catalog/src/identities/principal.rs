@@ -31,16 +31,8 @@ impl Catalog {
         }
         let principal = match &key.terms.user {
             None => Principal {
-                kind: "User",
-                arn: key.arn(),
-                id: key.id.clone(),
-                tags: Vec::new(),
-                policies: Vec::new(),
                 limits,
-                is_disabled: false,
-                withheld_from_initiator: Vec::new(),
-                person: None,
-                confirmation: None,
+                ..key.own_principal()
             },
             Some(link) => {
                 let Some(user) = self

@@ -288,12 +288,8 @@ impl Catalog {
             arn: role.arn(IdentityKind::Role),
             id: format!("{}:{session}", role.id),
             policies: self.policies_of(IdentityKind::Role, &role).await?,
-            limits: Vec::new(),
             tags: role.tags,
-            is_disabled: false,
-            withheld_from_initiator: Vec::new(),
-            person: None,
-            confirmation: None,
+            ..Principal::default()
         };
         Ok(Some((principal, seed, shared)))
     }

@@ -42,6 +42,17 @@ pub struct AccessKey {
 }
 
 impl AccessKey {
+    /// The key itself as policies see it, if it has no user. It has no policies yet.
+    #[must_use]
+    pub fn own_principal(&self) -> Principal {
+        Principal {
+            kind: "User",
+            arn: self.arn(),
+            id: self.id.clone(),
+            ..Principal::default()
+        }
+    }
+
     /// Its user name in policies: its name, or its id if it has none.
     #[must_use]
     pub fn user_name(&self) -> &str {
@@ -179,7 +190,7 @@ pub struct NamedPolicy {
 }
 
 /// A requester whose rights are decided by policies.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Principal {
     /// The value of the condition key `aws:PrincipalType`, such as `User`.
     pub kind: &'static str,
