@@ -291,14 +291,7 @@ impl Node {
                 .or_else(|| self.inner.disks.only_missing())
                 .unwrap_or_default(),
             writes_closed: Some(why),
-            rows: 0,
-            chunks: 0,
-            live_bytes: 0,
-            garbage_bytes: 0,
-            free_bytes: 0,
-            total_bytes: 0,
-            missing_chunks: 0,
-            recovery: Vec::new(),
+            ..DiskStatus::default()
         });
         open.chain(failed).collect()
     }

@@ -298,16 +298,8 @@ fn ping(node: &Node) -> PingReply {
 
 fn sync_status(node: &Node) -> SyncStatusReply {
     let mut reply = SyncStatusReply {
-        layout_version: 0,
-        synced: Vec::new(),
-        learning: Vec::new(),
-        lost: Vec::new(),
         silent: node.silences(),
-        used: Vec::new(),
-        closed: Vec::new(),
-        horizons: Vec::new(),
-        copied: 0,
-        copied_bytes: 0,
+        ..SyncStatusReply::default()
     };
 
     if let Some(layout) = node.layout() {

@@ -103,7 +103,7 @@ impl DiskNote {
 }
 
 /// A disk's status.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskStatus {
     /// The disk.
     pub id: DiskId,

@@ -22,7 +22,7 @@ pub struct NodeHealthReply {
 }
 
 /// A node's measurements of one disk.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskHealth {
     /// The disk.
     pub disk: DiskId,

@@ -129,7 +129,7 @@ pub struct ScanChunksReply {
 pub struct SyncStatusRequest {}
 
 /// The answer to a SyncStatus.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SyncStatusReply {
     /// The version of the layout that the node is using.
     pub layout_version: u64,

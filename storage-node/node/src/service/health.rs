@@ -23,12 +23,7 @@ pub(super) fn node_health(node: &Node) -> NodeHealthReply {
 fn responsive_disks(node: &Node) -> Vec<DiskHealth> {
     let opening = node.disks_opening().into_iter().map(|disk| DiskHealth {
         disk,
-        syncs: 0,
-        sync_median_us: 0,
-        sync_max_us: 0,
-        free_bytes: 0,
-        reserve_bytes: 0,
-        is_full: false,
+        ..DiskHealth::default()
     });
     let open = node.disks_open().into_iter();
     let open = open.filter(|disk| disk.engine().unavailable().is_none());
