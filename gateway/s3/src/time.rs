@@ -89,25 +89,6 @@ pub fn parse_http_date(text: &str) -> Option<u64> {
     u64::try_from(since.as_millis()).ok()
 }
 
-/// Reads `20261123T100000Z`, and no other form.
-#[must_use]
-pub fn parse_amz_date(text: &str) -> Option<u64> {
-    let bytes = text.as_bytes();
-    if bytes.len() != 16 || bytes[8] != b'T' || bytes[15] != b'Z' {
-        return None;
-    }
-    instant(
-        digits(&bytes[0..4])?,
-        digits(&bytes[4..6])?,
-        digits(&bytes[6..8])?,
-        [
-            digits(&bytes[9..11])?,
-            digits(&bytes[11..13])?,
-            digits(&bytes[13..15])?,
-        ],
-    )
-}
-
 /// Parses a time such as `2026-11-23T10:00:00Z` into milliseconds since 1970. The seconds may have up to nine decimal places, of
 /// which three are kept. An offset may take the place of `Z`, and a time without a zone is in UTC.
 #[must_use]
@@ -262,27 +243,6 @@ mod tests {
     }
 
     #[test]
-    fn only_the_basic_form_is_an_amz_date() {
-        assert_eq!(parse_amz_date("20261123T100000Z"), Some(1_795_428_000_000));
-        for text in [
-            "",
-            "20261123T100000",
-            "2026-11-23T10:00:00Z",
-            "20261323T100000Z",
-            "20260230T100000Z",
-            "20261123T240000Z",
-            "20261123T106000Z",
-            "20261123T100060Z",
-            "2026112+T100000Z",
-            "19691231T235959Z",
-            "20261123t100000Z",
-            "2026112\u{e9}100000Z",
-        ] {
-            assert_eq!(parse_amz_date(text), None, "{text}");
-        }
-    }
-
-    #[test]
     fn iso_dates_are_read_with_and_without_a_fraction() {
         assert_eq!(
             parse_iso8601("2026-11-23T10:00:00Z"),
@@ -333,13 +293,12 @@ mod tests {
         #[test]
         fn what_is_written_is_read_back(ms in 0..=LAST_MS) {
             proptest::prop_assert_eq!(parse_iso8601(&iso8601(ms)), Some(ms));
-            proptest::prop_assert_eq!(parse_amz_date(&amz_date(ms)), Some(ms / 1000 * 1000));
             proptest::prop_assert_eq!(parse_http_date(&http_date(ms)), Some(ms / 1000 * 1000));
         }
 
         #[test]
         fn no_text_panics(text in ".{0,40}") {
-            let _ = (parse_iso8601(&text), parse_amz_date(&text), parse_http_date(&text));
+            let _ = (parse_iso8601(&text), parse_http_date(&text));
         }
     }
 }

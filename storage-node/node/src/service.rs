@@ -36,7 +36,6 @@ use ringfort_wire::message::{
     SurveyRecoveryReply, SyncStatusReply, WithdrawReply, WithdrawRequest,
 };
 use ringfort_wire::transport::{BoxFuture, Peer, Service};
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -377,10 +376,4 @@ fn garbage_status(node: &Node) -> GarbageStatusReply {
         chunk_bytes_deleted: totals.all.chunk_bytes_deleted,
         failed: totals.last.failed,
     }
-}
-
-/// Returns the node as a handler for requests.
-#[must_use]
-pub fn as_service(node: &Node) -> Arc<dyn Service> {
-    Arc::new(node.clone())
 }

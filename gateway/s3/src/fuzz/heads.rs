@@ -205,17 +205,9 @@ fn fuzz_ranges() {
 
 #[test]
 fn fuzz_dates() {
-    let examples = [
-        "Fri, 24 May 2013 00:00:00 GMT",
-        "20130524T000000Z",
-        "2030-12-31T23:59:59.123Z",
-    ];
+    let examples = ["Fri, 24 May 2013 00:00:00 GMT", "2030-12-31T23:59:59.123Z"];
     fuzz_text("dates", &examples, |text| {
-        let parsers = [
-            time::parse_http_date,
-            time::parse_amz_date,
-            time::parse_iso8601,
-        ];
+        let parsers = [time::parse_http_date, time::parse_iso8601];
         let read = parsers.iter().find_map(|parse| parse(text)).ok_or(());
         read.map(|time_ms| {
             let _ = time::http_date(time_ms);

@@ -10,7 +10,6 @@ mod versions;
 use super::{Collector, GarbageMemory, GarbagePace, GarbageReport, collect_disk};
 use crate::repair::testing::{Cluster, node_id};
 use crate::replica::DiskReplica;
-use crate::service::as_service;
 use bytes::Bytes;
 use ringfort_coordinator::{
     BucketRef, Change, Coordinator, CoordinatorOptions, InlineBody, OperationContext, Proposed,

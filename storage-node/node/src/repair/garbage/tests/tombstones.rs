@@ -75,7 +75,7 @@ async fn a_member_that_is_away_or_missed_the_delete_keeps_the_tombstones() {
     cluster.pass(AGE + Duration::from_secs(2));
     let away = cluster.collect(1).await;
     assert_eq!((away.rows_dropped, away.floors_raised), (0, 0));
-    let node = as_service(&cluster.nodes[2]);
+    let node = Arc::clone(&cluster.nodes[2]);
     cluster.transport.insert(node_id(2), node);
     let behind = cluster.collect(1).await;
     assert_eq!((behind.rows_dropped, behind.floors_raised), (0, 0));
