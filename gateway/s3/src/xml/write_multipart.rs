@@ -203,11 +203,7 @@ pub fn list_multipart_uploads(answer: &ListMultipartUploads) -> String {
         document.close("Upload");
     }
 
-    for prefix in &answer.common_prefixes {
-        document.open("CommonPrefixes");
-        document.name("Prefix", prefix, url);
-        document.close("CommonPrefixes");
-    }
+    document.common_prefixes(&answer.common_prefixes, url);
     document.finish()
 }
 
