@@ -6,10 +6,9 @@ use crate::frame::{Frame, FrameType, HEADER_BYTES, Header, Label, PAYLOAD_MAX_BY
 use crate::glance::object_summary;
 use crate::hello::{Hello, Welcome, judge};
 use crate::identity::{Name, NodeKey};
-use crate::join::JoinToken;
 use crate::message::{Role, decode, encode};
 use bytes::Bytes;
-use ringfort_fuzz::{fuzz, fuzz_text};
+use ringfort_fuzz::fuzz;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{ClusterId, Era, NodeId};
 use ringfort_ring::level::Level;
@@ -61,12 +60,6 @@ fn fuzz_greetings() {
 
 #[test]
 fn fuzz_joining() {
-    let token = JoinToken {
-        address: "node:9100".to_owned(),
-        authority_fingerprint: Default::default(),
-        secret: Default::default(),
-    };
-    fuzz_text("join tokens", &[token.to_text()], JoinToken::parse);
     let request = NodeKey::generate().unwrap().signing_request().unwrap();
     fuzz("certificate requests", &[&request], request_key_digest);
     let certificate = Authority::create(CLUSTER)

@@ -24,21 +24,10 @@ use std::time::Duration;
 use subtle::ConstantTimeEq as _;
 use tokio::time::timeout;
 
-const PREFIX: &str = "rfj1-";
 const FINGERPRINT_BYTES: usize = 32;
 const SECRET_BYTES: usize = 32;
-const CRC_BYTES: usize = size_of::<u32>();
-/// A host name of 253 bytes, a colon and a port.
-const ADDRESS_MAX_BYTES: usize = 259;
 
-/// A token that lets a process join.
-///
-/// ```text
-///   "rfj1-" + hexadecimal of:
-///   +----------------+-----------+--------------+-----------------------------+
-///   | fingerprint 32 | secret 32 | address 1..  | CRC-32C of all before, u32  |
-///   +----------------+-----------+--------------+-----------------------------+
-/// ```
+/// What a process needs to join. The control crate reads it from the text that an operator hands over.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
     /// Where to join: `host:port` of a node.
@@ -52,69 +41,6 @@ pub struct JoinToken {
 impl fmt::Debug for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "JoinToken({}, secret)", self.address)
-    }
-}
-
-/// Why a text is not a token.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum TokenError {
-    /// It lacks the prefix.
-    #[error("a join token begins with {PREFIX}")]
-    Prefix,
-    /// It is not hexadecimal, or too short or long.
-    #[error("the join token is incomplete or not valid")]
-    Malformed,
-    /// A digit is wrong.
-    #[error("the join token was copied incorrectly: its checksum does not match")]
-    Checksum,
-}
-
-impl JoinToken {
-    /// The text to hand over. It is a secret.
-    #[must_use]
-    pub fn to_text(&self) -> String {
-        let mut bytes = Vec::new();
-        bytes.extend_from_slice(&self.authority_fingerprint);
-        bytes.extend_from_slice(&self.secret);
-        bytes.extend_from_slice(self.address.as_bytes());
-        let crc = crc32c::crc32c(&bytes);
-        bytes.extend_from_slice(&crc.to_le_bytes());
-        format!("{PREFIX}{}", hex::encode(bytes))
-    }
-
-    /// Reads what [`Self::to_text`] wrote; white space around it is ignored.
-    ///
-    /// # Errors
-    /// If the text is not a valid token.
-    pub fn parse(text: &str) -> Result<Self, TokenError> {
-        let digits = text.trim().strip_prefix(PREFIX).ok_or(TokenError::Prefix)?;
-        let bytes = hex::decode(digits).map_err(|_| TokenError::Malformed)?;
-        let (rest, crc) = bytes
-            .split_last_chunk::<CRC_BYTES>()
-            .ok_or(TokenError::Malformed)?;
-        if crc32c::crc32c(rest) != u32::from_le_bytes(*crc) {
-            return Err(TokenError::Checksum);
-        }
-        let (fingerprint, rest) = rest
-            .split_first_chunk::<FINGERPRINT_BYTES>()
-            .ok_or(TokenError::Malformed)?;
-        let (secret, address) = rest
-            .split_first_chunk::<SECRET_BYTES>()
-            .ok_or(TokenError::Malformed)?;
-        if address.is_empty() || address.len() > ADDRESS_MAX_BYTES {
-            return Err(TokenError::Malformed);
-        }
-        Ok(Self {
-            address: String::from_utf8(address.to_vec()).map_err(|_| TokenError::Malformed)?,
-            authority_fingerprint: *fingerprint,
-            secret: *secret,
-        })
-    }
-
-    /// What the cluster keeps of the token.
-    #[must_use]
-    pub fn digest(&self) -> SecretDigest {
-        SecretDigest::of(&self.secret)
     }
 }
 

@@ -6,7 +6,6 @@ use crate::authority::Authority;
 use crate::error::{NodeError, NodeErrorCode};
 use crate::testing::{A, B, CLUSTER, LONG, Served, identity};
 use crate::transport::{BoxFuture, Peer, Service};
-use proptest::prelude::*;
 use std::sync::Arc;
 
 fn token(address: &str) -> JoinToken {
@@ -18,38 +17,17 @@ fn token(address: &str) -> JoinToken {
 }
 
 #[test]
-fn a_token_reads_back_and_a_wrong_digit_is_noticed() {
+fn the_debug_form_keeps_the_secret() {
     let token = token("node-1.example:9100");
-    let text = token.to_text();
-    assert_eq!(JoinToken::parse(&format!(" {text}\n")), Ok(token.clone()));
-    assert_eq!(JoinToken::parse(&text[1..]), Err(TokenError::Prefix));
-    for at in PREFIX.len()..text.len() {
-        let mut wrong = text.clone().into_bytes();
-        wrong[at] = if wrong[at] == b'0' { b'1' } else { b'0' };
-        let wrong = String::from_utf8(wrong).unwrap();
-        assert_eq!(JoinToken::parse(&wrong), Err(TokenError::Checksum));
-    }
     assert!(!format!("{token:?}").contains("0202"));
 }
 
 #[test]
 fn a_secret_is_known_by_its_digest() {
-    let digest = token("x:1").digest();
+    let digest = SecretDigest::of(&[2; 32]);
     assert!(digest.is_of(&[2; 32]));
     assert!(!digest.is_of(&[3; 32]));
     assert_ne!(digest.0, [2; 32]);
-}
-
-proptest! {
-    #[test]
-    fn no_text_makes_the_reading_of_a_token_panic(text: String, bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
-        prop_assert!(JoinToken::parse(&text).is_err());
-        let crc = crc32c::crc32c(&bytes).to_le_bytes();
-        let checksummed = format!("{PREFIX}{}{}", hex::encode(&bytes), hex::encode(crc));
-        if let Ok(token) = JoinToken::parse(&checksummed) {
-            prop_assert_eq!(token.to_text(), checksummed);
-        }
-    }
 }
 
 /// Signs what the right secret asks for, under the asker's id or another.
@@ -99,7 +77,7 @@ async fn door(gives: NodeId) -> (Served, JoinToken) {
     token.authority_fingerprint = authority.fingerprint();
     let door = Door {
         authority,
-        secret: token.digest(),
+        secret: SecretDigest::of(&token.secret),
         gives,
     };
     let served = Served::start(node, Arc::new(door)).await;
