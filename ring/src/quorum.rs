@@ -191,12 +191,6 @@ impl Tally {
             Verdict::Impossible
         }
     }
-
-    /// The rule.
-    #[must_use]
-    pub fn rule(&self) -> &QuorumRule {
-        &self.rule
-    }
 }
 
 #[cfg(test)]

@@ -227,12 +227,6 @@ impl Authority {
         self.state.lock().admin_token_hash = hash;
     }
 
-    /// The cluster.
-    #[must_use]
-    pub fn cluster(&self) -> ClusterId {
-        self.state.lock().cluster
-    }
-
     /// How many nodes have joined, and how many the first layout waits for.
     #[must_use]
     pub fn progress(&self) -> (usize, usize) {

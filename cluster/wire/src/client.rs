@@ -23,7 +23,7 @@ use crate::tls::{self, TlsError, TlsStream};
 use crate::transport::{BoxFuture, Done, Lane, Outcome, Transport};
 use connection::{Answer, Connection, ConnectionOptions, node_of};
 use ringfort_dns::{LOOKUP_TIMEOUT, Resolver};
-use ringfort_ring::id::{ClusterId, Era, NodeId};
+use ringfort_ring::id::{Era, NodeId};
 use ringfort_ring::layout::Layout;
 use ringfort_types::id::{BucketId, Payload};
 use rustls::ClientConfig;
@@ -278,12 +278,6 @@ impl TcpTransport {
     fn pools_of(&self, node: NodeId) -> Option<Arc<[Pool; 3]>> {
         let book = self.book.read();
         book.nodes.get(&node).map(|node| Arc::clone(&node.pools))
-    }
-
-    /// The cluster.
-    #[must_use]
-    pub fn cluster(&self) -> ClusterId {
-        self.identity.cluster
     }
 }
 

@@ -120,10 +120,6 @@ impl<T> Mutex<T> {
         self.0.is_locked()
     }
 
-    pub fn get_mut(&mut self) -> &mut T {
-        self.0.get_mut()
-    }
-
     pub fn into_inner(self) -> T {
         self.0.into_inner()
     }

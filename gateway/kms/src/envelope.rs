@@ -136,15 +136,6 @@ impl Envelope {
         }
     }
 
-    /// The encryption context of SSE-KMS.
-    #[must_use]
-    pub fn context(&self) -> Option<&str> {
-        match &self.header {
-            Header::Kms(_, _, context) => context.as_deref(),
-            Header::Customer | Header::S3(..) => None,
-        }
-    }
-
     /// What its writer asked for; `None` for SSE-C.
     #[must_use]
     pub fn encryption(&self) -> Option<Encryption> {

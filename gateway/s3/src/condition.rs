@@ -82,12 +82,6 @@ impl ReadCondition {
             if_unmodified_since_unix_s: date(headers, if_unmodified_since),
         }
     }
-
-    /// Returns whether the request has no conditions.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
 }
 
 /// Evaluates a read's conditions against an object's ETag and modification time.

@@ -56,7 +56,7 @@ use queue::{QueuedRecord, RecordSource, WriteQueue};
 use reclaim::Compactor;
 use recovery::partition_facts;
 use ringfort_ring::hlc::Timestamp;
-use ringfort_ring::id::{ClusterId, DiskId, Epoch, Generation, PartitionId};
+use ringfort_ring::id::{DiskId, Epoch, Generation, PartitionId};
 use ringfort_types::id::BucketId;
 use ringfort_wire::blocking::wait_in_place;
 use ringfort_wire::crc::FrameSums;
@@ -156,12 +156,6 @@ impl Engine {
     #[must_use]
     pub fn disk_id(&self) -> DiskId {
         self.inner.store.disk_id
-    }
-
-    /// The cluster that the disk belongs to.
-    #[must_use]
-    pub fn cluster(&self) -> ClusterId {
-        self.inner.store.cluster
     }
 
     /// Waits until the write queue has room for `bytes`, and reserves that room. This applies backpressure to chunks and bodies.
