@@ -17,6 +17,7 @@ use crate::server::{LaneLimits, ServerOptions};
 use crate::testing::*;
 use crate::transport::{Peer, call};
 use futures_util::future::join_all;
+use ringfort_ring::id::ClusterId;
 use ringfort_ring::level::Level;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::net::TcpListener;
