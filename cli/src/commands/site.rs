@@ -457,8 +457,8 @@ fn row(difference: &SiteDifference) -> Vec<String> {
     ]
 }
 
-#[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
+#[cfg(test)]
 mod tests {
     use super::*;
     use clap::Parser;

@@ -273,8 +273,8 @@ impl Catalog {
     }
 }
 
-#[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::BackupEntry;

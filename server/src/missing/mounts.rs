@@ -209,8 +209,8 @@ fn unescape(field: &str) -> PathBuf {
     codes.into_iter().fold(field.to_owned(), replace).into()
 }
 
-#[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
+#[cfg(test)]
 mod tests {
     use super::*;
 

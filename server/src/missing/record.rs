@@ -128,8 +128,8 @@ fn prune(state: &Path) -> Result<(), FileError> {
     oldest.try_for_each(|it| file::remove(it).map(drop))
 }
 
-#[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "test code")]
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -109,8 +109,8 @@ pub(super) fn shape_empty_store(
     Ok(set.shortfall(Survival::planned(folders.len(), args)?))
 }
 
-#[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -1,5 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
+mod fuzz;
+
 use super::*;
 use crate::seal::{ChunkSealer, matches_digest};
 use ringfort_types::data_key::DataKey;

@@ -304,8 +304,8 @@ pub(crate) fn encode_form(fields: &[(&str, &str)]) -> String {
     pairs.collect::<Vec<_>>().join("&")
 }
 
-#[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -34,8 +34,8 @@ pub(super) fn translate(denial: &Statement) -> Option<Value> {
     Some(statement)
 }
 
-#[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::policy::{Holder, Reading, Translation};

@@ -58,8 +58,8 @@ pub(super) fn forget(home: &Path) {
     }
 }
 
-#[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "test code")]
+#[cfg(test)]
 mod tests {
     use super::*;
 
