@@ -12,6 +12,7 @@ use ringfort_admin_api::identity::{
     InlinePolicy, PolicyInfo, PostIdentityChange,
 };
 use ringfort_admin_api::people::PersonInfo;
+use ringfort_admin_api::site::SiteDifferenceKind;
 use ringfort_catalog::{
     Catalog, CatalogError, GroupLink, Identity, IdentityError, IdentityKind, IdentityRef,
     ManagedPolicy, NewIdentity,
@@ -125,10 +126,19 @@ pub(crate) async fn change(
 ) -> Result<IdentityChanged, ApiError> {
     let catalog = &state.catalog;
     require_existing(catalog, &account).await?;
-    let revokes = matches!(
-        change,
-        IdentityChange::DeleteUser { .. } | IdentityChange::DisableUser { .. }
-    );
+    // A refused switch asks to delete the groups and policies that only the follower has.
+    let site = state.sites.status().await?.site;
+    let is_own = |kind: &str, name: &str| {
+        let item = format!("identity/{account}/{kind}/{name}");
+        let mut all = site.iter().flat_map(|it| &it.differences);
+        all.any(|it| it.kind == SiteDifferenceKind::Own && it.name == item)
+    };
+    let revokes = match &change {
+        IdentityChange::DeleteUser { .. } | IdentityChange::DisableUser { .. } => true,
+        IdentityChange::DeleteGroup { name } => is_own("group", name),
+        IdentityChange::DeletePolicy { name } => is_own("policy", name),
+        _ => false,
+    };
     state.sites.admit_change(&account, revokes).await?;
     if let IdentityChange::LinkGroup { link, .. } = &change {
         let checked = state.identities.people.check_link(&account, link).await;
