@@ -8,7 +8,7 @@ FOLDER has a subfolder for each kind of file, and one of them is `logs`. One ser
 
 import argparse
 import contextlib
-import functools
+import errno
 import itertools
 import math
 import os
@@ -32,6 +32,7 @@ from harness.clients import s3_client  # isort: skip
 compare = argparse.Namespace(**runpy.run_path(str(Path(__file__).with_name("compare"))))
 
 GIB, BLOCK_BYTES, RANGE_BYTES = 1 << 30, 4096, 64 << 10
+ZEROS = bytes(BLOCK_BYTES)
 PACKED, PLAIN = "packed", "plain"
 # MinIO chooses by name, so every key has this ending.
 SUFFIX = ".data"
@@ -77,18 +78,32 @@ def read_corpus(folder: Path) -> Corpus:
     return {kind.name: [it.read_bytes() for it in sorted(kind.rglob("*")) if it.is_file()] for kind in kinds}
 
 
+def filled_blocks(path: Path) -> int:
+    """Counts the blocks that hold more than zeros. It skips holes, which can be very large."""
+    count, offset = 0, 0
+    with path.open("rb", buffering=0) as file:
+        while True:
+            try:
+                offset = file.seek(offset, os.SEEK_DATA)
+            except OSError as error:
+                if error.errno != errno.ENXIO:
+                    raise
+                return count
+            data = file.read(256 * BLOCK_BYTES)
+            count += sum(not ZEROS.startswith(data[at : at + BLOCK_BYTES]) for at in range(0, len(data), BLOCK_BYTES))
+            offset += len(data)
+
+
 def disk_bytes(folder: Path) -> int:
     """The blocks of all folders and files below `folder`, without logs and without blocks of zeros."""
-    total, zeros = 0, bytes(BLOCK_BYTES)
+    total = 0
     for path in folder.rglob("*"):
         # Servers replace their files at any time.
         with contextlib.suppress(FileNotFoundError):
             if path.is_dir():
                 total += path.stat().st_blocks * 512
             elif path.is_file() and not (path.parent == folder and path.suffix == ".log"):
-                with path.open("rb") as file:
-                    blocks = iter(functools.partial(file.read, BLOCK_BYTES), b"")
-                    total += BLOCK_BYTES * sum(block != zeros[: len(block)] for block in blocks)
+                total += BLOCK_BYTES * filled_blocks(path)
     return total
 
 
