@@ -77,7 +77,6 @@ impl CommandLine {
     }
 
     /// Its subcommands and flags.
-    #[must_use]
     pub fn matches(&self) -> &ArgMatches {
         &self.matches
     }

@@ -71,7 +71,6 @@ pub struct RestoreReport {
 }
 
 impl RestoreReport {
-    #[must_use]
     pub fn exit_code(&self) -> u8 {
         if self.is_whole { 0 } else { INCOMPLETE }
     }

@@ -15,7 +15,6 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// Explains folders that do not hold the expected disks. `flag` is the one that names them.
-#[must_use]
 pub fn wrong_folders(error: &FoldersError, layout: Option<&Layout>, flag: &str) -> Failure {
     let keeps_one = layout.is_some_and(|it| it.replicas == 1);
     let is_needed = |disk: DiskId| {
@@ -46,7 +45,6 @@ pub fn wrong_folders(error: &FoldersError, layout: Option<&Layout>, flag: &str) 
 }
 
 /// For a disk that is not in its folder. It `is_needed` if too few others hold its data.
-#[must_use]
 pub fn missing_disk(folder: &Path, is_needed: bool, flag: &str) -> Vec<Step> {
     let text = format!(
         "Mount it, and start again. If the disk is in another folder now, name that with {flag}."
@@ -55,7 +53,6 @@ pub fn missing_disk(folder: &Path, is_needed: bool, flag: &str) -> Vec<Step> {
 }
 
 /// For a server that lacks most of its disks. `folders` are those without a disk.
-#[must_use]
 pub fn missing_majority(folders: &[PathBuf]) -> Vec<Step> {
     let mut steps = Vec::from_iter(
         folders
@@ -77,7 +74,6 @@ pub fn missing_majority(folders: &[PathBuf]) -> Vec<Step> {
 }
 
 /// For a disk that the system does not let the process use. No other disk of the process works.
-#[must_use]
 pub fn unusable_disk(folder: &Path, has_other_replicas: bool) -> Vec<Step> {
     let text = "Remove that cause, and start again. It may be a loose cable, a read-only mount, or a lack of space.";
     let mut steps = vec![put_back(folder, text.to_owned())];
@@ -97,7 +93,6 @@ pub fn unusable_disk(folder: &Path, has_other_replicas: bool) -> Vec<Step> {
 }
 
 /// For a disk that lacks a file without which it cannot open. No other disk of the process works.
-#[must_use]
 pub fn damaged_disk(data: &Path, folder: &Path, has_other_replicas: bool) -> Vec<Step> {
     let mut steps = vec![manual(
         "Put the file back if you can (not an older copy), and start again.",
@@ -125,7 +120,6 @@ pub fn damaged_disk(data: &Path, folder: &Path, has_other_replicas: bool) -> Vec
 }
 
 /// For a node that has its disks, but has lost its own folder.
-#[must_use]
 pub fn lost_node_folder(data: &Path, disks: &[PathBuf]) -> Vec<Step> {
     let disks = String::from_iter(disks.iter().map(|it| format!(" --disk {}", word(it))));
     let restore = format!(
@@ -147,7 +141,6 @@ pub fn lost_node_folder(data: &Path, disks: &[PathBuf]) -> Vec<Step> {
 }
 
 /// For a server that has its first disk, but not its own files.
-#[must_use]
 pub fn lost_server_files(data: &Path) -> Vec<Step> {
     let restore = format!(
         "Run `ringfort cluster restore --atomic --data {}`.",
@@ -160,7 +153,6 @@ pub fn lost_server_files(data: &Path) -> Vec<Step> {
 }
 
 /// For an empty folder at an address where a cluster expects one of its nodes.
-#[must_use]
 pub fn expected_node(data: &Path) -> Vec<Step> {
     vec![
         put_back(

@@ -64,7 +64,6 @@ fn describe(page: &ReleasePage) -> String {
 }
 
 /// What an operator does after reading a complete preview.
-#[must_use]
 pub fn release_steps(preview: &ReleasePage) -> Vec<Step> {
     let release = |lead: &str| {
         let text = format!("{lead}, run `{}`.", preview.command());

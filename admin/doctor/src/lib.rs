@@ -107,7 +107,6 @@ const CLAIMS: &[fn(&ClusterStatus) -> Vec<Claim>] = &[
 ];
 
 /// The whole report.
-#[must_use]
 pub fn report(status: &ClusterStatus) -> Diagnosis {
     conclude(Diagnosis {
         release: status.release.clone(),
@@ -123,7 +122,6 @@ pub fn report(status: &ClusterStatus) -> Diagnosis {
 }
 
 /// Everything that is wrong, not grouped yet; what is urgent first, then in the order of the status.
-#[must_use]
 pub fn diagnose(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
     for look in LOOKS {

@@ -59,7 +59,6 @@ impl MoveGoal<'_> {
     };
 
     /// Judges a plan without changes, and a status that was requested after it. Both must be requested after the change.
-    #[must_use]
     pub fn judge(&self, plan: &LayoutPlan, status: &ClusterStatus) -> MoveVerdict {
         let checks = [
             Self::outdated,
@@ -331,7 +330,6 @@ fn obstacle(status: &ClusterStatus) -> Option<String> {
 }
 
 /// What is left to move, for people.
-#[must_use]
 pub fn left_in_words(plan: &LayoutPlan) -> String {
     format!(
         "{} partitions still have to move: {} replicas, {}, about {}",

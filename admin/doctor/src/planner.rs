@@ -27,7 +27,6 @@ use trial::Trial;
 /// Returns the steps that bring the nodes and disks of `status` back to health, or none if they need nothing.
 ///
 /// This simulates moves, which takes seconds for the largest layouts. A healthy cluster needs no simulation.
-#[must_use]
 pub fn plan(status: &ClusterStatus) -> Vec<Step> {
     let Some(layout) = status.layout.as_deref() else {
         return Vec::new();
@@ -75,7 +74,6 @@ pub fn plan(status: &ClusterStatus) -> Vec<Step> {
 }
 
 /// The step that stands in for a plan that is not ready.
-#[must_use]
 pub fn still_planning() -> Step {
     inspect(
         "Give up nothing yet: the steps are not ready. Run `ringfort doctor` again in a minute, on the same node.",
@@ -83,7 +81,6 @@ pub fn still_planning() -> Step {
 }
 
 /// A hash of the faults and settings that shape a plan. It ignores the progress of moves, and small changes of free space.
-#[must_use]
 pub fn fingerprint(status: &ClusterStatus) -> u64 {
     let mut hasher = DefaultHasher::new();
     let control = &status.control;
@@ -140,7 +137,6 @@ pub(crate) fn warn_of_outages(status: &ClusterStatus, steps: &mut [Step]) {
 
 /// Returns what to do about `changes` if the layout refuses to give up, drain or remove something. Faults come first. A healthy
 /// cluster gets the steps that empty that node or disk.
-#[must_use]
 pub fn after_refusal(status: &ClusterStatus, changes: &[WantedChange]) -> Vec<Step> {
     let leaving = Vec::from_iter(changes.iter().filter_map(leaving));
     let Some(layout) = status.layout.as_deref().filter(|_| !leaving.is_empty()) else {
@@ -177,7 +173,6 @@ pub fn after_refusal(status: &ClusterStatus, changes: &[WantedChange]) -> Vec<St
 }
 
 /// The node or disk that a change takes out of use.
-#[must_use]
 pub fn leaving(change: &WantedChange) -> Option<&str> {
     use WantedChange::{Drain, Out, Remove};
     match change {

@@ -111,7 +111,6 @@ fn problems(status: &ClusterStatus, link: &LinkInfo) -> Vec<LinkProblem> {
 }
 
 /// The steps that end a link's worst problem.
-#[must_use]
 pub fn remedy(link: &LinkInfo) -> Vec<Step> {
     let worst = link.problems().into_iter().next();
     worst.map_or_else(Vec::new, |it| describe(link, it).steps)

@@ -86,7 +86,6 @@ fn claim(site: &SiteInfo, findings: Vec<Finding>) -> Claim {
 }
 
 /// Whether a recent comparison has found the sites alike, and every bucket has its link.
-#[must_use]
 pub fn is_confirmed(site: &SiteInfo) -> bool {
     site.compared_ms.is_some()
         && site.age_ms.is_some_and(|it| it <= grace_ms(site))
@@ -95,7 +94,6 @@ pub fn is_confirmed(site: &SiteInfo) -> bool {
 }
 
 /// What is wrong, the worst first.
-#[must_use]
 pub fn diagnose(site: &SiteInfo) -> Vec<Finding> {
     if site.role == SiteRole::Invited {
         let what = "This site has consented to follow another, which has not called yet.";

@@ -13,7 +13,6 @@ use ringfort_wire::message::SyncStatusReply;
 use std::collections::BTreeSet;
 
 /// Judges the reports of the nodes that answer, by the rule that `unsafe-recover` uses. Returns `None` if nothing is stranded.
-#[must_use]
 pub fn find(layout: &Layout, reports: &[SyncStatusReply]) -> Option<Stranded> {
     let mut loss = Loss::default();
     for report in reports {

@@ -11,7 +11,6 @@ use std::time::Duration;
 pub const SECOND_LOOK: Duration = Duration::from_secs(3);
 
 /// Completes a report from its findings and claims. Afterwards it has a problem exactly if a claim needs action.
-#[must_use]
 pub fn conclude(mut report: Diagnosis) -> Diagnosis {
     break_claims(&report.findings, &mut report.claims);
     if !report.has_problems() {
@@ -35,7 +34,6 @@ pub fn conclude(mut report: Diagnosis) -> Diagnosis {
 }
 
 /// The second report, without the findings that may pass and that the first one did not have.
-#[must_use]
 pub fn confirmed(first: &Diagnosis, mut second: Diagnosis) -> Diagnosis {
     let is_in_first = |finding: &Finding| {
         // While the layout changes, some process is always a version behind. It is stuck only if it still lacks the same one.

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use subtle::ConstantTimeEq;
 
 /// The stored form of an admin token.
-#[must_use]
 pub fn hash_token(token: &str) -> [u8; 32] {
     Sha256::digest(token.as_bytes()).into()
 }

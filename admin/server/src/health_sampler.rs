@@ -36,7 +36,6 @@ pub struct HealthSampler {
 
 impl HealthSampler {
     /// A sampler that has no report yet.
-    #[must_use]
     pub fn new(state: AdminState, foreign: Arc<ForeignCalls>) -> Self {
         Self {
             state,

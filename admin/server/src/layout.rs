@@ -32,7 +32,6 @@ use std::time::Duration;
 const SEEN_WITHIN: Duration = Duration::from_secs(5);
 
 /// Submits changes to the control set, from any process.
-#[must_use]
 pub fn by_the_control_set(coordinator: Arc<Coordinator>) -> ChangeLayout {
     Arc::new(move |change| {
         let coordinator = Arc::clone(&coordinator);

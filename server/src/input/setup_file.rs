@@ -84,25 +84,21 @@ impl LoadedSetup {
     }
 
     /// The set-up.
-    #[must_use]
     pub const fn setup(&self) -> &Setup {
         &self.file.setup
     }
 
     /// Where the file may not mean what it seems to.
-    #[must_use]
     pub const fn doubts(&self) -> &Doubts {
         &self.file.doubts
     }
 
     /// The file's path.
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
     /// The remarks in the order of the file, each on a line that says where.
-    #[must_use]
     pub fn explain(&self, remarks: &[Remark]) -> String {
         let shown = remarks.iter().take(REMARKS_SHOWN_MAX);
         let mut located = Vec::from_iter(shown.map(|it| (self.file.line_of(it), &it.message)));

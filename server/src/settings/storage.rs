@@ -288,7 +288,6 @@ pub(crate) fn open_node(
 }
 
 /// Explains why a node cannot open its folder or its disks. `layout` is the last that it knows.
-#[must_use]
 pub fn not_opened(error: OpenError, data: &Path, layout: Option<&Layout>, node: NodeId) -> Failure {
     let has_other_replicas = layout.is_some_and(|it| it.nodes.len() > 1)
         && counted_on(layout, node)

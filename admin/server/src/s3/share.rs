@@ -136,7 +136,6 @@ fn is_dot_segment(segment: &str) -> bool {
 }
 
 /// The scheme, and the `Host` header that a browser would send; `None` unless the URL is an HTTP origin.
-#[must_use]
 pub fn parse_endpoint(url: &str) -> Option<(&'static str, String)> {
     let uri: Uri = url.trim().to_ascii_lowercase().parse().ok()?;
     let (scheme, default_port) = [("http", ":80"), ("https", ":443")]
