@@ -126,7 +126,20 @@ def test_compressed_objects_stay_so_in_a_tier_and_any_range_reads(store, remote,
     def read(key, start, end):
         return s3.get_object(Bucket="photos", Key=key, Range=f"bytes={start}-{end - 1}")["Body"].read()
 
-    edges = [0, 1, block - 1, block, 5 * block + 1, chunk - 1, chunk, chunk + 9 * block, 2 * chunk + 1, 3 * chunk, len(mixed) - 1, len(mixed)]
+    edges = [
+        0,
+        1,
+        block - 1,
+        block,
+        5 * block + 1,
+        chunk - 1,
+        chunk,
+        chunk + 9 * block,
+        2 * chunk + 1,
+        3 * chunk,
+        len(mixed) - 1,
+        len(mixed),
+    ]
     assert [it for it in itertools.combinations(edges, 2) if read("mixed", *it) != mixed[slice(*it)]] == []
     assert all(read(key, 1, len(data)) == data[1:] for key, data in bodies.items())
     s3.delete_bucket_lifecycle(Bucket="photos")
