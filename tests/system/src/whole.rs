@@ -9,7 +9,7 @@
 //! - [`feature`]: which features it uses; [`part`]: how their workloads and checks join a run;
 //! - [`objects`]: clients that use all of a seed's features on the same objects, and their model;
 //! - `snapshots`: chains of writes, and an operator who takes snapshots meanwhile;
-//! - `copies`: clients that copy and move objects; [`compression`]: an operator who turns it on and off;
+//! - `copies`: clients that copy and move objects; `compression`: an operator who turns it on and off;
 //! - [`health`]: the health report against the truth, and the faults that really lose something;
 //! - [`admin`]: the admin API of a gateway; `views`: its exports and searches against the truth;
 //! - [`promise`]: what the checks hold the product to; [`exemption`]: where they do not;
@@ -47,7 +47,7 @@ pub mod calm;
 pub mod clock;
 mod closing;
 pub mod cluster;
-pub mod compression;
+mod compression;
 mod copies;
 pub mod coverage;
 mod damage;

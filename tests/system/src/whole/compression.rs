@@ -29,7 +29,7 @@ use tokio::time::{sleep, timeout};
 const COMPRESSION: u64 = 0x7061_636b;
 
 /// How often each kind of compressed version, and each kind of conversion, was seen.
-pub type Sightings = BTreeMap<&'static str, u64>;
+type Sightings = BTreeMap<&'static str, u64>;
 
 /// The operator.
 #[derive(Default)]
@@ -89,7 +89,7 @@ fn put(bucket: &str, setting: Compression) -> PutBucketCompression {
 }
 
 /// Works on the buckets whose names begin with one of `prefixes`, until it is stopped.
-pub async fn vary(
+async fn vary(
     cluster: &Cluster,
     prefixes: &[&str],
     pause_max_ms: u64,

@@ -52,6 +52,9 @@ fn body(route: &str, scene: &mut Scene, snapshot: &str) -> Option<Value> {
         "PUT /accounts/{name}/limit" | "PUT /buckets/{name}/limit" | "PUT /keys/{id}/limit" => {
             json!({"requests": is_on.then_some(10_000 * number)})
         }
+        "PUT /buckets/{name}/compression" | "PUT /default-compression" => {
+            json!({"compression": scene.random.pick(&["off", "on", "encrypted-too"])})
+        }
         "PUT /buckets/{name}/feed" => json!({"is_enabled": is_on, "retention_s": 86_400 * number}),
         "PUT /buckets/{name}/snapshot-expiry" => json!({"days": 10 * number}),
         "PUT /buckets/{name}/snapshot-schedule" => json!({"every_seconds": 3_600, "keep": number}),

@@ -25,7 +25,7 @@ impl SiteView {
             let bucket = client(end, owner_of(&name), &name);
             let mut view = View::of_bucket(bucket, &BTreeSet::new()).await?;
             let info = get_json(end, &format!("/buckets/{name}")).await?;
-            for field in ["owner", "quota", "rate_limit"] {
+            for field in ["owner", "quota", "rate_limit", "compression"] {
                 view.add(Question::Setting(field), &info[field].to_string());
             }
             let feed = get_json(end, &format!("/buckets/{name}/feed")).await?;
