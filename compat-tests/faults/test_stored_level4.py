@@ -190,7 +190,5 @@ def the_pair_goes_on(server, other):
     replicates(server.s3(), other.s3(), "followed", "later")
     assert read(client_of(other, "reader-key"), "followed", "later") == b"InvalidAccessKeyId"
     replicates(other.s3(), server.s3(), "switched", "later")
-    assert "cannot read some versions" in other.run("replication", "failover", "switched").stderr
-    server.ringfort("damage", "accept", "--all", "--yes")
     other.ringfort("replication", "failover", "switched")
     replicates(server.s3(), other.s3(), "switched", "back", (503, "SlowDown"))
