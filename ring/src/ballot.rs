@@ -35,7 +35,6 @@ impl Ballot {
     /// ballots from correct clocks fail. This function keeps the register writable.
     ///
     /// Two proposers may compute the same time from `past`. `random` keeps their ballots distinct.
-    #[must_use]
     pub const fn asked_past(past: Self, random: [u8; 10]) -> Self {
         let mut incarnation = [0; 16];
         let (head, tail) = incarnation.split_at_mut(Self::ASKED.len());
@@ -48,13 +47,11 @@ impl Ballot {
     }
 
     /// Whether this ballot was made by [`Ballot::asked_past`], in which case its time does not come from a clock.
-    #[must_use]
     pub fn is_asked(&self) -> bool {
         self.incarnation.0.starts_with(&Self::ASKED)
     }
 
     /// Returns the least ballot above this one. No other process uses it, because incarnations are random.
-    #[must_use]
     pub fn successor(self) -> Option<Self> {
         let next = u128::from_be_bytes(self.incarnation.0).checked_add(1)?;
         let incarnation = Incarnation(next.to_be_bytes());
@@ -65,13 +62,11 @@ impl Ballot {
     }
 
     /// Whether this is the empty register's ballot.
-    #[must_use]
     pub fn is_zero(&self) -> bool {
         *self == Self::ZERO
     }
 
     /// Returns the greatest possible ballot with this timestamp.
-    #[must_use]
     pub const fn last_at(time: Timestamp) -> Self {
         Self {
             time,
@@ -80,7 +75,6 @@ impl Ballot {
     }
 
     /// Sortable bytes: time then incarnation, most significant first.
-    #[must_use]
     pub fn to_bytes(self) -> [u8; Self::BYTES] {
         let mut bytes = [0; Self::BYTES];
         bytes[..8].copy_from_slice(&self.time.0.to_be_bytes());
@@ -89,7 +83,6 @@ impl Ballot {
     }
 
     /// Reads what [`Ballot::to_bytes`] wrote.
-    #[must_use]
     pub fn from_bytes(bytes: [u8; Self::BYTES]) -> Self {
         let mut time = [0; 8];
         let mut incarnation = [0; 16];

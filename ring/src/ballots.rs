@@ -35,7 +35,6 @@ pub struct Failed {
 
 impl Ballots {
     /// Creates a source of ballots. No other process or run may use the same `incarnation`.
-    #[must_use]
     pub fn new(incarnation: Incarnation) -> Self {
         Self {
             clock: Clock::default(),

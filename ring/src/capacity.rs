@@ -51,7 +51,6 @@ pub enum MemberState {
 
 impl MemberState {
     /// Returns the state of a member of which the caller only knows whether it serves.
-    #[must_use]
     pub const fn up_if(serves: bool) -> Self {
         if serves { Self::Complete } else { Self::Down }
     }
@@ -76,13 +75,11 @@ pub enum Access {
 
 impl Access {
     /// Whether reads succeed.
-    #[must_use]
     pub fn is_readable(self) -> bool {
         self <= Self::ReadOnly
     }
 
     /// Whether both reads and writes succeed.
-    #[must_use]
     pub fn is_writable(self) -> bool {
         self <= Self::Degraded
     }
@@ -105,7 +102,6 @@ pub struct PartitionCounts {
 
 impl Layout {
     /// Whether a partition can be read and written with only the members that satisfy `serves`.
-    #[must_use]
     pub fn is_available(&self, partition: PartitionId, serves: impl Fn(Replica) -> bool) -> bool {
         let state_of = |member: &Member| {
             MemberState::up_if(self.replicas_of(&[*member]).into_iter().any(&serves))
@@ -115,7 +111,6 @@ impl Layout {
 }
 
 /// The capacity of each section, if every disk that takes part is up.
-#[must_use]
 pub fn of(layout: &Layout) -> Vec<Capacity> {
     with_members(layout, |_, member| {
         MemberState::up_if(layout.takes_part(member))
@@ -127,7 +122,6 @@ pub fn of(layout: &Layout) -> Vec<Capacity> {
 ///
 /// `state_of` gives the state of each member. Every chunk and key in a section survives at least the reported failures. A member
 /// that is out adds nothing to that margin, but keeps its partition available for as long as it serves.
-#[must_use]
 pub fn with_members(
     layout: &Layout,
     state_of: impl Fn(PartitionId, &Member) -> MemberState,
@@ -175,7 +169,6 @@ pub fn partitions(
 }
 
 /// Counts the [`partitions`] by state.
-#[must_use]
 pub fn count(
     layout: &Layout,
     state_of: impl Fn(PartitionId, &Member) -> MemberState,
@@ -196,7 +189,6 @@ pub fn count(
 }
 
 /// Whether a partition holds metadata rows, or takes new `STANDARD` chunks.
-#[must_use]
 pub fn is_standard(layout: &Layout, partition: PartitionId) -> bool {
     let pool = layout
         .pool_of(partition)
@@ -205,7 +197,6 @@ pub fn is_standard(layout: &Layout, partition: PartitionId) -> bool {
 }
 
 /// Returns what clients can do with one partition, or `None` if the partition does not exist.
-#[must_use]
 pub fn access(
     layout: &Layout,
     partition: PartitionId,
@@ -252,7 +243,6 @@ pub fn access(
 
 /// Returns, for each section, how many more bytes of objects fit before its first disk is full. Ignores disks whose free space is
 /// unknown.
-#[must_use]
 pub fn free_bytes(layout: &Layout, room_of: impl Fn(&DiskEntry) -> Option<u64>) -> Vec<u64> {
     let sections = layout.sections();
     sections.map(|it| fitting_bytes(&it, &room_of)).collect()

@@ -130,7 +130,6 @@ pub const UNSUPPORTED: &str = "this release does not support this change";
 
 /// Whether the error text `refusal` means that the refusing process does not know this kind of change. A process that runs a
 /// newer release might accept the change.
-#[must_use]
 pub fn is_for_newer_releases(refusal: &str) -> bool {
     refusal == UNSUPPORTED
 }
@@ -151,13 +150,11 @@ trait Step {
 }
 
 /// The feature level that a change asks for, if any: every process must support it.
-#[must_use]
 pub fn level_of(change: &LayoutChange) -> Option<Level> {
     change.level()
 }
 
 /// Whether a change asks to bring a disk back in.
-#[must_use]
 pub fn brings_disks_in(change: &LayoutChange) -> bool {
     match change {
         Change::Apply(changes) => changes.iter().any(|it| matches!(it, Change::DiskIn { .. })),

@@ -59,19 +59,16 @@ impl ClassName {
     }
 
     /// The class that S3 calls `name`.
-    #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         Self::all().find(|class| class.as_str() == name)
     }
 
     /// S3's name.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         NAMES[usize::from(self.0)]
     }
 
     /// Returns the storage class that is encoded in a chunk id, if any.
-    #[must_use]
     pub fn of_chunk(id: [u8; 16]) -> Option<Self> {
         let number = (u128::from_be_bytes(id) & MARK_BITS) ^ MARK;
         Self::try_from(u8::try_from(number).ok()?).ok()
@@ -97,7 +94,6 @@ impl fmt::Display for ClassName {
 
 /// Builds a chunk id from random bytes, and encodes `class` in it. With `None`, makes sure that the id does not encode a class or
 /// pool by chance.
-#[must_use]
 pub fn chunk_id(random: [u8; 16], class: Option<ClassName>) -> [u8; 16] {
     let bits = u128::from_be_bytes(random);
     let bits = match class {
@@ -120,7 +116,6 @@ pub struct ClassRule {
 
 impl ClassRule {
     /// Whether the rule means the same as `STANDARD`.
-    #[must_use]
     pub const fn is_standard(&self) -> bool {
         self.replicas.is_none() && self.zones.is_empty()
     }
@@ -170,7 +165,6 @@ impl ChunkPlacement {
     ///
     /// Older software releases made fully random chunk ids, which may look by chance as if they encoded a storage class. So an id
     /// whose class is not defined maps to a standard partition, where those releases stored the chunk.
-    #[must_use]
     pub fn partition_of(&self, chunk: [u8; 16]) -> PartitionId {
         if let Some((first, count, _)) = self.pool_of(chunk) {
             let chunk = crate::piece::chunk_of(chunk);
@@ -182,7 +176,6 @@ impl ChunkPlacement {
     }
 
     /// Returns a chunk's erasure code, or `None` if the chunk is replicated.
-    #[must_use]
     pub fn code_of(&self, chunk: [u8; 16]) -> Option<Code> {
         self.pool_of(chunk).map(|(_, _, code)| code)
     }
@@ -197,7 +190,6 @@ impl ChunkPlacement {
 impl Layout {
     /// Returns the number of standard partitions, which is fixed when the cluster is created. They hold all keys, and the chunks
     /// that belong to no defined class or pool.
-    #[must_use]
     pub fn standard_partitions(&self) -> u32 {
         let classes = self.classes.iter().map(|class| class.partitions);
         let pools = self.pools.iter().map(|pool| pool.partitions);
@@ -221,13 +213,11 @@ impl Layout {
     }
 
     /// The class with this name, if it was ever defined.
-    #[must_use]
     pub fn class(&self, name: ClassName) -> Option<&StorageClass> {
         self.classes.iter().find(|class| class.name == name)
     }
 
     /// Returns the class that a partition belongs to, or `None` if it is a standard partition or belongs to a pool.
-    #[must_use]
     pub fn class_of(&self, partition: PartitionId) -> Option<&StorageClass> {
         let mut classes = self.class_starts();
         classes.find_map(|(first, class)| {
@@ -237,14 +227,12 @@ impl Layout {
 
     /// Whether a chunk id refers to a storage class or erasure-coded pool that this layout does not have. Only a newer layout can
     /// have defined that class or pool.
-    #[must_use]
     pub fn lacks_class_of(&self, chunk: [u8; 16]) -> bool {
         ClassName::of_chunk(chunk).is_some_and(|name| self.class(name).is_none())
             || PoolId::of_chunk(chunk).is_some_and(|id| self.pool(id).is_none())
     }
 
     /// How many members a partition is meant to have.
-    #[must_use]
     pub fn replicas_wanted(&self, partition: PartitionId) -> u8 {
         if let Some(code) = self.code_of(partition) {
             return code.indexes().end;
@@ -262,7 +250,6 @@ impl Layout {
 
     /// Returns a single-replica storage class that has a partition on `disk`, if there is one. Always returns `None` if the whole
     /// cluster has only one replica.
-    #[must_use]
     pub fn single_copies_on(&self, disk: DiskId) -> Option<ClassName> {
         let (at, _) = self.disk(disk)?;
         let (partition, _) = (0..)
@@ -276,7 +263,6 @@ impl Layout {
     }
 
     /// The most replicas that any partition is meant to have.
-    #[must_use]
     pub fn replicas_most(&self) -> u8 {
         let own = self.classes.iter().filter_map(|class| class.rule.replicas);
         own.fold(self.replicas, u8::max)
@@ -284,7 +270,6 @@ impl Layout {
 
     /// Returns the layout version that created a partition. Disks that joined in that version start empty, whereas later members
     /// must first copy the partition's data.
-    #[must_use]
     pub fn created(&self, partition: PartitionId) -> Epoch {
         let of_class = || {
             self.class_of(partition)
@@ -295,7 +280,6 @@ impl Layout {
     }
 
     /// Returns the mapping from chunk ids to partitions.
-    #[must_use]
     pub fn chunk_placement(&self) -> ChunkPlacement {
         let mut classes = [None; NAMES.len()];
         for (first, class) in self.class_starts() {

@@ -42,25 +42,21 @@ impl Code {
     }
 
     /// The number of data fragments.
-    #[must_use]
     pub const fn k(self) -> usize {
         self.k as usize
     }
 
     /// The number of parity fragments.
-    #[must_use]
     pub const fn m(self) -> usize {
         self.m as usize
     }
 
     /// The number of all fragments.
-    #[must_use]
     pub const fn width(self) -> usize {
         self.k() + self.m()
     }
 
     /// The indexes of the fragments, data first.
-    #[must_use]
     pub const fn indexes(self) -> core::ops::Range<u8> {
         0..self.k + self.m
     }

@@ -25,7 +25,6 @@ pub struct Availability {
 
 impl Availability {
     /// Sums up [`capacity::partitions`].
-    #[must_use]
     pub fn of(layout: &Layout, state_of: impl Fn(PartitionId, &Member) -> MemberState) -> Self {
         let mut found = Self::default();
         for (partition, access) in capacity::partitions(layout, state_of) {
@@ -50,7 +49,6 @@ pub struct PreviewId {
 
 impl PreviewId {
     /// Identifies a command that gives up `given_up`, and leaves so many partitions unreadable.
-    #[must_use]
     pub fn new(given_up: &impl Hash, unreadable: usize) -> Self {
         let mut hasher = SipHasher24::new();
         given_up.hash(&mut hasher);

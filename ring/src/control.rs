@@ -44,7 +44,6 @@ use crate::layout::{Layout, LayoutError};
 use crate::recover::first_version;
 
 /// Returns the key by which layouts are ordered: the era (which each `unsafe-recover` raises) first, then the version.
-#[must_use]
 pub fn place(layout: &Layout) -> (Era, u64) {
     (layout.era, layout.version)
 }

@@ -21,7 +21,6 @@ impl Timestamp {
     pub const MAX: Self = Self(u64::MAX);
 
     /// The first timestamp of a millisecond (since 1970). Saturates in the year 10889.
-    #[must_use]
     pub const fn from_ms(ms: u64) -> Self {
         if ms >> (64 - COUNTER_BITS) != 0 {
             return Self::MAX;
@@ -30,7 +29,6 @@ impl Timestamp {
     }
 
     /// Milliseconds since 1970.
-    #[must_use]
     pub const fn ms(self) -> u64 {
         self.0 >> COUNTER_BITS
     }
@@ -102,7 +100,6 @@ impl Clock {
     }
 
     /// The newest timestamp given out or observed.
-    #[must_use]
     pub fn last(&self) -> Timestamp {
         self.last
     }

@@ -13,13 +13,11 @@ macro_rules! random_id {
 
         impl $name {
             /// Makes the id from 128 bits, most significant byte first.
-            #[must_use]
             pub const fn from_u128(bits: u128) -> Self {
                 Self(bits.to_be_bytes())
             }
 
             /// Reads the form that `Display` writes: 32 hexadecimal digits.
-            #[must_use]
             pub fn parse(text: &str) -> Option<Self> {
                 if text.len() != 32 || !text.bytes().all(|b| b.is_ascii_hexdigit()) {
                     return None;

@@ -139,7 +139,6 @@ pub struct DiskEntry {
 
 impl NodeEntry {
     /// Creates the entry of a node that is in service.
-    #[must_use]
     pub fn new(id: NodeId, name: String, address: String, zone: String) -> Self {
         Self {
             id,
@@ -153,7 +152,6 @@ impl NodeEntry {
 
 impl DiskEntry {
     /// Creates the entry of a disk that is in service, with its whole size as its weight.
-    #[must_use]
     pub const fn new(id: DiskId, node: u16, capacity_bytes: u64) -> Self {
         Self {
             id,
@@ -168,7 +166,6 @@ impl DiskEntry {
     }
 
     /// Whether `unsafe-recover` has declared this disk permanently lost.
-    #[must_use]
     pub fn is_given_up(&self) -> bool {
         self.standing == DiskStanding::Out && crate::recover::begins_empty(self.given_up)
     }
@@ -192,7 +189,6 @@ impl Row {
     }
 
     /// Returns the partition's members or, if it is moving, the members that it will have afterwards.
-    #[must_use]
     pub fn wanted(&self) -> &[Member] {
         match &self.members {
             Members::Stable(members) | Members::Joint { new: members, .. } => members,
@@ -201,7 +197,6 @@ impl Row {
 
     /// Returns the partition's members or, if it is moving, the members from before the move. These already have the data, so
     /// they can vote without copying it first.
-    #[must_use]
     pub fn deciders(&self) -> &[Member] {
         match &self.members {
             Members::Stable(members) | Members::Joint { old: members, .. } => members,
@@ -216,7 +211,6 @@ impl Row {
     }
 
     /// Whether the partition is moving.
-    #[must_use]
     pub const fn is_joint(&self) -> bool {
         matches!(self.members, Members::Joint { .. })
     }
@@ -238,7 +232,6 @@ pub enum Members {
 
 impl Members {
     /// Returns the old and the new members of a moving partition. Otherwise returns the current members and an empty slice.
-    #[must_use]
     pub fn sets(&self) -> (&[Member], &[Member]) {
         match self {
             Self::Stable(members) => (members, &[]),
@@ -292,7 +285,6 @@ impl Layout {
     pub const MAX_PARTITIONS: usize = 65_536;
 
     /// Whether the feature level is below [`Level::OLDEST`]. The store then serves nothing until it has been raised.
-    #[must_use]
     pub fn needs_raise(&self) -> bool {
         self.level < Level::OLDEST
     }
@@ -300,7 +292,6 @@ impl Layout {
     /// Creates an empty layout: version 1 at [`Level::OLDEST`], with the first node as its control set.
     ///
     /// It fails [`Layout::check`] until the caller has added nodes, disks and rows.
-    #[must_use]
     pub fn new(cluster: ClusterId, replicas: u8) -> Self {
         Self {
             cluster,
@@ -324,21 +315,18 @@ impl Layout {
 
     /// The number of all partitions, those of storage classes included. To map a key to its partition, use
     /// [`Layout::standard_partitions`].
-    #[must_use]
     pub fn partition_count(&self) -> u32 {
         u32::try_from(self.rows.len()).unwrap_or(u32::MAX)
     }
 
     /// Returns a partition's entry. Returns `None` if the partition does not exist, or belonged to an erasure-coded pool that was
     /// dropped.
-    #[must_use]
     pub fn row(&self, partition: PartitionId) -> Option<&Row> {
         let row = self.rows.get(usize::try_from(partition.0).ok()?)?;
         (!row.deciders().is_empty()).then_some(row)
     }
 
     /// Returns the rule that says which of a partition's replicas form a quorum in this layout.
-    #[must_use]
     pub fn rule(&self, partition: PartitionId) -> Option<QuorumRule> {
         let row = self.row(partition)?;
         Some(match &row.members {
@@ -350,7 +338,6 @@ impl Layout {
     }
 
     /// Returns the members that a moving partition had before the move, or `None` if the partition is not moving.
-    #[must_use]
     pub fn old_members(&self, partition: PartitionId) -> Option<Vec<Replica>> {
         match &self.row(partition)?.members {
             Members::Stable(_) => None,
@@ -364,7 +351,6 @@ impl Layout {
     /// Normally only the joining members must copy. If the number of members changes, the members that stay must copy too
     /// (docs/internals/design/moves.md). For example, when three members shrink to one, the remaining member may have missed a
     /// write that the other two acknowledged.
-    #[must_use]
     pub fn syncing_members(&self, partition: PartitionId) -> Vec<Replica> {
         match self.row(partition).map(|row| &row.members) {
             Some(Members::Joint { old, new }) => {
@@ -378,7 +364,6 @@ impl Layout {
     }
 
     /// The node with this id, with its index.
-    #[must_use]
     pub fn node(&self, id: NodeId) -> Option<(usize, &NodeEntry)> {
         self.nodes
             .iter()
@@ -387,7 +372,6 @@ impl Layout {
     }
 
     /// The disk with this id, with its index.
-    #[must_use]
     pub fn disk(&self, id: DiskId) -> Option<(usize, &DiskEntry)> {
         self.disks
             .iter()
@@ -396,14 +380,12 @@ impl Layout {
     }
 
     /// The node that a disk belongs to.
-    #[must_use]
     pub fn node_of(&self, disk: DiskId) -> Option<&NodeEntry> {
         let entry = self.disks.iter().find(|entry| entry.id == disk)?;
         self.nodes.get(usize::from(entry.node))
     }
 
     /// Whether a node has a disk that is a member of a partition, or is to become one.
-    #[must_use]
     pub fn is_holder(&self, node: NodeId) -> bool {
         let is_own = |member: &Member| {
             let disk = self.disks.get(usize::from(member.disk));
@@ -414,7 +396,6 @@ impl Layout {
     }
 
     /// Whether a disk is a member of a partition, or is to become one.
-    #[must_use]
     pub fn has_partitions(&self, disk: DiskId) -> bool {
         let at = self.disk(disk).map(|(at, _)| at);
         let mut members = self.rows.iter().flat_map(Row::holders);
@@ -424,7 +405,6 @@ impl Layout {
     /// Whether a member is in service. Neither its disk nor its node may be marked out.
     ///
     /// The member must also have joined after `DiskEntry::given_up`, because the disk's earlier replicas are no longer trusted.
-    #[must_use]
     pub fn takes_part(&self, member: &Member) -> bool {
         let entry = self.disks.get(usize::from(member.disk));
         entry.is_some_and(|entry| {
@@ -439,13 +419,11 @@ impl Layout {
     ///
     /// Storage classes with one replica are ignored, because their partitions can never be rebuilt. Such a class usually has
     /// partitions on every disk. If they counted, the result would always be false, and no lost disk could be replaced.
-    #[must_use]
     pub fn can_lose(&self, disk: DiskId) -> bool {
         self.can_lose_beside(disk, |_, _| false)
     }
 
     /// Like [`Layout::can_lose`], but does not count members that have lost their state of a partition.
-    #[must_use]
     pub fn can_lose_beside(
         &self,
         disk: DiskId,
@@ -474,14 +452,12 @@ impl Layout {
     }
 
     /// How many disks get partitions.
-    #[must_use]
     pub fn weighted_disks(&self) -> usize {
         let disks = self.disks.iter();
         disks.filter(|disk| self.weight_bytes(disk) > 0).count()
     }
 
     /// A disk's effective weight in bytes: 0 if it or its node is marked out.
-    #[must_use]
     pub fn weight_bytes(&self, disk: &DiskEntry) -> u64 {
         if self.is_disk_out(disk) {
             0
@@ -491,7 +467,6 @@ impl Layout {
     }
 
     /// Whether a disk or its node is out.
-    #[must_use]
     pub fn is_disk_out(&self, disk: &DiskEntry) -> bool {
         let node = self.nodes.get(usize::from(disk.node));
         let is_node_out = node.is_none_or(|node| node.standing == NodeStanding::Out);
@@ -499,7 +474,6 @@ impl Layout {
     }
 
     /// The ids of the nodes that decide the layout, and of the previous ones while a change is in progress.
-    #[must_use]
     pub fn control_ids(&self) -> (Vec<NodeId>, Vec<NodeId>) {
         let ids = |indexes: &[u16]| {
             let entries = indexes

@@ -141,7 +141,6 @@ struct Watched {
 
 impl Liveness {
     /// A state machine with no observations yet.
-    #[must_use]
     pub fn new(settings: LivenessSettings) -> Self {
         Self {
             settings,
@@ -174,7 +173,6 @@ impl Liveness {
     }
 
     /// A node's state; `None` if nothing was heard about it.
-    #[must_use]
     pub fn node(&self, node: NodeId) -> Option<NodeState> {
         let watched = self.watched.get(&node)?;
         Some(NodeState {
@@ -190,13 +188,11 @@ impl Liveness {
     }
 
     /// Whether a disk's syncs are slow.
-    #[must_use]
     pub fn is_slow(&self, disk: DiskId) -> bool {
         self.disks.get(&disk).is_some_and(SlowDisk::is_slow)
     }
 
     /// The nodes that are down, for [`crate::assign::Limits::silent`].
-    #[must_use]
     pub fn silent(&self) -> Vec<NodeId> {
         let down = |(_, watched): &(&NodeId, &Watched)| watched.health == Health::Down;
         let nodes = self.watched.iter().filter(down);
@@ -204,7 +200,6 @@ impl Liveness {
     }
 
     /// The disks that had been absent for too long at the last tick, for [`crate::assign::Obstacles::overdue`].
-    #[must_use]
     pub const fn overdue(&self) -> &BTreeSet<DiskId> {
         &self.overdue
     }

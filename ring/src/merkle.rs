@@ -40,7 +40,6 @@ pub struct Term {
 
 /// Returns a stored key's contribution to the checksum tree: a hash of the key and of the ballot at which its value was accepted.
 /// The leaf depends on the key alone. All replicas must encode `key` in the same way.
-#[must_use]
 pub fn row_term(key: &[u8], accepted: Ballot) -> Term {
     let mut hasher = SipHasher24::new_with_keys(ROW_DOMAIN.0, ROW_DOMAIN.1);
     hasher.write(key);
@@ -53,7 +52,6 @@ pub fn row_term(key: &[u8], accepted: Ballot) -> Term {
 }
 
 /// Returns the leaf of the checksum tree that covers `key`.
-#[must_use]
 pub fn row_leaf(key: &[u8]) -> usize {
     let mut hasher = SipHasher24::new_with_keys(ROW_DOMAIN.0, ROW_DOMAIN.1);
     hasher.write(key);
@@ -62,7 +60,6 @@ pub fn row_leaf(key: &[u8]) -> usize {
 
 /// Returns the contribution of a chunk or fragment to the checksums. All fragments of a chunk use the same leaf. Each contributes
 /// the chunk's hash multiplied by its own [`fragment_factor`].
-#[must_use]
 pub fn chunk_term(id: [u8; 16]) -> Term {
     let Some(id) = PieceId::parse(id) else {
         return hashed_term(id);
@@ -86,7 +83,6 @@ pub fn chunk_term(id: [u8; 16]) -> Term {
 /// factor_a`.
 ///
 /// Every factor is odd, so that the wrapping multiplication loses no information.
-#[must_use]
 pub fn fragment_factor(index: u8) -> u64 {
     2 * u64::from(index) + 1
 }
@@ -112,7 +108,6 @@ pub struct Leaves([u64; LEAVES]);
 
 impl Leaves {
     /// Builds a tree from the output of [`Leaves::sums`]; `None` if the length is wrong.
-    #[must_use]
     pub fn from_sums(sums: &[u64]) -> Option<Self> {
         if sums.is_empty() {
             return Some(Self::default());
@@ -121,7 +116,6 @@ impl Leaves {
     }
 
     /// The sums, leaf by leaf.
-    #[must_use]
     pub fn sums(&self) -> &[u64; LEAVES] {
         &self.0
     }
@@ -141,7 +135,6 @@ impl Leaves {
     }
 
     /// Whether the tree is empty.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.iter().all(|sum| *sum == 0)
     }
@@ -157,13 +150,11 @@ impl Leaves {
     }
 
     /// The leaves that hold anything: bit n for leaf n.
-    #[must_use]
     pub fn occupied(&self) -> u32 {
         self.differing(&Self::default())
     }
 
     /// The leaves in which two trees differ: bit n for leaf n.
-    #[must_use]
     pub fn differing(&self, other: &Self) -> u32 {
         let pairs = self.0.iter().zip(&other.0).enumerate();
         pairs.fold(0, |mask, (leaf, (mine, other))| {

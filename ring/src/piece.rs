@@ -49,7 +49,6 @@ pub struct PieceId {
 
 impl PieceId {
     /// Turns random bytes into an id. `pool` must be below [`POOLS_MAX`].
-    #[must_use]
     pub const fn new(random: [u8; 16], pool: u8, piece: Piece) -> Self {
         Self {
             random: u128::from_be_bytes(random) & RANDOM_BITS,
@@ -59,7 +58,6 @@ impl PieceId {
     }
 
     /// Decodes a stored id. Returns `None` if it does not belong to an erasure-coded pool.
-    #[must_use]
     pub fn parse(id: [u8; 16]) -> Option<Self> {
         let bits = u128::from_be_bytes(id);
         if bits & MARK_BITS != MARK {
@@ -76,7 +74,6 @@ impl PieceId {
     }
 
     /// The id as it is stored.
-    #[must_use]
     pub fn to_bytes(self) -> [u8; 16] {
         let piece = match self.piece {
             Piece::Fragment(index) => index,
@@ -88,13 +85,11 @@ impl PieceId {
     }
 
     /// The number of the chunk's pool.
-    #[must_use]
     pub const fn pool(self) -> u8 {
         self.pool
     }
 
     /// Returns whether this id names a fragment (and which one) or a whole chunk.
-    #[must_use]
     pub const fn piece(self) -> Piece {
         self.piece
     }
@@ -148,7 +143,6 @@ pub fn slots_of_leaf(
 }
 
 /// Returns the id of the chunk that a fragment belongs to. Any other id is returned unchanged.
-#[must_use]
 pub fn chunk_of(id: [u8; 16]) -> [u8; 16] {
     PieceId::parse(id).map_or(id, |piece| piece.chunk().to_bytes())
 }

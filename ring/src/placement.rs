@@ -26,7 +26,6 @@ fn hash(domain: (u64, u64), parts: &[&[u8]]) -> u64 {
 ///
 /// Only the bytes before the first NUL are hashed. Object keys contain no NUL, so an internal name of the form `key NUL suffix`
 /// lands in the same shard as its key.
-#[must_use]
 pub fn shard_of(key: &[u8], shard_count: u16) -> Shard {
     let key = core::ffi::CStr::from_bytes_until_nul(key).map_or(key, |own| own.to_bytes());
     let shard = hash(KEY_DOMAIN, &[key]) % u64::from(shard_count.max(1));
@@ -34,7 +33,6 @@ pub fn shard_of(key: &[u8], shard_count: u16) -> Shard {
 }
 
 /// Returns the partition that stores one shard of a bucket's keys. `partition_count` must be at least 1.
-#[must_use]
 pub fn partition_of_shard(bucket: [u8; 16], shard: Shard, partition_count: u32) -> PartitionId {
     reduce(
         hash(SHARD_DOMAIN, &[&bucket, &shard.0.to_be_bytes()]),
@@ -43,7 +41,6 @@ pub fn partition_of_shard(bucket: [u8; 16], shard: Shard, partition_count: u32) 
 }
 
 /// The partition of a key.
-#[must_use]
 pub fn partition_of_key(
     bucket: [u8; 16],
     key: &[u8],
@@ -54,7 +51,6 @@ pub fn partition_of_key(
 }
 
 /// The partition of a chunk.
-#[must_use]
 pub fn partition_of_chunk(chunk: [u8; 16], partition_count: u32) -> PartitionId {
     reduce(hash(CHUNK_DOMAIN, &[&chunk]), partition_count)
 }
@@ -63,7 +59,6 @@ pub fn partition_of_chunk(chunk: [u8; 16], partition_count: u32) -> PartitionId 
 ///
 /// All readers of a chunk therefore pick the same disk, and the chunk occupies only one node's page cache. No stored data depends
 /// on this function.
-#[must_use]
 pub fn read_rank(chunk: [u8; 16], disk: DiskId) -> u64 {
     hash(CHUNK_DOMAIN, &[&chunk, &disk.0])
 }

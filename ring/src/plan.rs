@@ -79,7 +79,6 @@ pub struct Standing {
 const STEPS_MAX: usize = 64;
 
 /// How many replicas are waiting to be created because balancing is paused. Repairs proceed regardless.
-#[must_use]
 pub fn paused_moves(layout: &Layout) -> u64 {
     replicas_to_make(layout, false).saturating_sub(replicas_to_make(layout, true))
 }
@@ -110,13 +109,11 @@ fn replicas_to_make(layout: &Layout, is_paused: bool) -> u64 {
 
 /// Simulates all moves that `after` leads to. `before` is the current layout, and `after` is its successor with a change. Pass
 /// the same layout twice to preview the moves in progress. `bytes_of` gives the size of one replica of a partition.
-#[must_use]
 pub fn preview(before: &Layout, after: &Layout, bytes_of: impl Fn(PartitionId) -> u64) -> Preview {
     simulate(before, after, bytes_of, Space::default())
 }
 
 /// Like [`preview`], but with the real sizes, and with moves only to disks that have room for them.
-#[must_use]
 pub fn preview_in(before: &Layout, after: &Layout, space: &Space) -> Preview {
     let bytes_of = |partition| space.bytes_of(partition);
     let unlimited = preview(before, after, bytes_of);
@@ -352,7 +349,6 @@ fn disk_previews(
 ///
 /// Only the standard partitions are measured. The exception is the count `incomplete`, which covers storage classes and pools
 /// too.
-#[must_use]
 pub fn standing(layout: &Layout) -> Standing {
     let mut sections = layout.sections().map(|it| standing_of_section(&it.layout));
     let mut standing = sections.next().unwrap_or_default();

@@ -31,13 +31,11 @@ pub struct PoolId(pub u8);
 
 impl PoolId {
     /// Returns the erasure-coded pool whose number is encoded in a chunk or fragment id, or `None` if the chunk is in no pool.
-    #[must_use]
     pub fn of_chunk(id: [u8; 16]) -> Option<Self> {
         PieceId::parse(id).map(|id| Self(id.pool()))
     }
 
     /// Turns random bytes into the id of a coded chunk of this pool.
-    #[must_use]
     pub fn chunk_id(self, random: [u8; 16]) -> [u8; 16] {
         PieceId::new(random, self.0, Piece::Whole).to_bytes()
     }
@@ -88,7 +86,6 @@ impl Pool {
     }
 
     /// S3's name for the pool's class.
-    #[must_use]
     pub fn class_name(&self) -> &'static str {
         self.class.map_or(class::STANDARD, ClassName::as_str)
     }
@@ -117,14 +114,12 @@ pub enum ChunkHome {
 
 impl ChunkHome {
     /// Returns the group of partitions that stores a chunk, as encoded in the chunk's id.
-    #[must_use]
     pub fn of_chunk(id: [u8; 16]) -> Self {
         let class = || ClassName::of_chunk(id).map_or(Self::Standard, Self::Class);
         PoolId::of_chunk(id).map_or_else(class, Self::Pool)
     }
 
     /// Builds, from random bytes, the id of a chunk that belongs in this group of partitions.
-    #[must_use]
     pub fn chunk_id(self, random: [u8; 16]) -> [u8; 16] {
         match self {
             Self::Standard => class::chunk_id(random, None),
@@ -137,7 +132,6 @@ impl ChunkHome {
 impl Layout {
     /// Returns where the new chunks of a class go. Pass `None` for `STANDARD`. A class that has no erasure code or replication
     /// rule of its own is stored like `STANDARD`.
-    #[must_use]
     pub fn home_for(&self, class: Option<ClassName>) -> ChunkHome {
         let is_current = |pool: &&Pool| pool.class == class && pool.state == PoolState::Current;
         let has_rule = |name| self.class(name).is_some_and(|it| !it.rule.is_standard());
@@ -150,7 +144,6 @@ impl Layout {
     }
 
     /// The erasure code of new `STANDARD` chunks; `None` if they are replicated.
-    #[must_use]
     pub fn standard_code(&self) -> Option<Code> {
         match self.home_for(None) {
             ChunkHome::Pool(id) => Some(self.pool(id)?.code),
@@ -159,7 +152,6 @@ impl Layout {
     }
 
     /// The pool with this number, even if it is dropped.
-    #[must_use]
     pub fn pool(&self, id: PoolId) -> Option<&Pool> {
         self.pools.get(usize::from(id.0))
     }
@@ -172,7 +164,6 @@ impl Layout {
     }
 
     /// The pool that a partition belongs to.
-    #[must_use]
     pub fn pool_of(&self, partition: PartitionId) -> Option<&Pool> {
         self.pools
             .iter()
@@ -180,13 +171,11 @@ impl Layout {
     }
 
     /// The pool that a chunk or a fragment belongs to.
-    #[must_use]
     pub fn pool_of_chunk(&self, id: [u8; 16]) -> Option<&Pool> {
         self.pool(PoolId::of_chunk(id)?)
     }
 
     /// Returns a partition's erasure code, or `None` if the partition is replicated.
-    #[must_use]
     pub fn code_of(&self, partition: PartitionId) -> Option<Code> {
         Some(self.pool_of(partition)?.code)
     }

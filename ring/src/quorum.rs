@@ -38,7 +38,6 @@ pub enum Verdict {
 
 impl QuorumRule {
     /// Creates the rule for a partition that is not moving: a majority of `members`. Duplicates count once.
-    #[must_use]
     pub fn stable(members: Vec<Replica>) -> Self {
         Self {
             old: distinct(members),
@@ -47,7 +46,6 @@ impl QuorumRule {
     }
 
     /// A majority of `old` and a majority of `new`.
-    #[must_use]
     pub fn joint(old: Vec<Replica>, new: Vec<Replica>) -> Self {
         Self {
             old: distinct(old),
@@ -56,7 +54,6 @@ impl QuorumRule {
     }
 
     /// Returns every replica to ask, once each. During a move, the old members come first.
-    #[must_use]
     pub fn members(&self) -> Vec<Replica> {
         let mut members = self.old.clone();
         for replica in self.new.iter().flatten() {
@@ -68,26 +65,22 @@ impl QuorumRule {
     }
 
     /// Whether `replica` is one of the old or new members, so that its vote counts.
-    #[must_use]
     pub fn contains(&self, replica: Replica) -> bool {
         self.old.contains(&replica) || self.new.iter().flatten().any(|other| *other == replica)
     }
 
     /// Whether the partition is moving.
-    #[must_use]
     pub fn is_joint(&self) -> bool {
         self.new.is_some()
     }
 
     /// Returns the members that a move adds, or nothing if the partition is not moving.
-    #[must_use]
     pub fn newcomers(&self) -> Vec<Replica> {
         let new = self.new.iter().flatten();
         new.filter(|one| !self.old.contains(one)).copied().collect()
     }
 
     /// Whether `yes` is true for a majority of the members. During a move, it must be for both the old and the new members.
-    #[must_use]
     pub fn holds(&self, mut yes: impl FnMut(Replica) -> bool) -> bool {
         self.halves().all(|half| {
             let count = half.iter().filter(|replica| yes(**replica)).count();
@@ -101,14 +94,12 @@ impl QuorumRule {
     ///
     /// `full` is the number of replicas that the partition should have. With fewer members than that, the result is always true.
     /// `unsafe-recover` may have removed the missing members, and they may have been the majority that accepted the value.
-    #[must_use]
     pub fn may_have_chosen(&self, full: usize, mut may: impl FnMut(Replica) -> bool) -> bool {
         let count = self.old.iter().filter(|replica| may(**replica)).count();
         self.old.len() < full || count >= majority(self.old.len())
     }
 
     /// Returns the size of a majority. During a move, this refers to the larger of the old and the new set.
-    #[must_use]
     pub fn size(&self) -> usize {
         self.halves()
             .map(|half| majority(half.len()))
@@ -132,7 +123,6 @@ fn distinct(members: Vec<Replica>) -> Vec<Replica> {
 }
 
 /// Returns the size of a majority of `count` members. Any two sets of that size overlap.
-#[must_use]
 pub const fn majority(count: usize) -> usize {
     count / 2 + 1
 }
@@ -147,7 +137,6 @@ pub struct Tally {
 
 impl Tally {
     /// An empty count.
-    #[must_use]
     pub fn new(rule: QuorumRule) -> Self {
         Self {
             rule,
@@ -169,19 +158,16 @@ impl Tally {
     }
 
     /// Whether a replica was counted.
-    #[must_use]
     pub fn has_heard(&self, replica: Replica) -> bool {
         self.yes.contains(&replica) || self.no.contains(&replica)
     }
 
     /// The replicas that said yes.
-    #[must_use]
     pub fn yes(&self) -> &[Replica] {
         &self.yes
     }
 
     /// Returns whether a majority has said yes, or still can.
-    #[must_use]
     pub fn verdict(&self) -> Verdict {
         if self.rule.holds(|replica| self.yes.contains(&replica)) {
             Verdict::Reached

@@ -17,7 +17,6 @@ pub struct Rate {
 impl Rate {
     /// Creates a rate of `per_second` units per second, but at least 1. After an idle period, up to `burst` worth of units may be
     /// used at once.
-    #[must_use]
     pub fn new(per_second: u64, burst: Duration) -> Self {
         Self {
             per_second: per_second.max(1),

@@ -15,13 +15,11 @@ use alloc::vec::Vec;
 pub const PENDING: &str = "waiting for the check of disk";
 
 /// Whether the change that got this refusal should be requested again, because a disk is still being checked.
-#[must_use]
 pub fn is_pending(refusal: &str) -> bool {
     refusal.starts_with(PENDING)
 }
 
 /// Returns the disks that are out in `before`, and in service in `after`.
-#[must_use]
 pub fn returning(before: &Layout, after: &Layout) -> Vec<DiskId> {
     let out = before
         .disks
@@ -53,7 +51,6 @@ pub(crate) fn bring_in(disk: &mut DiskEntry) -> Result<(), LayoutError> {
 }
 
 /// Tells an operator how to get data onto a disk that is out.
-#[must_use]
 pub fn why_unusable(disk: &DiskEntry) -> LayoutError {
     let id = disk.id;
     let why = match disk.is_given_up() {

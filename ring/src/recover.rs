@@ -40,7 +40,6 @@ const VERSIONS_OF_AN_ERA: u64 = 1_000_000_000;
 const SURVIVORS_MAX: usize = 2;
 
 /// Returns the first layout version of `era`. A cluster starts in era 0, and each `unsafe-recover` begins a higher one.
-#[must_use]
 pub fn first_version(era: Era) -> u64 {
     match era.0 {
         0 => 1,
@@ -51,7 +50,6 @@ pub fn first_version(era: Era) -> u64 {
 /// Whether a partition's members were last changed by the run of `unsafe-recover` that began `era`.
 ///
 /// A restore from backups also begins an era, but does not count here. Restored members merge the data of all backups instead.
-#[must_use]
 pub fn is_recovered(era: Era, row: &Row) -> bool {
     let is_merged = row.deciders().iter().any(|it| merges(it.joined));
     era > Era(0) && row.epoch == Epoch(first_version(era)) && !is_merged
@@ -63,7 +61,6 @@ pub fn is_recovered(era: Era, row: &Row) -> bool {
 /// has copied. So a voter that has not started yet must have been appointed.
 ///
 /// That still holds if a move or a second recovery has begun since, because neither can proceed without this replica's vote.
-#[must_use]
 pub fn may_begin_alone(layout: &Layout, row: &Row, replica: Replica) -> bool {
     // Round the partition's epoch down to the version that the preceding `unsafe-recover` created. This is 0 if there was none.
     let first = Epoch(row.epoch.0 - row.epoch.0 % VERSIONS_OF_AN_ERA);
@@ -94,7 +91,6 @@ const fn joins_with_own_data(version: u64) -> Epoch {
 
 /// Whether `joined` marks a member that `unsafe-recover` added to a partition with no surviving replica. Such a member has
 /// nothing to copy, and starts empty.
-#[must_use]
 pub fn begins_empty(joined: Epoch) -> bool {
     joined > Epoch(0) && joined.0.is_multiple_of(VERSIONS_OF_AN_ERA)
 }
@@ -161,7 +157,6 @@ pub enum Fate {
 
 impl Fate {
     /// Whether the partition may lose acknowledged writes.
-    #[must_use]
     pub const fn may_lose(self) -> bool {
         !matches!(self, Self::Untouched | Self::TurnedBack)
     }
@@ -178,7 +173,6 @@ pub struct Recovery {
 
 impl Loss {
     /// Whether `node` is among the lost nodes.
-    #[must_use]
     pub fn takes_node(&self, node: NodeId) -> bool {
         self.nodes.contains(&node)
     }
@@ -216,7 +210,6 @@ impl Loss {
     ///
     /// A vote involves several sets of nodes: the layout's control sets, and those in `deciders.awaited`. In each set, a majority
     /// must survive and be able to vote.
-    #[must_use]
     pub fn leaves_control(&self, layout: &Layout, deciders: &Deciders) -> bool {
         let mut sets = ControlSets::of(layout);
         for set in &deciders.awaited {

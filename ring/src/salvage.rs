@@ -26,7 +26,6 @@ pub enum CopyState {
 
 impl CopyState {
     /// Decodes a join epoch. Returns `None` for a member that no salvage has placed.
-    #[must_use]
     pub fn of(joined: Epoch) -> Option<Self> {
         let mut states = [Self::Intact, Self::Damaged, Self::Partial].into_iter();
         states.find(|state| begins_empty(Epoch(joined.0.saturating_add(*state as u64))))
@@ -34,7 +33,6 @@ impl CopyState {
 }
 
 /// Returns the *stranded* partitions: those that have a damaged member, and too few intact members to refill it.
-#[must_use]
 pub fn stranded(layout: &Layout, loss: &Loss) -> Vec<PartitionId> {
     let all = (0..layout.partition_count()).map(PartitionId);
     all.filter(|it| is_stranded(layout, loss, *it)).collect()
@@ -105,7 +103,6 @@ pub(crate) fn members(
 /// intact member holds it, and a member with such a floor lacks it. A partial copy proves nothing by lacking a key.
 ///
 /// A member that has finished its merge has checked every key, so nothing is suspect from then on.
-#[must_use]
 pub fn may_hide_deletion(
     members: &[Replica],
     copies: &[PartitionCopy],

@@ -75,7 +75,6 @@ impl Layout {
 
 impl Slots {
     /// The partition's erasure code.
-    #[must_use]
     pub const fn code(&self) -> Code {
         self.code
     }
@@ -101,26 +100,22 @@ impl Slots {
     }
 
     /// Returns which fragment of each chunk `disk` holds, or `None` if it is not a member.
-    #[must_use]
     pub fn index_of(&self, disk: DiskId) -> Option<u8> {
         Some(self.all().find(|slot| slot.replica.disk == disk)?.index)
     }
 
     /// Whether the partition is moving.
-    #[must_use]
     pub const fn is_joint(&self) -> bool {
         self.new.is_some()
     }
 
     /// Whether the pool is about to be dropped, so that no new chunk may be acknowledged in it.
-    #[must_use]
     pub const fn is_closed(&self) -> bool {
         self.is_closed
     }
 
     /// Returns how many old members a new member must reach in order to copy the partition. This is k, the number of fragments
     /// needed to decode a chunk, unless `unsafe-recover` left fewer members.
-    #[must_use]
     pub const fn sources_min(&self) -> usize {
         self.sources_min
     }
@@ -131,7 +126,6 @@ impl Slots {
     /// chunk or k fragments. Fragment n counts only if member number n holds it.
     ///
     /// During a move, the old and the new members must each pass this test.
-    #[must_use]
     pub fn is_stored(&self, held: &[(Replica, Held)]) -> bool {
         let stores = |set: &SlotSet| set.stores(self.code, held);
         stores(&self.old) && self.new.as_ref().is_none_or(stores)

@@ -28,7 +28,6 @@ impl DiskSpace {
     };
 
     /// Returns how many bytes new moves may copy to the disk.
-    #[must_use]
     pub const fn room_bytes(self, is_repair: bool) -> u64 {
         let floor = self.floor_bytes(is_repair);
         if self.free_bytes < floor {
@@ -85,7 +84,6 @@ pub struct Space {
 
 impl Space {
     /// Sums up the reports. Disks without one count as unlimited.
-    #[must_use]
     pub fn new(layout: &Layout, reports: &BTreeMap<DiskId, DiskReport>) -> Self {
         let by_index: Vec<_> = layout.disks.iter().map(|it| reports.get(&it.id)).collect();
         let estimate = SizeEstimate::new(layout, &by_index);
@@ -112,13 +110,11 @@ impl Space {
     }
 
     /// A disk's space; `None` if it is unlimited.
-    #[must_use]
     pub fn of(&self, disk: DiskId) -> Option<DiskSpace> {
         self.disks.get(&disk).copied()
     }
 
     /// Returns how many bytes one member of a partition holds.
-    #[must_use]
     pub fn bytes_of(&self, partition: PartitionId) -> u64 {
         let bytes = self.partition_bytes.get(partition.0 as usize);
         bytes.copied().unwrap_or(0)

@@ -109,7 +109,6 @@ impl Tolerance {
     }
 
     /// Whether this tolerance is at least as high as `other` for every kind of failure.
-    #[must_use]
     pub fn covers(self, other: Self) -> bool {
         self.min(other) == other
     }

@@ -77,7 +77,6 @@ impl Topology {
 
     /// Suggests up to `count` nodes to vote on layout changes, spread over as many zones as possible. Their number is rounded
     /// down to 1, 3 or 5.
-    #[must_use]
     pub fn suggest_control(nodes: &[NodeSpec], count: usize) -> Vec<NodeId> {
         let mut zones: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
         for node in nodes {

@@ -89,7 +89,6 @@ pub(super) fn claims(status: &ClusterStatus) -> Vec<Claim> {
 }
 
 /// Adds what only the caller can see: a store whose clocks agree with each other, and not with the rest of the world.
-#[must_use]
 pub fn with_own_clock(mut report: Diagnosis, now_ms: u64) -> Diagnosis {
     let is_known = report.findings.iter().any(|it| it.code == ClockWrong);
     if is_known || report.at_ms == 0 || report.at_ms.abs_diff(now_ms) <= CLIENT_SKEW_MAX_MS {

@@ -36,7 +36,6 @@ const BATCH_BYTES: usize = 16 << 20;
 const BATCH_REGISTERS_MAX: usize = 2_000;
 
 /// How many of these registers make the first batch.
-#[must_use]
 pub fn first_batch_len(registers: &[SavedRegister]) -> usize {
     let mut bytes = 0;
     let fitting = registers.iter().take_while(|it| {

@@ -77,13 +77,11 @@ pub struct BodyStorage {
 
 impl CapacityState {
     /// Of a layout whose members are all up and complete.
-    #[must_use]
     pub fn new(layout: &Layout) -> Self {
         Self::on_hardware(layout, &BTreeMap::new())
     }
 
     /// The same, given where the disks are.
-    #[must_use]
     pub fn on_hardware(layout: &Layout, reports: &BTreeMap<DiskId, DiskHardware>) -> Self {
         let (mut sections, shared) = (capacity::of(layout), SharedHardware::new(layout, reports));
         shared.lower(&mut sections);
@@ -103,7 +101,6 @@ impl CapacityState {
     }
 
     /// Of a running cluster. `free_bytes` has the room in each of the `sections`.
-    #[must_use]
     pub fn measured(layout: &Layout, sections: &[Capacity], free_bytes: &[u64]) -> Self {
         let is_written = |section: &&Capacity| match section.home {
             ChunkHome::Standard => true,
@@ -142,13 +139,11 @@ impl CapacityState {
     }
 
     /// What the objects survive whose bodies are stored in this way. Each of them needs its row too.
-    #[must_use]
     pub fn of_objects(&self, storage: &BodyStorage) -> FaultTolerance {
         storage.can_fail.least(self.rows)
     }
 
     /// What every object survives.
-    #[must_use]
     pub fn weakest(&self) -> FaultTolerance {
         let bodies = self.bodies.iter().map(|storage| self.of_objects(storage));
         bodies
@@ -216,7 +211,6 @@ impl BodyStorage {
     }
 
     /// How much fits, for people.
-    #[must_use]
     pub fn room(&self) -> String {
         let usable = bytes(self.usable_bytes);
         match self.free_bytes {
@@ -227,7 +221,6 @@ impl BodyStorage {
     }
 
     /// `code 4+2` or `3 replicas`.
-    #[must_use]
     pub fn scheme(&self) -> String {
         let replicas = || counted(self.members.into(), "replica");
         self.code

@@ -129,7 +129,6 @@ pub enum WantedChange {
 }
 
 /// The ids of the nodes that a change gives up.
-#[must_use]
 pub fn nodes_out(change: &LayoutChange) -> Vec<String> {
     let LayoutChange::Apply(changes) = change else {
         return Vec::new();
@@ -145,7 +144,6 @@ pub fn nodes_out(change: &LayoutChange) -> Vec<String> {
 }
 
 /// A disk's id, as short as people are shown it.
-#[must_use]
 pub fn short_id(id: DiskId) -> String {
     id.to_string().chars().take(8).collect()
 }

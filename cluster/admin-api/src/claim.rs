@@ -51,7 +51,6 @@ impl ClaimKind {
     ];
 
     /// Its name in JSON and in metrics.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Serving => "serving",
@@ -86,7 +85,6 @@ impl ClaimState {
     pub const ALL: [Self; 3] = [Self::Confirmed, Self::Unknown, Self::Broken];
 
     /// Its name in JSON and in metrics.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Confirmed => "confirmed",
@@ -115,7 +113,6 @@ pub struct Claim {
 
 impl Claim {
     /// A claim that a check confirmed at `at_ms`.
-    #[must_use]
     pub fn confirmed(kind: ClaimKind, subject: &str, evidence: String, at_ms: u64) -> Self {
         Self {
             kind,
@@ -128,7 +125,6 @@ impl Claim {
     }
 
     /// A claim that is known to be false.
-    #[must_use]
     pub fn broken(kind: ClaimKind, subject: &str, evidence: String, since_ms: Option<u64>) -> Self {
         Self {
             state: ClaimState::Broken,
@@ -138,7 +134,6 @@ impl Claim {
     }
 
     /// A claim without recent evidence. `last_ms` is when it was last confirmed.
-    #[must_use]
     pub fn unknown(
         kind: ClaimKind,
         subject: &str,
@@ -154,7 +149,6 @@ impl Claim {
     }
 
     /// Whether an operator has to act.
-    #[must_use]
     pub fn needs_action(&self) -> bool {
         self.state == ClaimState::Broken || self.is_overdue
     }

@@ -124,13 +124,11 @@ impl AdminClient {
     }
 
     /// The URL that it calls.
-    #[must_use]
     pub fn endpoint(&self) -> &str {
         &self.endpoint
     }
 
     /// Whether it speaks TLS.
-    #[must_use]
     pub fn is_secure(&self) -> bool {
         self.is_secure
     }

@@ -101,7 +101,6 @@ pub struct CloneInfo {
 
 impl CloneInfo {
     /// How much it has copied, in words.
-    #[must_use]
     pub fn progress(&self) -> String {
         let (objects, copied) = (self.objects, bytes(self.bytes));
         match self.objects_total.zip(self.bytes_total) {
@@ -111,7 +110,6 @@ impl CloneInfo {
     }
 
     /// What an operator can do about it while it is incomplete.
-    #[must_use]
     pub fn steps(&self) -> Vec<Step> {
         let (name, source, snapshot) = (&self.bucket, &self.source, &self.snapshot);
         let prefix = match self.prefix.as_str() {

@@ -11,7 +11,6 @@ pub struct Candidate<'a> {
 }
 
 /// Chooses `count` nodes so that no zone has a majority, or else more than `zone_max` of them. `None` if there are too few.
-#[must_use]
 pub fn choose<'a>(nodes: &[Candidate<'a>], count: usize, zone_max: usize) -> Option<Vec<&'a str>> {
     [count / 2, zone_max].into_iter().find_map(|most| {
         let mut left: Vec<&Candidate<'a>> = nodes.iter().collect();

@@ -176,7 +176,6 @@ pub const NONCURRENT_WARNING: &str = "Before you upload or delete a version, che
 
 impl DamageCause {
     /// What would bring such versions back, in a sentence.
-    #[must_use]
     pub fn remedy(self, subject: &str, disks: &[String], remotes: &[String]) -> String {
         let delete = format!(
             "and delete the damaged versions (but a version `null` only if versioning is enabled: otherwise the upload replaces it). {NONCURRENT_WARNING}"
@@ -221,7 +220,6 @@ impl DamageState {
     }
 
     /// Whether any suspicion waits for its check.
-    #[must_use]
     pub fn has_suspicions(&self) -> bool {
         let mut groups = self.groups.iter();
         groups.any(|group| group.cause == DamageCause::Suspected)

@@ -29,7 +29,6 @@ pub struct PartitionEffect {
 
 impl PartitionEffect {
     /// Describes the step from `before` to `after`.
-    #[must_use]
     pub fn new(before: &Availability, after: &Availability, id: PreviewId) -> Self {
         Self {
             readable_before: before.readable,

@@ -62,13 +62,11 @@ pub struct RoleChange {
 
 impl RoleChange {
     /// Whether the operator accepts that an account's clients can tell the sites apart.
-    #[must_use]
     pub fn waives(&self, account: &str) -> bool {
         self.force || self.force_accounts.iter().any(|it| it == account)
     }
 
     /// Whether it switches a paired site as a whole, and so reverses the flow of identities and settings too.
-    #[must_use]
     pub fn is_of_site(&self) -> bool {
         self.all && self.bucket.is_none() && self.peer.as_deref().is_none_or(|it| it == SITE_REMOTE)
     }
@@ -132,7 +130,6 @@ pub struct UnsentCount {
 
 impl UnsentCount {
     /// The count in words.
-    #[must_use]
     pub fn sentence(&self) -> String {
         let so_far = match self.is_complete {
             true => "",
@@ -145,7 +142,6 @@ impl UnsentCount {
 
 impl BucketRoleInfo {
     /// The role in words.
-    #[must_use]
     pub fn sentence(&self) -> String {
         let peer = self.peer.as_deref().unwrap_or("the other site");
         let mut parts = vec![match self.role {
@@ -249,7 +245,6 @@ pub struct UnsentRequest {
 }
 
 /// What ends a difference between the locks of a bucket and those of its copy.
-#[must_use]
 pub fn lock_steps(bucket: &str) -> Vec<Step> {
     let text = format!(
         "Run `ringfort replication unsent {bucket} --locks --discard` to accept the leader's locks. Without `--discard`, it only lists them; `--key` and `--version-id` select some."

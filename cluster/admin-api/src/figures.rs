@@ -4,7 +4,6 @@ use std::time::Duration;
 use time::UtcDateTime;
 
 /// Reads a number of bytes with an optional unit, such as `500GB`, `1.5TiB` or `10Gi`. Parts of a byte are dropped.
-#[must_use]
 pub fn parse_bytes(text: &str) -> Option<u64> {
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let unit = text[digits.len()..].to_ascii_uppercase();
@@ -28,7 +27,6 @@ pub fn parse_bytes(text: &str) -> Option<u64> {
 }
 
 /// Reads a span such as `500ms`, `1.5h` or `1d12h`. A bare number is seconds.
-#[must_use]
 pub fn parse_span(text: &str) -> Option<Duration> {
     const UNITS_MS: [(&str, f64); 5] = [
         ("ms", 1.0),
@@ -53,7 +51,6 @@ pub fn parse_span(text: &str) -> Option<Duration> {
 }
 
 /// Bytes as people read them: 1024-based, one digit.
-#[must_use]
 pub fn bytes(count: u64) -> String {
     const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     if count < 1024 {
@@ -69,7 +66,6 @@ pub fn bytes(count: u64) -> String {
 }
 
 /// A span as people read it.
-#[must_use]
 pub fn span(seconds: u64) -> String {
     match seconds {
         0..60 => format!("{seconds}s"),
@@ -80,7 +76,6 @@ pub fn span(seconds: u64) -> String {
 }
 
 /// A moment as people read it: UTC, to the second.
-#[must_use]
 pub fn moment(ms: u64) -> String {
     let seconds = i64::try_from(ms / 1_000).unwrap_or(i64::MAX);
     let time = UtcDateTime::from_unix_timestamp(seconds).unwrap_or(UtcDateTime::MAX);
@@ -89,7 +84,6 @@ pub fn moment(ms: u64) -> String {
 }
 
 /// A name as one word of a shell command.
-#[must_use]
 pub fn quoted(name: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:,@+=".contains(c);
     match !name.is_empty() && name.chars().all(is_plain) {

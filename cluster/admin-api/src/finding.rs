@@ -50,13 +50,11 @@ const SITE_STUCK: &[FindingCode] = &[SiteFailing, SiteRolledBack];
 
 impl FindingCode {
     /// `None` for a code that only another release knows.
-    #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|code| code.name() == name)
     }
 
     /// Its name in JSON and in metrics.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         self.definition().name
     }
@@ -85,7 +83,6 @@ macro_rules! findings {
             pub const ALL: &[Self] = &[$(Self::$code),+];
 
             /// Its row of the table.
-            #[must_use]
             pub const fn definition(self) -> &'static FindingDefinition {
                 &DEFINITIONS[self as usize]
             }

@@ -59,7 +59,6 @@ enum Domain<'a> {
 
 impl<'a> SharedHardware<'a> {
     /// `reports` may lack disks of the layout, and have others.
-    #[must_use]
     pub fn new(layout: &'a Layout, reports: &'a BTreeMap<DiskId, DiskHardware>) -> Self {
         let zone_of = |node: u16| {
             layout
@@ -123,7 +122,6 @@ impl<'a> SharedHardware<'a> {
     }
 
     /// Says which devices and machines hold several members of a partition. Returns `None` if none does.
-    #[must_use]
     pub fn sentence(&self) -> Option<String> {
         let mut shared: BTreeMap<Domain<'_>, BTreeSet<u16>> = BTreeMap::new();
         for disks in self.layout.sections().flat_map(|it| member_sets(&it)) {

@@ -48,7 +48,6 @@ pub struct FeatureState {
 
 impl FeatureState {
     /// The level, and whether it can be raised.
-    #[must_use]
     pub fn sentence(&self) -> String {
         let Self { level, newest, .. } = self;
         if newest <= level {
@@ -96,7 +95,6 @@ pub struct NodeWatchState {
 
 impl NodeWatchState {
     /// How it is, in a word; `is_reachable`: whether it answered the process that asks.
-    #[must_use]
     pub fn word(&self, is_reachable: bool) -> String {
         let condition = match (self.condition.as_deref(), is_reachable) {
             (None | Some("up"), false) => "silent",
@@ -216,7 +214,6 @@ impl HealthState {
     pub const ALL: [Self; 4] = [Self::Healthy, Self::Degraded, Self::Critical, Self::Unknown];
 
     /// Its name in JSON and in metrics.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Healthy => "healthy",

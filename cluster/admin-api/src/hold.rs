@@ -61,13 +61,11 @@ impl ReleasePage {
     }
 
     /// How many deletions are due.
-    #[must_use]
     pub fn total(&self) -> u64 {
         self.due.iter().map(|it| it.count).sum()
     }
 
     /// The command that agrees to what a complete preview shows, and to no more.
-    #[must_use]
     pub fn command(&self) -> String {
         let total = self.total();
         let era = self.era;

@@ -100,7 +100,6 @@ pub struct ImportConsent {
 
 impl ImportConsent {
     /// For the audit log: as a request's query, with its `?`; empty if nothing is allowed.
-    #[must_use]
     pub fn query(&self) -> String {
         let mut query = String::new();
         let hidden_keys = Vec::from_iter(self.allows_hidden_keys.then(|| "true".to_owned()));
@@ -179,7 +178,6 @@ pub enum ImportState {
 
 impl ImportState {
     /// Whether the import moves on by itself.
-    #[must_use]
     pub const fn is_busy(self) -> bool {
         !matches!(self, Self::Ready | Self::Done | Self::Cancelled)
     }
@@ -263,7 +261,6 @@ pub enum ImportOutcome {
 
 impl ImportInfo {
     /// The verdict that exit codes and `doctor` present.
-    #[must_use]
     pub fn outcome(&self) -> ImportOutcome {
         let is_too_large = self.is_dry_run && self.fits == Some(false);
         let is_open = self.state == ImportState::Done && !self.is_dry_run;

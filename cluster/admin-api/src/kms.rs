@@ -60,7 +60,6 @@ impl KmsSource {
     pub const ALL: [Self; 3] = [Self::BuiltIn, Self::File, Self::Vault];
 
     /// Its name in JSON and on the command line.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::BuiltIn => "built-in",

@@ -197,7 +197,6 @@ pub struct Changed {
 }
 
 /// A standing, as it is written.
-#[must_use]
 pub const fn standing_name(standing: NodeStanding) -> &'static str {
     match standing {
         NodeStanding::In => "in",
@@ -212,7 +211,6 @@ fn wide(count: usize) -> u64 {
 
 impl LayoutState {
     /// Of a layout.
-    #[must_use]
     pub fn new(layout: &Layout) -> Self {
         let names = |indexes: &[u16]| {
             let nodes = indexes
@@ -300,7 +298,6 @@ impl From<Standing> for Evenness {
 
 impl LayoutPlan {
     /// Of a preview. `before` is the layout that it was made for.
-    #[must_use]
     pub fn new(before: &Layout, preview: &Preview, replica_bytes: u64, rate: u64) -> Self {
         let outcome = &preview.outcome;
         let rate = rate.max(1);
@@ -459,7 +456,6 @@ fn full_disk_warnings(preview: &Preview) -> Vec<String> {
 }
 
 /// Says that replicas wait for room, and what to do.
-#[must_use]
 pub fn no_room(replicas: u64) -> String {
     format!(
         "no disk has room for {replicas} replicas, so their repair or move cannot end: add a disk, delete objects, or lower the \

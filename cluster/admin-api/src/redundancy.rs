@@ -55,7 +55,6 @@ pub struct Stranded {
 
 impl RepairProgress {
     /// After so many seconds without progress, a move or a rebuild has stalled. That is five sweeps, but more than any backoff.
-    #[must_use]
     pub fn stalled_after_s(&self) -> u64 {
         self.sweep_every_s.saturating_mul(5).clamp(90, 300)
     }
@@ -87,7 +86,6 @@ impl ClusterStatus {
     }
 
     /// Whether the store is so new that no node can have missed a write: none has been away, and none is due for a sweep.
-    #[must_use]
     pub fn is_new(&self) -> bool {
         self.nodes.iter().all(|node| {
             let is_new = |it: &RepairProgress| {

@@ -234,13 +234,11 @@ pub struct LinkInfo {
 
 impl LinkInfo {
     /// `REMOTE/BUCKET`.
-    #[must_use]
     pub fn destination(&self) -> String {
         format!("{}/{}", self.remote, self.target_bucket)
     }
 
     /// Its state in words, without the error.
-    #[must_use]
     pub fn sentence(&self) -> String {
         let mut parts = Vec::new();
         match self.state {
@@ -373,7 +371,6 @@ pub enum DifferenceKind {
 
 impl DifferenceKind {
     /// Whether the destination could not stand in for this bucket.
-    #[must_use]
     pub const fn is_fault(self) -> bool {
         matches!(self, Self::Missing | Self::Current)
     }

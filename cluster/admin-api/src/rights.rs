@@ -17,7 +17,6 @@ macro_rules! rights {
             pub const ALL: &[Self] = &[$(Self::$name),*];
 
             /// Its action in policies.
-            #[must_use]
             pub const fn action(self) -> &'static str {
                 match self {
                     $(Self::$name => concat!("admin:", stringify!($name)),)*

@@ -95,7 +95,6 @@ pub struct SiteOptions {
 
 impl SiteOptions {
     /// Whether a bucket is left out.
-    #[must_use]
     pub fn excludes(&self, bucket: &str) -> bool {
         let mut patterns = self.exclude.iter();
         patterns.any(|pattern| match pattern.strip_suffix('*') {
@@ -240,7 +239,6 @@ pub enum SiteDifferenceKind {
 
 impl SiteDifferenceKind {
     /// Whether clients would miss something at the follower.
-    #[must_use]
     pub const fn is_problem(self) -> bool {
         matches!(self, Self::Conflict | Self::Changed | Self::Refused)
     }

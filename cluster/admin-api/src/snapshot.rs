@@ -74,7 +74,6 @@ pub struct SnapshotList {
 
 impl SnapshotList {
     /// Whether the bucket has snapshots or a schedule.
-    #[must_use]
     pub const fn is_in_use(&self) -> bool {
         !self.snapshots.is_empty() || self.schedule.is_some()
     }

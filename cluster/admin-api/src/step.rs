@@ -37,13 +37,11 @@ pub enum StepSite {
 
 impl StepSite {
     /// A step that runs a command at this site. `text` quotes the command.
-    #[must_use]
     pub fn run(self, text: impl Into<String>) -> Step {
         Step::new(StepAction::Run, text).at(self)
     }
 
     /// A step at this site that no single command does.
-    #[must_use]
     pub fn manual(self, text: impl Into<String>) -> Step {
         Step::new(StepAction::Manual, text).at(self)
     }
@@ -111,7 +109,6 @@ pub enum StepAction {
 impl Step {
     /// Takes the first `ringfort` command that `text` quotes in backticks as the command, so the two cannot differ. A manual step
     /// has no command.
-    #[must_use]
     pub fn new(action: StepAction, text: impl Into<String>) -> Self {
         let text = text.into();
         let command = commands_in(&text).first().map(|it| (*it).to_owned());
@@ -165,13 +162,11 @@ impl Step {
 }
 
 /// The steps as one paragraph.
-#[must_use]
 pub fn in_words(steps: &[Step]) -> String {
     Vec::from_iter(steps.iter().map(|step| step.text.as_str())).join(" ")
 }
 
 /// The message of an error, followed by its steps.
-#[must_use]
 pub fn advised(message: &str, steps: &[Step]) -> String {
     match steps {
         [] => message.to_owned(),
@@ -181,7 +176,6 @@ pub fn advised(message: &str, steps: &[Step]) -> String {
 }
 
 /// The `ringfort` commands that a text quotes in backticks. A backtick in a quoted argument does not end a command.
-#[must_use]
 pub fn commands_in(mut text: &str) -> Vec<&str> {
     let mut commands = Vec::new();
     while let Some(start) = text.find("`ringfort ") {

@@ -77,7 +77,6 @@ pub enum MessageFormat {
 
 impl MessageFormat {
     /// As it is written in JSON and on the command line.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Auto => "auto",

@@ -174,7 +174,6 @@ pub enum ScanVerdict<'a> {
 
 impl<'a> ScanVerdict<'a> {
     /// The scan's figures, if it has found all bodies.
-    #[must_use]
     pub const fn intact(self) -> Option<&'a TierCheck> {
         match self {
             Self::Intact(check) => Some(check),
@@ -185,7 +184,6 @@ impl<'a> ScanVerdict<'a> {
 
 impl TierInfo {
     /// What the last scan says.
-    #[must_use]
     pub const fn verdict(&self) -> ScanVerdict<'_> {
         match &self.check {
             Some(check) if check.missing > 0 => ScanVerdict::Missing(check.missing),
@@ -196,13 +194,11 @@ impl TierInfo {
     }
 
     /// Whether the scan that was asked for has ended, and the moves that it found. Asking makes a running scan start over.
-    #[must_use]
     pub const fn has_swept(&self) -> bool {
         !self.is_sweeping && self.moves_waiting == 0
     }
 
     /// Why the last scan has not confirmed that the tier has its bodies, and what to do.
-    #[must_use]
     pub fn sweep_failure(&self) -> Option<String> {
         match self.verdict() {
             ScanVerdict::Missing(count) => Some(format!(
@@ -220,7 +216,6 @@ impl TierInfo {
     }
 
     /// The URL of its bucket and prefix.
-    #[must_use]
     pub fn place(&self) -> String {
         let TierSettings { bucket, prefix, .. } = &self.settings;
         let endpoint = self.settings.endpoint.trim_end_matches('/');
@@ -228,13 +223,11 @@ impl TierInfo {
     }
 
     /// Whether it was brought home, and holds nothing any more.
-    #[must_use]
     pub const fn is_home(&self) -> bool {
         self.is_coming_home && !self.is_sweeping && self.bodies == 0
     }
 
     /// Its state in a word or two.
-    #[must_use]
     pub const fn state(&self) -> &'static str {
         if self.definition_error.is_some() {
             "UNREADABLE"
@@ -252,7 +245,6 @@ impl TierInfo {
     }
 
     /// Its state and contents in words, without the error.
-    #[must_use]
     pub fn sentence(&self) -> String {
         let (name, state, size) = (&self.name, self.state(), bytes(self.bytes));
         let mut text = format!("{name}: {state}; {size}; bodies: {}", self.bodies);
@@ -269,7 +261,6 @@ impl TierInfo {
 }
 
 /// A count of waiting work, with a `+` if there may be more.
-#[must_use]
 pub fn waiting(count: u64) -> String {
     format!("{count}{}", if count < WAITING_MAX { "" } else { "+" })
 }

@@ -89,7 +89,6 @@ impl VerifyReport {
     }
 
     /// Whether everything was listed and read, and no parity was wrong.
-    #[must_use]
     pub fn is_clean(&self) -> bool {
         self.unreadable.is_empty() && self.unchecked.is_empty() && self.wrong_parity.is_empty()
     }

@@ -165,7 +165,6 @@ impl ControlAcceptor {
 
     /// Whether something was accepted here that is newer than the layout known to be chosen: a proposer may have stopped
     /// half-way, and it should be settled. Returns `false` instead of waiting for the state, which is locked during writes.
-    #[must_use]
     pub fn has_unsettled(&self) -> bool {
         let chosen = self.layouts.current();
         let state = self.state.try_lock();
@@ -173,13 +172,11 @@ impl ControlAcceptor {
     }
 
     /// The node that it belongs to.
-    #[must_use]
     pub fn node(&self) -> NodeId {
         self.node
     }
 
     /// This node's standing in the control register, ignoring recoveries.
-    #[must_use]
     pub fn standing(&self) -> ControlStandingReply {
         let chosen = self.layouts.current();
         let state = self.state.lock();
@@ -224,7 +221,6 @@ impl ControlAcceptor {
     }
 
     /// The era of what was accepted here last.
-    #[must_use]
     pub fn accepted_era(&self) -> Option<Era> {
         self.state.lock().acceptor.value().map(|layout| layout.era)
     }

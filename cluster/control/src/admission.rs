@@ -332,7 +332,6 @@ impl Admission {
     }
 
     /// Hands the authority over, if the asker is a control member.
-    #[must_use]
     pub fn hand_over(&self, to: NodeId) -> FetchAuthorityReply {
         let is_control = self
             .layouts

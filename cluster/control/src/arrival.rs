@@ -35,7 +35,6 @@ pub enum DiskProof {
 
 impl Arrival {
     /// The entry that still stands in this node's place: the node that it replaces, or its own with another address.
-    #[must_use]
     pub fn former<'a>(&self, layout: &'a Layout) -> Option<&'a NodeEntry> {
         let (_, own) = layout.node(self.node)?;
         let moved = (own.address != self.address).then_some(own);
@@ -71,7 +70,6 @@ impl Arrival {
     }
 
     /// Why the node has not taken its place yet, and what helps. `None` if it has.
-    #[must_use]
     pub fn advice(&self, layout: &Layout, proof: DiskProof) -> Option<String> {
         let former = self.former(layout)?;
         let (name, old, new) = (&former.name, &former.address, &self.address);

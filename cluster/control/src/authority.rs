@@ -228,7 +228,6 @@ impl Authority {
     }
 
     /// How many nodes have joined, and how many the first layout waits for.
-    #[must_use]
     pub fn progress(&self) -> (usize, usize) {
         let state = self.state.lock();
         let joined = state.nodes_joined().filter(|node| !node.disks.is_empty());
@@ -261,7 +260,6 @@ impl Authority {
     }
 
     /// A node that has joined but is not in the existing layout yet. May wait for a write to the disk.
-    #[must_use]
     pub fn owed_to_layout(&self, id: NodeId) -> Option<NewNode> {
         let layout = self.layouts.current()?;
         if layout.nodes.iter().any(|node| node.id == id) {
@@ -273,7 +271,6 @@ impl Authority {
     }
 
     /// Whether a token's secret was issued here before there was a layout. No other node knows such a token.
-    #[must_use]
     pub fn knows_token(&self, secret: &[u8; 32]) -> bool {
         let hashes = self.token_hashes.lock();
         hashes.iter().any(|hash| SecretDigest(*hash).is_of(secret))

@@ -20,7 +20,6 @@ use std::sync::Arc;
 
 /// Applies changes through a control plane. Each is judged on the layout that it follows; a refusal is a sentence.
 /// `view` belongs to this node's conductor, which knows the rebuilds that an abort must keep.
-#[must_use]
 pub fn apply_changes(plane: ControlPlane, view: Arc<ConductorView>) -> LayoutChanger {
     Arc::new(move |bytes| {
         let plane = plane.clone();

@@ -53,7 +53,6 @@ struct WaitingClaims {
 
 impl Claims {
     /// Decides claims at a node: by its control plane, and by what it and others have seen.
-    #[must_use]
     pub fn new(
         node: NodeId,
         plane: ControlPlane,
@@ -75,7 +74,6 @@ impl Claims {
     }
 
     /// What this node has seen.
-    #[must_use]
     pub fn seen(&self, request: &SeenHorizonsRequest) -> SeenHorizonsReply {
         let disks = request.disks.iter();
         SeenHorizonsReply {

@@ -193,7 +193,6 @@ pub struct Conductor {
 
 impl Conductor {
     /// The conductor of a node.
-    #[must_use]
     pub fn new(
         node: NodeId,
         layouts: Arc<LayoutStore>,

@@ -28,7 +28,6 @@ pub fn write(disk: &Path, layout: &Layout) -> Result<(), FileError> {
 }
 
 /// Returns the mark for a restored disk that had applied `layout`. `newest` is the newest layout in its node's backup.
-#[must_use]
 pub fn new_mark(id: DiskId, layout: &Layout, newest: &Layout) -> RestoreMark {
     let id_of = |member: &Member| Some(layout.disks.get(usize::from(member.disk))?.id);
     let rows = (0..).zip(&layout.rows).filter_map(|(number, row)| {

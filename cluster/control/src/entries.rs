@@ -171,7 +171,6 @@ fn empty_disk(id: DiskId, node: u16, size_bytes: u64) -> DiskEntry {
 ///
 /// A disk is gone only if every folder could be opened and none holds it: it may still be intact in a folder that cannot be
 /// opened. Nothing changes for a node that the layout does not name.
-#[must_use]
 pub fn announce(layout: &Layout, node: NodeId, found: &FoundDisks) -> AnnouncedDisks {
     let mut announced = AnnouncedDisks {
         next: None,

@@ -93,7 +93,6 @@ pub enum FileError {
 
 impl FileError {
     /// Whether the file system, or the user's quota on it, is full.
-    #[must_use]
     pub fn lacks_space(&self) -> bool {
         use io::ErrorKind::{QuotaExceeded, StorageFull};
         matches!(self, Self::Io { source, .. } if matches!(source.kind(), StorageFull | QuotaExceeded))
@@ -140,7 +139,6 @@ pub(crate) fn write_twice(
 }
 
 /// The same path with a suffix appended.
-#[must_use]
 pub fn beside(path: &Path, ending: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".");
@@ -284,7 +282,6 @@ pub fn lock_folder(folder: &Path) -> Result<Option<FolderLock>, FileError> {
 }
 
 /// Frames a body with its kind, version and checksum.
-#[must_use]
 pub fn frame(kind: Kind, format_version: u8, body: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(BODY_AT + body.len());
     bytes.extend_from_slice(&MAGIC);
@@ -343,7 +340,6 @@ pub fn decode<T: DeserializeOwned>(
 }
 
 /// A damaged file.
-#[must_use]
 pub fn damaged(path: &Path, why: impl Into<String>) -> FileError {
     FileError::Damaged {
         path: path.to_owned(),

@@ -86,7 +86,6 @@ impl Horizons {
     }
 
     /// The highest horizon seen of a disk; zero: none.
-    #[must_use]
     pub fn of(&self, disk: DiskId) -> Timestamp {
         self.seen.lock().of.get(&disk).copied().unwrap_or_default()
     }

@@ -53,7 +53,6 @@ pub struct Keyring {
 
 impl Keyring {
     /// The keyring in a node's folder, and in every folder that mirrors its layout. It is read on first use.
-    #[must_use]
     pub fn new(folder: &Path, layouts: &LayoutStore, shares_device: bool) -> Self {
         let own = MirrorFolder {
             folder: folder.to_owned(),

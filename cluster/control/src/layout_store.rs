@@ -127,26 +127,22 @@ impl LayoutStore {
     }
 
     /// The cluster whose layouts it takes.
-    #[must_use]
     pub fn cluster(&self) -> ClusterId {
         self.cluster
     }
 
     /// The layout known now.
-    #[must_use]
     pub fn current(&self) -> Option<Arc<Layout>> {
         self.shown.borrow().clone()
     }
 
     /// The layout known now, and every newer one.
-    #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<Option<Arc<Layout>>> {
         self.shown.subscribe()
     }
 
     /// As [`LayoutStore::subscribe`], but shows no layout until an older store has been [raised](crate::raise). Whatever reads or
     /// writes objects must use this.
-    #[must_use]
     pub fn subscribe_served(&self) -> watch::Receiver<Option<Arc<Layout>>> {
         self.served.subscribe()
     }

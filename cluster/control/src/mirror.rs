@@ -190,7 +190,6 @@ impl State {
 }
 
 /// Whether `count` of `total` folders are a majority. The first folder breaks a tie.
-#[must_use]
 pub fn is_majority(count: usize, total: usize, has_first: bool) -> bool {
     2 * count + usize::from(has_first) > total
 }

@@ -128,7 +128,6 @@ type Calls = FuturesUnordered<BoxFuture<(NodeId, Reply)>>;
 
 impl ControlPlane {
     /// A control plane over a transport that reaches this process's own nodes too. `acceptors` are theirs.
-    #[must_use]
     pub fn new(
         layouts: Arc<LayoutStore>,
         acceptors: Vec<Arc<ControlAcceptor>>,

@@ -84,13 +84,11 @@ pub struct RecoveryForecast {
 
 impl RecoveryForecast {
     /// Every disk that the recovery gives up, as `NODE/DISK`. That includes disks that are out, although nobody has named them.
-    #[must_use]
     pub fn disks_given_up(&self) -> Vec<String> {
         self.disks_that_become(DiskEntry::is_given_up)
     }
 
     /// The disks that are out but serve, and that the recovery takes back in.
-    #[must_use]
     pub fn disks_taken_back(&self) -> Vec<String> {
         self.disks_that_become(|it| it.standing == DiskStanding::In)
     }

@@ -67,7 +67,6 @@ impl RecoveryStore {
     }
 
     /// The recovery that was accepted and is not in effect here yet. May wait for a write to the disk.
-    #[must_use]
     pub fn taken(&self) -> Option<AcceptedRecovery> {
         let taken = self.state.lock().taken.clone()?;
         let current = self.layouts.current();
@@ -149,7 +148,6 @@ impl RecoveryStore {
     }
 
     /// The recoveries that this node has heard of, oldest first.
-    #[must_use]
     pub fn accounts(&self) -> Vec<RecoveryAccount> {
         self.accounts.lock().clone()
     }

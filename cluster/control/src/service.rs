@@ -32,7 +32,6 @@ use tokio::time::Instant;
 pub type LayoutChanger = Arc<dyn Fn(Bytes) -> BoxFuture<Result<u64, ControlError>> + Send + Sync>;
 
 /// A handler that refuses every ChangeLayout.
-#[must_use]
 pub fn refuse_changes() -> LayoutChanger {
     Arc::new(|_| {
         let why = "this node cannot change the layout".to_owned();
@@ -75,7 +74,6 @@ pub struct ControlService {
 
 impl ControlService {
     /// A door; `authority` is the bootstrap node's.
-    #[must_use]
     pub fn new(inner: Arc<dyn Service>, authority: Option<Arc<Authority>>) -> Self {
         Self {
             inner,

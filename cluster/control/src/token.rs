@@ -49,7 +49,6 @@ pub enum TokenError {
 }
 
 /// The text with the digits of every token left out, for messages that quote an operator's input.
-#[must_use]
 pub fn without_tokens(text: &str) -> String {
     let mut pieces = text.split(PREFIX);
     let mut shown = pieces.next().unwrap_or_default().to_owned();
@@ -82,7 +81,6 @@ impl JoinToken {
     }
 
     /// What [`ringfort_wire::join::join`] needs of it, at one of its addresses.
-    #[must_use]
     pub fn at(&self, address: &str) -> ringfort_wire::join::JoinToken {
         ringfort_wire::join::JoinToken {
             address: address.to_owned(),

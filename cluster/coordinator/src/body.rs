@@ -82,7 +82,6 @@ impl Coordinator {
     ///
     /// Encrypts the body only if its data key is wrapped, that is, encrypted under another key. An unwrapped key would be stored
     /// right next to the bytes, so it would protect nothing.
-    #[must_use]
     pub fn place_inline(
         &self,
         plain: &Bytes,
@@ -101,7 +100,6 @@ impl Coordinator {
     }
 
     /// Seals the content of an inline body, under a salt that also suits a chunk with the same content.
-    #[must_use]
     pub fn seal_inline(&self, key: &DataKey, content: &[u8], is_compressed: bool) -> Bytes {
         let mut salt = self.environment().random_id();
         if is_compressed {
@@ -187,13 +185,11 @@ impl Coordinator {
 
 impl Body {
     /// Returns the body's inline bytes or chunks. Inline bytes are still plaintext here.
-    #[must_use]
     pub fn stored(&self) -> &StoredBody {
         &self.stored
     }
 
     /// Returns the body's chunks. An inline body has none.
-    #[must_use]
     pub fn chunks(&self) -> &[ChunkRef] {
         match &self.stored {
             StoredBody::Inline(_) => &[],
@@ -211,7 +207,6 @@ impl Body {
     }
 
     /// Returns the body's encryption key, if it has one.
-    #[must_use]
     pub fn data_key(&self) -> Option<&DataKey> {
         self.key.as_ref().map(BodyKey::data_key)
     }
@@ -259,13 +254,11 @@ impl PlacedBody {
     }
 
     /// Returns what to record as the object's [packed size](ObjectHead::packed_size), together with [`Self::place`].
-    #[must_use]
     pub fn packed_size(&self) -> Option<u64> {
         self.packed_size
     }
 
     /// Returns the location to record in the object's metadata.
-    #[must_use]
     pub fn place(&self) -> &BodyPlace {
         &self.place
     }

@@ -77,7 +77,6 @@ type TransferResult = Result<(), (Transfer, WriteError)>;
 
 impl Coordinator {
     /// A random key for one write or upload.
-    #[must_use]
     pub fn new_data_key(&self) -> DataKey {
         let mut bytes = [0; 32];
         self.environment().fill(&mut bytes);
@@ -86,7 +85,6 @@ impl Coordinator {
 
     /// Creates a writer for a body of `owner`, which is sealed (encrypted) under `key`. A body of up to `inline_max` bytes stays
     /// in memory, to be stored inline.
-    #[must_use]
     pub fn body_writer(
         &self,
         owner: ChunkOwner,

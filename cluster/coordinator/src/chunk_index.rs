@@ -62,7 +62,6 @@ impl ChunkIndex {
     }
 
     /// Returns the positions of the chunks that lie wholly within `range`, and the bytes that they hold. `None` if there are none.
-    #[must_use]
     pub fn whole_chunks(&self, range: &Range<u64>) -> Option<(Range<usize>, Range<u64>)> {
         let first = self.offsets.partition_point(|start| *start < range.start);
         let end = self.offsets[1..].partition_point(|end| *end <= range.end);

@@ -167,7 +167,6 @@ impl Coordinator {
     ///
     /// The cluster's time comes from the replicas of the system bucket. Returns `None` if no majority of them has answered a
     /// recent ping.
-    #[must_use]
     pub fn clock_ahead_ms(&self) -> Option<i64> {
         let place = self.view()?.place_shard(BucketRef::SYSTEM, Shard(0))?;
         let own_ms = self.environment().now_ms();

@@ -45,7 +45,6 @@ pub enum MoveReason {
 
 impl MoveReason {
     /// Returns the value of the `reason` label in metrics.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Small => "small",

@@ -55,7 +55,6 @@ impl Coordinator {
     }
 
     /// Whether the layout holds deletions. This asks nobody, so a job can check it before each deletion of a batch.
-    #[must_use]
     pub fn awaits_release(&self) -> bool {
         self.layout()
             .is_some_and(|layout| layout.deletions_held_since_ms.is_some())

@@ -214,7 +214,6 @@ fn is_gone(view: &ClusterView, replica: Replica, was_serving: Option<bool>) -> b
 impl Coordinator {
     /// Returns how many milliseconds ago each node of the layout last answered this process. [`Coordinator::watch_nodes`] pings
     /// the nodes every half second. A node that has never answered counts as silent since this process started.
-    #[must_use]
     pub fn silences(&self) -> Vec<(NodeId, u64)> {
         let Some(layout) = self.layout() else {
             return Vec::new();
@@ -230,7 +229,6 @@ impl Coordinator {
     }
 
     /// Whether requests can be served, as the last round of pings saw it.
-    #[must_use]
     pub fn readiness(&self) -> Readiness {
         let known = self.inner.health.readiness.lock().clone();
         known.unwrap_or_else(|| Readiness::unready("starting: the nodes have not been asked yet"))

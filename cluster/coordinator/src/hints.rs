@@ -156,7 +156,6 @@ fn is_out(layout: &Layout, disk: DiskId) -> bool {
 
 impl Coordinator {
     /// Returns the number of repairs that this process has queued for replicas that missed a write, as `(rows, chunks)`.
-    #[must_use]
     pub fn hints_waiting(&self) -> (usize, usize) {
         self.inner.hints.waiting()
     }

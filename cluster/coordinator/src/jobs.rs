@@ -16,13 +16,11 @@ pub const JOB_REPORT_EVERY: Duration = Duration::from_secs(5);
 
 impl Coordinator {
     /// Returns the runner of this process's background jobs.
-    #[must_use]
     pub fn jobs(&self) -> &JobRunner {
         &self.inner.jobs
     }
 
     /// Returns the tracker of client activity, which background work yields to.
-    #[must_use]
     pub fn clients(&self) -> &Clients {
         &self.inner.clients
     }
@@ -31,7 +29,6 @@ impl Coordinator {
     ///
     /// That is normally `background_floor_bytes_per_s`. If an operator has raised the job's limit, say to twice the usual limit,
     /// the result doubles too.
-    #[must_use]
     pub fn floor_under(&self, limit_bytes_per_s: u64, usual_bytes_per_s: u64) -> u64 {
         let floor = self.background_floor_bytes_per_s();
         let usual = usual_bytes_per_s.max(1);
@@ -41,26 +38,22 @@ impl Coordinator {
     }
 
     /// Returns the rate, in bytes per second, to which each kind of background work slows down while clients are active.
-    #[must_use]
     pub fn background_floor_bytes_per_s(&self) -> u64 {
         self.inner.options.background_floor_bytes_per_s
     }
 
     /// Whether rebuilds and moves stay at their floors while clients are active.
-    #[must_use]
     pub fn is_pace_fixed(&self) -> bool {
         self.inner.options.is_pace_fixed
     }
 
     /// Returns the rate limiter for this process's jobs that store bodies again: rewrites, transitions, and moves to and from
     /// tiers.
-    #[must_use]
     pub fn rewrite_limiter(&self) -> &RateLimiter {
         &self.inner.rewrite_limiter
     }
 
     /// Whether this process is a gateway without a storage node. Other processes cannot call such a gateway.
-    #[must_use]
     pub fn is_only_a_gateway(&self) -> bool {
         self.inner.gateway.get().is_some()
     }
@@ -112,7 +105,6 @@ impl Coordinator {
     }
 
     /// What [`Self::report_jobs`] would send now; `None` if this process does not report.
-    #[must_use]
     pub fn gateway_jobs(&self) -> Option<GatewayJobs> {
         let (id, name) = self.inner.gateway.get()?.clone();
         let jobs = self.jobs().statuses();

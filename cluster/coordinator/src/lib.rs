@@ -254,7 +254,6 @@ struct Inner {
 
 impl Coordinator {
     /// Creates a coordinator that reaches the nodes through `transport`. `layout` holds `None` until the cluster has formed.
-    #[must_use]
     pub fn new(
         transport: Arc<dyn Transport>,
         layout: watch::Receiver<Option<Arc<Layout>>>,
@@ -321,19 +320,16 @@ impl Coordinator {
     }
 
     /// Returns the source of time and randomness.
-    #[must_use]
     pub fn environment(&self) -> &Environment {
         &self.inner.environment
     }
 
     /// Returns a signal that fires whenever the coordinator sees a sign that a newer layout exists.
-    #[must_use]
     pub fn layout_wanted(&self) -> Arc<Notify> {
         self.inner.layout_wanted.clone()
     }
 
     /// Returns the current layout, or `None` until the cluster has formed.
-    #[must_use]
     pub fn layout(&self) -> Option<Arc<Layout>> {
         self.inner.layout.borrow().clone()
     }
@@ -352,26 +348,22 @@ impl Coordinator {
     }
 
     /// Returns the largest size, in bytes, at which a body is stored inline: in the key's row, instead of in chunks.
-    #[must_use]
     pub fn inline_max(&self) -> usize {
         self.inner.options.inline_max_bytes
     }
 
     /// Returns how much of a body a full chunk holds.
-    #[must_use]
     pub fn chunk_bytes(&self) -> usize {
         self.inner.options.chunk_bytes
     }
 
     /// Returns how bodies are compressed, or `None` while the cluster's feature level does not allow it.
-    #[must_use]
     pub fn packing(&self) -> Option<PackOptions> {
         let is_allowed = self.layout()?.level >= ringfort_ring::level::COMPRESSION;
         is_allowed.then_some(self.inner.options.packing)
     }
 
     /// Returns the memory budget for the small buffers of all requests together: HTTP buffers and inline bodies.
-    #[must_use]
     pub fn request_memory_bytes(&self) -> usize {
         self.inner.memory.requests_bytes()
     }
@@ -384,13 +376,11 @@ impl Coordinator {
     }
 
     /// How many entries a scan lists at once.
-    #[must_use]
     pub fn scan_page(&self) -> usize {
         self.inner.options.scan_page
     }
 
     /// Starts a new operation, with `operation_timeout` as its time limit.
-    #[must_use]
     pub fn operation(&self, invocation: Option<InvocationDigest>) -> OperationContext {
         OperationContext {
             id: OperationId {

@@ -32,7 +32,6 @@ pub enum Loss {
 
 impl Loss {
     /// Describes the loss to an operator.
-    #[must_use]
     pub const fn reason(self) -> &'static str {
         match self {
             Self::Body => "the body is damaged on every replica",
@@ -182,7 +181,6 @@ impl Coordinator {
     }
 
     /// Starts an operation that may overwrite a lost row.
-    #[must_use]
     pub fn replacing_operation(&self) -> OperationContext {
         OperationContext {
             replaces_lost: true,

@@ -45,7 +45,6 @@ pub struct PooledMd5 {
 
 impl Coordinator {
     /// Hands a body's MD5 computation over to the process's pool. `md5` is the hash state so far.
-    #[must_use]
     pub fn pool_md5(&self, md5: Md5) -> PooledMd5 {
         self.inner.md5_pool.join(md5)
     }

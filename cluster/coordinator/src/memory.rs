@@ -242,7 +242,6 @@ impl Reservation {
     }
 
     /// Keeps the memory reserved until the last clone of the result is dropped.
-    #[must_use]
     pub fn attach(self, data: Bytes) -> Bytes {
         Bytes::from_owner(ReservedBytes {
             data,

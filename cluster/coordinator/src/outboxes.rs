@@ -32,7 +32,6 @@ pub struct FeedSurvey {
 
 impl FeedSurvey {
     /// Returns the median of the nodes' clocks, in milliseconds since 1970, or this process's time if no node has answered.
-    #[must_use]
     pub fn clock_ms(&self) -> u64 {
         let mut clocks: Vec<u64> = self.disks.values().map(|it| it.clock_ms).collect();
         clocks.sort_unstable();
@@ -46,7 +45,6 @@ impl FeedSurvey {
     /// published.
     ///
     /// Returns `None` unless a majority of each shard's replicas has responded to this survey.
-    #[must_use]
     pub fn published_before_ms(&self, bucket: BucketRef) -> Option<u64> {
         let places = places_of(bucket, &self.view);
         let times = places
@@ -58,7 +56,6 @@ impl FeedSurvey {
     }
 
     /// Returns the buckets that may have an unpublished event from before `before_ms`, each with the disks that report one.
-    #[must_use]
     pub fn overdue(&self, before_ms: u64) -> BTreeMap<BucketId, Vec<DiskId>> {
         let mut found: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (disk, said) in &self.disks {

@@ -24,7 +24,6 @@ impl Coordinator {
     }
 
     /// The health of this process.
-    #[must_use]
     pub fn process_report(&self) -> ProcessReport {
         let unheard = self
             .silences()

@@ -32,7 +32,6 @@ pub fn export_chunks(chunks: Vec<ChunkRef>, stored: BodyStream) -> (u64, BodyStr
 }
 
 /// Returns the header that precedes a chunk's bytes in a transfer: its length and digest.
-#[must_use]
 pub fn chunk_prefix(chunk: &ChunkRef) -> Bytes {
     [&chunk.len.to_le_bytes()[..], &chunk.digest]
         .concat()
@@ -56,7 +55,6 @@ struct AnnouncedChunk {
 
 impl IncomingChunk {
     /// Whether no byte of the chunk or its header has arrived.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.received.is_empty() && self.announced.is_none()
     }

@@ -33,7 +33,6 @@ pub struct DiskShares {
 
 impl DiskShares {
     /// Computes the shares in `layout`. The other methods must be given the same layout.
-    #[must_use]
     pub fn new(layout: &Layout) -> Self {
         let home = layout.home_for(None);
         let pool = layout
@@ -52,20 +51,17 @@ impl DiskShares {
 
     /// Returns the number of (partition, disk) pairs among the partitions that take new `STANDARD` chunks. For example, 10
     /// partitions with 3 replicas each give 30.
-    #[must_use]
     pub const fn members(&self) -> usize {
         self.total
     }
 
     /// Returns the share of `amount` that the disk with this index gets, if `amount` is spread like new `STANDARD` chunks.
-    #[must_use]
     pub fn part_of(&self, disk: usize, amount: u128) -> u128 {
         amount * self.partitions[disk] as u128 / self.total.max(1) as u128
     }
 
     /// Returns a bucket's size limit for inline bodies: `usual` if its shards cover the disks evenly, and a lower limit
     /// otherwise.
-    #[must_use]
     pub fn inline_max(&self, layout: &Layout, id: BucketId, shards: u16, usual: usize) -> usize {
         if self.fullest_percent(layout, id, shards) <= EVEN_PERCENT {
             usual
@@ -75,7 +71,6 @@ impl DiskShares {
     }
 
     /// Tries variations of the id `random`, and returns the one whose shards cover the disks most evenly.
-    #[must_use]
     pub fn best_id(&self, layout: &Layout, random: BucketId, shards: u16) -> BucketId {
         let mut best = (usize::MAX, random);
         for attempt in 0..PLACEMENTS_MAX / shards.max(1) {
@@ -115,7 +110,6 @@ fn disks_of(
 
 impl Coordinator {
     /// Returns the largest size, in bytes, at which a new body of this bucket is stored inline in its row.
-    #[must_use]
     pub fn inline_max_of(&self, bucket: BucketRef) -> usize {
         let usual = self.inline_max();
         self.view().map_or(usual, |view| {
@@ -134,7 +128,6 @@ impl Coordinator {
     }
 
     /// Varies a new bucket's random id, so that its shards cover the disks well.
-    #[must_use]
     pub fn best_bucket_id(&self, random: BucketId, shards: u16) -> BucketId {
         self.view().map_or(random, |view| {
             view.shares().best_id(&view.layout, random, shards)

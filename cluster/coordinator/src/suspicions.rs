@@ -91,7 +91,6 @@ impl Coordinator {
     }
 
     /// Returns how many reports of suspected damage are queued in this process.
-    #[must_use]
     pub fn suspicions_waiting(&self) -> usize {
         let queues = self.inner.suspicions.queues.lock();
         queues.waiting.values().map(VecDeque::len).sum()

@@ -65,7 +65,6 @@ impl Coordinator {
     }
 
     /// How long a replaced body is kept for reads in progress.
-    #[must_use]
     pub fn delete_grace(&self) -> Duration {
         self.inner.options.delete_grace
     }

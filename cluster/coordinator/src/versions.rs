@@ -24,7 +24,6 @@ use ringfort_wire::task::boxed;
 ///
 /// Also stores the bucket's generation in the new version. Each snapshot increments the generation, so earlier snapshots can tell
 /// that the version is too new for them.
-#[must_use]
 pub fn behind_rows<R>(
     key: &RowKey,
     seen: &Seen<'_, KeyState>,
@@ -77,7 +76,6 @@ pub fn behind_rows<R>(
 ///
 /// The first row is the version's own. If the version had a different id in another store, an alias row follows. The alias maps
 /// that other id to `id`.
-#[must_use]
 pub fn inserted_rows(
     key: &RowKey,
     seen: &Seen<'_, KeyState>,
@@ -261,7 +259,6 @@ impl Coordinator {
 
 /// Whether the key's value has pending removals or changes of older versions. These may still have to be written to the versions'
 /// own rows.
-#[must_use]
 pub fn is_untidy(state: &KeyState) -> bool {
     state.versions().removed.is_some() || !state.overrides().is_empty()
 }

@@ -66,7 +66,6 @@ pub fn reconstruct(
 
 /// Checks parity, by decoding the first of `fragments` from the last k and comparing them. `fragments` must hold the same range
 /// of distinct fragments, ordered by index, so that all parity among them is used. Returns `None` if there are no more than k.
-#[must_use]
 pub fn parity_decodes(code: Code, fragments: &[(u8, Bytes)]) -> Option<bool> {
     let spare = fragments.len().checked_sub(code.k()).filter(|it| *it > 0)?;
     let (others, sources) = fragments.split_at(spare);

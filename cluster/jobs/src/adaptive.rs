@@ -26,7 +26,6 @@ pub struct AdaptivePace {
 
 impl AdaptivePace {
     /// `history` is where the node records the gateways' reports.
-    #[must_use]
     pub fn new(
         environment: &Environment,
         clients: &Clients,

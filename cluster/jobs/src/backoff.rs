@@ -13,7 +13,6 @@ pub struct Backoff {
 
 impl Backoff {
     /// Pauses from `first_s` to `max_s` seconds.
-    #[must_use]
     pub const fn seconds(first_s: u64, max_s: u64) -> Self {
         Self {
             first: Duration::from_secs(first_s),
@@ -22,14 +21,12 @@ impl Backoff {
     }
 
     /// The pause after a failure that follows `earlier_failures` others.
-    #[must_use]
     pub fn pause(self, earlier_failures: u32) -> Duration {
         let factor = 2_u32.saturating_pow(earlier_failures);
         self.first.saturating_mul(factor).min(self.max)
     }
 
     /// The same pause in milliseconds, for a stored record.
-    #[must_use]
     pub fn pause_ms(self, earlier_failures: u32) -> u64 {
         u64::try_from(self.pause(earlier_failures).as_millis()).unwrap_or(u64::MAX)
     }

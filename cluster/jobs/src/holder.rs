@@ -34,7 +34,6 @@ struct State {
 
 impl LeaseHolder {
     /// A contender with an id of its own.
-    #[must_use]
     pub fn new(environment: &Environment, terms: LeaseTerms) -> Self {
         Self {
             environment: environment.clone(),

@@ -81,7 +81,6 @@ pub struct Heartbeat(Option<Arc<ItemTracker>>);
 
 impl Heartbeat {
     /// That of the item whose run is being polled. Outside a shared job, it has no effect.
-    #[must_use]
     pub fn current() -> Self {
         Self(ItemTracker::current())
     }

@@ -23,7 +23,6 @@ pub enum ItemName<'a> {
 
 impl<'a> ItemName<'a> {
     /// `None` for any other item.
-    #[must_use]
     pub fn parse(text: &'a str) -> Option<Self> {
         Some(match text.split(' ').collect::<Vec<_>>()[..] {
             ["link", link] => Self::Link(link),

@@ -30,7 +30,6 @@ pub struct LeaseTerms {
 
 impl LeaseTerms {
     /// A lease of this length, which is renewed four times in it.
-    #[must_use]
     pub fn lasting(length: Duration) -> Self {
         Self {
             length,

@@ -45,25 +45,21 @@ impl Clients {
     }
 
     /// Whether work that is under way should yield.
-    #[must_use]
     pub fn should_yield(&self) -> bool {
         self.activity.lock().ask(self.began.elapsed())
     }
 
     /// Like [`Self::should_yield`], for a caller that only looks.
-    #[must_use]
     pub fn are_active(&self) -> bool {
         self.activity.lock().is_active(self.began.elapsed())
     }
 
     /// Whether clients send more than a trickle of requests.
-    #[must_use]
     pub fn are_busy(&self) -> bool {
         self.activity.lock().is_busy(self.began.elapsed())
     }
 
     /// Whether any work has asked [`Self::should_yield`] since the last call.
-    #[must_use]
     pub fn take_asked(&self) -> bool {
         self.activity.lock().take_asked()
     }
@@ -91,7 +87,6 @@ impl Default for RateLimiter {
 
 impl RateLimiter {
     /// A limit in bytes per second, at least one.
-    #[must_use]
     pub fn new(bytes_per_s: u64) -> Self {
         let limiter = Self::default();
         limiter.pace.lock().set_limit(bytes_per_s);
@@ -138,7 +133,6 @@ impl RateLimiter {
     }
 
     /// How much to do in one piece now, of at most `most`. A client may have to wait for a whole piece.
-    #[must_use]
     pub fn piece(&self, most: usize) -> usize {
         match self.should_yield() {
             true => most.div_ceil(SHRINK_FACTOR),

@@ -89,14 +89,12 @@ impl JobRunner {
     }
 
     /// The jobs that keep failing: each one's name, whether it has panicked, and its last error. Shared jobs stall by item instead.
-    #[must_use]
     pub fn failing(&self) -> Vec<(String, bool, String)> {
         let jobs = self.jobs.lock();
         jobs.iter().filter_map(|job| job.lock().failing()).collect()
     }
 
     /// The status of every job, in the order of their starts.
-    #[must_use]
     pub fn statuses(&self) -> Vec<JobStatus> {
         self.jobs
             .lock()

@@ -85,19 +85,16 @@ impl Authority {
     }
 
     /// The cluster.
-    #[must_use]
     pub fn cluster(&self) -> ClusterId {
         self.cluster
     }
 
     /// The authority's certificate.
-    #[must_use]
     pub fn certificate(&self) -> &CertificateDer<'static> {
         &self.certificate
     }
 
     /// The SHA-256 of its certificate, by which a join token identifies the authority.
-    #[must_use]
     pub fn fingerprint(&self) -> [u8; 32] {
         fingerprint(&self.certificate)
     }
@@ -134,7 +131,6 @@ impl Authority {
     }
 
     /// Its key, PKCS #8, PEM: whoever holds it can admit members. Only for passing to a control member.
-    #[must_use]
     pub fn key_pem(&self) -> String {
         self.issuer.key().serialize_pem()
     }
@@ -152,7 +148,6 @@ impl Authority {
 
     /// A join token's secret that any holder of the authority can verify without having seen it: one half is random, the other a
     /// keyed hash of the first.
-    #[must_use]
     pub fn token_secret(&self, drawn: [u8; TOKEN_HALF], role: Role) -> [u8; 2 * TOKEN_HALF] {
         let mut secret = [0; 2 * TOKEN_HALF];
         secret[..TOKEN_HALF].copy_from_slice(&drawn);
@@ -161,7 +156,6 @@ impl Authority {
     }
 
     /// Whether a secret belongs to one of this authority's tokens for `role`. Runs in constant time.
-    #[must_use]
     pub fn knows_secret(&self, secret: &[u8; 2 * TOKEN_HALF], role: Role) -> bool {
         let (drawn, tag) = secret.split_at(TOKEN_HALF);
         self.token_tag(drawn, role).as_slice().ct_eq(tag).into()
@@ -180,7 +174,6 @@ impl Authority {
     }
 
     /// Whether a token has expired. One without an expiry never does.
-    #[must_use]
     pub fn is_over(&self, secret: &[u8; 2 * TOKEN_HALF], now_ms: u64) -> bool {
         let (said, mark) = secret[..TOKEN_HALF].split_at(TOKEN_HALF - MARK_BYTES);
         let mut minutes = [0; END_BYTES];
@@ -265,7 +258,6 @@ impl Authority {
 }
 
 /// Whether the authority with this certificate (DER) made `token` with [`Authority::sign_admin_token`].
-#[must_use]
 pub fn is_signed_admin_token(token: &str, authority: &[u8], token_hash: &[u8; 32]) -> bool {
     let Some(Ok(signature)) = token.strip_prefix(SIGNED_ADMIN_PREFIX).map(hex::decode) else {
         return false;
@@ -298,7 +290,6 @@ fn check_pair(key: &KeyPair, certificate: &CertificateDer<'_>) -> Result<(), Ide
 }
 
 /// SHA-256 of a certificate.
-#[must_use]
 pub fn fingerprint(certificate: &CertificateDer<'_>) -> [u8; 32] {
     Sha256::digest(certificate.as_ref()).into()
 }

@@ -62,14 +62,12 @@ impl Memory {
 
 impl Buffer {
     /// A buffer of `len` bytes with arbitrary contents.
-    #[must_use]
     pub fn to_overwrite(len: usize) -> Self {
         Self::new(len, false)
     }
 
     /// Like [`Self::to_overwrite`], for bytes on their way to a disk. From [`IN_PLACE_BYTES_MIN`] on, the buffer starts on a huge
     /// page, unless the system refuses that.
-    #[must_use]
     pub fn for_disk(len: usize) -> Self {
         Self::new(len, len >= IN_PLACE_BYTES_MIN)
     }
@@ -91,7 +89,6 @@ impl Buffer {
     }
 
     /// Shares the contents. The memory is reused when the last clone is gone.
-    #[must_use]
     pub fn freeze(self) -> Bytes {
         if self.len < REUSED_FROM_BYTES {
             return self.into_unique();
@@ -100,7 +97,6 @@ impl Buffer {
     }
 
     /// Hands the contents to a receiver that will change them. The memory is reused only if it becomes a buffer again.
-    #[must_use]
     pub fn into_unique(mut self) -> Bytes {
         let Memory::Heap(bytes) = &mut self.memory else {
             return Bytes::from_owner(self);
@@ -177,7 +173,6 @@ pub async fn free_unused() {
 }
 
 /// The memory that a buffer of `len` bytes keeps resident while many come and go. Shared pages end up about half empty.
-#[must_use]
 pub fn footprint(len: usize) -> usize {
     if len < REUSED_FROM_BYTES {
         return len;

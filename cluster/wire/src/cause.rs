@@ -63,7 +63,6 @@ impl FailureCause {
     }
 
     /// The cause of a recorded error.
-    #[must_use]
     pub fn of(error: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|cause| match cause {
             Self::Hang | Self::Unversioned => error == cause.words(),
@@ -73,7 +72,6 @@ impl FailureCause {
     }
 
     /// The name that follows this cause in a recorded error.
-    #[must_use]
     pub fn subject_in(self, error: &str) -> Option<&str> {
         let (_, rest) = error.split_once(self.words())?;
         rest.strip_prefix(' ')?.split([' ', ':']).next()

@@ -68,7 +68,6 @@ pub struct Packer {
 
 impl Packer {
     /// A packer for up to `capacity` bytes of plaintext.
-    #[must_use]
     pub fn new(options: PackOptions, capacity: usize) -> Self {
         // Later blocks may grow a little. With blocks of a real size, the first one has saved more than that.
         let block = options.block_bytes as usize;
@@ -92,7 +91,6 @@ impl Packer {
     }
 
     /// Whether [`Self::end_block`] is due.
-    #[must_use]
     pub fn is_block_full(&self) -> bool {
         self.pending.len() == self.options.block_bytes as usize
     }
@@ -120,14 +118,12 @@ impl Packer {
     }
 
     /// The table and the finished blocks.
-    #[must_use]
     pub fn packed(&self) -> [&[u8]; 2] {
         [&self.table, &self.buffer[..self.pending.start]]
     }
 }
 
 /// Compresses a small body at once. `None` if that saves too little.
-#[must_use]
 pub fn pack(mut plain: &[u8], options: PackOptions) -> Option<Bytes> {
     let mut packer = Packer::new(options, plain.len());
     loop {
@@ -233,7 +229,6 @@ impl BlockTable {
     }
 
     /// Where the plaintext of the block ends that holds the byte at `offset`.
-    #[must_use]
     pub fn block_end(&self, offset: u32) -> u32 {
         let start = offset - offset % self.block_bytes;
         start.saturating_add(self.block_bytes).min(self.plain_len)

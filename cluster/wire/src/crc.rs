@@ -6,7 +6,6 @@ use crc_fast::{CrcAlgorithm, Digest};
 const LONG_BYTES: usize = 256;
 
 /// Continues the CRC-32C `crc` over `bytes`.
-#[must_use]
 pub fn append(crc: u32, bytes: &[u8]) -> u32 {
     if bytes.len() < LONG_BYTES {
         return crc32c::crc32c_append(crc, bytes);
@@ -28,7 +27,6 @@ impl FrameSums {
     pub const FRAME_BYTES: usize = 64 << 10;
 
     /// The checksums of a payload that consists of `parts`.
-    #[must_use]
     pub fn of(parts: &[&[u8]]) -> Self {
         let mut sums = Self::default();
         parts.iter().for_each(|part| sums.push(part));
@@ -48,13 +46,11 @@ impl FrameSums {
     }
 
     /// The payload's length.
-    #[must_use]
     pub const fn covered_bytes(&self) -> usize {
         self.len
     }
 
     /// One checksum for each frame.
-    #[must_use]
     pub fn as_slice(&self) -> &[u32] {
         &self.sums
     }

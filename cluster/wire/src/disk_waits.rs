@@ -15,7 +15,6 @@ thread_local! {
 }
 
 /// Whether other tasks would stop if this thread waited. The future in `block_on`, such as a process's start-up, is not a task.
-#[must_use]
 pub fn is_async_worker() -> bool {
     !MAY_WAIT.get() && tokio::task::try_id().is_some()
 }

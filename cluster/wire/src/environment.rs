@@ -62,7 +62,6 @@ pub struct Environment {
 
 impl Environment {
     /// An environment with this clock and source of randomness.
-    #[must_use]
     pub fn new(wall: Arc<dyn WallClock>, entropy: Arc<dyn Entropy>) -> Self {
         let mut incarnation = [0; 16];
         entropy.fill(&mut incarnation);
@@ -75,19 +74,16 @@ impl Environment {
     }
 
     /// The operating system's clock and randomness.
-    #[must_use]
     pub fn os() -> Self {
         Self::new(Arc::new(OsClock), Arc::new(OsEntropy))
     }
 
     /// Milliseconds since 1970.
-    #[must_use]
     pub fn now_ms(&self) -> u64 {
         self.wall.now_ms()
     }
 
     /// 16 random bytes.
-    #[must_use]
     pub fn random_id(&self) -> [u8; 16] {
         let mut id = [0; 16];
         self.entropy.fill(&mut id);
@@ -100,7 +96,6 @@ impl Environment {
     }
 
     /// A random number below `bound` (which is at least 1), for jitter.
-    #[must_use]
     pub fn random_below(&self, bound: u64) -> u64 {
         let mut bytes = [0; 8];
         self.entropy.fill(&mut bytes);
@@ -108,13 +103,11 @@ impl Environment {
     }
 
     /// A fresh stamp of the hybrid clock.
-    #[must_use]
     pub fn tick(&self) -> Timestamp {
         self.ballots.lock().tick(self.wall.now_ms())
     }
 
     /// A ballot that nobody has used, above `past`.
-    #[must_use]
     pub fn ballot_past(&self, past: Ballot) -> Ballot {
         let random = || {
             let mut random = [0; 10];
@@ -127,7 +120,6 @@ impl Environment {
 
     /// Learns from a failed attempt. Returns a ballot that the next one must exceed, as well as every ballot that the clock
     /// issues from now on; zero if there is no such bound.
-    #[must_use]
     pub fn learn(&self, failed: &Failed) -> Ballot {
         let incarnation = || Incarnation(self.random_id());
         let now_ms = self.wall.now_ms();

@@ -14,7 +14,6 @@ pub struct NodeError {
 
 impl NodeError {
     /// An error.
-    #[must_use]
     pub fn new(code: NodeErrorCode, message: impl Into<String>) -> Self {
         Self {
             code,

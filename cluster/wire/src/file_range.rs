@@ -35,7 +35,6 @@ pub struct FileRange {
 
 impl FileRange {
     /// Loads a range, and waits for the disk. `None` on any failure: an ordinary read then works, or reports the error.
-    #[must_use]
     pub fn load(file: &Arc<File>, offset: u64, len: usize) -> Option<Self> {
         let mut range = Self {
             file: Some(Arc::clone(file)),

@@ -52,7 +52,6 @@ impl ForeignCalls {
     }
 
     /// One of the callers, while they keep calling.
-    #[must_use]
     pub fn caller(&self, now: Instant) -> Option<IpAddr> {
         let series = (*self.0.lock())?;
         (series.calls >= CALLS_MIN && now < series.last_at + PAUSE_MAX).then_some(series.last_from)

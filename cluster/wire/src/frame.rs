@@ -51,7 +51,6 @@ pub const PAYLOAD_MAX_BYTES: u32 = 8 * 1024 * 1024;
 pub const SUMMED_MAX_BYTES: usize = 128 * 1024;
 
 /// The longest body of a message kind.
-#[must_use]
 pub const fn body_max(kind: u16) -> u32 {
     match kind {
         21 | 24..=29 | 54 | 55 => LAYOUT_BODY_MAX_BYTES,
@@ -94,7 +93,6 @@ impl FrameType {
     ];
 
     /// The number on the wire.
-    #[must_use]
     pub const fn number(self) -> u8 {
         match self {
             Self::Hello => 1,
@@ -193,7 +191,6 @@ pub struct Label {
 
 impl Label {
     /// A frame that belongs to no request.
-    #[must_use]
     pub const fn plain(frame_type: FrameType, era: Era) -> Self {
         Self {
             frame_type,
@@ -263,7 +260,6 @@ impl Frame {
     }
 
     /// A frame without body or payload.
-    #[must_use]
     pub fn bare(label: Label) -> Self {
         Self::new(label, &[], Bytes::new()).expect("nothing is within every limit")
     }
@@ -306,7 +302,6 @@ impl Header {
     }
 
     /// See [`Frame::is_sealed`].
-    #[must_use]
     pub fn is_sealed(&self) -> bool {
         self.payload_len > 0 && carries_ciphertext(self.frame_type, self.kind)
     }

@@ -17,7 +17,6 @@ const ID: usize = 16;
 /// Ended uploads count because the end may have reached only one replica. If that replica omitted the row, it would seem to agree
 /// with one that has missed the upload altogether, and a listing would hide an upload that is still open. A lost row
 /// counts for the same reason.
-#[must_use]
 pub fn mentions_uploads(state: &[u8]) -> bool {
     is_lost(state) || count_of_uploads(state).is_ok_and(|count| count > 0)
 }
@@ -38,26 +37,22 @@ fn count_of_uploads(state: &[u8]) -> Result<u64, DecodeError> {
 
 /// Whether an encoded key's state names a removed, amended or rewritten version, whose row may be out of date.
 /// `false` if it is malformed.
-#[must_use]
 pub fn overrides_rows(state: &[u8]) -> bool {
     level_of(state).is_some_and(|level| level >= ExtensionTag::VERSIONS.level())
         && find_overrides(state).unwrap_or(false)
 }
 
 /// Whether an encoded key's state names an open rewrite or a retired body. `false` if it is malformed.
-#[must_use]
 pub fn mentions_rewrites(state: &[u8]) -> bool {
     find_extension(state, ExtensionTag::REWRITES).is_some()
 }
 
 /// Whether an encoded key's state holds events that may not be published. `false` if it is malformed.
-#[must_use]
 pub fn has_outbox(state: &[u8]) -> bool {
     find_outbox(state).is_some()
 }
 
 /// Those events.
-#[must_use]
 pub fn outbox(state: &[u8]) -> Vec<Event> {
     let events = find_outbox(state).and_then(|bytes| Fields(bytes).read().ok());
     events.unwrap_or_default()

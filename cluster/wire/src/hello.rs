@@ -133,7 +133,6 @@ pub struct CurrentEra {
 
 impl CurrentEra {
     /// Starts in `era`.
-    #[must_use]
     pub fn new(era: Era) -> Self {
         Self {
             era: AtomicU32::new(era.0),
@@ -142,7 +141,6 @@ impl CurrentEra {
     }
 
     /// What a process knows at its start.
-    #[must_use]
     pub fn of(layout: Option<&Layout>) -> Self {
         let current = Self::default();
         layout.into_iter().for_each(|layout| current.learn(layout));
@@ -161,13 +159,11 @@ impl CurrentEra {
     }
 
     /// The feature level now.
-    #[must_use]
     pub fn level(&self) -> Level {
         Level(self.level.load(Ordering::Acquire))
     }
 
     /// The era now.
-    #[must_use]
     pub fn get(&self) -> Era {
         Era(self.era.load(Ordering::Acquire))
     }

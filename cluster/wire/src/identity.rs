@@ -46,7 +46,6 @@ const fn role_label(role: Role) -> &'static str {
 
 impl Name {
     /// Reads the form that `Display` writes, and nothing else.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let mut labels = text.split('.');
         let id = NodeId::parse(labels.next()?)?;
@@ -61,13 +60,11 @@ impl Name {
     }
 
     /// The name in a certificate: it carries exactly one. This proves nothing: the chain has to be verified too.
-    #[must_use]
     pub fn of_certificate(certificate: &CertificateDer<'_>) -> Option<Self> {
         Self::parse(&only_dns_name(certificate)?)
     }
 
     /// The peer on a connection that has authenticated this name.
-    #[must_use]
     pub fn peer(&self) -> Peer {
         match self.role {
             Role::Node => Peer::Node(self.id),
@@ -210,19 +207,16 @@ impl Identity {
     }
 
     /// Who this is.
-    #[must_use]
     pub fn name(&self) -> &Name {
         &self.name
     }
 
     /// The certificate.
-    #[must_use]
     pub fn certificate(&self) -> &CertificateDer<'static> {
         &self.certificate
     }
 
     /// The authority's certificate.
-    #[must_use]
     pub fn authority(&self) -> &CertificateDer<'static> {
         &self.authority
     }

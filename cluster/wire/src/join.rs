@@ -50,13 +50,11 @@ pub struct SecretDigest(pub [u8; 32]);
 
 impl SecretDigest {
     /// The digest of a secret.
-    #[must_use]
     pub fn of(secret: &[u8; SECRET_BYTES]) -> Self {
         Self(Sha256::digest(secret).into())
     }
 
     /// Whether this is the digest of that secret. Runs in constant time.
-    #[must_use]
     pub fn is_of(&self, secret: &[u8; SECRET_BYTES]) -> bool {
         Self::of(secret).0.ct_eq(&self.0).into()
     }

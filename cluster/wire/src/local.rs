@@ -20,7 +20,6 @@ pub struct LocalTransport {
 
 impl LocalTransport {
     /// A transport with no nodes.
-    #[must_use]
     pub fn new() -> Arc<Self> {
         Arc::default()
     }
@@ -73,7 +72,6 @@ pub struct SwitchTransport {
 
 impl SwitchTransport {
     /// Prefers `local`.
-    #[must_use]
     pub fn new(local: Arc<LocalTransport>, remote: Arc<dyn Transport>) -> Arc<Self> {
         Arc::new(Self { local, remote })
     }

@@ -79,7 +79,6 @@ macro_rules! requests {
 
         impl Request {
             /// The kind's number.
-            #[must_use]
             pub fn kind(&self) -> u16 {
                 match self {
                     $(Self::$name(_) => $kind,)*
@@ -87,7 +86,6 @@ macro_rules! requests {
             }
 
             /// The kind's name, for logs and metrics. These count sealed and other chunks together.
-            #[must_use]
             pub fn name(&self) -> &'static str {
                 match self {
                     _ if matches!(self, Self::StoreSealedChunk(_)) => "StoreChunk",
@@ -97,7 +95,6 @@ macro_rules! requests {
             }
 
             /// The postcard body.
-            #[must_use]
             pub fn encode(&self) -> Vec<u8> {
                 match self {
                     $(Self::$name(body) => encode(body),)*
@@ -118,7 +115,6 @@ macro_rules! requests {
 
         impl Response {
             /// The number of the request's kind.
-            #[must_use]
             pub fn kind(&self) -> u16 {
                 match self {
                     $(Self::$name(_) => $kind,)*
@@ -126,7 +122,6 @@ macro_rules! requests {
             }
 
             /// The postcard body.
-            #[must_use]
             pub fn encode(&self) -> Vec<u8> {
                 match self {
                     $(Self::$name(body) => encode(body),)*
@@ -184,7 +179,6 @@ pub trait Call: Send + 'static {
 
 impl Request {
     /// The disk that a frequent kind of request waits for; the first, if there are several.
-    #[must_use]
     pub fn disk(&self) -> Option<DiskId> {
         let to = match self {
             Self::Prepare(it) => it.to,
@@ -365,7 +359,6 @@ requests! {
 
 /// Whether a request of this kind may come from a process that does not know the newest era yet. A process that missed a recovery
 /// must be able to learn of it.
-#[must_use]
 pub const fn may_ask_in_any_era(kind: u16) -> bool {
     // Ping, GetLayout, NodeStatus.
     matches!(kind, 20..=22)
@@ -373,7 +366,6 @@ pub const fn may_ask_in_any_era(kind: u16) -> bool {
 
 /// Whether an answer of this kind counts if it comes from a process in an older era. Only its reports about itself count, and its
 /// replies to what it has to learn: a node that was given up has no vote.
-#[must_use]
 pub const fn may_answer_in_any_era(kind: u16) -> bool {
     // OfferLayout, SurveyRecovery, TakeRecovery, NoteRecovery, ControlStanding.
     may_ask_in_any_era(kind) || matches!(kind, 26 | 54..=56 | 58)

@@ -42,7 +42,6 @@ impl Release {
     ///
     /// It names every level whose stores it can open, not only those at which it serves. A process of the previous release that has
     /// no layout yet assumes level 0, and would otherwise refuse this one.
-    #[must_use]
     pub fn own() -> Self {
         Self {
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -51,7 +50,6 @@ impl Release {
     }
 
     /// As an extension of a hello or a welcome.
-    #[must_use]
     pub fn to_extensions(&self) -> Vec<(u16, Vec<u8>)> {
         vec![(TAG, crate::message::encode(self))]
     }
@@ -68,7 +66,6 @@ impl Release {
     }
 
     /// Whether it supports a level.
-    #[must_use]
     pub fn can_do(&self, level: Level) -> bool {
         (self.levels.0..=self.levels.1).contains(&level)
     }
@@ -99,7 +96,6 @@ impl Release {
 
 /// One sentence for each process that does not, or might not, support a level. The level is raised only if there is none.
 /// `replies` are from all nodes of the layout.
-#[must_use]
 pub fn obstacles(
     level: Level,
     layout: &Layout,
@@ -140,7 +136,6 @@ pub fn obstacles(
 }
 
 /// The release of a node that has answered, and does not support `level`.
-#[must_use]
 pub fn older_release(level: Level, reply: &Result<ReleasesReply, CallError>) -> Option<Release> {
     match reply {
         Ok(reply) => (!reply.own.can_do(level)).then(|| reply.own.clone()),

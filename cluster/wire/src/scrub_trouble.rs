@@ -9,13 +9,11 @@ const INCOMPLETE: &str = "; the scrub is incomplete";
 const ONLY_PINNED: &str = "The remaining places hold no data, and disappear with these chunks";
 
 /// Describes a pass that has skipped some of its work. Only another pass can clear such trouble.
-#[must_use]
 pub fn incomplete(error: &impl Display) -> String {
     format!("{error}{INCOMPLETE}")
 }
 
 /// The error of an [incomplete] pass; `None` for any other trouble.
-#[must_use]
 pub fn failure_in(trouble: &str) -> Option<&str> {
     trouble.strip_suffix(INCOMPLETE)
 }
@@ -24,7 +22,6 @@ pub fn failure_in(trouble: &str) -> Option<&str> {
 ///
 /// `left` counts all damaged places, and includes the other two numbers. `unrecoverable` counts the damaged chunks that no other
 /// disk has. `pinned` counts the places that hold no live data, but must stay because their segment holds an unrecoverable chunk.
-#[must_use]
 pub fn unmended(left: u64, unrecoverable: u64, pinned: u64) -> String {
     let places = if left == 1 { "place" } else { "places" };
     let mut text = format!("{left} damaged {places} could not be repaired yet");
@@ -41,7 +38,6 @@ pub fn unmended(left: u64, unrecoverable: u64, pinned: u64) -> String {
 }
 
 /// Whether all `left` [unmended] places are chunks that no other disk has, or lie beside those. No scrub can repair them.
-#[must_use]
 pub fn is_beyond_repair(trouble: &str, left: u64) -> bool {
     // The pass may have left more places, of which garbage collection has deleted some since.
     let left_by_pass = trouble.split(' ').next().and_then(|it| it.parse().ok());

@@ -40,7 +40,6 @@ pub struct ChunkSealer {
 
 impl ChunkSealer {
     /// A sealer for up to `capacity` bytes of plaintext. Never use a salt twice.
-    #[must_use]
     pub fn new(key: &DataKey, salt: Salt, capacity: usize) -> Self {
         Self {
             cipher: FrameCipher::new(key, &salt),
@@ -53,7 +52,6 @@ impl ChunkSealer {
     }
 
     /// A sealer for the packed form of `plain_len` bytes.
-    #[must_use]
     pub fn compressed(key: &DataKey, random: Salt, packed_len: usize, plain_len: usize) -> Self {
         Self {
             unpacked_len: Some(plain_len),
@@ -62,7 +60,6 @@ impl ChunkSealer {
     }
 
     /// The length of the bytes to store.
-    #[must_use]
     pub fn stored_len(&self) -> u32 {
         sealed_len(u32::try_from(self.content_len).expect("a chunk has a few megabytes"))
     }
@@ -88,7 +85,6 @@ impl ChunkSealer {
     }
 
     /// The bytes to store, their digest, and their checksums if they were kept.
-    #[must_use]
     pub fn finish(mut self) -> (Bytes, [u8; 32], Option<FrameSums>) {
         let (frames, mut seal) = self.end();
         seal.mac = mac(&seal.salt, &frames);
@@ -96,7 +92,6 @@ impl ChunkSealer {
     }
 
     /// The bytes to store, and their seal with a MAC of zeros.
-    #[must_use]
     pub fn finish_without_mac(mut self) -> (Bytes, ChunkSeal) {
         self.end()
     }
@@ -151,7 +146,6 @@ pub fn open_chunk(
 }
 
 /// Seals a small value, with its salt in front. Never use a salt twice.
-#[must_use]
 pub fn seal_inline(key: &DataKey, salt: Salt, plain: &[u8]) -> Bytes {
     if plain.is_empty() {
         return Bytes::new();
@@ -174,7 +168,6 @@ pub fn open_inline(key: &DataKey, sealed: &[u8]) -> Result<Bytes, OpenError> {
 }
 
 /// Whether `data` is the fragment or the chunk that has this digest, sealed or not.
-#[must_use]
 pub fn matches_digest(digest: &[u8; 32], data: &[u8]) -> bool {
     let Ok(len) = u32::try_from(data.len()) else {
         return false;
@@ -202,7 +195,6 @@ fn chunk_mac(seal: &ChunkSeal, data: &[u8], len: u32) -> Mac {
 
 /// GMAC, which costs half as much as BLAKE3. Forging it takes the salt, which crosses the network inside TLS and keys only this
 /// one message.
-#[must_use]
 pub fn mac(salt: &Salt, stored: &[u8]) -> Mac {
     // aws-lc is faster than ring at associated data.
     let nonce = Nonce::assume_unique_for_key([0; NONCE_LEN]);

@@ -43,7 +43,6 @@ impl Lane {
     pub const ALL: [Self; 3] = [Self::Metadata, Self::Chunks, Self::Repair];
 
     /// The lane of the request that is being handed to a [`Service`], or the one that this job's listings use.
-    #[must_use]
     pub fn current() -> Self {
         LANE.try_with(|it| *it).unwrap_or(Self::Metadata)
     }
@@ -59,7 +58,6 @@ impl Lane {
     }
 
     /// Its number on the wire, never reused.
-    #[must_use]
     pub const fn number(self) -> u8 {
         match self {
             Self::Metadata => 1,
@@ -69,13 +67,11 @@ impl Lane {
     }
 
     /// The lane with this number.
-    #[must_use]
     pub fn of_number(number: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|lane| lane.number() == number)
     }
 
     /// Its name, for logs and metrics.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Metadata => "metadata",

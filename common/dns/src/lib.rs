@@ -41,7 +41,6 @@ pub struct Resolver {
 
 impl Resolver {
     /// The machine's resolver. A process has one, so that addresses outlive the clients that have learned them.
-    #[must_use]
     pub fn system() -> &'static Self {
         static SYSTEM: LazyLock<Resolver> = LazyLock::new(|| {
             Resolver::new(Arc::new(|host| Ok((host, 0).to_socket_addrs()?.collect())))
@@ -87,13 +86,11 @@ impl Resolver {
     }
 
     /// Whether there is an address to fall back on.
-    #[must_use]
     pub fn knows(&self, host: &str) -> bool {
         self.holds(host, Record::has_address)
     }
 
     /// Whether the latest look-up has succeeded without delay, so that a library can be left to make its own.
-    #[must_use]
     pub fn is_prompt(&self, host: &str) -> bool {
         self.holds(host, |record| record.is_prompt(Instant::now()))
     }

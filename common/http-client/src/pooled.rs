@@ -117,7 +117,6 @@ impl Default for PooledClient {
 
 impl PooledClient {
     /// A client that trusts the given authorities, or else the machine's.
-    #[must_use]
     pub fn new(trust: Option<Trust>, proxies: Proxies) -> Self {
         Self {
             trust,

@@ -59,13 +59,11 @@ impl Md5 {
     }
 
     /// The stream's length so far.
-    #[must_use]
     pub const fn hashed_bytes(&self) -> u64 {
         self.len
     }
 
     /// The digest.
-    #[must_use]
     pub fn finish(mut self) -> [u8; 16] {
         let bits = self.len.wrapping_mul(8);
         self.update(&[0x80]);

@@ -2,7 +2,6 @@
 
 /// Whether the crate `ring` is faster at AES-GCM than aws-lc. Only ring uses VAES without AVX-512, and only aws-lc uses AVX-512.
 /// Elsewhere, both run nearly the same code.
-#[must_use]
 pub fn is_ring_faster() -> bool {
     cfg_select! {
         target_arch = "x86_64" => {

@@ -20,7 +20,6 @@ pub struct Hardware {
 
 impl Hardware {
     /// Looks the folder up. Blocks, for ever if its disk hangs.
-    #[must_use]
     pub fn of(folder: &Path) -> Self {
         Self::seen_from(Path::new("/"), folder)
     }

@@ -81,7 +81,6 @@ pub fn adopt_folder(folder: &Path, disk: &Path) -> io::Result<()> {
 }
 
 /// Returns a sentence that tells the operator how to give `folder` to this process's user.
-#[must_use]
 pub fn chown_advice(folder: &Path) -> String {
     let uid = geteuid().as_raw();
     let gid = getegid().as_raw();
@@ -123,7 +122,6 @@ fn foreign_marker(path: &Path) -> Option<Metadata> {
 }
 
 /// Returns the metadata of a file that marks `folder` as part of a store, if it has one.
-#[must_use]
 pub fn marker_in(folder: &Path) -> Option<Metadata> {
     MARKERS
         .iter()

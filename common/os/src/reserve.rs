@@ -44,7 +44,6 @@ pub fn retry_spending<T, E>(
 
 /// Finds the reserve file that can make room in `folder`, and how many bytes it holds. `folder` is that of a disk, that of a process
 /// with a disk inside, or a subfolder of either.
-#[must_use]
 pub fn near(folder: &Path) -> Option<(PathBuf, u64)> {
     let device = folder.metadata().ok()?.dev();
     let above = folder.ancestors().take(2);

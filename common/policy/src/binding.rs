@@ -25,14 +25,12 @@ pub enum PrincipalName {
 
 impl PrincipalName {
     /// The account's name or number.
-    #[must_use]
     pub fn account(&self) -> &str {
         let (Self::Account(account) | Self::User(account, _) | Self::Role(account, _)) = self;
         account
     }
 
     /// Its ARN, with the account's number and without a path.
-    #[must_use]
     pub fn arn(&self) -> String {
         let number = account_id(self.account());
         match self {
@@ -56,7 +54,6 @@ impl PrincipalName {
 
 impl Policy {
     /// Everyone whom the policy names, and whether a statement denies them something by that name.
-    #[must_use]
     pub fn principal_names(&self) -> BTreeMap<PrincipalName, bool> {
         let mut names = BTreeMap::new();
         for statement in &self.statements {
@@ -90,7 +87,6 @@ impl Policy {
     }
 
     /// What was passed to [`Policy::bind`].
-    #[must_use]
     pub const fn bindings(&self) -> &Bindings {
         &self.bindings
     }

@@ -117,7 +117,6 @@ impl Context {
     }
 
     /// The values of a key, given in lower case except for an object's tag key; empty if the request does not have it.
-    #[must_use]
     pub fn get(&self, key: &str) -> &[String] {
         self.values.get(key).map_or(&[], Vec::as_slice)
     }

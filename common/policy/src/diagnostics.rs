@@ -42,7 +42,6 @@ pub struct Diagnostics {
 impl Policy {
     /// Explains the first `Deny` that can never match, because it needs a condition key that none of its actions has. S3 refuses
     /// such a bucket policy, but other stores and earlier releases do not. So the statements of the `stored` policy do not count.
-    #[must_use]
     pub fn new_dead_denial(&self, stored: Option<&Self>) -> Option<&PolicyError> {
         let is_stored = |denial: &Statement| {
             let mut known = stored.iter().flat_map(|it| &it.diagnostics.dead_denials);

@@ -11,7 +11,6 @@ pub struct Network(pub(crate) IpNet);
 
 impl Network {
     /// Whether the range contains the address. An IPv4 address that is mapped into IPv6 counts as IPv4.
-    #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
         self.0.contains(&address.to_canonical())
     }

@@ -187,7 +187,6 @@ pub(crate) fn lowercase(pattern: &[Part]) -> Vec<Part> {
 }
 
 /// Whether the whole text matches a pattern with the wildcards `*` and `?`.
-#[must_use]
 pub fn matches_wildcards(pattern: &str, text: &str) -> bool {
     Template::parse(pattern, false, true).is_ok_and(|pattern| matches(pattern.parts(), text))
 }

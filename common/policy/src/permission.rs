@@ -53,7 +53,6 @@ pub enum KeyGroup {
 
 impl KeyGroup {
     /// The group of a condition key; `None`: any request can have it, or none does.
-    #[must_use]
     #[rustfmt::skip]
     pub fn of(key: &str) -> Option<Self> {
         let key = key.to_ascii_lowercase();
@@ -218,7 +217,6 @@ permissions! {
 
 impl Permission {
     /// The permission with this name, such as `s3:GetObject`.
-    #[must_use]
     pub fn find(name: &str) -> Option<Self> {
         let name = name.strip_prefix("s3:")?;
         let mut all = Self::ALL.iter().copied();
@@ -226,31 +224,26 @@ impl Permission {
     }
 
     /// Its name in a policy, after `s3:`.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         self.row().name
     }
 
     /// What it applies to.
-    #[must_use]
     pub const fn resource(self) -> ResourceType {
         self.row().resource
     }
 
     /// Decides which roles of access keys have it.
-    #[must_use]
     pub const fn level(self) -> AccessLevel {
         self.row().level
     }
 
     /// Who a bucket's policy can give it to.
-    #[must_use]
     pub const fn audience(self) -> Audience {
         self.row().audience
     }
 
     /// Whether a request for it can have the keys of this group, here or on AWS.
-    #[must_use]
     pub fn has_keys(self, group: KeyGroup) -> bool {
         self.row().keys.contains(&group)
             || group == KeyGroup::CopySource && self.row().keys.contains(&KeyGroup::Attributes)

@@ -123,7 +123,6 @@ impl Policy {
     }
 
     /// Decides a request: a statement that denies it overrides all others.
-    #[must_use]
     pub fn judge(&self, request: &Request<'_>) -> Verdict {
         let mut allowed: Option<(Grant, usize)> = None;
         let action = request.action.to_ascii_lowercase();
@@ -148,7 +147,6 @@ impl Policy {
     }
 
     /// Whether a condition or variable uses a key with this lower-case prefix. If not, a costly lookup can be skipped.
-    #[must_use]
     pub fn asks_for(&self, prefix: &str) -> bool {
         self.statements.iter().any(|statement| {
             let mut conditions = statement.conditions.iter();
@@ -194,7 +192,6 @@ impl Statement {
     }
 
     /// The unknown condition keys that decide whether it applies. Keys are in lookup form: lower case, but for the name of a tag.
-    #[must_use]
     pub fn depends_on(
         &self,
         request: &Request<'_>,

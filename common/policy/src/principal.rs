@@ -90,7 +90,6 @@ pub(crate) enum Principals {
 }
 
 /// The number that stands for an account in ARNs: twelve digits, always the same. An account may be named by its number.
-#[must_use]
 pub fn account_id(account: &str) -> String {
     if is_account_id(account) {
         return account.to_owned();

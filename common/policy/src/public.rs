@@ -26,7 +26,6 @@ const NAMING: [&str; 13] = [
 
 impl Policy {
     /// Whether it allows anything to more than fixed principals, networks or accounts.
-    #[must_use]
     pub fn is_public(&self) -> bool {
         self.statements.iter().any(is_public)
     }

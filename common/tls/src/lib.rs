@@ -31,7 +31,6 @@ fn provider() -> Arc<CryptoProvider> {
 }
 
 /// A connection's version of TLS, as policies name it. An [`Acceptor`] offers only these two.
-#[must_use]
 pub fn version_name(connection: &rustls::ServerConnection) -> &'static str {
     match connection.protocol_version() {
         Some(rustls::ProtocolVersion::TLSv1_3) => "1.3",

@@ -120,25 +120,21 @@ impl Pair {
     }
 
     /// The names of hosts that it is for, in lower case; some may begin with `*.`.
-    #[must_use]
     pub fn names(&self) -> &[String] {
         &self.names
     }
 
     /// The addresses that it is for.
-    #[must_use]
     pub fn addresses(&self) -> &[IpAddr] {
         &self.addresses
     }
 
     /// Its last second, since 1970.
-    #[must_use]
     pub fn not_after_s(&self) -> u64 {
         self.not_after_s
     }
 
     /// Whether clients accept it.
-    #[must_use]
     pub fn lifetime(&self, now_s: u64) -> Lifetime {
         match self.not_after_s.checked_sub(now_s) {
             _ if now_s < self.not_before_s => Lifetime::NotBegun,

@@ -15,7 +15,6 @@ pub struct Served {
 
 impl Served {
     /// The first is for clients that name no host, or one that none of them is for.
-    #[must_use]
     pub fn new(pairs: Vec<Pair>) -> Arc<Self> {
         let pairs = pairs.into_iter().map(Arc::new).collect();
         Arc::new(Self {
@@ -24,7 +23,6 @@ impl Served {
     }
 
     /// What it shows today.
-    #[must_use]
     pub fn pairs(&self) -> Vec<Arc<Pair>> {
         self.pairs.read().clone()
     }

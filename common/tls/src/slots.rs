@@ -47,7 +47,6 @@ struct Holder {
 
 impl Slots {
     /// Creates a listener's slots, all free.
-    #[must_use]
     pub fn new(slots_max: usize) -> Arc<Self> {
         Arc::new(Self {
             table: Mutex::new(Table {
@@ -83,7 +82,6 @@ impl Slots {
 
 impl Slot {
     /// How many connections its listener has.
-    #[must_use]
     pub fn open_connections(&self) -> usize {
         self.slots.table.lock().holders.len()
     }
@@ -100,7 +98,6 @@ impl Slot {
     }
 
     /// Marks a request as in progress until the result is dropped.
-    #[must_use]
     pub fn busy(self: &Arc<Self>) -> Busy {
         self.holder.under_way.fetch_add(1, SeqCst);
         Busy(Arc::clone(self))

@@ -93,7 +93,6 @@ impl Trust {
     }
 
     /// The configuration, for a client that opens its own connections.
-    #[must_use]
     pub fn client_config(&self) -> ClientConfig {
         ClientConfig::clone(self.0.config())
     }

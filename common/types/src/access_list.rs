@@ -58,7 +58,6 @@ pub enum Permission {
 
 impl AccessList {
     /// A list of these grants, given in any order.
-    #[must_use]
     pub fn new(owner: &str, mut grants: Vec<Grant>) -> Self {
         grants.sort();
         grants.dedup();
@@ -69,13 +68,11 @@ impl AccessList {
     }
 
     /// A list that grants access only to the owner.
-    #[must_use]
     pub fn private(owner: &str) -> Self {
         Self::new(owner, vec![Grant::full(owner)])
     }
 
     /// The grants.
-    #[must_use]
     pub fn grants(&self) -> &[Grant] {
         &self.grants
     }
@@ -89,7 +86,6 @@ impl AccessList {
     }
 
     /// Whether it grants anything to everybody, or to whoever has an access key.
-    #[must_use]
     pub fn is_public(&self) -> bool {
         self.grants.iter().any(|grant| grant.grantee.is_public())
     }
@@ -97,7 +93,6 @@ impl AccessList {
 
 impl Grant {
     /// Full control for an account.
-    #[must_use]
     pub fn full(account: &str) -> Self {
         Self {
             grantee: Grantee::Account(account.to_owned()),
@@ -108,7 +103,6 @@ impl Grant {
 
 impl Grantee {
     /// Whether this is one of the public groups.
-    #[must_use]
     pub fn is_public(&self) -> bool {
         matches!(self, Self::AllUsers | Self::AuthenticatedUsers)
     }

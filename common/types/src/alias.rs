@@ -32,7 +32,6 @@ pub struct Alias {
 
 impl Alias {
     /// The id of the row that holds the alias of an original id.
-    #[must_use]
     pub fn row_for(original_id: &str) -> Ballot {
         let mut digest = [0; 16];
         let mut hasher = blake3::Hasher::new();
@@ -47,7 +46,6 @@ impl Alias {
     }
 
     /// The value of its row.
-    #[must_use]
     pub fn state(&self) -> KeyState {
         let mut state = KeyState::default();
         state.extensions.set(ALIASED_VERSION, Some(&self.version));
@@ -56,7 +54,6 @@ impl Alias {
 
     /// The value of its row once its version is removed. It is collected like any tombstone. Until then, a listing can continue
     /// from where the version was.
-    #[must_use]
     pub fn tombstone(&self) -> KeyState {
         let mut state = KeyState::default();
         state.operations.push(OperationRecord {
@@ -71,7 +68,6 @@ impl Alias {
 
 impl KeyState {
     /// The id that this state's version had in another store. Clients know it by no other.
-    #[must_use]
     pub fn original_id(&self) -> Option<&str> {
         std::str::from_utf8(self.extensions.bytes(ExtensionTag::ORIGINAL_ID)?).ok()
     }
@@ -83,7 +79,6 @@ impl KeyState {
     }
 
     /// The alias of this state's version, if it has an original id.
-    #[must_use]
     pub fn alias(&self) -> Option<Alias> {
         Some(Alias {
             row: Alias::row_for(self.original_id()?),
@@ -92,19 +87,16 @@ impl KeyState {
     }
 
     /// For the row of an alias: its version, unless the row is a tombstone.
-    #[must_use]
     pub fn aliased_version(&self) -> Option<Ballot> {
         self.extensions.get(ALIASED_VERSION).ok().flatten()
     }
 
     /// For the tombstone of an alias: the version that it led to.
-    #[must_use]
     pub fn formerly_aliased_version(&self) -> Option<Ballot> {
         Some(self.operations.find(TOMBSTONE_RECORD)?.ballot)
     }
 
     /// The aliases of the key's removed versions. Their rows become tombstones together with those of the versions.
-    #[must_use]
     pub fn removed_aliases(&self) -> Vec<Alias> {
         self.extensions
             .get(REMOVED)

@@ -30,13 +30,11 @@ impl BodyPlace {
     pub const INLINE: Self = Self(Place::Inline);
 
     /// An inline body that is sealed under `key`.
-    #[must_use]
     pub fn sealed_inline(key: StoredKey) -> Self {
         Self(Place::SealedInline(key))
     }
 
     /// A body in these chunks, which are sealed if there is a key.
-    #[must_use]
     pub fn chunks(list: BodyList, key: Option<StoredKey>) -> Self {
         Self(match key {
             None => Place::Chunks(list),
@@ -45,7 +43,6 @@ impl BodyPlace {
     }
 
     /// A body whose encoded [`BodyList`] is stored in `list_chunks`. Those are never sealed, because nodes read them.
-    #[must_use]
     pub fn external_list(list_chunks: Vec<ChunkRef>, key: Option<StoredKey>) -> Self {
         Self(match key {
             None => Place::Listed(list_chunks),
@@ -54,13 +51,11 @@ impl BodyPlace {
     }
 
     /// Whether the body is stored with its state.
-    #[must_use]
     pub fn is_inline(&self) -> bool {
         matches!(self.0, Place::Inline | Place::SealedInline(_))
     }
 
     /// Whether [`Self::named_chunks`] hold a list of further chunks.
-    #[must_use]
     pub fn has_external_list(&self) -> bool {
         matches!(self.0, Place::Listed(_) | Place::SealedListed(..))
     }
@@ -75,7 +70,6 @@ impl BodyPlace {
     }
 
     /// The body's chunks and parts, unless its list is external.
-    #[must_use]
     pub fn embedded_list(&self) -> Option<BodyList> {
         match &self.0 {
             Place::Inline | Place::SealedInline(_) => Some(BodyList::default()),
@@ -85,7 +79,6 @@ impl BodyPlace {
     }
 
     /// The key of a sealed body.
-    #[must_use]
     pub fn key(&self) -> Option<&StoredKey> {
         match &self.0 {
             Place::Inline | Place::Chunks(_) | Place::Listed(_) => None,
@@ -96,14 +89,12 @@ impl BodyPlace {
     }
 
     /// The wrapped key of a body with server-side encryption.
-    #[must_use]
     pub fn envelope(&self) -> Option<&[u8]> {
         self.key()?.envelope()
     }
 
     /// The same bytes with a new envelope around the same data key. `None` unless the key is wrapped: a bare one remains in old
     /// segments and backups, so its body has to be sealed again.
-    #[must_use]
     pub fn rewrapped(&self, envelope: Vec<u8>) -> Option<Self> {
         self.envelope()?;
         let mut place = self.clone();
@@ -119,7 +110,6 @@ impl BodyPlace {
     }
 
     /// How many of the body's bytes one of its chunks holds. `None` if the body is sealed and the chunk is not.
-    #[must_use]
     pub fn plain_len(&self, chunk: &ChunkRef) -> Option<u32> {
         match self.key() {
             None => Some(chunk.len),
@@ -128,7 +118,6 @@ impl BodyPlace {
     }
 
     /// The sum of [`Self::plain_len`].
-    #[must_use]
     pub fn plain_size(&self, chunks: &[ChunkRef]) -> Option<u64> {
         chunks
             .iter()
@@ -150,7 +139,6 @@ impl BodyPlace {
 
 impl ObjectHead {
     /// The stored length of its inline body, or 0 if it has none.
-    #[must_use]
     pub fn inline_len(&self) -> u64 {
         if !self.body.is_inline() {
             return 0;

@@ -20,7 +20,6 @@ pub const FEED_PREFIX: &str = "feed/";
 pub const UNCONFIRMED_PREFIX: &str = "unconfirmed/";
 
 /// Where a restore sets a row aside, if it holds an access key, a role or a paired site's key.
-#[must_use]
 pub fn set_aside(row: &RowKey) -> Option<RowKey> {
     let name = row.key.as_str();
     let is_role = name.starts_with("identity/") && name.split('/').nth(2) == Some("role");
@@ -34,14 +33,12 @@ pub const GENERATIONS_OF_AN_ERA: u64 = 1 << 20;
 
 /// The lowest generation of any bucket that an era knows: existing buckets are raised to it, and new ones start at it. So a
 /// missing bucket with a lower generation was not removed: a recovery lost its register.
-#[must_use]
 pub fn first_generation(era: Era) -> Generation {
     Generation(u64::from(era.0).saturating_mul(GENERATIONS_OF_AN_ERA))
 }
 
 /// The id in a bucket's record: the first field after the version byte, whatever forms the record holds. `None` if the version is
 /// unknown or the record is too short.
-#[must_use]
 pub fn bucket_id(record: &[u8]) -> Option<BucketId> {
     let (version, rest) = record.split_first()?;
     let (id, _) = rest.split_first_chunk::<16>()?;

@@ -16,7 +16,6 @@ const SAVINGS_SUFFIX: [u8; 6] = *b"\xffsaved";
 ringfort_pins::pin!("compressed-body", extensions: [PACKED_SIZE]);
 
 /// The packed size of a body in these sealed chunks, or `None` if none of them is compressed.
-#[must_use]
 pub fn packed_size(chunks: &[ChunkRef]) -> Option<u64> {
     let lengths = chunks.iter().map(|it| u64::from(it.content_len()));
     chunks
@@ -27,7 +26,6 @@ pub fn packed_size(chunks: &[ChunkRef]) -> Option<u64> {
 
 impl ObjectHead {
     /// Its packed size, or `None` if no part of its body is compressed.
-    #[must_use]
     pub fn packed_size(&self) -> Option<u64> {
         // Decoding the state has checked it.
         self.extensions.get(PACKED_SIZE).ok().flatten()
@@ -39,7 +37,6 @@ impl ObjectHead {
     }
 
     /// How many bytes compression saves in one copy of its body.
-    #[must_use]
     pub fn saved_bytes(&self) -> u64 {
         let packed = self.packed_size().unwrap_or(self.size);
         self.size.saturating_sub(packed)

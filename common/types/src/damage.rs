@@ -55,7 +55,6 @@ pub enum FoundBy {
 
 impl FoundBy {
     /// Its name in reports.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -71,19 +70,16 @@ impl FoundBy {
 
 impl Suspicion {
     /// About the version with this id.
-    #[must_use]
     pub fn of_version(bucket: BucketId, key: &ObjectKey, id: Ballot, found_by: FoundBy) -> Self {
         Self::new(bucket, key, SuspectedVersion::Id(id), found_by)
     }
 
     /// About the version whose body has this owner.
-    #[must_use]
     pub fn of_body(bucket: BucketId, key: &ObjectKey, owner: BodyOwner, found_by: FoundBy) -> Self {
         Self::new(bucket, key, SuspectedVersion::OwnedBy(owner), found_by)
     }
 
     /// About one chunk. The id of a fragment stands for its chunk.
-    #[must_use]
     pub fn of_chunk(owner: &ChunkOwner, chunk: ChunkId, found_by: FoundBy) -> Self {
         Self {
             chunk: Some(chunk),
@@ -92,7 +88,6 @@ impl Suspicion {
     }
 
     /// About the version in a key's register, or in the row of an older version.
-    #[must_use]
     pub fn of_row(row: &RowKey, found_by: FoundBy) -> Self {
         let (_, id) = row.key.split();
         let version = id.map_or(SuspectedVersion::Newest, SuspectedVersion::Id);

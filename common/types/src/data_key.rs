@@ -19,13 +19,11 @@ pub struct DataKey([u8; 32]);
 
 impl DataKey {
     /// A key from random or unwrapped bytes.
-    #[must_use]
     pub const fn new(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
 
     /// The secret.
-    #[must_use]
     pub const fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }
@@ -54,7 +52,6 @@ pub enum StoredKey<Envelope = Vec<u8>> {
 
 impl StoredKey {
     /// The envelope of a wrapped key.
-    #[must_use]
     pub fn envelope(&self) -> Option<&[u8]> {
         match self {
             Self::Bare(_) => None,
@@ -63,7 +60,6 @@ impl StoredKey {
     }
 
     /// The key, if it needs no unwrapping.
-    #[must_use]
     pub fn bare(&self) -> Option<BodyKey> {
         match self {
             Self::Bare(key) => Some(BodyKey::bare(key.clone())),
@@ -81,27 +77,23 @@ pub struct BodyKey {
 
 impl BodyKey {
     /// A key that is stored as it is.
-    #[must_use]
     pub fn bare(data_key: DataKey) -> Self {
         let stored = StoredKey::Bare(data_key.clone());
         Self { data_key, stored }
     }
 
     /// A key that is stored only inside `envelope`.
-    #[must_use]
     pub fn wrapped(data_key: DataKey, envelope: Vec<u8>) -> Self {
         let stored = StoredKey::Wrapped(envelope);
         Self { data_key, stored }
     }
 
     /// The key that seals the body.
-    #[must_use]
     pub fn data_key(&self) -> &DataKey {
         &self.data_key
     }
 
     /// What the manifest holds.
-    #[must_use]
     pub fn stored(&self) -> &StoredKey {
         &self.stored
     }
@@ -118,7 +110,6 @@ pub enum KeyOrigin {
 
 impl OpenUpload {
     /// The key of all its parts. `None` if it was opened without one: then no part is sealed, however late it comes.
-    #[must_use]
     pub fn key(&self) -> Option<StoredKey> {
         // Decoding the state has checked it.
         self.extensions.get(UPLOAD_KEY).ok().flatten()
@@ -130,7 +121,6 @@ impl OpenUpload {
     }
 
     /// Whether its first part may still replace its key.
-    #[must_use]
     pub fn is_key_undecided(&self) -> bool {
         self.extensions.get(KEY_ORIGIN) == Ok(Some(KeyOrigin::Undecided))
     }
@@ -148,7 +138,6 @@ impl OpenUpload {
 
     /// Whether [`Self::key`] opens a part. It does not if the upload was read before its key was decided, or if a recovery has lost
     /// the decision.
-    #[must_use]
     pub fn has_key_of(&self, part: &PartHead) -> bool {
         part.extensions.bytes(ExtensionTag::KEY_ORIGIN) == self.key_mark()
     }

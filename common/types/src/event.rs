@@ -29,7 +29,6 @@ pub struct EventId {
 
 impl EventId {
     /// S3's `sequencer`: hexadecimal digits of a fixed length that sort as the id does.
-    #[must_use]
     pub fn sequencer(self) -> String {
         let ballot = hex::encode_upper(self.ballot.to_bytes());
         format!("{ballot}{:02X}", self.index)
@@ -162,7 +161,6 @@ pub struct KeyEvent {
 
 impl KeyState {
     /// The key's events that may not be published yet, oldest first.
-    #[must_use]
     pub fn outbox(&self) -> Vec<Event> {
         // An outbox that cannot be decoded was already rejected with the whole state.
         self.read_outbox().unwrap_or_default()
@@ -189,7 +187,6 @@ impl BucketId {
     }
 
     /// Whether it is the id of a feed's log.
-    #[must_use]
     pub fn is_feed_log(self) -> bool {
         self.0.ends_with(&LOG_SUFFIX)
     }

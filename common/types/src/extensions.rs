@@ -18,7 +18,6 @@ pub struct Extension<T> {
 
 impl<T> Extension<T> {
     /// The extension with this tag.
-    #[must_use]
     pub const fn new(tag: ExtensionTag) -> Self {
         Self {
             tag,
@@ -27,7 +26,6 @@ impl<T> Extension<T> {
     }
 
     /// Its tag.
-    #[must_use]
     pub const fn tag(&self) -> ExtensionTag {
         self.tag
     }
@@ -51,7 +49,6 @@ pub struct Extensions(Vec<(u16, Vec<u8>)>);
 
 impl Extensions {
     /// An empty list.
-    #[must_use]
     pub const fn new() -> Self {
         Self(Vec::new())
     }
@@ -71,7 +68,6 @@ impl Extensions {
     }
 
     /// The stored bytes of an extension, if it is present.
-    #[must_use]
     pub fn bytes(&self, tag: ExtensionTag) -> Option<&[u8]> {
         let found = self.0.iter().find(|(other, _)| *other == tag.tag());
         found.map(|(_, bytes)| bytes.as_slice())
@@ -85,7 +81,6 @@ impl Extensions {
 }
 
 /// The stored bytes of an extension's value.
-#[must_use]
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     postcard::to_vec(value).expect("serialising plain data to a vector does not fail")
 }

@@ -40,7 +40,6 @@ macro_rules! extension_tags {
             pub const ALL: &[Self] = &[$(Self::$name),+];
 
             /// What a pair of sites does with a stored tag, or `None` if this release does not know it.
-            #[must_use]
             pub const fn mirroring(tag: u16) -> Option<Mirroring> {
                 match tag.to_be_bytes() {
                     $([$level, $number] => Some(Mirroring::$mirroring),)+
@@ -210,26 +209,22 @@ impl ExtensionTag {
     ///
     /// # Panics
     /// Unless `optional_mirroring` declares the number. So a constant with an undeclared tag does not compile.
-    #[must_use]
     pub const fn optional(number: u8) -> Self {
         assert!(optional_mirroring(number).is_some(), "undeclared tag");
         Self::new(Level(0), number)
     }
 
     /// A form of a level, 1 or more. A level's numbers are never reused.
-    #[must_use]
     pub const fn new(level: Level, number: u8) -> Self {
         Self { level, number }
     }
 
     /// The tag of its extension.
-    #[must_use]
     pub const fn tag(self) -> u16 {
         u16::from_be_bytes([self.level.0, self.number])
     }
 
     /// The level that it needs.
-    #[must_use]
     pub const fn level(self) -> Level {
         self.level
     }
@@ -259,7 +254,6 @@ pub fn version_of<'a>(extensions: impl IntoIterator<Item = &'a Extensions>) -> u
 }
 
 /// The feature level that a state needs, by its first byte; `None` if it is not a state.
-#[must_use]
 pub fn level_of(state: &[u8]) -> Option<Level> {
     state.first()?.checked_sub(1).map(Level)
 }

@@ -29,7 +29,6 @@ pub struct Geometry {
 
 impl Geometry {
     /// `None` if a chunk of this stored length cannot be cut into `k` data fragments.
-    #[must_use]
     pub fn new(chunk_len: u32, k: usize) -> Option<Self> {
         let k = u8::try_from(k).ok()?;
         let geometry = Self { chunk_len, k };
@@ -40,13 +39,11 @@ impl Geometry {
     }
 
     /// The number of data fragments.
-    #[must_use]
     pub const fn k(self) -> u8 {
         self.k
     }
 
     /// The length of every fragment but the last data fragment.
-    #[must_use]
     pub fn full_len(self) -> u32 {
         self.chunk_len
             .div_ceil(self.k.into())
@@ -54,7 +51,6 @@ impl Geometry {
     }
 
     /// The length of a data or parity fragment.
-    #[must_use]
     pub fn fragment_len(self, index: u8) -> u32 {
         if index == self.k - 1 {
             self.chunk_len - u32::from(index) * self.full_len()
@@ -76,7 +72,6 @@ impl Geometry {
     }
 
     /// The part of `range` that a fragment has. The code takes the rest for zeros.
-    #[must_use]
     pub fn clip(self, index: u8, range: &Range<u32>) -> Range<u32> {
         let len = self.fragment_len(index);
         range.start.min(len)..range.end.min(len)
@@ -93,14 +88,12 @@ pub struct StripeKey {
 
 impl StripeKey {
     /// For the chunk that was sealed with `salt`.
-    #[must_use]
     pub fn new(salt: &Salt, geometry: Geometry) -> Self {
         let salt = std::array::from_fn(|at| salt[at]);
         Self { salt, geometry }
     }
 
     /// The key of a fragment's MAC, and the first half of its digest. It ties the bytes to their chunk and index.
-    #[must_use]
     pub fn mac_key(self, index: u8) -> [u8; 16] {
         let [low, middle, high, _] = self.geometry.chunk_len.to_le_bytes();
         let mut key = [0; 16];
@@ -125,7 +118,6 @@ pub struct FragmentSeal {
 
 impl FragmentSeal {
     /// The value of [`ChunkRef::digest`].
-    #[must_use]
     pub fn to_digest(self) -> [u8; 32] {
         let fields = [
             &self.stripe.mac_key(self.index)[..],
@@ -137,7 +129,6 @@ impl FragmentSeal {
     }
 
     /// Parses the digest of a fragment of `len` bytes.
-    #[must_use]
     pub fn parse(digest: &[u8; 32], len: u32) -> Option<Self> {
         let (&salt, rest) = digest.split_first_chunk()?;
         let (&[low, middle, high, k, index], rest) = rest.split_first_chunk()?;

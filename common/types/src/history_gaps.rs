@@ -63,7 +63,6 @@ pub struct HistoryGaps {
 
 impl HistoryGaps {
     /// Whether a lost version may have been current at a time. `survivor` is the newest remaining version of that time.
-    #[must_use]
     pub fn may_hide(&self, survivor: Option<Ballot>, at_ms: u64) -> bool {
         self.gaps
             .iter()
@@ -72,7 +71,6 @@ impl HistoryGaps {
 
     /// Whether a version's predecessor record shows a loss that [`Self::may_hide`] does not know. That version is the first after
     /// `survivor`, and was made after `at_ms`.
-    #[must_use]
     pub fn omits(&self, predecessor: Predecessor, survivor: Option<Ballot>, at_ms: u64) -> bool {
         let is_known = |id| {
             self.gaps
@@ -84,7 +82,6 @@ impl HistoryGaps {
     }
 
     /// Whether losses were being recorded when a version with this date was made.
-    #[must_use]
     pub fn was_recording(&self, made_ms: u64) -> bool {
         made_ms >= self.recorded_from_ms
     }
@@ -116,7 +113,6 @@ impl HistoryGaps {
 
 impl KeyState {
     /// What the key knows of the versions that it has lost.
-    #[must_use]
     pub fn history_gaps(&self) -> HistoryGaps {
         self.gaps_or_begin(u64::MAX)
     }

@@ -13,7 +13,6 @@ macro_rules! random_id {
 
         impl $name {
             /// Reads the form that `Display` writes: 32 lower-case hexadecimal digits, and nothing else.
-            #[must_use]
             pub fn parse(text: &str) -> Option<Self> {
                 if text.bytes().any(|b| b.is_ascii_uppercase()) {
                     return None;
@@ -59,7 +58,6 @@ impl BucketId {
 
     /// Whether full disks accept its rows. The system's own are small and few, and must keep working. Without the logs of feeds,
     /// deletions would block. Without the ledger, no body could leave for a tier.
-    #[must_use]
     pub fn may_use_reserve(self) -> bool {
         self == Self::SYSTEM || self == Self::TIER_LEDGER || self.is_feed_log()
     }
@@ -75,7 +73,6 @@ impl ObjectKey {
     pub const MAX_BYTES: usize = 1024;
 
     /// `None` if the text is empty or longer than [`ObjectKey::MAX_BYTES`].
-    #[must_use]
     pub fn parse(text: impl Into<String>) -> Option<Self> {
         let text = text.into();
         (!text.is_empty() && text.len() <= Self::MAX_BYTES).then_some(Self(text))
@@ -87,13 +84,11 @@ impl ObjectKey {
     }
 
     /// The key as text.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
     /// The key as bytes.
-    #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         self.0.as_bytes()
     }
@@ -132,7 +127,6 @@ pub struct RowKey {
 
 impl RowKey {
     /// The register of a key.
-    #[must_use]
     pub fn object(bucket: BucketId, key: ObjectKey) -> Self {
         Self {
             bucket,
@@ -142,7 +136,6 @@ impl RowKey {
     }
 
     /// The register of a part.
-    #[must_use]
     pub fn part(bucket: BucketId, key: ObjectKey, upload: UploadId, number: u16) -> Self {
         Self {
             bucket,

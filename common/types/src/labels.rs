@@ -14,7 +14,6 @@ ringfort_pins::pin!("labels-tags", extensions: [TAGS]);
 pub type Tags = Vec<(String, String)>;
 
 /// The name of the storage class; `None`: `STANDARD`, which is never stored.
-#[must_use]
 pub fn storage_class(extensions: &Extensions) -> Option<&str> {
     let bytes = extensions.bytes(ExtensionTag::STORAGE_CLASS)?;
     std::str::from_utf8(bytes).ok()
@@ -26,7 +25,6 @@ pub fn set_storage_class(extensions: &mut Extensions, name: &str) {
 }
 
 /// The tags. Empty if none are stored, or they cannot be decoded.
-#[must_use]
 pub fn tags(extensions: &Extensions) -> Tags {
     extensions.get(TAGS).ok().flatten().unwrap_or_default()
 }
@@ -37,7 +35,6 @@ pub fn set_tags(extensions: &mut Extensions, tags: &Tags) {
 }
 
 /// What an object inherits from its upload: every extension that is not optional, so that a new one cannot be forgotten.
-#[must_use]
 pub fn of_upload(extensions: &Extensions) -> Extensions {
     let required = extensions.iter().filter(|(tag, _)| *tag > 0xff);
     let mut inherited = Extensions::from(required.cloned().collect::<Vec<_>>());

@@ -41,7 +41,6 @@ pub enum RetentionPeriod {
 }
 
 /// The lock on a version, or on the object that an upload will create.
-#[must_use]
 pub fn lock(extensions: &Extensions) -> Lock {
     // A lock that cannot be decoded was already rejected with the whole state.
     read_lock(extensions).unwrap_or_default()
@@ -76,7 +75,6 @@ pub fn set_bucket_lock(extensions: &mut Extensions, lock: &BucketLock) {
 
 impl KeyState {
     /// The time before which no replica accepts this state, by its own clock; 0 if there is no such time.
-    #[must_use]
     pub fn not_before_ms(&self) -> u64 {
         let noted = self.extensions.get(NOT_BEFORE);
         noted.ok().flatten().unwrap_or(0)

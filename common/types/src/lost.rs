@@ -19,14 +19,12 @@ pub const UNKNOWN_OWNER: BodyOwner = BodyOwner::Operation(OperationId {
 pub const PLACEHOLDER_ETAG: &str = "lost";
 
 /// Whether this encoded state is that of a lost row.
-#[must_use]
 pub const fn is_lost(state: &[u8]) -> bool {
     state.is_empty()
 }
 
 impl KeyState {
     /// Returns the object that stands in for the lost row `row`, which was accepted at `accepted`. Its body cannot be read.
-    #[must_use]
     pub fn placeholder(row: &ObjectKey, accepted: Ballot) -> Self {
         let (_, older) = row.split();
         let version = older.unwrap_or(accepted);
@@ -67,7 +65,6 @@ impl KeyState {
 
 impl ObjectHead {
     /// Whether this version stands in for one whose metadata is lost.
-    #[must_use]
     pub fn is_placeholder(&self) -> bool {
         self.owner == UNKNOWN_OWNER
     }

@@ -376,7 +376,6 @@ macro_rules! codec {
     ($($name:ident),*) => {$(
         impl $name {
             /// The bytes that are stored and sent.
-            #[must_use]
             pub fn encode(&self) -> Bytes {
                 encode(self)
             }
@@ -396,7 +395,6 @@ codec!(KeyState, PartState, BodyList);
 
 impl KeyState {
     /// Whether it has no object and no open upload. Such a row counts as a tombstone.
-    #[must_use]
     pub fn is_tombstone(&self) -> bool {
         self.head.is_none() && self.uploads.is_empty()
     }
@@ -404,7 +402,6 @@ impl KeyState {
     /// Whether the whole row may be dropped once it is old enough (docs/internals/design/garbage.md): it is a tombstone that carries
     /// nothing. Ended uploads keep it while they are remembered, and so does any extension but the gaps in its history and its
     /// former copy cursors.
-    #[must_use]
     pub fn is_collectable(&self, now_ms: u64) -> bool {
         let is_over =
             |ended: &EndedUpload| now_ms.saturating_sub(ended.ended_ms) >= EndedUpload::KEPT_MS;
@@ -415,7 +412,6 @@ impl KeyState {
     }
 
     /// Whether an upload is open.
-    #[must_use]
     pub fn has_open(&self, upload: UploadId) -> bool {
         self.uploads.iter().any(|open| open.id == upload)
     }
@@ -438,14 +434,12 @@ impl PartState {
     }
 
     /// Whether replacing the part would leave more chunks behind than the state can name.
-    #[must_use]
     pub fn would_forget_chunks(&self) -> bool {
         let own = self.part.as_ref().map_or(0, |part| part.chunks.len());
         self.replaced().len() + own > Self::REPLACED_MAX
     }
 
     /// The bytes of the part, and of those that it has replaced.
-    #[must_use]
     pub fn bytes_held(&self) -> u64 {
         let replaced = self
             .replaced()
@@ -458,7 +452,6 @@ impl PartState {
     }
 
     /// The chunks of the parts that this one has replaced.
-    #[must_use]
     pub fn replaced(&self) -> Vec<ChunkRef> {
         self.extensions
             .get(REPLACED)
@@ -468,7 +461,6 @@ impl PartState {
     }
 
     /// Whether the whole row may be dropped once it is old enough: it names no part and no chunks, and carries nothing.
-    #[must_use]
     pub fn is_collectable(&self) -> bool {
         self.part.is_none() && self.extensions.is_empty()
     }

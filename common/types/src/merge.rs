@@ -47,7 +47,6 @@ pub struct Merges {
 
 impl Merges {
     /// Whether the replica with this id was deleted for good while it was current.
-    #[must_use]
     pub fn has_withdrawn(&self, id: &str) -> bool {
         self.withdrawn.contains(&digest_of(id))
     }
@@ -68,7 +67,6 @@ fn digest_of(id: &str) -> u64 {
 }
 
 /// An id above `below` and under `above`, unless there is no room. It stays close to `below`, because later versions follow it.
-#[must_use]
 pub fn id_between(below: Option<Ballot>, above: Ballot, random: u64) -> Option<Ballot> {
     let number = |id: Ballot| (id.time.0, u128::from_be_bytes(id.incarnation.0));
     let (upper_time, upper) = number(above);
@@ -93,7 +91,6 @@ pub fn id_between(below: Option<Ballot>, above: Ballot, random: u64) -> Option<B
 
 impl KeyState {
     /// Where this state's version comes from. `None` if it was written here, imported, or received without an origin.
-    #[must_use]
     pub fn origin(&self) -> Option<Origin> {
         self.extensions.get(ORIGIN).ok().flatten()
     }
@@ -104,7 +101,6 @@ impl KeyState {
     }
 
     /// What replication has done to the key.
-    #[must_use]
     pub fn merges(&self) -> Merges {
         // A record that cannot be decoded was already rejected with the whole state.
         self.read_merges().ok().flatten().unwrap_or_default()

@@ -13,7 +13,6 @@ ringfort_pins::pin!("register-overrides", extensions: [OVERRIDES]);
 
 impl KeyState {
     /// The changes to older versions that their rows may not show yet. If an amended head is inline, its row holds the body.
-    #[must_use]
     pub fn overrides(&self) -> Overrides<ObjectHead> {
         // Overrides that cannot be decoded were already rejected with the whole state.
         self.read_overrides().unwrap_or_default()
@@ -33,7 +32,6 @@ impl KeyState {
     }
 
     /// Whether the row of a version counts: it is older than the newest, was not removed or hidden, and is not still being inserted.
-    #[must_use]
     pub fn counts_row(&self, id: Ballot) -> bool {
         self.overrides().counts_row(&self.versions(), id)
             && self.merges().reserved != Some(id)
@@ -41,26 +39,22 @@ impl KeyState {
     }
 
     /// Whether the row of a version must stay: it counts, or the version is hidden.
-    #[must_use]
     pub fn keeps_row(&self, id: Ballot) -> bool {
         self.counts_row(id) || self.hides(id)
     }
 
     /// The removed versions whose rows may still exist.
-    #[must_use]
     pub fn removed_versions(&self) -> Vec<Ballot> {
         let last = self.versions().removed;
         self.overrides().removed().chain(last).collect()
     }
 
     /// An older version as clients see it, or `None` if it does not exist. `row` must have been read after this state.
-    #[must_use]
     pub fn resolve_row(&self, id: Ballot, row: Option<Self>) -> Option<Self> {
         self.resolve_kept_row(id, row.filter(|_| !self.hides(id)))
     }
 
     /// The same for a version that may be hidden.
-    #[must_use]
     pub fn resolve_kept_row(&self, id: Ballot, row: Option<Self>) -> Option<Self> {
         let mut row = row.filter(|row| row.versions().newest.is_some() && self.keeps_row(id))?;
         if let Some(head) = self.overrides().amendment(id) {

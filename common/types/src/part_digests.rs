@@ -28,7 +28,6 @@ pub struct PartDigests {
 
 impl PartHead {
     /// `None` if the part was stored without them, and if the part's encryption hides its digests.
-    #[must_use]
     pub fn digests(&self) -> Option<PartDigests> {
         let crc64 = self.extensions.get(OF_PART).ok()??;
         let md5 = self.md5;
@@ -43,7 +42,6 @@ impl PartHead {
 
 impl ObjectHead {
     /// The digests of the part at this position in the body's list, if they were kept.
-    #[must_use]
     pub fn part_digests(&self, position: usize) -> Option<PartDigests> {
         self.extensions.get(OF_OBJECT).ok()??.get(position).copied()
     }

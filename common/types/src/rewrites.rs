@@ -44,7 +44,6 @@ pub struct RetiredBody {
 
 impl OpenRewrite {
     /// Whether it was abandoned. A date that is as far in the future comes from a wrong clock, and counts too.
-    #[must_use]
     pub fn is_expired(&self, now_ms: u64, age_ms: u64) -> bool {
         now_ms.abs_diff(self.renewed_ms) > age_ms
     }
@@ -55,13 +54,11 @@ impl Rewrites {
     pub const MAX: usize = 16;
 
     /// Whether there are none.
-    #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.open.is_empty() && self.retired.is_empty()
     }
 
     /// Whether all chunks of this owner must be kept.
-    #[must_use]
     pub fn protects(&self, owner: BodyOwner) -> bool {
         let is_open = self.open.iter().any(|it| BodyOwner::Upload(it.id) == owner);
         let is_retired = self.retired.iter().any(|it| it.owner == owner);
@@ -89,7 +86,6 @@ impl Rewrites {
 
 impl KeyState {
     /// The key's unfinished rewrites.
-    #[must_use]
     pub fn rewrites(&self) -> Rewrites {
         // Any that cannot be decoded were already rejected with the whole state.
         self.extensions

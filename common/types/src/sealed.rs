@@ -47,7 +47,6 @@ pub struct ChunkSeal {
 
 impl ChunkSeal {
     /// The value of [`ChunkRef::digest`].
-    #[must_use]
     pub fn to_digest(self) -> [u8; 32] {
         let [low, middle, high, _] = self.plain_len.to_le_bytes();
         let mut digest = [0; 32];
@@ -67,7 +66,6 @@ impl ChunkSeal {
     /// Parses the digest of a chunk of `stored_len` bytes.
     ///
     /// One BLAKE3 hash in 2^27 parses too. So only the key in a body's manifest says whether its chunks are sealed.
-    #[must_use]
     pub fn parse(digest: &[u8; 32], stored_len: u32) -> Option<Self> {
         let (&salt, rest) = digest.split_first_chunk()?;
         let (&mac, &[low, middle, high, form]) = rest.split_first_chunk()? else {
@@ -96,31 +94,26 @@ impl ChunkSeal {
 
 impl ChunkRef {
     /// See [`ChunkSeal::parse`].
-    #[must_use]
     pub fn seal(&self) -> Option<ChunkSeal> {
         ChunkSeal::parse(&self.digest, self.len)
     }
 
     /// Whether a sealed chunk is compressed.
-    #[must_use]
     pub fn is_compressed(&self) -> bool {
         self.seal().is_some_and(|seal| seal.is_compressed)
     }
 
     /// How many of a body's bytes it holds, judging by its digest alone.
-    #[must_use]
     pub fn plain_len(&self) -> u32 {
         self.seal().map_or(self.len, |seal| seal.plain_len)
     }
 
     /// The length of a sealed chunk's content.
-    #[must_use]
     pub const fn content_len(&self) -> u32 {
         content_len(self.len)
     }
 
     /// The stored bytes of the frames that hold a range of a sealed chunk's content.
-    #[must_use]
     pub fn frames_of(&self, content: &Range<u32>) -> Range<u32> {
         let start = content.start - content.start % FRAME_BYTES;
         let end = content.end.next_multiple_of(FRAME_BYTES);
@@ -129,7 +122,6 @@ impl ChunkRef {
 }
 
 /// Turns random bytes into the salt of a compressed chunk or inline body.
-#[must_use]
 pub fn compressed_salt(mut random: Salt) -> Salt {
     let start = random.len() - COMPRESSED_MARK.len();
     random[start..].copy_from_slice(&COMPRESSED_MARK);
@@ -142,13 +134,11 @@ const fn content_len(stored_len: u32) -> u32 {
 }
 
 /// The length of the frames that hold `plain_len` bytes.
-#[must_use]
 pub const fn sealed_len(plain_len: u32) -> u32 {
     plain_len.saturating_add(plain_len.div_ceil(FRAME_BYTES) * TAG_BYTES)
 }
 
 /// The stored length of a sealed inline body. An empty body stays empty.
-#[must_use]
 pub fn sealed_inline_len(plain_len: u64) -> u64 {
     if plain_len == 0 {
         return 0;

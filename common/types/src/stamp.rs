@@ -17,7 +17,6 @@ ringfort_pins::pin!("register-stamp", extensions: [STAMP, HIDDEN, UNCHARGED]);
 
 impl KeyState {
     /// The stamp of this state's version. Only in a version's row does `until` mean anything.
-    #[must_use]
     pub fn stamp(&self) -> Stamp {
         // A stamp that cannot be decoded was already rejected with the whole state.
         self.read_stamp().ok().flatten().unwrap_or_default()
@@ -34,14 +33,12 @@ impl KeyState {
     }
 
     /// The versions that only snapshots show.
-    #[must_use]
     pub fn hidden(&self) -> Hidden {
         let stored = self.extensions.get(HIDDEN);
         stored.ok().flatten().unwrap_or_default()
     }
 
     /// Whether a version is among them.
-    #[must_use]
     pub fn hides(&self, id: Ballot) -> bool {
         self.hidden().stamp(id).is_some()
     }
@@ -56,7 +53,6 @@ impl KeyState {
     }
 
     /// Whether this value of a key has lost the newest or a hidden version of `before`, although `snapshot` shows it.
-    #[must_use]
     pub fn drops_from(&self, snapshot: Generation, before: &Self) -> bool {
         let newest = before.versions().newest;
         let held = newest.filter(|_| before.stamp().precedes(snapshot));

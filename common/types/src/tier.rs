@@ -74,7 +74,6 @@ impl TieredList {
 
 impl RemoteName {
     /// Stands for the body among a key's [rewrites](crate::rewrites::Rewrites). It owns no chunks.
-    #[must_use]
     pub const fn owner(self) -> BodyOwner {
         BodyOwner::Upload(self.id)
     }
@@ -82,21 +81,18 @@ impl RemoteName {
 
 impl ObjectHead {
     /// Its body in a tier, if it has one.
-    #[must_use]
     pub fn tiered(&self) -> Option<TieredBody> {
         // Decoding the state has checked it.
         self.extensions.get(TIERED_BODY).ok().flatten()
     }
 
     /// Its body in a tier, unless the cluster has a restored copy.
-    #[must_use]
     pub fn only_tiered(&self) -> Option<TieredBody> {
         self.tiered()
             .filter(|_| !matches!(self.tier_restore(), Some(TierRestore::Ready { .. })))
     }
 
     /// Whether its body is both in a tier and in the cluster.
-    #[must_use]
     pub fn has_restored_copy(&self) -> bool {
         self.tiered().is_some() && self.only_tiered().is_none()
     }
@@ -108,13 +104,11 @@ impl ObjectHead {
     }
 
     /// The state of its restore, if one was requested and has not ended.
-    #[must_use]
     pub fn tier_restore(&self) -> Option<TierRestore> {
         self.extensions.get(TIER_RESTORE).ok().flatten()
     }
 
     /// The state of its restore as clients see it. In a class without a tier, no job removes a state that has expired.
-    #[must_use]
     pub fn visible_restore(&self, now_ms: u64) -> Option<TierRestore> {
         self.tier_restore().filter(|restore| match restore {
             TierRestore::Pending { .. } => true,

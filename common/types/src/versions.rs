@@ -37,7 +37,6 @@ pub struct Predecessor {
 
 impl KeyState {
     /// What the state records about the key's versions.
-    #[must_use]
     pub fn versions(&self) -> Versions {
         self.noted_versions()
             .ok()
@@ -64,7 +63,6 @@ impl KeyState {
     }
 
     /// The predecessor of the version that this state holds, if it was recorded.
-    #[must_use]
     pub fn predecessor(&self) -> Option<Predecessor> {
         let (of, predecessor) = self.extensions.get(PREDECESSOR).ok()??;
         // A process that does not know the extension copies it to the next version.
@@ -79,7 +77,6 @@ impl KeyState {
     }
 
     /// The predecessor of a version that is written over this state. A null version inherits it from the one that it replaces.
-    #[must_use]
     pub fn predecessor_for(&self, next: Version) -> Predecessor {
         match self.versions().newest {
             Some(newest) if newest.is_null && next.is_null => {
@@ -96,13 +93,11 @@ impl KeyState {
     }
 
     /// Whether the newest version is a delete marker.
-    #[must_use]
     pub fn is_marked(&self) -> bool {
         self.head.is_none() && self.versions().newest.is_some()
     }
 
     /// Whether there may be more to a key than one null version.
-    #[must_use]
     pub fn has_noted_versions(&self) -> bool {
         !matches!(self.noted_versions(), Ok(None)) || !self.hidden().is_empty()
     }
@@ -134,7 +129,6 @@ impl ObjectKey {
     }
 
     /// Parses a key from the index: either an object's key or that of a version's row.
-    #[must_use]
     pub fn parse_row(text: &str) -> Option<Self> {
         let Some((key, _)) = text.split_once(SEPARATOR) else {
             return Self::parse(text);
@@ -144,7 +138,6 @@ impl ObjectKey {
     }
 
     /// The object's key, and the version whose row this is.
-    #[must_use]
     pub fn split(&self) -> (&str, Option<Ballot>) {
         let Some((key, version)) = self.as_str().split_once(SEPARATOR) else {
             return (self.as_str(), None);

@@ -164,7 +164,6 @@ pub struct People {
 
 impl People {
     /// Signs in the people of these providers.
-    #[must_use]
     pub fn new(catalog: Catalog, config: PeopleConfig, hooks: Arc<dyn Hooks>) -> Self {
         Self {
             catalog,
@@ -176,7 +175,6 @@ impl People {
     }
 
     /// Signs nobody in.
-    #[must_use]
     pub fn off(catalog: Catalog) -> Self {
         Self::new(catalog, PeopleConfig::default(), Arc::new(NoHooks))
     }
@@ -197,25 +195,21 @@ impl People {
     }
 
     /// Its settings.
-    #[must_use]
     pub const fn config(&self) -> &PeopleConfig {
         &self.config
     }
 
     /// The account in which people become users.
-    #[must_use]
     pub fn account(&self) -> &str {
         &self.config.account
     }
 
     /// The directory, if there is one.
-    #[must_use]
     pub const fn ldap(&self) -> Option<&LdapPeople> {
         self.config.ldap.as_ref()
     }
 
     /// The OpenID Connect provider whose people become users, if there is one.
-    #[must_use]
     pub const fn openid(&self) -> Option<&OpenIdPeople> {
         self.config.openid.as_ref()
     }

@@ -30,14 +30,12 @@ pub struct IdentityService {
 
 impl IdentityService {
     /// A service that knows no provider.
-    #[must_use]
     pub fn new(catalog: Catalog) -> Arc<Self> {
         let people = People::off(catalog.clone());
         Self::with_providers(catalog, Providers::new(&[], &[]), people)
     }
 
     /// A service that accepts the web identity tokens of these providers, and signs these people in.
-    #[must_use]
     pub fn with_providers(
         catalog: Catalog,
         oidc_providers: Providers,
@@ -53,7 +51,6 @@ impl IdentityService {
     }
 
     /// Where keys, users and roles are stored.
-    #[must_use]
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
     }

@@ -10,13 +10,11 @@ use std::sync::Arc;
 
 impl Bucket {
     /// The name under which clients read one of its snapshots.
-    #[must_use]
     pub fn alias_of(&self, snapshot: &Snapshot) -> String {
         Alias::text_of(&self.name, &snapshot.name)
     }
 
     /// The bucket as the snapshot with this alias shows it.
-    #[must_use]
     pub fn at_alias(&self, alias: &Alias<'_>) -> Option<Self> {
         let mut snapshots = self.snapshots.list.iter();
         let snapshot = snapshots.find(|it| alias.names_snapshot(&it.name))?;
@@ -41,7 +39,6 @@ impl Catalog {
     }
 
     /// The cached bucket that has this name or alias, however stale.
-    #[must_use]
     pub fn remembered_behind(&self, name: &BucketName) -> Option<Arc<Bucket>> {
         match name.alias() {
             None => self.remembered_bucket(name),

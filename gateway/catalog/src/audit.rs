@@ -140,7 +140,6 @@ impl AuditLog {
     }
 
     /// What this process remembers.
-    #[must_use]
     pub fn recent(&self) -> RecentChanges {
         self.recent.lock().clone()
     }

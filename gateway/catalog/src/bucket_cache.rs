@@ -19,7 +19,6 @@ const RECENT: Duration = Duration::from_secs(1);
 
 impl Catalog {
     /// The cached bucket, however stale.
-    #[must_use]
     pub fn remembered_bucket(&self, name: &BucketName) -> Option<Arc<Bucket>> {
         self.live.get(name)
     }

@@ -32,38 +32,32 @@ const PROMOTED: &str = "The bucket is the leader, so it accepts no replicas. \
 
 impl Bucket {
     /// The state of its role, if it has one.
-    #[must_use]
     pub fn role_state(&self) -> Option<RoleState> {
         self.role.as_ref().map(|role| role.state)
     }
 
     /// The highest term that it knows.
-    #[must_use]
     pub fn term(&self) -> Term {
         self.role.as_ref().map(|role| role.term).unwrap_or_default()
     }
 
     /// Whether its role lets clients write.
-    #[must_use]
     pub fn accepts_writes(&self) -> bool {
         matches!(self.role_state(), None | Some(RoleState::Primary))
     }
 
     /// Whether another site has taken over. Its rules to that site then rest.
-    #[must_use]
     pub fn is_demoted(&self) -> bool {
         !self.accepts_writes() && self.role_state() != Some(RoleState::HandingOver)
     }
 
     /// Whether its rules to this destination rest.
-    #[must_use]
     pub fn follows(&self, destination: &ReplicationDestination) -> bool {
         let peer = self.role.as_ref().and_then(|role| role.peer.as_ref());
         self.is_demoted() && peer == Some(destination)
     }
 
     /// Whether it is the copy of a bucket at the paired site.
-    #[must_use]
     pub fn follows_site(&self) -> bool {
         let peer = self.role.as_ref().and_then(|role| role.peer.as_ref());
         self.is_demoted() && peer.is_some_and(|it| it.remote == SITE_REMOTE)
@@ -76,7 +70,6 @@ impl Bucket {
     }
 
     /// Whether lifecycle rules may act. They wait while the bucket may hold the only copy of a change that its successor needs.
-    #[must_use]
     pub fn runs_lifecycle(&self) -> bool {
         let is_frozen = matches!(
             self.role_state(),

@@ -126,7 +126,6 @@ impl CloneProgress {
 
 impl Bucket {
     /// The account that gets its clones. A kept copy's objects go back to their former owner.
-    #[must_use]
     pub fn clone_owner(&self) -> &str {
         self.kept
             .as_ref()
@@ -134,7 +133,6 @@ impl Bucket {
     }
 
     /// Whether it is closed because a clone is filling it.
-    #[must_use]
     pub fn is_being_cloned(&self) -> bool {
         self.closed_by() == Some(CLOSED_BY)
     }

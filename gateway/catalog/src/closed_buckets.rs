@@ -42,7 +42,6 @@ pub struct BucketOrigin {
 
 impl Bucket {
     /// The import that is filling it.
-    #[must_use]
     pub fn closed_by(&self) -> Option<&str> {
         match self.import.as_ref()? {
             BucketImport::Closed { import, .. } => Some(import),
@@ -51,7 +50,6 @@ impl Bucket {
     }
 
     /// Whether an import or a clone is filling it.
-    #[must_use]
     pub fn is_closed(&self) -> bool {
         self.closed_by().is_some()
     }
@@ -61,25 +59,21 @@ impl Bucket {
     }
 
     /// Whether its versions may have the dates of another store.
-    #[must_use]
     pub fn has_foreign_versions(&self) -> bool {
         self.is_imported() || self.has_replicas
     }
 
     /// Whether its versions may have the ids of another store.
-    #[must_use]
     pub fn has_original_ids(&self) -> bool {
         self.has_foreign_versions() && self.versioning != Versioning::Unversioned
     }
 
     /// Whether listings show milliseconds. An imported bucket keeps those that its clients knew, and so does its copy in a pair.
-    #[must_use]
     pub fn lists_milliseconds(&self) -> bool {
         (self.pairing.lists_milliseconds).unwrap_or_else(|| self.is_imported())
     }
 
     /// A version's date in listings: usually whole seconds, as in S3.
-    #[must_use]
     pub fn listed_time_ms(&self, time_ms: u64) -> u64 {
         if self.lists_milliseconds() {
             time_ms

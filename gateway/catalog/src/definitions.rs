@@ -68,13 +68,11 @@ pub enum AllowedAccounts {
 
 impl AllowedAccounts {
     /// From the admin API's form, in which `None` means all.
-    #[must_use]
     pub fn from_names(names: Option<Vec<String>>) -> Self {
         names.map_or(Self::All, Self::Only)
     }
 
     /// The reverse of [`Self::from_names`].
-    #[must_use]
     pub fn into_names(self) -> Option<Vec<String>> {
         match self {
             Self::All => None,
@@ -83,7 +81,6 @@ impl AllowedAccounts {
     }
 
     /// Whether `account` is among them.
-    #[must_use]
     pub fn includes(&self, account: &str) -> bool {
         match self {
             Self::All => true,

@@ -53,7 +53,6 @@ ringfort_pins::pin!("catalog-directory-check", types: [DirectoryCheck, OwnCheck]
 
 impl DirectoryCheck {
     /// When the keys of the people whom it confirmed pause, unless another check follows.
-    #[must_use]
     pub const fn until_ms(&self) -> u64 {
         self.began_ms.saturating_add(self.keys_last_ms)
     }
@@ -62,7 +61,6 @@ impl DirectoryCheck {
 impl Person {
     /// When the keys of this person's user pause, in milliseconds since 1970. Returns 0 if the person is suspended, or waits for a
     /// check.
-    #[must_use]
     pub fn keys_pause_ms(&self, user_id: &str, check: Option<&DirectoryCheck>) -> u64 {
         match (&self.provider, check) {
             _ if self.suspension.is_some() => 0,

@@ -57,14 +57,12 @@ pub enum CatalogError {
 
 impl CatalogError {
     /// Whether no replica can read the register. Waiting does not help, and the damage log names it.
-    #[must_use]
     pub fn is_lost(&self) -> bool {
         let losses = [Loss::Body, Loss::Value];
         losses.into_iter().any(|it| *self == Self::Read(it.into()))
     }
 
     /// Whether a sealed secret is damaged, or its key is missing. Unlike with an outage, waiting does not help.
-    #[must_use]
     pub const fn is_secret_lost(&self) -> bool {
         matches!(
             self,

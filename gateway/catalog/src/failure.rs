@@ -38,7 +38,6 @@ pub enum RetryScope {
 
 impl OperationError {
     /// Whether a job skips the object, or waits.
-    #[must_use]
     pub fn retry_scope(&self) -> RetryScope {
         use {CatalogError as C, Interruption as I, ReadError as R, WriteError as W};
         match self {
@@ -92,7 +91,6 @@ impl OperationError {
     }
 
     /// The cause, for an operator.
-    #[must_use]
     pub fn describe(&self) -> String {
         self.to_log().unwrap_or_else(|| match self {
             Self::Catalog(error) => error.to_string(),

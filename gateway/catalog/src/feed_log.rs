@@ -94,7 +94,6 @@ const STUCK_EVENT: Extension<StuckEvent> = Extension::new(ExtensionTag::optional
 
 impl Progress {
     /// The event at which the last delivery from the cursor has failed.
-    #[must_use]
     pub fn stuck_event(&self) -> Option<StuckEvent> {
         // Without it, delivery begins at the cursor and finds the event again.
         let event = self.extensions.get(STUCK_EVENT).ok().flatten();
@@ -130,7 +129,6 @@ pub struct FeedLog {
 
 impl Catalog {
     /// The current log of a bucket, by the bucket's id or the log's.
-    #[must_use]
     pub fn feed_log(&self, id: BucketId) -> FeedLog {
         FeedLog {
             registers: self.registers.in_bucket(log_bucket(id.feed_log())),
@@ -151,7 +149,6 @@ pub(crate) const fn log_bucket(id: BucketId) -> BucketRef {
 
 impl FeedLog {
     /// Its era.
-    #[must_use]
     pub fn era(&self) -> Era {
         self.era
     }

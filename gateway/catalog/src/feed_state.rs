@@ -25,7 +25,6 @@ const FEED: Extension<FeedState> = Extension::new(ExtensionTag::BUCKET_FEED);
 
 impl Bucket {
     /// Whether its changes add events. Those of an import do not.
-    #[must_use]
     pub fn has_feed(&self) -> bool {
         self.feed.since.is_some() && !self.is_closed()
     }

@@ -39,13 +39,11 @@ impl Catalog {
     }
 
     /// Tells of each [`Catalog::announce_import`].
-    #[must_use]
     pub fn watch_imports(&self) -> watch::Receiver<()> {
         self.import_updates.subscribe()
     }
 
     /// An import's credentials and exports, which are sealed under the master key.
-    #[must_use]
     pub fn import_secrets(&self, name: &str) -> ImportPages<'_> {
         ImportPages {
             catalog: self,
@@ -54,7 +52,6 @@ impl Catalog {
     }
 
     /// An import's report.
-    #[must_use]
     pub fn import_report(&self, name: &str) -> ImportPages<'_> {
         ImportPages {
             catalog: self,

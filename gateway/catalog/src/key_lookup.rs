@@ -128,7 +128,6 @@ impl Catalog {
     }
 
     /// Changes when this process has changed a key, or has noticed that another did.
-    #[must_use]
     pub fn key_changes(&self) -> watch::Receiver<()> {
         self.keys.subscribe()
     }

@@ -16,7 +16,6 @@ const SECRET_ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstu
 
 impl Catalog {
     /// Generates a secret key.
-    #[must_use]
     pub fn draw_secret(&self) -> String {
         let mut random = [0; 40];
         self.coordinator.environment().fill(&mut random);

@@ -210,13 +210,11 @@ pub struct Catalog {
 
 impl Catalog {
     /// A catalog over this coordinator. New buckets are in `region`, unless the [`Protections`] name another.
-    #[must_use]
     pub fn new(coordinator: Arc<Coordinator>, region: &str) -> Self {
         Self::with_kms(coordinator, region, KmsConfig::default())
     }
 
     /// A catalog with keys from a file or Vault.
-    #[must_use]
     pub fn with_kms(coordinator: Arc<Coordinator>, region: &str, kms: KmsConfig) -> Self {
         let registers = Registers::new(Arc::clone(&coordinator));
         let registry = Arc::new(kms_registry::KmsRegistry(registers.clone()));
@@ -258,25 +256,21 @@ impl Catalog {
     }
 
     /// The registers of the system bucket, where jobs keep their records.
-    #[must_use]
     pub fn registers(&self) -> &Registers {
         &self.registers
     }
 
     /// The encryption keys.
-    #[must_use]
     pub fn kms(&self) -> &Kms {
         &self.kms
     }
 
     /// Where this process records changes.
-    #[must_use]
     pub fn audit_log(&self) -> &audit::AuditLog {
         &self.audit_log
     }
 
     /// The coordinator that it reads and writes through.
-    #[must_use]
     pub fn coordinator(&self) -> &Arc<Coordinator> {
         &self.coordinator
     }

@@ -116,7 +116,6 @@ impl IdentityRecord {
     }
 
     /// This key, with the secret of `other`. Returns `None` unless both are keys.
-    #[must_use]
     pub fn with_secret_of(&self, other: &Self) -> Option<Self> {
         let [key, other] = [self, other].map(|it| record::decode::<KeyRecord>(&it.bytes).ok());
         let secret = other?.secret;

@@ -27,7 +27,6 @@ ringfort_pins::pin!("catalog-paired-bucket", extensions: [INCARNATION, LEADER_LO
 
 impl Bucket {
     /// Whether one of the bucket's replication rules has the paired site as its destination.
-    #[must_use]
     pub fn has_site_rule(&self) -> bool {
         let mut rules = self.settings.replication.iter().flat_map(|it| &it.rules);
         rules.any(|it| it.destination.remote == SITE_REMOTE)

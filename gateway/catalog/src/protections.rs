@@ -64,7 +64,6 @@ impl Catalog {
     }
 
     /// The region of signatures and new buckets, as far as this process knows it.
-    #[must_use]
     pub fn region(&self) -> &str {
         self.protections
             .region

@@ -25,7 +25,6 @@ impl RateLimit {
     pub const BYTES_MIN: u64 = 16 * 1024;
 
     /// Whether it limits nothing.
-    #[must_use]
     pub fn is_none(&self) -> bool {
         *self == Self::default()
     }

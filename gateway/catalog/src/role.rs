@@ -17,7 +17,6 @@ pub enum Role {
 
 impl Role {
     /// Parses the name of a role that can be given to a key: `admin`, `read-write` or `read-only`.
-    #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         [Self::Admin, Self::ReadWrite, Self::ReadOnly]
             .into_iter()
@@ -25,7 +24,6 @@ impl Role {
     }
 
     /// The name in the admin API and in tables.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Admin => "admin",

@@ -53,7 +53,6 @@ impl BucketRecord {
 
 impl Catalog {
     /// The cluster's feature level; `None` until the cluster has formed.
-    #[must_use]
     pub fn level(&self) -> Option<Level> {
         self.coordinator.layout().map(|layout| layout.level)
     }

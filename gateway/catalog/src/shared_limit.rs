@@ -21,7 +21,6 @@ ringfort_pins::pin!("catalog-shared-limit", types: [SharedLimit], extensions: [R
 
 impl SharedLimit {
     /// The terms and the limit of a key that shares `shared`, if there is any.
-    #[must_use]
     pub fn apply(shared: Option<Self>, terms: KeyTerms) -> (KeyTerms, RateLimit) {
         let (limit_holder, limit) = shared.map(|it| (it.holder, it.limit)).unzip();
         let terms = KeyTerms {
@@ -34,7 +33,6 @@ impl SharedLimit {
 
 impl AccessKey {
     /// The id under which gateways count its requests.
-    #[must_use]
     pub fn limit_holder(&self) -> &str {
         let shared = self.terms.limit_holder.as_deref();
         let shared = shared.filter(|_| !self.rate_limit.is_none());
@@ -42,7 +40,6 @@ impl AccessKey {
     }
 
     /// The limit that it passes on to the keys, roles and sessions that it creates.
-    #[must_use]
     pub fn shared_limit(&self) -> Option<SharedLimit> {
         (!self.rate_limit.is_none()).then(|| SharedLimit {
             holder: self.limit_holder().to_owned(),

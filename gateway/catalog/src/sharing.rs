@@ -14,7 +14,6 @@ use ringfort_wire::task::boxed;
 
 impl Bucket {
     /// The list of an object or an upload in the bucket, read from its extensions.
-    #[must_use]
     pub fn list_of(&self, extensions: &Extensions) -> AccessList {
         let noted = match self.sharing.has_lists() {
             // A list that cannot be decoded was already rejected along with the whole state.

@@ -15,14 +15,12 @@ pub(super) const REGISTER: &str = "secret/site";
 
 impl AccessKey {
     /// Whether it is the key of the site that this one is paired with.
-    #[must_use]
     pub fn is_of_peer_site(&self) -> bool {
         self.id == SITE_KEY_ID && self.session.is_none()
     }
 }
 
 /// The secret of the access key. It does not reveal the secret that seals the sites' messages.
-#[must_use]
 pub fn site_key_secret(secret: &SecretKey) -> String {
     hex::encode(blake3::derive_key(
         "ringfort site access key",

@@ -61,13 +61,11 @@ impl BucketRecord {
 
 impl Bucket {
     /// The site's schedule, if it applies.
-    #[must_use]
     pub fn site_schedule(&self) -> Option<SnapshotSchedule> {
         (self.snapshots.notes.site_schedule).filter(|_| self.follows_site())
     }
 
     /// The schedule that runs. The bucket's own rests while the site's applies.
-    #[must_use]
     pub fn running_schedule(&self) -> Option<SnapshotSchedule> {
         self.site_schedule().or(self.snapshot_schedule)
     }
@@ -94,7 +92,6 @@ impl Bucket {
     }
 
     /// A name that none of its snapshots has: the prefix, then the date and time in UTC.
-    #[must_use]
     pub fn dated_snapshot_name(&self, prefix: &str, now_ms: u64) -> String {
         let date = amz_date(now_ms).replace('T', "-").replace('Z', "");
         let mut name = format!("{prefix}{date}");
@@ -136,7 +133,6 @@ impl Catalog {
     }
 
     /// Why the bucket cannot have another snapshot now.
-    #[must_use]
     pub fn snapshot_obstacle(&self, bucket: &Bucket) -> Option<String> {
         let is_full = bucket.snapshots.list.len() >= SNAPSHOTS_MAX;
         match Self::check_snapshots_possible(bucket) {

@@ -50,19 +50,16 @@ impl Bucket {
     }
 
     /// Whether lifecycle passes may find work in it.
-    #[must_use]
     pub fn needs_lifecycle(&self) -> bool {
         self.lifecycle.is_some() || self.snapshots.notes.has_hidden
     }
 
     /// Whether replicas arrive in it.
-    #[must_use]
     pub fn is_copy(&self) -> bool {
         self.is_demoted() || (self.role.is_none() && self.has_replicas)
     }
 
     /// Whether this later value of a bucket differs only in which snapshots it has, in its quota or in its rate limit.
-    #[must_use]
     pub fn differs_only_in_snapshots_or_limits(&self, earlier: &Self) -> bool {
         let (now, then) = (&self.snapshots, &earlier.snapshots);
         let has_other_limits = self.quota != earlier.quota || self.rate_limit != earlier.rate_limit;
@@ -80,7 +77,6 @@ impl Bucket {
     }
 
     /// `AccessDenied` for a version that must stay. It names the snapshot, if one is the reason.
-    #[must_use]
     pub fn refuse_held(&self, held: Held) -> S3Error {
         let snapshot = match held {
             Held::Snapshot(generation) => self.snapshots.at(generation),

@@ -38,7 +38,6 @@ pub struct LdapDirectory {
 
 impl LdapDirectory {
     /// Connects only when it is asked something. Without `groups`, people are in no group.
-    #[must_use]
     pub fn new(
         server: ServerConfig,
         users: Search<UserFilter>,

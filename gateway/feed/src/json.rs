@@ -21,7 +21,6 @@ const DEFAULT_CONTENT_TYPE: &str = "binary/octet-stream";
 
 /// An event's `sequencer`. A creation sorts where its version does, so a version that is inserted late does not pass for the current
 /// one. Any other version has the ballot of its event.
-#[must_use]
 pub fn sequencer(event: &Event) -> String {
     let ballot = match event.kind {
         EventKind::Put
@@ -35,7 +34,6 @@ pub fn sequencer(event: &Event) -> String {
 }
 
 /// One element of AWS's `Records`. `configuration_id` names the rule that has selected the event.
-#[must_use]
 pub fn s3_record(
     bucket: &Bucket,
     configuration_id: &str,
@@ -108,7 +106,6 @@ pub fn s3_record(
 }
 
 /// One element of MinIO's `Records`, for an event that is known as `name`.
-#[must_use]
 pub fn minio_record(
     bucket: &Bucket,
     name: &str,

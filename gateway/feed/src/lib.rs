@@ -84,7 +84,6 @@ struct Shared {
 
 impl Feeds {
     /// The feeds of this catalog's buckets.
-    #[must_use]
     pub fn new(catalog: Catalog) -> Self {
         Self {
             shared: Arc::new(Shared {

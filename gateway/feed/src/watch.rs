@@ -30,13 +30,11 @@ pub struct Cursor {
 
 impl Cursor {
     /// The bucket whose feed it belongs to.
-    #[must_use]
     pub fn bucket(self) -> BucketId {
         self.bucket
     }
 
     /// Reads what `Display` writes.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let mut fields = text.split('-');
         let cursor = Self {
@@ -190,13 +188,11 @@ impl Feeds {
 
 impl Watch {
     /// The bucket, with settings that are at least as new as those of every event that was returned.
-    #[must_use]
     pub fn bucket(&self) -> &Arc<Bucket> {
         &self.owner.bucket
     }
 
     /// The place after the events that were returned.
-    #[must_use]
     pub fn cursor(&self) -> Cursor {
         self.cursor
     }

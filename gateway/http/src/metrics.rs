@@ -304,14 +304,12 @@ pub struct InFlight(&'static Gauge);
 
 impl InFlight {
     /// Raises [`REQUESTS_IN_FLIGHT`] until the result is dropped.
-    #[must_use]
     pub fn request() -> Self {
         static SERIES: LazyLock<Gauge> = LazyLock::new(|| gauge!(REQUESTS_IN_FLIGHT));
         Self::new(&SERIES)
     }
 
     /// Raises [`CONNECTIONS`] until the result is dropped.
-    #[must_use]
     pub fn connection() -> Self {
         static SERIES: LazyLock<Gauge> = LazyLock::new(|| gauge!(CONNECTIONS));
         Self::new(&SERIES)

@@ -76,7 +76,6 @@ impl Gateway {
     }
 
     /// Whether this gateway should get traffic, and why.
-    #[must_use]
     pub fn takes_traffic(&self) -> (bool, String) {
         let readiness = self.coordinator().readiness();
         let unfit = self.outcomes.unfit.lock().clone();

@@ -61,7 +61,6 @@ pub struct Gateway {
 
 impl Gateway {
     /// Creates a gateway that reaches the cluster through this coordinator.
-    #[must_use]
     pub fn new(coordinator: Arc<Coordinator>, config: GatewayConfig) -> Arc<Self> {
         crate::metrics::describe();
         let id = coordinator.environment().random_id();
@@ -127,7 +126,6 @@ impl Gateway {
 
     /// Returns a gateway that serves the same buckets as websites, for a separate listener. A website's host is
     /// `<bucket>.<domain>`, or just the bucket's name.
-    #[must_use]
     pub fn websites(&self, domains: Vec<String>) -> Arc<Self> {
         Arc::new(Self {
             coordinator: Arc::clone(&self.coordinator),
@@ -161,7 +159,6 @@ impl Gateway {
     }
 
     /// The coordinator that performs quorum reads and writes.
-    #[must_use]
     pub fn coordinator(&self) -> &Arc<Coordinator> {
         &self.coordinator
     }
@@ -194,43 +191,36 @@ impl Gateway {
     }
 
     /// Buckets and access keys.
-    #[must_use]
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
     }
 
     /// The object layer.
-    #[must_use]
     pub fn objects(&self) -> &Objects {
         &self.objects
     }
 
     /// The log of versions that cannot be read.
-    #[must_use]
     pub fn damage(&self) -> &DamageLog {
         &self.damage
     }
 
     /// The tiers: storage classes whose bodies are kept in remote stores.
-    #[must_use]
     pub fn tiers(&self) -> &Tiers {
         &self.tiers
     }
 
     /// Replication to other stores.
-    #[must_use]
     pub fn replicator(&self) -> &Replicator {
         &self.replicator
     }
 
     /// The service that pairs this cluster with another site for failover.
-    #[must_use]
     pub fn sites(&self) -> &Sites {
         &self.sites
     }
 
     /// The targets of event notifications.
-    #[must_use]
     pub fn notifier(&self) -> &Notifier {
         &self.notifier
     }
@@ -241,19 +231,16 @@ impl Gateway {
     }
 
     /// Resolves credentials, and backs IAM and STS.
-    #[must_use]
     pub fn identities(&self) -> &Arc<IdentityService> {
         &self.identities
     }
 
     /// The gateway's settings.
-    #[must_use]
     pub fn config(&self) -> &GatewayConfig {
         &self.config
     }
 
     /// Whether shutdown has begun: no new traffic should come here.
-    #[must_use]
     pub fn is_draining(&self) -> bool {
         self.is_draining.load(Ordering::Relaxed)
     }

@@ -15,7 +15,6 @@ static LATENCIES: [AtomicU32; 32] = [const { AtomicU32::new(0) }; 32];
 const PROBE: &str = "Health";
 
 /// Returns the counts and resets them.
-#[must_use]
 pub fn take() -> TrafficCounts {
     TrafficCounts {
         client_errors: CLIENT_ERRORS.swap(0, Relaxed),

@@ -158,14 +158,12 @@ impl Kms {
     }
 
     /// Whether this process has just seen a missing key come back or retire, so that the reports of others may be out of date.
-    #[must_use]
     pub fn is_just_repaired(&self) -> bool {
         let repaired = self.checks.state.lock().repaired;
         repaired.is_some_and(|at| at.elapsed() < REPAIR_SPREADS_WITHIN)
     }
 
     /// Whether checks have ended without a result for too long.
-    #[must_use]
     pub fn is_check_overdue(&self) -> bool {
         let since = self.checks.state.lock().pending_since;
         since.is_some_and(|at| at.elapsed() > OVERDUE_AFTER)

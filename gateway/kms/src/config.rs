@@ -25,7 +25,6 @@ pub struct KmsConfig {
 
 impl KmsConfig {
     /// Whether a key file or Vault is set.
-    #[must_use]
     pub fn is_external(&self) -> bool {
         self.key_file.is_some() || self.vault.is_some()
     }

@@ -94,7 +94,6 @@ impl Envelope {
     }
 
     /// Its stored form.
-    #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = self.header.encode();
         bytes.extend_from_slice(&self.sealed);
@@ -118,7 +117,6 @@ impl Envelope {
     }
 
     /// The kind of encryption.
-    #[must_use]
     pub fn scheme(&self) -> Scheme {
         match self.header {
             Header::Customer => Scheme::Customer,
@@ -128,7 +126,6 @@ impl Envelope {
     }
 
     /// The generation that it needs; `None` for SSE-C.
-    #[must_use]
     pub fn key(&self) -> Option<&KeyVersion> {
         match &self.header {
             Header::Customer => None,
@@ -137,7 +134,6 @@ impl Envelope {
     }
 
     /// What its writer asked for; `None` for SSE-C.
-    #[must_use]
     pub fn encryption(&self) -> Option<Encryption> {
         match &self.header {
             Header::Customer => None,

@@ -36,7 +36,6 @@ impl KeyFile {
     }
 
     /// The text. It contains the secrets.
-    #[must_use]
     pub fn to_text(&self) -> String {
         let line = |(name, key): &(KeyName, SecretKey)| {
             format!("{name}:{}  # {}\n", key.to_base64(), key.fingerprint())

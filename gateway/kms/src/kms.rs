@@ -58,7 +58,6 @@ struct Caches {
 
 impl Kms {
     /// The keys of the coordinator's cluster.
-    #[must_use]
     pub fn new(
         coordinator: Arc<Coordinator>,
         registry: Arc<dyn Registry>,
@@ -220,7 +219,6 @@ impl Kms {
     }
 
     /// Why this gateway cannot check signatures, if it cannot.
-    #[must_use]
     pub fn why_unready(&self) -> Option<String> {
         let origin = match &*self.master_key.lock() {
             MasterKeyState::Unusable(why) => {
@@ -234,7 +232,6 @@ impl Kms {
     }
 
     /// Why [`Kms::prepare`] could not load or create the master key. A node that serves no S3 never tries.
-    #[must_use]
     pub fn master_key_error(&self) -> Option<String> {
         match &*self.master_key.lock() {
             MasterKeyState::Unusable(why) => Some(why.clone()),
@@ -250,7 +247,6 @@ impl Kms {
     }
 
     /// Whether this process has a key file or Vault.
-    #[must_use]
     pub fn is_external(&self) -> bool {
         self.sources.key_file.is_some() || self.sources.vault.is_some()
     }

@@ -14,7 +14,6 @@ pub struct KeyName(String);
 
 impl KeyName {
     /// The key for SSE-S3 and credentials.
-    #[must_use]
     pub fn master() -> Self {
         Self(MASTER.to_owned())
     }
@@ -44,13 +43,11 @@ impl KeyName {
     }
 
     /// Whether this is the master key.
-    #[must_use]
     pub fn is_master(&self) -> bool {
         self.0 == MASTER
     }
 
     /// The name.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }

@@ -18,7 +18,6 @@ pub struct OfflineKeys {
 
 impl OfflineKeys {
     /// `generations` come from key files, exports or keyrings. `customer_keys` are those of SSE-C.
-    #[must_use]
     pub fn new(
         generations: Vec<SecretKey>,
         customer_keys: Vec<SecretKey>,

@@ -121,7 +121,6 @@ impl NamedKey {
     }
 
     /// The key's name.
-    #[must_use]
     pub fn name(&self) -> &KeyName {
         &self.current.key.name
     }
@@ -143,7 +142,6 @@ impl NamedKey {
 
 impl KeyVersion {
     /// Where it was created.
-    #[must_use]
     pub fn source(&self) -> Source {
         match self.location {
             Location::BuiltIn => Source::BuiltIn,
@@ -153,7 +151,6 @@ impl KeyVersion {
     }
 
     /// The transit key that it needs, if it is in Vault.
-    #[must_use]
     pub fn transit_key(&self) -> Option<&KeyName> {
         match &self.location {
             Location::Vault(wrapped) => Some(&wrapped.transit_key),
@@ -162,7 +159,6 @@ impl KeyVersion {
     }
 
     /// The version of the transit key that it needs, if it is in Vault.
-    #[must_use]
     pub fn vault_version(&self) -> Option<u32> {
         let Location::Vault(wrapped) = &self.location else {
             return None;

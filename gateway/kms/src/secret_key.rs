@@ -31,13 +31,11 @@ pub struct Fingerprint([u8; FINGERPRINT_BYTES]);
 
 impl SecretKey {
     /// A key with these bytes.
-    #[must_use]
     pub fn new(bytes: [u8; KEY_BYTES]) -> Self {
         Self(DataKey::new(bytes))
     }
 
     /// A new key.
-    #[must_use]
     pub fn random(environment: &Environment) -> Self {
         let mut bytes = Zeroizing::new([0; KEY_BYTES]);
         environment.fill(bytes.as_mut_slice());
@@ -45,7 +43,6 @@ impl SecretKey {
     }
 
     /// Reads 32 bytes in hexadecimal or base64.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let bytes = hex::decode(text).or_else(|_| STANDARD.decode(text));
         Self::from_slice(&Zeroizing::new(bytes.ok()?))
@@ -60,26 +57,22 @@ impl SecretKey {
     }
 
     /// Its bytes.
-    #[must_use]
     pub fn as_bytes(&self) -> &[u8; KEY_BYTES] {
         self.0.as_bytes()
     }
 
     /// Its fingerprint.
-    #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
         let derived = self.derive("ringfort fingerprint", &[]);
         Fingerprint(std::array::from_fn(|at| derived.as_bytes()[at]))
     }
 
     /// Encrypts a value that fits in memory. It opens only with the same `context`.
-    #[must_use]
     pub fn seal(&self, context: &[u8], plain: &[u8], environment: &Environment) -> Vec<u8> {
         self.seal_with(environment.random_id(), context, plain)
     }
 
     /// Like [`SecretKey::seal`], but the same value in the same context always gives the same bytes: the salt is derived from both.
-    #[must_use]
     pub fn seal_repeatably(&self, context: &[u8], plain: &[u8]) -> Vec<u8> {
         let derived = self
             .derive("ringfort salt", context)
@@ -99,7 +92,6 @@ impl SecretKey {
     }
 
     /// Decrypts a sealed value; `None` if the key, the context or a byte differs.
-    #[must_use]
     pub fn open(&self, context: &[u8], sealed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
         let (salt, rest) = sealed.split_first_chunk()?;
         let (cipher, nonce) = self.cipher(salt);

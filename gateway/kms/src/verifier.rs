@@ -18,7 +18,6 @@ pub struct EnvelopeVerifier {
 
 impl Kms {
     /// A verifier that knows nothing yet.
-    #[must_use]
     pub fn verifier(&self) -> EnvelopeVerifier {
         EnvelopeVerifier {
             kms: self.clone(),

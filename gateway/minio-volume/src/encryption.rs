@@ -30,7 +30,6 @@ pub enum Encryption {
 }
 
 impl Version {
-    #[must_use]
     pub fn encryption(&self) -> Option<Encryption> {
         kind(&self.internal)
     }

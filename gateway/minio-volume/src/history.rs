@@ -58,7 +58,6 @@ pub struct Part {
 
 impl Version {
     /// The length of its body after MinIO's compression and encryption, and before the erasure code.
-    #[must_use]
     pub fn stored_size(&self) -> u64 {
         (self.parts.iter()).fold(0, |sum, it| sum.saturating_add(it.stored_size))
     }
@@ -74,7 +73,6 @@ struct Vote<'a> {
 }
 
 /// The path of a key's `xl.meta` within a drive.
-#[must_use]
 pub fn meta_path(bucket: &str, key: &str) -> String {
     match key.strip_suffix('/') {
         Some(stem) => format!("{bucket}/{stem}{FINAL_SLASH}/xl.meta"),
@@ -84,7 +82,6 @@ pub fn meta_path(bucket: &str, key: &str) -> String {
 
 impl Volume {
     /// Reads one key from every drive. A key that does not exist has no versions.
-    #[must_use]
     pub fn history(&self, bucket: &str, key: &str) -> History {
         let mut leftovers = 0;
         History {

@@ -12,7 +12,6 @@ use twox_hash::XxHash64;
 const DATES: [&str; 3] = ["CreateDate", "UpdateDate", "updatedAt"];
 
 /// A document of an unknown form counts by its bytes.
-#[must_use]
 pub fn hash_meaning(document: &[u8]) -> u64 {
     if let Ok(bucket) = parse_settings(document) {
         let settings = bucket.documents.iter();

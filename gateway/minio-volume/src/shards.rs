@@ -35,7 +35,6 @@ pub(crate) struct Shard {
 
 impl Version {
     /// The paths of the body's files within a drive. An inline body has none.
-    #[must_use]
     pub fn files(&self) -> Vec<String> {
         let has_files = self.shards.values().any(|it| it.inline.is_none());
         let parts = self.parts.iter().filter(|_| has_files);

@@ -67,7 +67,6 @@ impl Volume {
     }
 
     /// How many of the set's drives are missing or unformatted.
-    #[must_use]
     pub fn absent_drives(&self) -> usize {
         self.width - self.drives.len()
     }

@@ -32,7 +32,6 @@ enum Step {
 
 impl Volume {
     /// The keys that begin with `prefix` and follow `after`. Keep the walk between pages: a new one lists the folders again.
-    #[must_use]
     pub fn walk(&self, bucket: &str, prefix: &str, after: Option<&str>) -> Walk {
         Walk {
             volume: self.clone(),

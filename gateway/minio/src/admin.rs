@@ -97,7 +97,6 @@ impl Reply {
 
 impl MinioAdmin {
     /// A service over this catalog, and the directory of these people.
-    #[must_use]
     pub fn new(catalog: Catalog, people: Arc<People>) -> Arc<Self> {
         Arc::new(Self {
             catalog,

@@ -9,7 +9,6 @@ const PREFIXES: &str = "/Condition/StringEquals/s3:prefix";
 
 /// Returns the new policy, or `None` if no statement is left. `policy` is null if the bucket has none. `grant` is the policy that
 /// would give the new access to the whole bucket: one statement for the bucket, and one for its objects.
-#[must_use]
 pub fn set_anonymous(
     mut policy: Value,
     bucket: &str,

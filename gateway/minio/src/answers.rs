@@ -50,7 +50,6 @@ pub fn adapt_answer(
 }
 
 /// An answer to HEAD has no error document, so the SDKs read the code from the headers.
-#[must_use]
 pub fn adapt_error(operation: Operation, error: S3Error) -> S3Error {
     if !matches!(operation, Operation::HeadObject | Operation::HeadBucket) {
         return error;

@@ -52,7 +52,6 @@ pub struct BatchEntry {
 
 impl BatchEntry {
     /// The headers of a PutObject for it: those of the archive's request, and its own.
-    #[must_use]
     pub fn headers(&self, request: &HeaderMap) -> HeaderMap {
         let shared = request
             .iter()
@@ -202,7 +201,6 @@ fn own_headers(
 }
 
 /// The error for an archive that is beyond the limits.
-#[must_use]
 pub fn too_large() -> S3Error {
     let mib = ARCHIVE_BYTES_MAX >> 20;
     let why = format!(

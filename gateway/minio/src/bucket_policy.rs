@@ -24,7 +24,6 @@ pub struct TranslatedPolicy {
 }
 
 /// MinIO's text of the bucket's policy; `None`: show the policy as it is. A translation without a source is translated back.
-#[must_use]
 pub fn shown(dialect: Dialect, bucket: &Bucket) -> Option<String> {
     if dialect != Dialect::Minio {
         return None;

@@ -63,7 +63,6 @@ pub fn tidy_lifecycle(dialect: Dialect, document: &[u8]) -> Result<Option<String
 }
 
 /// The bucket policy of a request with the usual names for its elements; `None`: read the document as it is.
-#[must_use]
 pub fn tidy_policy(dialect: Dialect, document: &[u8]) -> Option<String> {
     let written: serde_json::Value = serde_json::from_slice(document).ok()?;
     let usual = crate::policy::document::with_usual_names(written.clone());
@@ -72,7 +71,6 @@ pub fn tidy_policy(dialect: Dialect, document: &[u8]) -> Option<String> {
 
 /// The replication rules of a request in S3's form; `None`: read the document as it is. MinIO's clients write whatever is not set
 /// as an empty element, and some leave out the role.
-#[must_use]
 pub fn tidy_replication(dialect: Dialect, document: &[u8]) -> Option<String> {
     if dialect != Dialect::Minio || read_replication(document).is_ok() {
         return None;
@@ -113,7 +111,6 @@ fn leaf(name: &str, text: &str) -> Element {
 
 /// The checksums in the answer to CompleteMultipartUpload. minio-java 8 discards the whole answer if it has the checksum's type, or
 /// the default checksum. `is_named`: whether the request itself has a checksum of the object or its parts.
-#[must_use]
 pub fn completed_checksums(dialect: Dialect, is_named: bool, mut all: Checksums) -> Checksums {
     if dialect == Dialect::Minio && !is_named {
         let default = ChecksumAlgorithm::DEFAULT.element_name();

@@ -85,7 +85,6 @@ const TABLE: &[(&str, Class, &str)] = &[
 
 /// Returns the class of a variable with this value, and what its loss means or what to use instead. A switch is `on` or `off`.
 /// A protective setting that has its default is harmless.
-#[must_use]
 pub fn classify(variable: &str, value: &str) -> (Class, &'static str) {
     let name = variable.strip_prefix("MINIO_").unwrap_or(variable);
     let is_match = |pattern: &str| match (pattern.strip_prefix('*'), pattern.strip_suffix('*')) {

@@ -52,7 +52,6 @@ fn variable(subsystem: &str, key: &str) -> String {
 
 /// The settings in `config/config.json` that Ringfort follows, under their variables' names. [`lost_settings`] reports a document
 /// that cannot be read.
-#[must_use]
 pub fn inherited_settings(document: &Document) -> BTreeMap<String, String> {
     let subsystems: Subsystems = parse(document, "").unwrap_or_default();
     let mut inherited = BTreeMap::new();
@@ -68,7 +67,6 @@ pub fn inherited_settings(document: &Document) -> BTreeMap<String, String> {
 }
 
 /// Names the settings in `config/config.json` that Ringfort will not follow. Values that may be secret are left out.
-#[must_use]
 pub fn lost_settings(document: &Document) -> Vec<Omission> {
     let subsystems: Subsystems = match parse(document, "") {
         Ok(subsystems) => subsystems,

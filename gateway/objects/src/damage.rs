@@ -80,7 +80,6 @@ pub(crate) struct LocalState {
 
 impl DamageLog {
     /// Returns a handle on the damage log of the cluster that `objects` belongs to.
-    #[must_use]
     pub fn new(objects: Objects, pace: VerificationPace) -> Self {
         Self { objects, pace }
     }

@@ -318,19 +318,16 @@ impl ObjectHandle<'_> {
 }
 
 /// Returns an object's SSE-S3 or SSE-KMS settings, or `None` if it uses neither.
-#[must_use]
 pub fn object_encryption(head: &ObjectHead) -> Option<ManagedEncryption> {
     describe(head.body.key()?, &head.extensions)
 }
 
 /// Returns an upload's SSE-S3 or SSE-KMS settings, or `None` if it uses neither.
-#[must_use]
 pub fn upload_encryption(upload: &OpenUpload) -> Option<ManagedEncryption> {
     describe(&upload.key()?, &upload.extensions)
 }
 
 /// Whether an upload uses SSE-C.
-#[must_use]
 pub fn has_customer_key(upload: &OpenUpload) -> bool {
     let envelope = upload
         .key()

@@ -32,7 +32,6 @@ pub struct Objects {
 
 impl Objects {
     /// Creates the object layer for the buckets in `catalog`.
-    #[must_use]
     pub fn new(catalog: Catalog) -> Self {
         Self {
             quotas: Quotas::new(catalog.clone()),
@@ -76,37 +75,31 @@ impl Objects {
     }
 
     /// The clients for tiers: remote stores to which bodies can be moved.
-    #[must_use]
     pub fn tier_stores(&self) -> &TierStores {
         &self.tier_stores
     }
 
     /// The buckets and their settings.
-    #[must_use]
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
     }
 
     /// The length of the "day" in which lifecycle rules count. Tests shorten it.
-    #[must_use]
     pub fn lifecycle_day(&self) -> LifecycleDay {
         self.lifecycle_day
     }
 
     /// The coordinator that performs quorum reads and writes.
-    #[must_use]
     pub fn coordinator(&self) -> &Arc<Coordinator> {
         self.catalog.coordinator()
     }
 
     /// The quotas of buckets and accounts.
-    #[must_use]
     pub(crate) fn quotas(&self) -> &Arc<Quotas> {
         &self.quotas
     }
 
     /// The change feeds of the buckets.
-    #[must_use]
     pub fn feeds(&self) -> &Feeds {
         &self.feeds
     }
@@ -154,14 +147,12 @@ impl<'a> ObjectHandle<'a> {
 
     /// Starts hashing the actor's request and this key, so that a retry can be recognised by having the same hash. Each operation
     /// adds its own arguments to the returned hasher.
-    #[must_use]
     pub fn invocation(&self) -> Invocation {
         self.actor.invocation(self.bucket).with(self.key.as_bytes())
     }
 
     /// Returns when a lifecycle rule will expire `head`, assuming that it is the current version and was written at
     /// `modified_ms`.
-    #[must_use]
     pub fn expiration(&self, head: &ObjectHead, modified_ms: u64) -> Option<ScheduledExpiry<'a>> {
         let lifecycle = self.bucket.lifecycle.as_ref()?;
         let tags = labels::tags(&head.extensions);
@@ -174,7 +165,6 @@ impl<'a> ObjectHandle<'a> {
     }
 
     /// Returns when a lifecycle rule will abort the upload, if any rule applies.
-    #[must_use]
     pub fn upload_expiration(&self, upload: &OpenUpload) -> Option<ScheduledExpiry<'a>> {
         let lifecycle = self.bucket.lifecycle.as_ref()?;
         lifecycle.upload_expires(
@@ -194,19 +184,16 @@ impl<'a> ObjectHandle<'a> {
     }
 
     /// The coordinator that performs quorum reads and writes.
-    #[must_use]
     pub fn coordinator(&self) -> &'a Arc<Coordinator> {
         self.objects.coordinator()
     }
 
     /// This process's time, in milliseconds since 1970.
-    #[must_use]
     pub fn now_ms(&self) -> u64 {
         self.coordinator().environment().now_ms()
     }
 
     /// Returns the storage key of this object key's state, which includes its newest version.
-    #[must_use]
     pub fn row(&self) -> RowKey {
         RowKey::object(self.bucket.reference.id, self.key.clone())
     }

@@ -25,7 +25,6 @@ pub struct Invocation(Option<Box<blake3::Hasher>>);
 
 impl Invocation {
     /// Starts a digest with the client's invocation id. An empty or overlong id counts as none.
-    #[must_use]
     pub fn new(id: &[u8]) -> Self {
         if id.is_empty() || id.len() > ID_BYTES_MAX {
             return Self(None);

@@ -38,7 +38,6 @@ fn require_swapped(outcome: SwapOutcome) -> Result<(), WriteError> {
 }
 
 /// The error for a key that accepts no further rewrites until its replicas have caught up.
-#[must_use]
 pub fn backlogged() -> WriteError {
     WriteError::NotEnoughReplicas(
         "a key with many versions waits until all its replicas are up to date".to_owned(),

@@ -37,7 +37,6 @@ struct Shared {
 impl TierStores {
     /// Gives access to the tiers in this catalog. If `http` is `None`, each tier gets an HTTP client that trusts the certificate
     /// authorities in its definition.
-    #[must_use]
     pub fn new(catalog: Catalog, http: Option<Arc<dyn HttpClient>>) -> Self {
         Self {
             catalog,
@@ -47,7 +46,6 @@ impl TierStores {
     }
 
     /// The channel that announces new versions whose storage class is a tier.
-    #[must_use]
     pub fn arrivals(&self) -> &Arrivals {
         &self.shared.arrivals
     }

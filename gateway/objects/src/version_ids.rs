@@ -63,7 +63,6 @@ impl ObjectHandle<'_> {
     }
 
     /// Whether a version of this bucket could have the id.
-    #[must_use]
     pub fn is_plausible(&self, named: &VersionId) -> bool {
         self.bucket.has_original_ids() || !named.is_foreign()
     }

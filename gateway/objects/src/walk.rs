@@ -46,13 +46,11 @@ pub struct WalkedVersion {
 
 impl WalkedVersion {
     /// The id that clients see.
-    #[must_use]
     pub fn id(&self) -> VersionId {
         VersionId::of(self.version, self.original_id.as_deref())
     }
 
     /// The size of the body in bytes, or 0 for a delete marker.
-    #[must_use]
     pub fn size(&self) -> u64 {
         self.object.as_ref().map_or(0, |it| it.size)
     }
@@ -60,7 +58,6 @@ impl WalkedVersion {
 
 impl<'a> VersionWalk<'a> {
     /// A walk over the whole bucket, in pages of at most `limit` versions.
-    #[must_use]
     pub fn new(coordinator: &'a Coordinator, bucket: BucketRef, limit: usize) -> Self {
         Self {
             coordinator,

@@ -45,7 +45,6 @@ pub(crate) struct Route {
 
 impl RemoteConfig {
     /// The settings for a key without a session token.
-    #[must_use]
     pub fn new(endpoint: &str, region: Option<&str>, access_key: &str, secret_key: &str) -> Self {
         Self {
             endpoint: endpoint.to_owned(),

@@ -32,19 +32,16 @@ pub enum RemoteError {
 
 impl RemoteError {
     /// Whether the bucket, key or version does not exist.
-    #[must_use]
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Refused { status: 404, .. })
     }
 
     /// Whether a HEAD has found a delete marker. Not every store tells.
-    #[must_use]
     pub fn is_delete_marker(&self) -> bool {
         matches!(self, Self::Refused { status: 404, code, .. } if code == DELETE_MARKER)
     }
 
     /// Whether the store lacks the operation.
-    #[must_use]
     pub fn is_not_implemented(&self) -> bool {
         matches!(self, Self::Refused { status, code, .. } if matches!(status, 405 | 501) || code.ends_with("NotImplemented"))
     }

@@ -109,7 +109,6 @@ impl RemoteStore {
     }
 
     /// Lists versions, or objects if the store does not implement versions.
-    #[must_use]
     pub fn list_histories(
         &self,
         bucket: &str,

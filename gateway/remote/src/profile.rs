@@ -53,7 +53,6 @@ impl BucketProfile {
 
 impl RemoteStore {
     /// Whether a bucket has recently refused a feature.
-    #[must_use]
     pub fn lacks(&self, bucket: &str, feature: Feature) -> bool {
         let refused = self.profile(bucket).refused.get(&feature).copied();
         refused.is_some_and(|at| at.elapsed() < REFUSAL_AGE_MAX)

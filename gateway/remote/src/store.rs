@@ -103,13 +103,11 @@ impl RemoteStore {
     }
 
     /// Whether a response so far has shown that the store is MinIO. The list of buckets shows it even through a proxy.
-    #[must_use]
     pub fn is_minio(&self) -> bool {
         self.0.is_minio.load(Relaxed)
     }
 
     /// The secret that signs the requests. MinIO's admin API also encrypts bodies with it.
-    #[must_use]
     pub fn secret_key(&self) -> &str {
         &self.0.credentials.secret_key
     }
@@ -125,7 +123,6 @@ impl RemoteStore {
     }
 
     /// Whether an answer so far has shown that the bucket has Google Cloud Storage's generations.
-    #[must_use]
     pub fn has_generations(&self, bucket: &str) -> bool {
         self.0
             .profiles

@@ -59,7 +59,6 @@ pub struct BucketVersioning {
 
 impl BucketVersioning {
     /// Whether the bucket may hold versions with ids.
-    #[must_use]
     pub const fn has_versions(&self) -> bool {
         self.is_enabled || self.is_suspended
     }
@@ -67,7 +66,6 @@ impl BucketVersioning {
 
 impl Payload {
     /// A body that is in memory.
-    #[must_use]
     pub fn of(bytes: impl Into<Bytes>) -> Self {
         let bytes = bytes.into();
         Self {
@@ -117,7 +115,6 @@ impl Payload {
 
 impl StoredObject {
     /// Reads it from the headers of a response.
-    #[must_use]
     pub fn of(headers: &HeaderMap) -> Self {
         let etag = header(headers, "etag").unwrap_or_default();
         Self {

@@ -70,7 +70,6 @@ impl CannedAcl {
     ];
 
     /// Returns the name of this canned ACL, as it appears in `x-amz-acl`.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Private => "private",
@@ -157,7 +156,6 @@ impl RequestedAcl {
 
     /// Returns whether the ACL gives the owner full control and grants nothing else. A bucket with ACLs disabled already behaves
     /// that way.
-    #[must_use]
     pub fn is_owners_alone(&self, owner: &str) -> bool {
         match self {
             Self::Canned(canned) => {
@@ -200,7 +198,6 @@ impl RequestedAcl {
     }
 
     /// Returns whether the ACL grants anything to the public.
-    #[must_use]
     pub fn is_public(&self) -> bool {
         match self {
             Self::Canned(canned) => matches!(
@@ -282,7 +279,6 @@ pub fn of_new_object(
 }
 
 /// Whether an operation takes ACL headers for the object or bucket that it creates or changes.
-#[must_use]
 pub const fn takes_list(operation: Operation) -> bool {
     matches!(
         operation,
@@ -298,7 +294,6 @@ pub const fn takes_list(operation: Operation) -> bool {
 /// Returns the error for setting an ACL in a bucket that has ACLs disabled. The exact error code matters: some applications
 /// always send an ACL, and retry without it when they see one of these codes
 /// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/about-object-ownership.html>).
-#[must_use]
 pub fn no_access_list(operation: Operation) -> S3Error {
     match operation {
         Operation::CreateBucket => ErrorCode::InvalidBucketAclWithObjectOwnership.into(),

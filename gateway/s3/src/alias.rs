@@ -44,7 +44,6 @@ impl<'a> Alias<'a> {
     /// Returns the alias of a snapshot: the name under which clients read it like a bucket. The alias is
     /// `BUCKET--SNAPSHOT-s3alias` if that fits into a DNS label (63 bytes). Otherwise it is a shorter name, built from hashes of
     /// the two names.
-    #[must_use]
     pub fn text_of(bucket: &BucketName, snapshot: &str) -> String {
         let plain = format!("{bucket}{SEPARATOR}{snapshot}{SUFFIX}");
         if plain.len() <= LABEL_BYTES_MAX {
@@ -64,7 +63,6 @@ impl<'a> Alias<'a> {
 
     /// Parses a snapshot alias, or returns `None` if the text is not one. `BUCKET--SNAPSHOT-s3alias` is accepted even if it is
     /// too long for a host name, because some clients can send such long names.
-    #[must_use]
     pub fn parse(text: &'a str) -> Option<Self> {
         let rest = text.strip_suffix(SUFFIX)?;
         if let Some((bucket, snapshot)) = rest.rsplit_once(SEPARATOR) {
@@ -81,7 +79,6 @@ impl<'a> Alias<'a> {
     }
 
     /// Returns whether the alias refers to the bucket `name`.
-    #[must_use]
     pub fn names_bucket(&self, name: &BucketName) -> bool {
         match self {
             Self::Plain { bucket, .. } => bucket == name,
@@ -92,7 +89,6 @@ impl<'a> Alias<'a> {
     }
 
     /// Returns whether the alias refers to a snapshot called `name`. This does not check the bucket.
-    #[must_use]
     pub fn names_snapshot(&self, name: &str) -> bool {
         match self {
             Self::Plain { snapshot, .. } => *snapshot == name,

@@ -56,7 +56,6 @@ impl ChecksumAlgorithm {
     pub const DEFAULT: Self = Self::Crc64Nvme;
 
     /// Returns the algorithm's name in headers and documents, such as `CRC32`.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Crc32 => "CRC32",
@@ -73,7 +72,6 @@ impl ChecksumAlgorithm {
     }
 
     /// Returns the name of the HTTP header or trailer that carries a checksum of this algorithm.
-    #[must_use]
     pub const fn header_name(self) -> &'static str {
         match self {
             Self::Crc32 => "x-amz-checksum-crc32",
@@ -90,7 +88,6 @@ impl ChecksumAlgorithm {
     }
 
     /// Returns the name of the XML element that carries a checksum of this algorithm.
-    #[must_use]
     pub const fn element_name(self) -> &'static str {
         match self {
             Self::Crc32 => "ChecksumCRC32",
@@ -107,7 +104,6 @@ impl ChecksumAlgorithm {
     }
 
     /// The algorithm with this name; case-insensitive, as in S3.
-    #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL
             .into_iter()
@@ -115,7 +111,6 @@ impl ChecksumAlgorithm {
     }
 
     /// Returns the algorithm for a header or trailer name such as `x-amz-checksum-crc32`, ignoring case.
-    #[must_use]
     pub fn from_header_name(name: &str) -> Option<Self> {
         Self::ALL
             .into_iter()
@@ -123,7 +118,6 @@ impl ChecksumAlgorithm {
     }
 
     /// Returns the length of this algorithm's checksums, in bytes.
-    #[must_use]
     pub const fn digest_bytes(self) -> usize {
         match self {
             Self::Crc32 | Self::Crc32c => 4,
@@ -137,7 +131,6 @@ impl ChecksumAlgorithm {
 
     /// Returns the checksum type (composite or full-object) to use if a multipart upload selects this algorithm without giving a
     /// type.
-    #[must_use]
     pub const fn default_type(self) -> ChecksumType {
         match self {
             Self::Crc64Nvme => ChecksumType::FullObject,
@@ -147,7 +140,6 @@ impl ChecksumAlgorithm {
 
     /// Returns whether S3 allows this algorithm with `checksum_type`. A full-object checksum needs a CRC, because only with a CRC
     /// can the checksum of all bytes be computed from the checksums of the parts. CRC-64/NVME is never composite.
-    #[must_use]
     pub const fn supports(self, checksum_type: ChecksumType) -> bool {
         match (self, checksum_type) {
             (Self::Crc64Nvme, ChecksumType::Composite) => false,
@@ -177,7 +169,6 @@ pub enum ChecksumType {
 
 impl ChecksumType {
     /// Returns the name of this checksum type, as it appears in headers and XML.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Composite => "COMPOSITE",
@@ -186,7 +177,6 @@ impl ChecksumType {
     }
 
     /// Parses `COMPOSITE` or `FULL_OBJECT`, ignoring case.
-    #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         [Self::Composite, Self::FullObject]
             .into_iter()
@@ -203,7 +193,6 @@ pub struct ChecksumValue {
 
 impl ChecksumValue {
     /// Parses a checksum from base64. Returns `None` if the text is not base64, or has the wrong length for the algorithm.
-    #[must_use]
     pub fn parse(algorithm: ChecksumAlgorithm, text: &str) -> Option<Self> {
         // The longest checksum, SHA-512, has 88 characters in base64. Reject longer text without decoding it.
         if text.len() > 88 {
@@ -213,7 +202,6 @@ impl ChecksumValue {
     }
 
     /// The value with these raw bytes; `None` if the length is wrong for the algorithm.
-    #[must_use]
     pub fn from_bytes(algorithm: ChecksumAlgorithm, bytes: impl Into<Vec<u8>>) -> Option<Self> {
         let bytes = bytes.into();
         (bytes.len() == algorithm.digest_bytes()).then_some(Self { algorithm, bytes })
@@ -232,19 +220,16 @@ impl ChecksumValue {
     }
 
     /// Returns the algorithm that produced this checksum.
-    #[must_use]
     pub const fn algorithm(&self) -> ChecksumAlgorithm {
         self.algorithm
     }
 
     /// The raw bytes, the most significant first.
-    #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes
     }
 
     /// Returns the checksum in base64, as it appears in headers and documents.
-    #[must_use]
     pub fn to_base64(&self) -> String {
         BASE64.encode(&self.bytes)
     }
@@ -329,7 +314,6 @@ enum HasherState {
 
 impl Hasher {
     /// A new hasher.
-    #[must_use]
     pub fn new(algorithm: ChecksumAlgorithm) -> Self {
         let crc = |crc| HasherState::Crc(Box::new(crc_fast::Digest::new(crc)));
         let state = match algorithm {
@@ -348,7 +332,6 @@ impl Hasher {
     }
 
     /// Returns the algorithm that this hasher computes.
-    #[must_use]
     pub const fn algorithm(&self) -> ChecksumAlgorithm {
         self.algorithm
     }
@@ -368,7 +351,6 @@ impl Hasher {
     }
 
     /// The checksum of all bytes fed in.
-    #[must_use]
     pub fn finish(self) -> ChecksumValue {
         let bytes = match self.state {
             HasherState::Crc(digest) => {

@@ -47,25 +47,21 @@ impl RequestChecksums {
     }
 
     /// Returns the MD5 from the `Content-MD5` header, if the request has one.
-    #[must_use]
     pub const fn content_md5(&self) -> Option<[u8; 16]> {
         self.content_md5
     }
 
     /// Returns the checksum in the `x-amz-checksum-<algorithm>` header, if there is one.
-    #[must_use]
     pub const fn declared(&self) -> Option<&ChecksumValue> {
         self.declared.as_ref()
     }
 
     /// Returns the algorithm of the checksum that the client will send in a trailer, after the body's data.
-    #[must_use]
     pub const fn trailer(&self) -> Option<ChecksumAlgorithm> {
         self.trailer
     }
 
     /// The algorithm that the client chose, by header or by trailer.
-    #[must_use]
     pub fn algorithm(&self) -> Option<ChecksumAlgorithm> {
         self.declared
             .as_ref()
@@ -75,7 +71,6 @@ impl RequestChecksums {
 
     /// Returns whether the request has `Content-MD5` or another checksum of its body. DeleteObjects and some operations on
     /// settings require one.
-    #[must_use]
     pub fn is_some(&self) -> bool {
         self.content_md5.is_some() || self.algorithm().is_some()
     }

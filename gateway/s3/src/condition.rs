@@ -45,7 +45,6 @@ pub enum ReadVerdict {
 
 impl ReadCondition {
     /// Parses the conditions of a GET or HEAD. An invalid date is ignored (RFC 9110, 13.1.3).
-    #[must_use]
     pub fn parse(headers: &HeaderMap) -> Self {
         Self::from_headers(
             headers,
@@ -57,7 +56,6 @@ impl ReadCondition {
     }
 
     /// Parses the conditions that CopyObject or UploadPartCopy places on its source object: `x-amz-copy-source-if-*`.
-    #[must_use]
     pub fn parse_copy_source(headers: &HeaderMap) -> Self {
         Self::from_headers(
             headers,
@@ -88,7 +86,6 @@ impl ReadCondition {
 ///
 /// `If-Match` overrides `If-Unmodified-Since`, and `If-None-Match` overrides `If-Modified-Since`. An `If-Modified-Since` date in
 /// the future is ignored. RFC 9110 dropped that rule, but S3 still follows it (<https://github.com/apache/opendal/pull/5500>).
-#[must_use]
 pub fn evaluate_read(
     condition: &ReadCondition,
     etag: &ETag,
@@ -124,7 +121,6 @@ pub fn evaluate_read(
 /// `If-Range` identifies the object that the client already has part of. If that object has been replaced, the client must get
 /// the whole new one (RFC 9110, 13.1.5), or it would splice two objects together. A date in `If-Range` never matches, because two
 /// objects may have been written in the same second.
-#[must_use]
 pub fn if_range_matches(headers: &HeaderMap, etag: &ETag) -> bool {
     let Some(value) = headers.get(IF_RANGE) else {
         return true;
@@ -154,7 +150,6 @@ pub fn evaluate_copy_source(
 }
 
 /// Returns a `PreconditionFailed` error that names the header whose condition failed.
-#[must_use]
 pub fn failed(header: impl Into<String>) -> S3Error {
     S3Error::new(ErrorCode::PreconditionFailed).with_extra("Condition", header)
 }
@@ -216,7 +211,6 @@ impl WriteCondition {
     }
 
     /// Builds the condition for one entry of a DeleteObjects request from the entry's `ETag` element.
-    #[must_use]
     pub fn if_match(etag: &str) -> Self {
         Self::IfMatch(ETagMatch::parse(etag.as_bytes()))
     }
@@ -224,7 +218,6 @@ impl WriteCondition {
 
 /// Evaluates a write's condition. `current` is the ETag of the current object, or `None` if the key has no object or its newest
 /// version is a delete marker.
-#[must_use]
 pub fn evaluate_write(condition: &WriteCondition, current: Option<&ETag>) -> WriteVerdict {
     match (condition, current) {
         (WriteCondition::None, _) | (WriteCondition::IfAbsent, None) => WriteVerdict::Proceed,

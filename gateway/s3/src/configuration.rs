@@ -59,13 +59,11 @@ enum UnsetResponse {
 
 impl Configuration {
     /// Returns all unsupported settings that can be read.
-    #[must_use]
     pub fn all() -> &'static [Self] {
         TABLE
     }
 
     /// Looks up an unsupported setting by its query parameter, such as `logging`. Only settings that clients can read are found.
-    #[must_use]
     pub fn find(of: SettingScope, sub_resource: &str) -> Option<&'static Self> {
         TABLE
             .iter()

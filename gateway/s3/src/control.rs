@@ -17,7 +17,6 @@ pub const ACCOUNT_ID: &str = "x-amz-account-id";
 const PATH: &str = "/v20180820/";
 
 /// Returns whether the request is for S3 Control, AWS's separate management API, rather than for S3 itself.
-#[must_use]
 pub fn is_control(raw_path: &str, headers: &HeaderMap) -> bool {
     raw_path.starts_with(PATH) && headers.contains_key(ACCOUNT_ID)
 }
@@ -68,7 +67,6 @@ pub(super) fn tag_keys(query: &Query) -> Result<Vec<String>, S3Error> {
 }
 
 /// Wraps an S3 error document in `<ErrorResponse>`, which SDKs expect from S3 Control.
-#[must_use]
 pub fn wrap_error(document: &str) -> String {
     document.replacen("<Error>", "<ErrorResponse><Error>", 1) + "</ErrorResponse>"
 }

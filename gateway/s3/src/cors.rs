@@ -53,7 +53,6 @@ const HEADERS_ASKED_MAX: usize = 100;
 
 impl CorsRequest {
     /// Reads a request's CORS headers. Returns `None` if it has no `Origin`.
-    #[must_use]
     pub fn of(method: &Method, headers: &HeaderMap) -> Option<Self> {
         let method = text(headers, &ACCESS_CONTROL_REQUEST_METHOD).unwrap_or(method.as_str());
         let asked = text(headers, &ACCESS_CONTROL_REQUEST_HEADERS).unwrap_or_default();
@@ -70,14 +69,12 @@ impl CorsRequest {
     }
 
     /// The origin of the page.
-    #[must_use]
     pub fn origin(&self) -> &str {
         &self.origin
     }
 
     /// Builds a CORS rule that allows this request's origin and method, and exposes every response header in `answer`. It is used
     /// if the bucket has no CORS rules, but the gateway's configuration allows the origin.
-    #[must_use]
     pub fn own_rules(&self, answer: &HeaderMap) -> Cors {
         let rule = CorsRule {
             origins: vec![self.origin.clone()],

@@ -18,7 +18,6 @@ pub enum Dialect {
 impl Dialect {
     /// Detects from the `User-Agent` whether a client follows AWS's or MinIO's conventions. `mc` and MinIO's SDKs send a value
     /// that starts with `MinIO (`, or with `Minio (` in older versions.
-    #[must_use]
     pub fn of(headers: &HeaderMap) -> Self {
         const START: &[u8] = b"MinIO (";
         let agent = headers.get(USER_AGENT);

@@ -15,7 +15,6 @@ const OPTIONAL: [&str; 5] = [
 ];
 
 /// Returns the request's headers without the optional headers whose value is empty. Returns `None` if there is nothing to remove.
-#[must_use]
 pub fn without_empty_headers(headers: &HeaderMap) -> Option<HeaderMap> {
     if !headers.values().any(|value| value.is_empty()) {
         return None;

@@ -52,7 +52,6 @@ pub enum SseAlgorithm {
 
 impl SseAlgorithm {
     /// Returns the algorithm's name in S3's headers and documents.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Aes256 => "AES256",
@@ -188,19 +187,16 @@ pub struct CustomerKey(Zeroizing<[u8; 32]>);
 
 impl CustomerKey {
     /// A key with these bytes.
-    #[must_use]
     pub fn new(bytes: [u8; 32]) -> Self {
         Self(Zeroizing::new(bytes))
     }
 
     /// Returns the secret bytes of the key.
-    #[must_use]
     pub fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }
 
     /// Returns the response headers that confirm which key was used: the algorithm and the key's MD5.
-    #[must_use]
     pub fn response_headers(&self) -> [(&'static str, String); 2] {
         let [algorithm, _, md5] = CUSTOMER;
         [(algorithm, "AES256".to_owned()), (md5, self.md5())]

@@ -25,13 +25,11 @@ pub struct S3Error {
 
 impl S3Error {
     /// An error with the code's default message.
-    #[must_use]
     pub fn new(code: ErrorCode) -> Self {
         Self::with_message(code, code.message())
     }
 
     /// An error with a custom message.
-    #[must_use]
     pub fn with_message(code: ErrorCode, message: impl Into<Cow<'static, str>>) -> Self {
         Self {
             code,
@@ -76,7 +74,6 @@ impl S3Error {
     }
 
     /// Returns an `InvalidArgument` error that includes the argument's name and value, as S3 does.
-    #[must_use]
     pub fn invalid_argument(
         message: impl Into<Cow<'static, str>>,
         name: impl Into<String>,
@@ -88,19 +85,16 @@ impl S3Error {
     }
 
     /// The HTTP status of the response.
-    #[must_use]
     pub const fn status(&self) -> u16 {
         self.code.status()
     }
 
     /// Whether the response may carry a body at all: a 304 must not (RFC 9110, 15.4.5).
-    #[must_use]
     pub const fn has_body(&self) -> bool {
         !matches!(self.code, ErrorCode::NotModified)
     }
 
     /// Returns the error as an XML document. `resource` is the request's path.
-    #[must_use]
     pub fn to_xml(&self, resource: &str, request_id: &str, host_id: &str) -> String {
         let mut xml = String::with_capacity(256 + resource.len());
         xml.push_str("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<Error>");

@@ -17,19 +17,16 @@ macro_rules! error_codes {
             pub const ALL: &'static [Self] = &[$(Self::$code),+];
 
             /// The code as it appears in `<Code>`.
-            #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$code => [$($text,)? stringify!($code)][0],)+ }
             }
 
             /// The HTTP status that goes with the code.
-            #[must_use]
             pub const fn status(self) -> u16 {
                 match self { $(Self::$code => $status,)+ }
             }
 
             /// Returns S3's default message for the code.
-            #[must_use]
             pub const fn message(self) -> &'static str {
                 match self { $(Self::$code => $message,)+ }
             }

@@ -13,39 +13,33 @@ pub struct ETag(String);
 
 impl ETag {
     /// Returns the ETag of a part, or of an object that was not uploaded in parts.
-    #[must_use]
     pub fn from_md5(md5: [u8; 16]) -> Self {
         Self(hex::encode(md5))
     }
 
     /// Computes the ETag of a multipart object from the MD5s of its parts, which must be in order.
-    #[must_use]
     pub fn multipart(part_md5s: &[[u8; 16]]) -> Self {
         let md5 = Md5::digest(part_md5s.as_flattened());
         Self(format!("{}-{}", hex::encode(md5), part_md5s.len()))
     }
 
     /// Creates an ETag from stored text or from a client's XML. Removes surrounding white space and quotes.
-    #[must_use]
     pub fn from_text(text: &str) -> Self {
         Self(unquote(text.trim()).to_owned())
     }
 
     /// The tag without quotes.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
     /// The tag in quotes, as headers and XML carry it.
-    #[must_use]
     pub fn quoted(&self) -> String {
         ["\"", self.as_str(), "\""].concat()
     }
 
     /// Decodes the ETag as an MD5. Returns `None` unless it is exactly 32 hex digits. A multipart object's ETag gives `None`,
     /// because it has a suffix such as `-3`.
-    #[must_use]
     pub fn to_md5(&self) -> Option<[u8; 16]> {
         let mut md5 = [0; 16];
         hex::decode_to_slice(&self.0, &mut md5).ok()?;
@@ -80,7 +74,6 @@ pub struct NamedTag {
 impl ETagMatch {
     /// Parses the value of `If-Match` or `If-None-Match`. This never fails: malformed text becomes ETags that match no object,
     /// which is safer than dropping the condition.
-    #[must_use]
     pub fn parse(value: &[u8]) -> Self {
         let text = String::from_utf8_lossy(value);
         let mut rest = text.trim();
@@ -97,7 +90,6 @@ impl ETagMatch {
     }
 
     /// Returns whether `current` matches, ignoring weak ETags (`W/"..."`). `If-Match` uses this comparison.
-    #[must_use]
     pub fn matches_strongly(&self, current: &ETag) -> bool {
         match self {
             Self::Any => true,
@@ -106,7 +98,6 @@ impl ETagMatch {
     }
 
     /// Returns whether `current` matches, counting weak ETags (`W/"..."`) too. `If-None-Match` uses this comparison.
-    #[must_use]
     pub fn matches_weakly(&self, current: &ETag) -> bool {
         match self {
             Self::Any => true,

@@ -64,7 +64,6 @@ const NEVER_SENT: [&str; 21] = [
 ];
 
 /// S3's name for an event, such as `s3:ObjectCreated:Put`.
-#[must_use]
 pub fn event_name(event: &Event) -> &'static str {
     name_of(event.kind, event.source.cause)
 }
@@ -110,7 +109,6 @@ pub struct EventPattern(String);
 
 impl EventPattern {
     /// Parses a pattern. Returns `None` unless it is an event name or family that S3 or MinIO defines.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let pattern = Self(text.to_owned());
         let is_known =
@@ -119,13 +117,11 @@ impl EventPattern {
     }
 
     /// The text that was parsed.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
     /// Returns whether the pattern matches the event name.
-    #[must_use]
     pub fn matches(&self, name: &str) -> bool {
         match self.0.strip_suffix('*') {
             Some(family) => family.ends_with(':') && name.starts_with(family),
@@ -134,14 +130,12 @@ impl EventPattern {
     }
 
     /// Returns whether the pattern matches any event that Ringfort sends. For example, Ringfort sends no events for reads.
-    #[must_use]
     pub fn is_ever_sent(&self, dialect: Dialect) -> bool {
         let mut names = SENT.iter().flat_map(|name| names_in(dialect, name));
         names.any(|name| self.matches(name))
     }
 
     /// Returns whether Ringfort sends any event that matches both patterns.
-    #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
         SENT.iter()
             .any(|name| self.matches(name) && other.matches(name))

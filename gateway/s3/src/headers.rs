@@ -160,7 +160,6 @@ fn decoded(value: String) -> String {
 
 /// Returns the text that a stored metadata value stands for. Bytes that are not UTF-8 are read as Latin-1. Imports and earlier
 /// releases store encoded words as they get them, so two stored values can have the same text.
-#[must_use]
 pub fn metadata_text(stored: &str) -> String {
     if stored.is_ascii() {
         return encoded_words::decode(stored);
@@ -200,7 +199,6 @@ impl MetadataDirective {
     }
 
     /// Returns the value as it appears in `x-amz-metadata-directive`.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Copy => "COPY",

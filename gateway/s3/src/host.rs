@@ -44,7 +44,6 @@ pub struct UnknownHost {
 impl UnknownHost {
     /// Splits `host` after its first label. Returns `None` if it is an IP address, has only one label like `localhost`, or
     /// matches a base domain.
-    #[must_use]
     pub fn find(host: Option<&str>, base_domains: &[String]) -> Option<Self> {
         // Most requests name an IPv4 address or a single label, and end here.
         let host = host.filter(|it| it.contains('.') && it.contains(char::is_alphabetic))?;
@@ -64,7 +63,6 @@ impl UnknownHost {
     ///
     /// The gateway's own names are `localhost`, the names below it, and `own_names`, which are in lower case. There, `*.NAME`
     /// also counts for NAME. A host that is itself in `own_names` is an endpoint, and contains no bucket.
-    #[must_use]
     pub fn under_own_names(&self, own_names: &[&str]) -> Vec<Self> {
         let host = format!("{}.{}", self.label, self.domain);
         if own_names.contains(&host.as_str()) {
@@ -86,7 +84,6 @@ impl UnknownHost {
     }
 
     /// Builds the error for a request whose host names one of the caller's buckets, while its path names another or none.
-    #[must_use]
     pub fn wrong_bucket(&self) -> S3Error {
         let advice = self.advice();
         S3Error::invalid_request(format!(
@@ -95,7 +92,6 @@ impl UnknownHost {
     }
 
     /// Returns advice for an error message: configure the base domain, or switch the client to path style.
-    #[must_use]
     pub fn advice(&self) -> String {
         let Self { label, domain } = self;
         format!(
@@ -106,7 +102,6 @@ impl UnknownHost {
 
     /// Appends advice about `--base-domain` to an error about the bucket. The gateway did not recognise the host, so it took the
     /// path's first segment as the bucket. The client may have meant that segment as part of the key.
-    #[must_use]
     pub fn explain(&self, error: S3Error) -> S3Error {
         S3Error {
             message: format!("{} {}", error.message, self.advice()).into(),
@@ -129,7 +124,6 @@ impl UnknownHost {
 ///
 /// `X-Forwarded-Proto` is honoured even if it does not come from a trusted proxy. Only the client sees the URL, so a false value
 /// deceives nobody else.
-#[must_use]
 pub fn address(is_secure: bool, headers: &HeaderMap, path: &str) -> String {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     let proto = text("x-forwarded-proto").unwrap_or("").trim();
@@ -142,7 +136,6 @@ pub fn address(is_secure: bool, headers: &HeaderMap, path: &str) -> String {
 
 /// Builds an object's URL in the style that the client used: with the bucket in the host or in the path. `key` must be
 /// percent-encoded.
-#[must_use]
 pub fn object_address(
     is_secure: bool,
     headers: &HeaderMap,
@@ -199,7 +192,6 @@ pub(super) fn is_upload(headers: &HeaderMap) -> bool {
 }
 
 /// The Host's name in lower case, without port and final period; `None` for an IPv6 address.
-#[must_use]
 pub fn name_of(host: &str) -> Option<String> {
     if host.starts_with('[') {
         return None;

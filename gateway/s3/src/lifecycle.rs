@@ -108,7 +108,6 @@ pub struct NoncurrentExpiration {
 
 impl Lifecycle {
     /// Whether some rule expires the older versions of every key.
-    #[must_use]
     pub fn expires_older_versions(&self) -> bool {
         self.rules.iter().any(|rule| {
             let Filter {
@@ -193,7 +192,6 @@ impl TransitionMinimumSize {
     pub const HEADER: &str = "x-amz-transition-default-minimum-object-size";
 
     /// Returns the value as it appears in the header.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::AllStorageClasses128K => "all_storage_classes_128K",
@@ -202,7 +200,6 @@ impl TransitionMinimumSize {
     }
 
     /// The value with this name.
-    #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         [Self::AllStorageClasses128K, Self::VariesByStorageClass]
             .into_iter()

@@ -60,7 +60,6 @@ impl Listen {
     }
 
     /// Whether the listener wants this event.
-    #[must_use]
     pub fn selects(&self, KeyEvent { key, event }: &KeyEvent) -> bool {
         // Match the prefix literally. The client was only checked for permission to list this prefix, so a wildcard in it could
         // reveal other keys.

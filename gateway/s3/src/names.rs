@@ -42,26 +42,22 @@ impl BucketName {
     }
 
     /// Parses the name as the alias of a snapshot. Returns `None` for an ordinary bucket name.
-    #[must_use]
     pub fn alias(&self) -> Option<Alias<'_>> {
         Alias::parse(&self.0)
     }
 
     /// Returns whether AWS reserves the name for its own features.
-    #[must_use]
     pub fn is_reserved_by_aws(&self) -> bool {
         RESERVED_PREFIXES.iter().any(|it| self.0.starts_with(it))
             || RESERVED_SUFFIXES.iter().any(|it| self.0.ends_with(it))
     }
 
     /// The name as text.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
     /// The bucket's ARN, as used in policies.
-    #[must_use]
     pub fn arn(&self) -> String {
         format!("arn:aws:s3:::{}", self.0)
     }
@@ -177,7 +173,6 @@ impl VersionId {
     }
 
     /// The id as it was given.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         match self {
             Self::Null => "null",

@@ -52,7 +52,6 @@ pub enum RuleForm {
 
 impl Notifications {
     /// The names of the targets that the rules use.
-    #[must_use]
     pub fn targets(&self) -> BTreeSet<&str> {
         self.rules.iter().map(NotificationRule::target).collect()
     }
@@ -66,14 +65,12 @@ impl Notifications {
 
 impl NotificationRule {
     /// Returns the name of the rule's target.
-    #[must_use]
     pub fn target(&self) -> &str {
         target_name(&self.arn).unwrap_or_default()
     }
 
     /// Returns whether the rule follows AWS's or MinIO's conventions, judging by its ARN. If the target is configured with a
     /// fixed message format, that format takes precedence.
-    #[must_use]
     pub fn dialect(&self) -> Dialect {
         match self.arn.starts_with("arn:minio:") {
             true => Dialect::Minio,
@@ -83,7 +80,6 @@ impl NotificationRule {
 
     /// Returns the event's name if this rule matches the event, and `None` otherwise. In MinIO's dialect, some events have both a
     /// MinIO name and an AWS name. The result is the name that the rule matched.
-    #[must_use]
     pub fn select(&self, event: &KeyEvent, dialect: Dialect) -> Option<&'static str> {
         self.select_by(event_name(&event.event), event.key.as_str(), dialect)
     }
@@ -107,7 +103,6 @@ impl NotificationRule {
     }
 
     /// Returns an event name or a wildcard filter of this rule that works only in MinIO's dialect, if there is one.
-    #[must_use]
     pub fn needs_minio_for(&self) -> Option<&str> {
         let mut events = self.events.iter();
         let event =
@@ -119,7 +114,6 @@ impl NotificationRule {
     }
 
     /// Returns whether the two rules have the same ARN, events and filters.
-    #[must_use]
     pub fn repeats(&self, other: &Self) -> bool {
         self.arn == other.arn
             && self.events == other.events
@@ -129,7 +123,6 @@ impl NotificationRule {
     }
 
     /// Returns whether both rules could send the same event to the same target.
-    #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
         let prefix = self.filter("prefix");
         let other_prefix = other.filter("prefix");
@@ -167,19 +160,16 @@ pub(crate) fn passes_wildcards(prefix: &str, suffix: &str, key: &str) -> bool {
 }
 
 /// Returns the name under which the notification target `target` subscribes to a bucket's change feed (its log of changes).
-#[must_use]
 pub fn subscription_name(target: &str) -> String {
     format!("{SUBSCRIPTION_KIND}/{target}")
 }
 
 /// The usual ARN of a target. boto3, `mc` and Terraform all accept this shape.
-#[must_use]
 pub fn target_arn(name: &str) -> String {
     format!("arn:aws:sqs:::{name}")
 }
 
 /// Extracts the name of a notification target from an ARN. The ARN's region and account are ignored.
-#[must_use]
 pub fn target_name(arn: &str) -> Option<&str> {
     let parts: Vec<&str> = arn.splitn(8, ':').collect();
     let name = match parts[..] {

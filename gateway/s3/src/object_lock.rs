@@ -19,7 +19,6 @@ pub const LEGAL_HOLD: HeaderName = HeaderName::from_static("x-amz-object-lock-le
 const DAY_MS: u64 = 86_400_000;
 
 /// Parses a retention mode: `GOVERNANCE` or `COMPLIANCE`.
-#[must_use]
 pub fn parse_mode(name: &str) -> Option<Mode> {
     match name {
         "GOVERNANCE" => Some(Mode::Governance),
@@ -29,7 +28,6 @@ pub fn parse_mode(name: &str) -> Option<Mode> {
 }
 
 /// The mode's name.
-#[must_use]
 pub const fn mode_name(mode: Mode) -> &'static str {
     match mode {
         Mode::Governance => "GOVERNANCE",
@@ -38,7 +36,6 @@ pub const fn mode_name(mode: Mode) -> &'static str {
 }
 
 /// Parses the status of a legal hold: `ON` or `OFF`. Returns `None` for anything else.
-#[must_use]
 pub fn parse_hold(status: &str) -> Option<bool> {
     match status {
         "ON" => Some(true),
@@ -48,7 +45,6 @@ pub fn parse_hold(status: &str) -> Option<bool> {
 }
 
 /// Formats the status of a legal hold as `ON` or `OFF`.
-#[must_use]
 pub const fn hold_name(is_on: bool) -> &'static str {
     if is_on { "ON" } else { "OFF" }
 }
@@ -147,7 +143,6 @@ pub fn write_headers(lock: &Lock, headers: &mut HeaderMap) {
 }
 
 /// Applies a bucket's default retention period to a version created at `made_ms`, and returns the version's retention.
-#[must_use]
 pub fn begin(default: &DefaultRetention, made_ms: u64) -> Retention {
     let until_ms = match default.period {
         RetentionPeriod::Days(days) => {
@@ -163,7 +158,6 @@ pub fn begin(default: &DefaultRetention, made_ms: u64) -> Retention {
 
 /// Returns the `AccessDenied` error for a protected version. As on S3, the message does not distinguish a legal hold from a
 /// retention.
-#[must_use]
 pub fn refuse_held(held: Held) -> S3Error {
     let why = match held {
         Held::Hold | Held::Retention(_) => "Access Denied because object protected by object lock.",
@@ -173,7 +167,6 @@ pub fn refuse_held(held: Held) -> S3Error {
 }
 
 /// Returns S3's error for a request that uses object lock in a bucket where it is not enabled.
-#[must_use]
 pub fn refuse_unlocked_bucket() -> S3Error {
     S3Error::invalid_request("Bucket is missing Object Lock Configuration")
 }

@@ -44,7 +44,6 @@ macro_rules! operations {
             }
 
             /// AWS's name, for logs and metrics.
-            #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Self::$name => stringify!($name),)+
@@ -132,7 +131,6 @@ operations! {
 
 impl Operation {
     /// Whether the operation changes what is stored.
-    #[must_use]
     pub const fn is_write(self) -> bool {
         matches!(
             self,
@@ -178,7 +176,6 @@ impl Operation {
 
     /// Returns whether this is a client operation that adds, changes or removes object versions. Starting a multipart upload and
     /// uploading a part count too.
-    #[must_use]
     pub const fn changes_versions(self) -> bool {
         self.describes_object()
             || matches!(
@@ -197,7 +194,6 @@ impl Operation {
     }
 
     /// Returns whether the operation accepts the `versionId` parameter.
-    #[must_use]
     pub const fn takes_version(self) -> bool {
         match self {
             Self::GetConfiguration(configuration)
@@ -226,7 +222,6 @@ impl Operation {
     }
 
     /// Whether the request's headers describe a new object: its ACL, tags, lock and storage class.
-    #[must_use]
     pub const fn describes_object(self) -> bool {
         matches!(
             self,
@@ -236,7 +231,6 @@ impl Operation {
 
     /// Returns whether the operation acts on an existing multipart upload, for example by adding parts, listing them or
     /// completing it.
-    #[must_use]
     pub const fn continues_upload(self) -> bool {
         matches!(
             self,
@@ -252,7 +246,6 @@ impl Operation {
     ///
     /// Multipart uploads need a signature because their parts use space that object listings do not show. Copy requests need one
     /// because they let a client fill space without sending the bytes.
-    #[must_use]
     pub const fn needs_signature(self) -> bool {
         matches!(
             self,
@@ -271,20 +264,17 @@ impl Operation {
     }
 
     /// Returns whether the operation copies from a source object.
-    #[must_use]
     pub const fn is_copy(self) -> bool {
         matches!(self, Self::CopyObject | Self::UploadPartCopy)
     }
 
     /// Whether the request's body is the object's or the part's bytes.
-    #[must_use]
     pub const fn streams_body(self) -> bool {
         matches!(self, Self::PutObject | Self::UploadPart)
     }
 
     /// Returns the size limit for a request body that the operation reads into memory. Returns 0 if it has no body, or streams
     /// it.
-    #[must_use]
     pub const fn document_bytes_max(self) -> usize {
         match self {
             Self::CompleteMultipartUpload => super::xml::COMPLETE_BYTES_MAX,

@@ -85,7 +85,6 @@ impl Origin {
     }
 
     /// Returns the origin of a request whose forwarding headers cannot be believed.
-    #[must_use]
     pub fn unverified(peer: Peer) -> Self {
         Self {
             is_address_unknown: true,
@@ -94,7 +93,6 @@ impl Origin {
     }
 
     /// The condition keys whose values policies cannot know, in lower case.
-    #[must_use]
     pub const fn unknown_keys(&self) -> &'static [&'static str] {
         match (self.is_address_unknown, self.is_tls_unknown) {
             (false, _) => &[],
@@ -156,13 +154,11 @@ impl Origin {
 }
 
 /// Returns whether the request has a header that proxies add. Anybody can send those, so the result must never add a permission.
-#[must_use]
 pub fn is_forwarded(headers: &HeaderMap) -> bool {
     headers.keys().any(|name| is_from_proxy(name.as_str()))
 }
 
 /// Returns whether proxies add the header with this lower-case name.
-#[must_use]
 pub fn is_from_proxy(name: &str) -> bool {
     matches!(
         name,

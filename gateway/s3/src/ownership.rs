@@ -28,7 +28,6 @@ impl ObjectOwnership {
     ];
 
     /// Returns the setting's name in S3's headers and XML.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::BucketOwnerEnforced => "BucketOwnerEnforced",
@@ -38,7 +37,6 @@ impl ObjectOwnership {
     }
 
     /// The value with this name.
-    #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|known| known.name() == name)
     }

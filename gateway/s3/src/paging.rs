@@ -34,7 +34,6 @@ impl ListSelection {
     }
 
     /// Reads the query of a listing of uploads, which has no `max-keys`.
-    #[must_use]
     pub fn of_uploads(query: &Query) -> Self {
         let text = |name| query.get(name).map(str::to_owned);
         Self {
@@ -45,19 +44,16 @@ impl ListSelection {
     }
 
     /// Returns the prefix that listed keys must have. It is empty if the request gave none.
-    #[must_use]
     pub fn prefix(&self) -> &str {
         self.prefix.as_deref().unwrap_or("")
     }
 
     /// The delimiter; an empty one counts as absent.
-    #[must_use]
     pub fn delimiter(&self) -> Option<&str> {
         self.delimiter.as_deref().filter(|text| !text.is_empty())
     }
 
     /// Returns the maximum number of keys in a page: `max-keys`, capped at 1,000. The default is 1,000.
-    #[must_use]
     pub fn page_size(&self) -> u32 {
         self.max_keys.map_or(PAGE_MAX, |size| size.min(PAGE_MAX))
     }
@@ -131,7 +127,6 @@ pub fn encodes_url(query: &Query) -> Result<bool, S3Error> {
 }
 
 /// Returns whether `fetch-owner` is `true`. Any other value counts as false.
-#[must_use]
 pub fn fetches_owner(query: &Query) -> bool {
     query
         .get("fetch-owner")

@@ -146,7 +146,6 @@ impl Parameters {
 
     /// Returns whether the operation has parameters in its XML body. If so, the body must be read before the request is
     /// authorized.
-    #[must_use]
     pub const fn are_in_document(operation: Operation) -> bool {
         matches!(
             operation,

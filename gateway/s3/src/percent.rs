@@ -27,7 +27,6 @@ pub(crate) fn decode(raw: &[u8], plus_is_space: bool) -> Option<Vec<u8>> {
 }
 
 /// Decodes a name or a value of a form, in which `+` is a space; `None` for a bad `%`, or if the result is not UTF-8.
-#[must_use]
 pub fn decode_form(raw: &str) -> Option<String> {
     String::from_utf8(decode(raw.as_bytes(), true)?).ok()
 }

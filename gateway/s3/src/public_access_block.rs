@@ -19,7 +19,6 @@ pub struct PublicAccessBlock {
 
 impl PublicAccessBlock {
     /// Returns the four settings in the order of the struct's fields.
-    #[must_use]
     pub const fn all(self) -> [bool; 4] {
         [
             self.block_acls,

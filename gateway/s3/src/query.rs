@@ -75,7 +75,6 @@ impl Query {
     }
 
     /// Returns the value of a parameter, or `None` if it is absent. A parameter without `=`, as in `?acl`, has an empty value.
-    #[must_use]
     pub fn get(&self, name: &str) -> Option<&str> {
         self.parameters
             .iter()
@@ -84,13 +83,11 @@ impl Query {
     }
 
     /// The value of an optional parameter; an empty one counts as absent.
-    #[must_use]
     pub fn get_non_empty(&self, name: &str) -> Option<&str> {
         self.get(name).filter(|value| !value.is_empty())
     }
 
     /// Whether the parameter is there at all.
-    #[must_use]
     pub fn has(&self, name: &str) -> bool {
         self.get(name).is_some()
     }

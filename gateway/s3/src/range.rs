@@ -37,31 +37,26 @@ pub struct ByteRange {
 
 impl ByteRange {
     /// The first byte's offset.
-    #[must_use]
     pub const fn first(self) -> u64 {
         self.first
     }
 
     /// The last byte's offset.
-    #[must_use]
     pub const fn last(self) -> u64 {
         self.last
     }
 
     /// Returns the number of bytes in the range.
-    #[must_use]
     pub const fn len(self) -> u64 {
         self.last - self.first + 1
     }
 
     /// Always returns `false`, because a range holds at least one byte.
-    #[must_use]
     pub const fn is_empty(self) -> bool {
         false
     }
 
     /// The value of `Content-Range`.
-    #[must_use]
     pub fn content_range(self, size: u64) -> String {
         format!("bytes {}-{}/{size}", self.first, self.last)
     }
@@ -69,7 +64,6 @@ impl ByteRange {
 
 impl RangeSpec {
     /// Parses a `Range` header. Returns `None` for a value that S3 would ignore, such as one with spaces inside it.
-    #[must_use]
     pub fn parse(value: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(value).ok()?.trim();
         let (unit, set) = text.split_once('=')?;
@@ -90,7 +84,6 @@ impl RangeSpec {
     }
 
     /// Applies the range to an object of `size` bytes. Returns `None` if it selects no bytes.
-    #[must_use]
     pub fn within(self, size: u64) -> Option<ByteRange> {
         let end = size.checked_sub(1)?;
         match self {

@@ -92,7 +92,6 @@ impl ReplicationDestination {
     pub const SUBSCRIPTION_KIND: &str = "replicate";
 
     /// Reads `REMOTE/BUCKET`.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (remote, bucket) = text.split_once('/')?;
         Some(Self {
@@ -102,7 +101,6 @@ impl ReplicationDestination {
     }
 
     /// Returns the name under which this destination subscribes to the source bucket's change feed (its log of changes).
-    #[must_use]
     pub fn subscription(&self) -> String {
         format!("{}/{self}", Self::SUBSCRIPTION_KIND)
     }
@@ -116,7 +114,6 @@ impl fmt::Display for ReplicationDestination {
 
 impl Replication {
     /// The destinations of the enabled rules.
-    #[must_use]
     pub fn destinations(&self) -> BTreeSet<&ReplicationDestination> {
         let enabled = self.rules.iter().filter(|rule| rule.is_enabled);
         enabled.map(|rule| &rule.destination).collect()
@@ -133,7 +130,6 @@ impl Replication {
 
     /// Returns the enabled rule for `destination` that matches this key and these tags. If several match, the highest priority
     /// wins.
-    #[must_use]
     pub fn rule_for(
         &self,
         destination: &ReplicationDestination,
@@ -147,7 +143,6 @@ impl Replication {
 
     /// Returns the destinations of the enabled rules that are new or changed since `before`. These destinations may now need
     /// versions that were not sent to them earlier.
-    #[must_use]
     pub fn changed_destinations(&self, before: &Self) -> BTreeSet<&ReplicationDestination> {
         let is_known = |rule: &ReplicationRule| {
             let mut earlier = before.rules_to(&rule.destination);
@@ -171,7 +166,6 @@ impl Replication {
     }
 
     /// Encodes the rules' disabled options, to be stored under [`REPLICATION_OPTIONS`]. Returns `None` if no rule has any.
-    #[must_use]
     pub fn encode_disabled(&self) -> Option<Vec<u8>> {
         let rules = self.rules.iter();
         let named = rules.filter(|rule| rule.disabled != DisabledOptions::default());
@@ -204,27 +198,23 @@ impl ReplicationRule {
     }
 
     /// Returns the key prefix that the rule applies to.
-    #[must_use]
     pub fn prefix(&self) -> &str {
         self.filter.prefix.as_deref().unwrap_or_default()
     }
 
     /// Returns whether the rule has the same prefix and tags as `filter`, regardless of their XML form.
-    #[must_use]
     pub fn has_filter(&self, filter: &Filter) -> bool {
         self.prefix() == filter.prefix.as_deref().unwrap_or_default()
             && self.filter.tags == filter.tags
     }
 
     /// Returns whether `key` starts with the rule's prefix.
-    #[must_use]
     pub fn covers(&self, key: &str) -> bool {
         key.starts_with(self.prefix())
     }
 
     /// Returns whether the rule replicates delete markers. A rule in S3's older syntax, which has no `Filter` element, always
     /// does.
-    #[must_use]
     pub fn replicates_markers(&self) -> bool {
         self.delete_markers
             .unwrap_or(self.filter.place == FilterPlace::Rule)
@@ -232,7 +222,6 @@ impl ReplicationRule {
 
     /// Returns the rule's cut-off time: versions that were stored before it are not replicated. It is 0 if the rule includes
     /// existing objects, and otherwise the time at which the rule took effect.
-    #[must_use]
     pub fn floor_ms(&self) -> u64 {
         if self.existing_objects == Some(true) {
             0
@@ -280,7 +269,6 @@ impl ReplicaOperation {
     ];
 
     /// Returns the operation's name in the query, in logs and in metrics.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::List => "ListReplicas",
@@ -295,7 +283,6 @@ impl ReplicaOperation {
     }
 
     /// Returns the policy actions that the sender needs for this operation.
-    #[must_use]
     pub const fn actions(self) -> &'static [Permission] {
         match self {
             Self::Role | Self::List | Self::Piece | Self::Object | Self::Reinstate => {
@@ -308,7 +295,6 @@ impl ReplicaOperation {
     }
 
     /// The operation with this name.
-    #[must_use]
     pub fn find(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|it| it.name() == name)
     }

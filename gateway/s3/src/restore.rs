@@ -24,7 +24,6 @@ pub enum RestoreStatus {
 
 impl RestoreStatus {
     /// The value of [`RESTORE_HEADER`].
-    #[must_use]
     pub fn header_value(self) -> String {
         match self {
             Self::Ongoing => "ongoing-request=\"true\"".to_owned(),

@@ -69,7 +69,6 @@ macro_rules! bucket_settings {
             pub const ALL: &[Self] = &[$(Self::$name),+];
 
             /// Returns how S3 names this setting, and where it is stored.
-            #[must_use]
             pub const fn spec(self) -> &'static SettingSpec {
                 match self {
                     $(Self::$name => &$spec,)+
@@ -117,7 +116,6 @@ macro_rules! bucket_settings {
             }
 
             /// Returns the setting as the XML that its Get operation responds with, or `None` if it is not set.
-            #[must_use]
             pub fn document(&self, setting: Setting) -> Option<String> {
                 match setting {
                     $(Setting::$name => self.$field.as_deref().map($write),)+
@@ -199,7 +197,6 @@ bucket_settings! {
 
 impl Setting {
     /// The setting that a query parameter selects.
-    #[must_use]
     pub fn find(sub_resource: &str) -> Option<Self> {
         Self::ALL
             .iter()

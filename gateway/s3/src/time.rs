@@ -13,7 +13,6 @@ fn calendar(time_ms: u64) -> UtcDateTime {
 }
 
 /// Adds calendar years to a time. 29 February becomes 1 March if the resulting year is not a leap year.
-#[must_use]
 pub fn years_after(time_ms: u64, years: u64) -> u64 {
     let start = calendar(time_ms);
     let year = start
@@ -29,7 +28,6 @@ pub fn years_after(time_ms: u64, years: u64) -> u64 {
 }
 
 /// Formats a time for XML, as in `2026-11-23T10:00:00.000Z`.
-#[must_use]
 pub fn iso8601(time_ms: u64) -> String {
     let mut text = String::new();
     push_iso8601(&mut text, time_ms);
@@ -59,13 +57,11 @@ pub fn push_iso8601(text: &mut String, time_ms: u64) {
 }
 
 /// Formats a time for HTTP headers, as in `Mon, 23 Nov 2026 10:00:00 GMT`.
-#[must_use]
 pub fn http_date(time_ms: u64) -> String {
     httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_millis(time_ms.min(LAST_MS)))
 }
 
 /// Formats a time for `x-amz-date`, as in `20261123T100000Z`.
-#[must_use]
 pub fn amz_date(time_ms: u64) -> String {
     let t = calendar(time_ms);
     format!(
@@ -80,7 +76,6 @@ pub fn amz_date(time_ms: u64) -> String {
 }
 
 /// Reads any of HTTP's three date forms (RFC 9110, 5.6.7). `None` for anything else, and for times before 1970.
-#[must_use]
 pub fn parse_http_date(text: &str) -> Option<u64> {
     let since: Duration = httpdate::parse_http_date(text.trim())
         .ok()?
@@ -91,7 +86,6 @@ pub fn parse_http_date(text: &str) -> Option<u64> {
 
 /// Parses a time such as `2026-11-23T10:00:00Z` into milliseconds since 1970. The seconds may have up to nine decimal places, of
 /// which three are kept. An offset may take the place of `Z`, and a time without a zone is in UTC.
-#[must_use]
 pub fn parse_iso8601(text: &str) -> Option<u64> {
     let (whole, rest) = text.as_bytes().split_at_checked(19)?;
     let zone_at = rest.iter().position(|byte| b"Z+-".contains(byte));

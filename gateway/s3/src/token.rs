@@ -33,7 +33,6 @@ fn mac(key: &[u8], scope: &str, payload: &[u8]) -> Hmac<Sha256> {
 
 /// Builds a signed continuation token, with which a client resumes a listing. The token is valid only for `scope`, such as a
 /// bucket. `payload` may have at most [`PAYLOAD_BYTES_MAX`] bytes.
-#[must_use]
 pub fn sign(key: &[u8], scope: &str, payload: &[u8]) -> String {
     ringfort_ring::invariant!(
         payload.len() <= PAYLOAD_BYTES_MAX,

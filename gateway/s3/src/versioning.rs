@@ -28,7 +28,6 @@ pub enum Versioning {
 
 impl Versioning {
     /// Returns the `Status` that GetBucketVersioning reports, or `None` for an unversioned bucket.
-    #[must_use]
     pub const fn status(self) -> Option<&'static str> {
         match self {
             Self::Unversioned => None,
@@ -39,7 +38,6 @@ impl Versioning {
 }
 
 /// Encodes a version's internal id as text for clients. The text has 32 characters, like S3's version ids.
-#[must_use]
 pub fn id_text(id: Ballot) -> String {
     URL_SAFE_NO_PAD.encode(id.to_bytes())
 }
@@ -47,7 +45,6 @@ pub fn id_text(id: Ballot) -> String {
 impl VersionId {
     /// Returns the id that clients see for `version`. A version that was imported from another store keeps the id that it had
     /// there, which is passed as `original_id`.
-    #[must_use]
     pub fn of(version: Version, original_id: Option<&str>) -> Self {
         if version.is_null {
             Self::Null
@@ -57,21 +54,18 @@ impl VersionId {
     }
 
     /// Returns the id that clients see for the newest version in `state`, if there is one.
-    #[must_use]
     pub fn of_state(state: &KeyState) -> Option<Self> {
         Some(Self::of(state.versions().newest?, state.original_id()))
     }
 
     /// Returns whether this is the id of the newest version in `state`. A version that was imported from another store matches
     /// only the id that it had there, and not Ringfort's internal id.
-    #[must_use]
     pub fn names(&self, state: &KeyState) -> bool {
         Self::of_state(state).as_ref() == Some(self)
     }
 
     /// Converts this client-visible version id to Ringfort's internal id. Returns `None` if the id cannot refer to any of the
     /// key's `versions`. `Some` does not prove that the version exists, because it may have been deleted.
-    #[must_use]
     pub fn find(&self, versions: &Versions) -> Option<Ballot> {
         match self {
             Self::Null => versions.null_version(),
@@ -85,7 +79,6 @@ impl VersionId {
     /// Returns whether the id seems to come from another store: it is not in Ringfort's format, or the time in it is after the
     /// start of 2200. A version with such an id can exist nonetheless, if it was imported, or was created while all clocks were
     /// far ahead.
-    #[must_use]
     pub fn is_foreign(&self) -> bool {
         match self {
             Self::Null => false,
@@ -95,7 +88,6 @@ impl VersionId {
 
     /// Returns the error for a version that does not exist: `NoSuchVersion`, or `InvalidArgument` if the id does not look like
     /// one of Ringfort's.
-    #[must_use]
     pub fn unknown(&self, key: &ObjectKey) -> S3Error {
         if self.is_foreign() {
             self.invalid()
@@ -105,13 +97,11 @@ impl VersionId {
     }
 
     /// Returns the `InvalidArgument` error for this id.
-    #[must_use]
     pub fn invalid(&self) -> S3Error {
         invalid_id("Invalid version id specified", self.as_str())
     }
 
     /// Returns the `NoSuchVersion` error for this id.
-    #[must_use]
     pub fn not_found(&self, key: &ObjectKey) -> S3Error {
         S3Error::new(ErrorCode::NoSuchVersion)
             .with_extra("Key", key.as_str())
@@ -120,7 +110,6 @@ impl VersionId {
 }
 
 /// Decodes a version's internal id. This is the inverse of [`id_text`].
-#[must_use]
 pub fn stored_id(text: &str) -> Option<Ballot> {
     let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
     Some(Ballot::from_bytes(bytes.try_into().ok()?))

@@ -89,7 +89,6 @@ pub enum WebsiteAction {
 
 impl Website {
     /// Returns the first step in serving a request: a redirect, or the key of the object to look up.
-    #[must_use]
     pub fn begin(&self, visit: WebsiteRequest<'_>) -> WebsiteAction {
         match self {
             Self::Elsewhere { host, protocol } => WebsiteAction::Redirect(visit.sent_to(
@@ -109,7 +108,6 @@ impl Website {
     }
 
     /// Returns the redirect that replaces an error response with this status, if a rule defines one.
-    #[must_use]
     pub fn instead_of(&self, visit: WebsiteRequest<'_>, status: u16) -> Option<Redirect> {
         match self {
             Self::Elsewhere { .. } => None,
@@ -119,7 +117,6 @@ impl Website {
 
     /// Treats the requested key as a folder whose trailing slash was left out. Returns the key of that folder's index document,
     /// and a redirect that adds the slash.
-    #[must_use]
     pub fn folder(&self, visit: WebsiteRequest<'_>) -> Option<(String, Redirect)> {
         match self {
             Self::Here { index, .. } if !visit.key.is_empty() && !visit.key.ends_with('/') => {
@@ -141,7 +138,6 @@ impl Website {
     }
 
     /// Returns the key of the error page, if there is one.
-    #[must_use]
     pub fn error_key(&self) -> Option<&str> {
         match self {
             Self::Elsewhere { .. } => None,

@@ -46,7 +46,6 @@ pub const SETTING_BYTES_MAX: usize = 512 * 1024;
 pub const OTHER_BYTES_MAX: usize = 64 * 1024;
 
 /// Returns a `MaxMessageLengthExceeded` error which says that `what` may have at most `bytes_max` bytes.
-#[must_use]
 pub fn too_big(what: &str, bytes_max: usize) -> S3Error {
     let code = ErrorCode::MaxMessageLengthExceeded;
     let message = format!(

@@ -39,7 +39,6 @@ pub struct Target {
 
 impl Target {
     /// A client that has not connected yet. Only a webhook uses `http`.
-    #[must_use]
     pub fn new(config: TargetConfig, http: Arc<dyn HttpClient>) -> Self {
         // With a second provider linked in, a library that asks rustls for its default would panic without this.
         // The call only fails if a default has been installed already.
@@ -58,7 +57,6 @@ impl Target {
     }
 
     /// How much one sender may have in flight.
-    #[must_use]
     pub fn share(&self) -> Share {
         self.share
     }

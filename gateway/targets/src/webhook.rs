@@ -51,7 +51,6 @@ impl SigningKey {
     }
 
     /// The text that [`SigningKey::parse`] reads as this key.
-    #[must_use]
     pub fn to_secret(key: &[u8]) -> String {
         format!("{SECRET_PREFIX}{}", BASE64_STANDARD.encode(key))
     }

@@ -54,13 +54,11 @@ enum Priority {
 
 /// Returns the next layout, in which more partitions move, and the replicas to create. Returns `None` if no move can start now.
 /// Assumes that every disk has room.
-#[must_use]
 pub fn advance(layout: &Layout, limits: &Limits<'_>) -> Option<(Layout, Vec<Move>)> {
     advance_around(layout, limits, &Obstacles::default())
 }
 
 /// Like [`advance`], but takes account of `obstacles`, such as full disks and earlier failed moves.
-#[must_use]
 pub fn advance_around(
     layout: &Layout,
     limits: &Limits<'_>,
@@ -136,7 +134,6 @@ pub fn advance_around(
 /// A stuck move is kept if too few of the partition's old members are reachable. Reverting would not help, because another
 /// destination could not copy from those members either. It could also do harm: if the old members are lost for good,
 /// `unsafe-recover` needs whatever the present destination has copied.
-#[must_use]
 pub fn give_way(layout: &Layout, limits: &Limits<'_>, obstacles: &Obstacles) -> Option<Layout> {
     let stepper = Stepper::new(layout, limits, obstacles);
     let mut next: Option<Layout> = None;

@@ -20,7 +20,6 @@ use alloc::vec::Vec;
 /// Returns the disks that should hold each partition, as indexes into `layout.disks`.
 ///
 /// If fewer disks have a weight than there are replicas, members that should leave are kept, because nothing could replace them.
-#[must_use]
 pub fn desired_rows(layout: &Layout) -> Vec<Vec<u16>> {
     desired_rows_under(layout, &Unrestricted)
 }
@@ -74,7 +73,6 @@ pub(super) fn desired_rows_under(
 }
 
 /// How many partitions each disk of the layout should hold, by index: its share by weight, as far as the failure domains allow.
-#[must_use]
 pub fn shares(layout: &Layout) -> Vec<usize> {
     let mut shares = vec![0; layout.disks.len()];
     for section in layout.sections() {

@@ -22,7 +22,6 @@ pub struct Obstacles {
 
 impl Obstacles {
     /// Returns obstacles that consist only of overdue disks.
-    #[must_use]
     pub fn of_overdue(overdue: BTreeSet<DiskId>) -> Self {
         Self {
             overdue,

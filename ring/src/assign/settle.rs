@@ -14,7 +14,6 @@ use alloc::vec::Vec;
 /// no move has finished.
 ///
 /// `synced` says whether a partition's new members have copied it in its current epoch.
-#[must_use]
 pub fn settle(layout: &Layout, synced: impl Fn(PartitionId) -> bool) -> Option<Layout> {
     let mut next = layout.clone();
     next.version = layout.version.saturating_add(1);
@@ -38,7 +37,6 @@ pub fn settle(layout: &Layout, synced: impl Fn(PartitionId) -> bool) -> Option<L
 /// old members. The last change of weights is undone, and balancing is paused.
 ///
 /// A change of the replica count is not undone. Partitions that still have the old count keep it until balancing resumes.
-#[must_use]
 pub fn abort(layout: &Layout, obstacles: &Obstacles) -> Layout {
     let mut next = layout.clone();
     next.version = layout.version.saturating_add(1);

@@ -43,7 +43,6 @@ pub struct Refusal {
 
 impl Acceptor {
     /// The layout accepted last.
-    #[must_use]
     pub fn value(&self) -> Option<&Layout> {
         self.value.as_ref()
     }
@@ -52,7 +51,6 @@ impl Acceptor {
     /// without this node being told.
     ///
     /// `chosen` is the latest layout that this node knows to be decided.
-    #[must_use]
     pub fn is_ahead_of(&self, chosen: Option<&Layout>) -> bool {
         let accepted = self.value.as_ref().map(place);
         accepted.is_some() && accepted > chosen.map(place)

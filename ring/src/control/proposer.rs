@@ -73,14 +73,12 @@ enum Phase {
 
 impl Proposer {
     /// Creates an attempt. `ballot` must be unused, and `base` must be a layout that is known to be chosen.
-    #[must_use]
     pub fn new(ballot: Ballot, base: Arc<Layout>) -> Self {
         Self::under(ControlSets::of, ballot, base)
     }
 
     /// Like [`Proposer::new`], but `sets_of` decides which nodes must agree on a layout. Tests use this to break the quorum rule
     /// on purpose.
-    #[must_use]
     pub fn under(sets_of: fn(&Layout) -> ControlSets, ballot: Ballot, base: Arc<Layout>) -> Self {
         Self {
             ballot,
@@ -97,20 +95,17 @@ impl Proposer {
     }
 
     /// The attempt's ballot.
-    #[must_use]
     pub fn ballot(&self) -> Ballot {
         self.ballot
     }
 
     /// The layout that the attempt starts from.
-    #[must_use]
     pub fn base(&self) -> &Arc<Layout> {
         &self.base
     }
 
     /// Returns the era and version of the starting layout. A Prepare carries them, so that nodes can tell whether they have a
     /// newer one.
-    #[must_use]
     pub fn known(&self) -> (Era, u64) {
         place(&self.base)
     }
@@ -120,7 +115,6 @@ impl Proposer {
     ///
     /// Such a layout may already be chosen, so this attempt must complete it. That takes promises from the voters that it names,
     /// who may differ from the voters of `base`.
-    #[must_use]
     pub fn unsettled(&self) -> Option<&Arc<Layout>> {
         self.unsettled.as_ref()
     }
@@ -128,7 +122,6 @@ impl Proposer {
     /// Returns the layout passed to [`Proposer::propose`]. The nodes that this layout names as voters may need a Prepare too.
     ///
     /// The proposal is sent in an Accept only if no promise reports a layout newer than `base`.
-    #[must_use]
     pub fn proposal(&self) -> Option<&Arc<Layout>> {
         self.proposal.as_ref()
     }

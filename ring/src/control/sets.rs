@@ -21,7 +21,6 @@ struct Set {
 impl ControlSets {
     /// Returns the nodes that vote on `layout`: its control set and, while that set is being replaced, the previous one. A
     /// decision needs a majority of each.
-    #[must_use]
     pub fn of(layout: &Layout) -> Self {
         let (control, before) = Self::ids(layout);
         let mut sets = Self::default();
@@ -35,7 +34,6 @@ impl ControlSets {
     }
 
     /// The sorted ids of a layout's control set and of the one before it.
-    #[must_use]
     pub fn ids(layout: &Layout) -> (Vec<NodeId>, Vec<NodeId>) {
         let (control, before) = layout.control_ids();
         (sorted(control), sorted(before))
@@ -64,7 +62,6 @@ impl ControlSets {
     }
 
     /// The nodes of all sets, without duplicates.
-    #[must_use]
     pub fn members(&self) -> Vec<NodeId> {
         sorted(
             self.sets
@@ -76,13 +73,11 @@ impl ControlSets {
     }
 
     /// Whether a node is in any of the sets.
-    #[must_use]
     pub fn contains(&self, node: NodeId) -> bool {
         self.sets.iter().any(|set| set.members.contains(&node))
     }
 
     /// Returns whether every set has reached its quorum, or still can. `yes` and `no` say how each node has answered.
-    #[must_use]
     pub fn verdict(&self, yes: impl Fn(NodeId) -> bool, no: impl Fn(NodeId) -> bool) -> Verdict {
         let mut verdict = Verdict::Reached;
         for set in &self.sets {

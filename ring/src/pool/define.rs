@@ -35,7 +35,6 @@ impl Layout {
     }
 
     /// Whether a pool has too few partitions to fill today's disks evenly.
-    #[must_use]
     pub fn has_outgrown(&self, pool: &Pool) -> bool {
         pool.partitions <= partitions(self, pool.code) / OUTGROWN_FACTOR
     }

@@ -16,7 +16,6 @@ const SUGGESTED_PARITY_MAX: usize = 4;
 
 impl Layout {
     /// Whether there are enough disks, nodes and zones for a pool's chunks to survive as many failures as replicas would.
-    #[must_use]
     pub fn has_room_for(&self, pool: &Pool) -> bool {
         room(self, pool, self.coding(pool).required) >= pool.code.width()
     }

@@ -18,7 +18,6 @@ use alloc::vec::Vec;
 ///
 /// `is_empty` says whether a member reported a partition empty in the current epoch. It returns `None` if the member has not
 /// answered.
-#[must_use]
 pub fn remove_empty(
     layout: &Layout,
     is_empty: impl Fn(PartitionId, Replica) -> Option<bool>,

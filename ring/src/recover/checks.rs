@@ -63,7 +63,6 @@ pub fn check_has_work(layout: &Layout, loss: &Loss, fates: &[Fate]) -> Result<()
 }
 
 /// Describes the nodes that answer although they are named as lost, and the silent ones that have to take part.
-#[must_use]
 pub fn node_obstacles(
     layout: &Layout,
     loss: &Loss,
@@ -87,7 +86,6 @@ pub fn node_obstacles(
 }
 
 /// Describes the disks that work although they are named as lost.
-#[must_use]
 pub fn disk_obstacles(loss: &Loss, working: &BTreeSet<DiskId>) -> Vec<String> {
     let obstacles = loss.disks.intersection(working).map(|disk| {
         format!("disk {disk} works, so it is not lost: remove it first, or do not give it up")
@@ -96,7 +94,6 @@ pub fn disk_obstacles(loss: &Loss, working: &BTreeSet<DiskId>) -> Vec<String> {
 }
 
 /// Describes the disks that a salvage lacks. A merge waits for every member, so it must not begin without one.
-#[must_use]
 pub fn merge_obstacles(loss: &Loss, recovery: &Recovery) -> Vec<String> {
     let merging = recovery.merging_disks();
     let obstacles = merging.difference(&loss.serving).map(|disk| {
@@ -109,7 +106,6 @@ pub fn merge_obstacles(loss: &Loss, recovery: &Recovery) -> Vec<String> {
 
 impl Recovery {
     /// The disks that merge their copies of salvaged partitions.
-    #[must_use]
     pub fn merging_disks(&self) -> BTreeSet<DiskId> {
         let fates = (0..).map(PartitionId).zip(&self.fates);
         let merged = fates

@@ -22,7 +22,6 @@ use crate::hlc::Timestamp;
 
 /// Whether a replica may start to refuse all operations that began before `bound`. The bound must be at least `age_ms` in the
 /// past by the replica's own clock. Otherwise a sender with a fast clock could block operations that are still running.
-#[must_use]
 pub const fn may_adopt(bound: Timestamp, now_ms: u64, age_ms: u64) -> bool {
     bound.0 <= Timestamp::from_ms(now_ms.saturating_sub(age_ms)).0
 }
@@ -30,7 +29,6 @@ pub const fn may_adopt(bound: Timestamp, now_ms: u64, age_ms: u64) -> bool {
 /// Returns a cut-off time to send to replicas. They will refuse operations that began before the cut-off.
 ///
 /// The cut-off must be at least `age_ms` old, even on a replica whose clock lags by `skew_ms`. So both are subtracted.
-#[must_use]
 pub const fn to_ask_for(now_ms: u64, age_ms: u64, skew_ms: u64) -> Timestamp {
     Timestamp::from_ms(now_ms.saturating_sub(age_ms).saturating_sub(skew_ms))
 }
@@ -39,7 +37,6 @@ pub const fn to_ask_for(now_ms: u64, age_ms: u64, skew_ms: u64) -> Timestamp {
 ///
 /// The caller must first rewrite the key's value successfully, with `bound` in the Prepare. After that, a majority of replicas
 /// refuses operations that began before `bound`. `is_named` says whether the rewritten value refers to the operation.
-#[must_use]
 pub const fn is_dead(born: Timestamp, bound: Timestamp, is_named: bool) -> bool {
     born.0 < bound.0 && !is_named
 }

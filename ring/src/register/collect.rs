@@ -57,7 +57,6 @@ pub enum Verdict<K> {
 
 /// Decides which of the tombstones in `rows` may be dropped. `answers` says what each member holds for those keys, in the order
 /// of `rows`.
-#[must_use]
 pub fn judge<K: Clone>(
     rule: &QuorumRule,
     rows: &[(K, Ballot)],
@@ -104,7 +103,6 @@ pub fn judge<K: Clone>(
 }
 
 /// Whether the partition is not moving and every member is in `done`.
-#[must_use]
 pub fn is_on_all(rule: &QuorumRule, done: &[Replica]) -> bool {
     let members = rule.members();
     !rule.is_joint() && !members.is_empty() && members.iter().all(|member| done.contains(member))

@@ -26,7 +26,6 @@ impl Horizon {
 
     /// Creates the state at startup. `recorded` is the time limit for promises that was found on disk, or [`Timestamp::ZERO`] on
     /// a new disk.
-    #[must_use]
     pub fn after_start(recorded: Timestamp) -> Self {
         Self {
             restart: recorded,
@@ -35,19 +34,16 @@ impl Horizon {
     }
 
     /// Returns the time up to which all ballots are refused, because promises made before the restart may reach that far.
-    #[must_use]
     pub fn refused_up_to(&self) -> Timestamp {
         self.restart
     }
 
     /// Returns the time limit for promises that is stored on disk. No ballot with a later time has been promised.
-    #[must_use]
     pub fn recorded(&self) -> Timestamp {
         self.recorded
     }
 
     /// Whether a ballot with this time can be promised without first writing a later time limit to disk.
-    #[must_use]
     pub fn covers(&self, time: Timestamp) -> bool {
         time <= self.recorded
     }
@@ -57,7 +53,6 @@ impl Horizon {
     ///
     /// The result leaves a margin for the next ballots, and is never below the stored horizon. It does not depend on this node's
     /// clock, which may be wrong.
-    #[must_use]
     pub fn next(&self, wanted: Timestamp) -> Timestamp {
         self.recorded.max(wanted.plus_ms(Self::AHEAD_MS))
     }
@@ -66,7 +61,6 @@ impl Horizon {
     /// time that may be promised.
     ///
     /// Returns true once a ballot's `time` comes within half of [`Horizon::AHEAD_MS`] of the stored horizon.
-    #[must_use]
     pub fn wants_renewal(&self, time: Timestamp) -> bool {
         self.recorded < time.plus_ms(Self::AHEAD_MS / 2)
     }
@@ -81,7 +75,6 @@ impl Horizon {
     ///
     /// Such a ballot must be later than `self.restart`, but at most `max_skew_ms` ahead of the disk's clock. If `self.restart` is
     /// far in the future, no ballot meets both conditions until the clock catches up.
-    #[must_use]
     pub fn wait_ms(&self, now_ms: u64, max_skew_ms: u64) -> u64 {
         self.restart
             .ms()

@@ -35,7 +35,6 @@ impl RecentOperations {
     ///
     /// The key may still have a past: it could have been written, deleted and purged at ballots up to `floor`
     /// ([`super::proposer::View::floor`]). So the list treats all operations up to `floor` as forgotten.
-    #[must_use]
     pub fn after_empty(floor: Ballot) -> Self {
         Self {
             recent: Vec::new(),
@@ -53,14 +52,12 @@ impl RecentOperations {
     }
 
     /// The record of an operation, by its id.
-    #[must_use]
     pub fn find(&self, id: [u8; 16]) -> Option<&OperationRecord> {
         self.recent.iter().find(|record| record.id == id)
     }
 
     /// Finds an SDK's earlier attempt at the same request. A match proves that the request was applied, but `None` does not prove
     /// that it was not.
-    #[must_use]
     pub fn find_invocation(&self, invocation: [u8; 16]) -> Option<&OperationRecord> {
         self.recent
             .iter()
@@ -70,7 +67,6 @@ impl RecentOperations {
 
     /// Returns the ballot of the newest operation that this list has forgotten. The list is complete above that ballot. So if an
     /// operation was first sent with a higher ballot and is not listed, it was not applied.
-    #[must_use]
     pub fn since(&self) -> Ballot {
         self.since
     }

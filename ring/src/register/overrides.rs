@@ -61,13 +61,11 @@ impl<T> Overrides<T> {
     }
 
     /// Whether readers should use the stored row of version `id`: the version is older than the newest, and was not removed.
-    #[must_use]
     pub fn counts_row(&self, versions: &Versions, id: Ballot) -> bool {
         versions.counts_row(id) && self.removed().all(|removed| removed != id)
     }
 
     /// Returns the amended object of version `id`, if any. Readers must use it instead of the version's stored row.
-    #[must_use]
     pub fn amendment(&self, id: Ballot) -> Option<&T> {
         self.amended()
             .find_map(|(other, object)| (other == id).then_some(object))
@@ -89,7 +87,6 @@ impl<T> Overrides<T> {
     }
 
     /// Returns a copy in which `describe` has converted each amended object.
-    #[must_use]
     pub fn map<U>(&self, describe: impl Fn(&T) -> U) -> Overrides<U> {
         let entries = self.0.iter().map(|(id, entry)| match entry {
             Override::Amended(object) => (*id, Override::Amended(describe(object))),
@@ -99,7 +96,6 @@ impl<T> Overrides<T> {
     }
 
     /// Whether there is no entry.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -142,7 +142,6 @@ pub struct Proposer<S> {
 
 impl<S> Proposer<S> {
     /// A proposer that has not started.
-    #[must_use]
     pub fn new(rule: QuorumRule) -> Self {
         Self {
             tally: Tally::new(rule.clone()),
@@ -184,19 +183,16 @@ impl<S> Proposer<S> {
     }
 
     /// The attempt's ballot.
-    #[must_use]
     pub fn ballot(&self) -> Ballot {
         self.ballot
     }
 
     /// The replicas to ask.
-    #[must_use]
     pub fn members(&self) -> Vec<Replica> {
         self.rule.members()
     }
 
     /// Returns the ballot at which the operation first sent an Accept of its own value, if it has.
-    #[must_use]
     pub fn first_accept(&self) -> Option<Ballot> {
         self.first_accept
     }
@@ -245,7 +241,6 @@ impl<S> Proposer<S> {
     }
 
     /// What the promises reported; `None` until a majority has promised.
-    #[must_use]
     pub fn view(&self) -> Option<View<'_, S>> {
         if self.phase != Phase::Deciding {
             return None;
@@ -274,7 +269,6 @@ impl<S> Proposer<S> {
     }
 
     /// Returns the replicas that reported the current value (the one that `view` shows), and so can supply its body.
-    #[must_use]
     pub fn holders(&self) -> Vec<Replica> {
         let highest = self.counted().map(|(_, promise)| promise.accepted);
         let highest = highest.max().unwrap_or(Ballot::ZERO);
@@ -437,7 +431,6 @@ impl<S> Proposer<S> {
 
     /// Returns the members that have not acknowledged the Accept so far. The caller notes them (as hints), so that the write is
     /// delivered to them later.
-    #[must_use]
     pub fn missing(&self) -> Vec<Replica> {
         self.rule
             .members()
@@ -476,7 +469,6 @@ impl<S> Proposer<S> {
     ///
     /// The remaining replicas are ignored on purpose. A replica may ask for a very high ballot after a restart, or if its clock
     /// is fast. That must not hold up the others.
-    #[must_use]
     pub fn asked(&self) -> Option<Ballot> {
         let mut wanted: Vec<Ballot> = self.pasts.iter().map(|(_, past)| *past).collect();
         wanted.sort_unstable();

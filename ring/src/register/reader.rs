@@ -33,7 +33,6 @@ pub struct Reader {
 
 impl Reader {
     /// Starts a read of one register from the members of `rule`.
-    #[must_use]
     pub fn new(rule: QuorumRule) -> Self {
         Self {
             tally: Tally::new(rule.clone()),
@@ -58,7 +57,6 @@ impl Reader {
     }
 
     /// Returns the state of the read, given the answers so far.
-    #[must_use]
     pub fn reading(&self) -> Reading {
         for (_, ballot) in &self.answers {
             let agrees = |replica: Replica| {
@@ -84,7 +82,6 @@ impl Reader {
     }
 
     /// The members whose durable ballot is below the agreed one, and which need repair.
-    #[must_use]
     pub fn behind(&self, agreed: Ballot) -> Vec<Replica> {
         self.answers
             .iter()
@@ -94,7 +91,6 @@ impl Reader {
     }
 
     /// A member that holds this ballot.
-    #[must_use]
     pub fn holder(&self, ballot: Ballot) -> Option<Replica> {
         self.answers
             .iter()
@@ -103,7 +99,6 @@ impl Reader {
     }
 
     /// Whether a majority has answered, even if it disagrees. The caller then need not wait long for the other members.
-    #[must_use]
     pub fn has_majority_answered(&self) -> bool {
         self.tally.verdict() == Verdict::Reached
     }

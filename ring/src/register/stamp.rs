@@ -57,7 +57,6 @@ impl Hidden {
     }
 
     /// Returns when version `id` was written and replaced, or `None` if it is not in this list.
-    #[must_use]
     pub fn stamp(&self, id: Ballot) -> Option<Stamp> {
         let &(_, generation, until) = self.0.iter().find(|it| it.0 == id)?;
         Some(Stamp {
@@ -70,7 +69,6 @@ impl Hidden {
 
     /// Returns the newest of these deleted versions that was current when `snapshot` was taken. A reader of the snapshot need not
     /// look at older versions.
-    #[must_use]
     pub fn held_by(&self, snapshot: Generation) -> Option<Ballot> {
         let held =
             (self.0.iter()).filter(|(_, from, until)| *from < snapshot && snapshot <= *until);
@@ -78,7 +76,6 @@ impl Hidden {
     }
 
     /// Whether no version is hidden.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -87,7 +84,6 @@ impl Hidden {
 impl Stamp {
     /// Returns the stamp for a new version `id`, written while the bucket is at `generation`. `before` is the stamp of the key's
     /// previous version.
-    #[must_use]
     pub fn on_top(id: Ballot, generation: Generation, before: Self) -> Self {
         let run_start = before.run_start.filter(|_| before.generation == generation);
         Self {
@@ -113,7 +109,6 @@ impl Stamp {
 
     /// Returns the bucket's generation when the version was replaced. For a version that has not been replaced, returns the
     /// generation when it was written.
-    #[must_use]
     pub fn last_generation(self) -> Generation {
         match self == self.current() {
             true => self.generation,
@@ -122,19 +117,16 @@ impl Stamp {
     }
 
     /// Whether the version was written before a snapshot was taken.
-    #[must_use]
     pub fn precedes(self, snapshot: Generation) -> bool {
         self.generation < snapshot
     }
 
     /// Whether the key had the version when a snapshot was taken. The snapshot shows the newest such version.
-    #[must_use]
     pub fn existed_at(self, snapshot: Generation) -> bool {
         self.precedes(snapshot) && (!self.is_hidden || snapshot <= self.until)
     }
 
     /// Whether `snapshot` needs this version: the version was written before the snapshot, and not replaced until after it.
-    #[must_use]
     pub fn is_held_by(self, snapshot: Generation) -> bool {
         self.precedes(snapshot) && snapshot <= self.until
     }

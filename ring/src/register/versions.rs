@@ -65,7 +65,6 @@ pub struct Change {
 impl Versions {
     /// Returns the change that adds `version` as the newest. A key has at most one "null" version, so a new null version removes
     /// the previous one.
-    #[must_use]
     pub fn put(&self, version: Version) -> Change {
         let keeps = self
             .newest
@@ -92,7 +91,6 @@ impl Versions {
 
     /// Returns the change that removes version `id`. If that is the newest version, `before` must be the second newest, which
     /// takes its place.
-    #[must_use]
     pub fn remove(&self, id: Ballot, before: Option<Version>) -> Change {
         let newest = match self.newest {
             Some(newest) if newest.id == id => before,
@@ -113,7 +111,6 @@ impl Versions {
     /// Returns the change that finishes removing the version in `self.removed`, and clears that field.
     ///
     /// If that was the key's last version, the key's register is then empty and can be dropped.
-    #[must_use]
     pub fn tidy(&self) -> Change {
         Change {
             next: Self {
@@ -126,13 +123,11 @@ impl Versions {
     }
 
     /// Whether readers should use the stored row of version `id`: the version is older than the newest, and was not removed.
-    #[must_use]
     pub fn counts_row(&self, id: Ballot) -> bool {
         self.newest.is_some_and(|newest| id < newest.id) && self.removed != Some(id)
     }
 
     /// Which version is the null version, if there is one.
-    #[must_use]
     pub fn null_version(&self) -> Option<Ballot> {
         match self.newest {
             Some(newest) if newest.is_null => Some(newest.id),
@@ -141,7 +136,6 @@ impl Versions {
     }
 
     /// Whether no version and no removal is recorded.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

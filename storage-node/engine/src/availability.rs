@@ -20,19 +20,16 @@ const STALLED_TICKS: u64 = 5;
 
 impl Engine {
     /// Whether a new read would probably wait until its deadline. The disk counts as hung only much later.
-    #[must_use]
     pub fn are_reads_stalled(&self) -> bool {
         self.inner.store.watchdog.read_ticks() >= STALLED_TICKS
     }
 
     /// Like [`Engine::are_reads_stalled`], for a write. A write reads the index first.
-    #[must_use]
     pub fn are_writes_stalled(&self) -> bool {
         self.inner.store.watchdog.stalled_ticks() >= STALLED_TICKS || self.are_reads_stalled()
     }
 
     /// Returns why the disk is unavailable (it hangs, or its files cannot be reached), or `None` if it responds.
-    #[must_use]
     pub fn unavailable(&self) -> Option<String> {
         let store = &self.inner.store;
         let condition = store.watchdog.condition();
@@ -44,7 +41,6 @@ impl Engine {
     }
 
     /// Whether the index is on another device, and is missing, damaged or unwritable there.
-    #[must_use]
     pub fn is_moved_index_failing(&self) -> bool {
         let store = &self.inner.store;
         let is_failing = store.counters.is_index_away.load(Relaxed)
@@ -76,14 +72,12 @@ impl Engine {
     }
 
     /// Whether the disk spins.
-    #[must_use]
     pub fn does_seek(&self) -> bool {
         self.inner.store.does_seek()
     }
 
     /// Whether the disk has been unused for the time set in `rests_after`. Routine jobs must then leave it alone, so that it can
     /// spin down.
-    #[must_use]
     pub fn is_resting(&self) -> bool {
         let after = self.inner.store.options.rests_after;
         after.is_some_and(|after| self.inner.used_at.lock().elapsed() >= after)

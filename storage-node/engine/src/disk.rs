@@ -197,7 +197,6 @@ pub trait DiskFile: Send + Sync + Debug {
 
 /// Whether an error is transient and says nothing about the disk: out of memory, too many open files, an interrupted call. The
 /// call may be retried. Never true for a sync ([`sync_failed`]).
-#[must_use]
 pub fn is_transient(error: &io::Error) -> bool {
     use rustix::io::Errno;
     matches!(
@@ -214,7 +213,6 @@ pub fn is_transient(error: &io::Error) -> bool {
 ///
 /// An out-of-space error is returned unchanged. A caller that continues after one must write the same bytes again before anything
 /// depends on them.
-#[must_use]
 pub fn sync_failed(error: io::Error) -> io::Error {
     match is_full(&error) {
         true => error,
@@ -223,7 +221,6 @@ pub fn sync_failed(error: io::Error) -> io::Error {
 }
 
 /// Whether an error means that the disk is out of space (ENOSPC, EDQUOT).
-#[must_use]
 pub fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),

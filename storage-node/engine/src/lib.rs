@@ -153,7 +153,6 @@ fn stopped() -> EngineError {
 
 impl Engine {
     /// The disk's id.
-    #[must_use]
     pub fn disk_id(&self) -> DiskId {
         self.inner.store.disk_id
     }
@@ -253,14 +252,12 @@ impl Engine {
 
     /// Returns the metadata that this disk stores for a partition, such as the partition's epoch (membership version) and when
     /// the disk joined it.
-    #[must_use]
     pub fn partition(&self, partition: PartitionId) -> PartitionFacts {
         partition_facts(&self.inner.store, partition)
     }
 
     /// Returns a counter that rises whenever the stored metadata of any partition or bucket changes, for example a partition's
     /// epoch.
-    #[must_use]
     pub fn fact_changes(&self) -> u64 {
         self.inner.store.state.read().fact_changes
     }
@@ -269,7 +266,6 @@ impl Engine {
     /// disk lost data. Returns `None` if that never happened.
     ///
     /// For example, after `Some(7)` the disk may vote in the partition only once it has joined again, at epoch 8 or later.
-    #[must_use]
     pub fn lost_up_to(&self, partition: PartitionId) -> Option<Epoch> {
         let lost = self.inner.store.fact(FactKey::Lost(partition));
         // Stored as the epoch plus one, so that zero means none.
@@ -278,14 +274,12 @@ impl Engine {
 
     /// Returns a bucket's generation, or 0 if none is stored. The generation is a counter that rises when the bucket is removed
     /// or a setting that governs requests changes.
-    #[must_use]
     pub fn generation(&self, bucket: BucketId) -> Generation {
         Generation(self.inner.store.fact(FactKey::Generation(bucket)).time.0)
     }
 
     /// Returns the stored generations (counters of changes to a bucket's settings) of up to `limit` buckets, in id order,
     /// starting after `after`.
-    #[must_use]
     pub fn generations(
         &self,
         after: Option<BucketId>,
@@ -309,14 +303,12 @@ impl Engine {
 
     /// Returns the promise horizon as it was at startup: an upper bound on the timestamps of all Paxos ballots that this disk
     /// promised before the restart.
-    #[must_use]
     pub fn horizon_found(&self) -> Timestamp {
         self.inner.horizon_found
     }
 
     /// Returns the promise horizon that is stored now: an upper bound on the timestamps of all Paxos ballots that this disk has
     /// promised. Blocks while the anchor file is written.
-    #[must_use]
     pub fn horizon_recorded(&self) -> Timestamp {
         self.inner.store.anchor.lock().facts.horizon
     }
@@ -342,14 +334,12 @@ impl Engine {
     }
 
     /// Whether space is so low that clients' bodies must be refused.
-    #[must_use]
     pub fn is_full(&self) -> bool {
         self.free_bytes() < self.reserve_bytes()
     }
 
     /// Whether the disk would accept a chunk or body that repair copies from another replica. Unlike clients, repair may use half
     /// of the disk's reserved free space. Call this before fetching the bytes.
-    #[must_use]
     pub fn has_room_for_copies(&self) -> bool {
         self.takes_writes() && self.free_bytes() >= self.inner.store.options.left_by_bodies()
     }
@@ -358,26 +348,22 @@ impl Engine {
     ///
     /// They include those of the reserve file. The file system may also report more free space. The engine counts a chunk that shares another chunk's bytes at full size,
     /// because compaction may later give it a copy of its own.
-    #[must_use]
     pub fn free_bytes(&self) -> u64 {
         self.inner.store.unclaimed_bytes()
     }
 
     /// Like [`Engine::free_bytes`], but queries the file system. Blocks.
-    #[must_use]
     pub fn free_bytes_now(&self) -> u64 {
         self.inner.store.ask_free_bytes();
         self.free_bytes()
     }
 
     /// Returns the size of the reserve. Clients' bodies are refused when fewer bytes than this are free.
-    #[must_use]
     pub fn reserve_bytes(&self) -> u64 {
         self.inner.store.options.reserve_bytes
     }
 
     /// How long recent syncs took.
-    #[must_use]
     pub fn sync_times(&self) -> SyncTimes {
         self.inner.store.syncs.times(Instant::now())
     }
@@ -390,13 +376,11 @@ impl Engine {
     }
 
     /// Whether the disk accepts writes.
-    #[must_use]
     pub fn takes_writes(&self) -> bool {
         self.check_writes().is_ok()
     }
 
     /// Returns the engine's current statistics.
-    #[must_use]
     pub fn stats(&self) -> EngineStats {
         let store = &self.inner.store;
         let (queue_items, queue_bytes) = self.inner.queue.size();
@@ -498,7 +482,6 @@ impl Engine {
     }
 
     /// Returns a channel whose value becomes `Some(reason)` when the disk closes for writes.
-    #[must_use]
     pub fn watch_fatal(&self) -> watch::Receiver<Option<String>> {
         self.inner.store.gate.watch()
     }

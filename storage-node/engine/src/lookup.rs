@@ -64,7 +64,6 @@ impl Engine {
     }
 
     /// Returns the current state of a row that was `found` earlier, without reading the disk.
-    #[must_use]
     pub fn row_now(&self, found: &FoundRow) -> RowLookup {
         let (seen, checkpoints) = self.inner.store.row_in_memory(&found.at);
         match seen {

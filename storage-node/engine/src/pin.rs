@@ -324,7 +324,6 @@ impl Engine {
     }
 
     /// Returns the pin that the disk has started with, until the operator ends it. Such a disk may be a backup that has booted.
-    #[must_use]
     pub fn booted_pin(&self) -> Option<PinStatus> {
         let slot = &self.inner.store.pin;
         let status = *slot.status.lock();

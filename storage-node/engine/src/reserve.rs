@@ -94,7 +94,6 @@ impl Store {
 
 impl Engine {
     /// Whether the disk would record a delete now.
-    #[must_use]
     pub fn delete_room(&self) -> DeleteRoom {
         let store = &self.inner.store;
         let free = store.counters.free_bytes.load(Relaxed);

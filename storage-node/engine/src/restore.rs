@@ -165,19 +165,16 @@ impl DiskCopy {
     }
 
     /// Returns the segments and the pin that the restore uses.
-    #[must_use]
     pub fn selection(&self) -> &Selection {
         &self.selection
     }
 
     /// Returns a message for each missing or damaged part.
-    #[must_use]
     pub fn holes(&self) -> &[String] {
         &self.holes
     }
 
     /// Whether the copy is known to be complete. An atomic copy is taken on trust.
-    #[must_use]
     pub fn is_whole(&self) -> bool {
         let is_atomic = self.selection.kind == CopyKind::Atomic;
         let is_stopped = self.selection.is_stopped && self.is_gapless();
@@ -186,7 +183,6 @@ impl DiskCopy {
 
     /// Whether the copy is known to have the disk's whole log up to some moment, as after a crash. Other disks may have been
     /// copied at other moments.
-    #[must_use]
     pub fn is_gapless(&self) -> bool {
         self.holes.is_empty() && self.selection.has_every_segment()
     }
@@ -198,7 +194,6 @@ impl DiskCopy {
     }
 
     /// Returns what the merge needs to know about this restore.
-    #[must_use]
     pub fn preparation(&self) -> Preparation {
         match self.selection.kind {
             CopyKind::Auto(_) if self.hides_records => Preparation::AutoWithHoles,
@@ -208,14 +203,12 @@ impl DiskCopy {
     }
 
     /// Returns the ids of the disk and of its cluster.
-    #[must_use]
     pub fn ids(&self) -> (DiskId, ClusterId) {
         self.selection.log.ids()
     }
 
     /// Returns the time at which the disk's segments were pinned (frozen) for this backup, or `None` if they were copied without
     /// a pin.
-    #[must_use]
     pub fn pinned_at_ms(&self) -> Option<u64> {
         self.selection.valid_pin().map(|it| it.status.at_ms)
     }

@@ -124,33 +124,28 @@ impl LogReader {
     }
 
     /// The disk and its cluster.
-    #[must_use]
     pub fn ids(&self) -> (DiskId, ClusterId) {
         self.ids
     }
 
     /// Returns how far the log is known to be synced. Returns `None` if the anchor file, which stores that position, is lost. The
     /// log may then have been longer than what remains.
-    #[must_use]
     pub fn synced(&self) -> Option<Position> {
         self.has_anchor.then_some(self.synced)
     }
 
     /// Returns the numbers of the log's segments, in order. Omits files that are left over from earlier copies.
-    #[must_use]
     pub fn segments(&self) -> Vec<u64> {
         let all = self.segments.keys().copied();
         all.filter(|it| !self.strays.contains(it)).collect()
     }
 
     /// The name of a segment's file.
-    #[must_use]
     pub fn file_name(segment: u64) -> String {
         segment_name(segment)
     }
 
     /// The length of a segment's file, if it can be opened.
-    #[must_use]
     pub fn file_len(&self, segment: u64) -> Option<u64> {
         self.segments.get(&segment)?.file.len().ok()
     }
@@ -303,7 +298,6 @@ impl LogReader {
 
     /// Returns the newest row of each catalog record at the wanted places of the synced log, according to the catalog's second
     /// copy. That names and holds the rows that the log has lost there.
-    #[must_use]
     pub fn copied_rows(&self, is_wanted: &dyn Fn(Position) -> bool) -> Vec<LogRecord> {
         let found = catalog_copy::find(&*self.disk, self.ids, &|_, _, it| {
             it.location.position < self.synced && is_wanted(it.location.position)

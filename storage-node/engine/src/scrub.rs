@@ -71,13 +71,11 @@ pub struct Corruption {
 
 impl Corruption {
     /// Returns the number of the segment that holds the record.
-    #[must_use]
     pub fn segment(&self) -> u64 {
         self.at.position.segment
     }
 
     /// Whether the record starts within `place`.
-    #[must_use]
     pub fn lies_in(&self, place: &CorruptLocation) -> bool {
         place.holds(self.at.position)
     }
@@ -121,14 +119,12 @@ pub struct ScrubBatch {
 
 impl Engine {
     /// Returns the number of the newest segment. A scrub that runs through this segment reads everything written so far.
-    #[must_use]
     pub fn newest_segment(&self) -> u64 {
         let state = self.inner.store.state.read();
         state.segments.last_key_value().map_or(0, |(n, _)| *n)
     }
 
     /// Returns the size of the log from `from` to its end: what a scrub has left to read, if nothing is written meanwhile.
-    #[must_use]
     pub fn bytes_from(&self, from: ScrubCursor) -> u64 {
         let state = self.inner.store.state.read();
         let segments = state.segments.range(from.segment..);
@@ -145,7 +141,6 @@ impl Engine {
     }
 
     /// Returns where a scrub resumes if it skips the segment that it would read at `from`, or `None` if there is no such segment.
-    #[must_use]
     pub fn skip_segment(&self, from: ScrubCursor) -> Option<ScrubCursor> {
         let state = self.inner.store.state.read();
         let (number, _) = state.segments.range(from.segment..).next()?;

@@ -188,7 +188,6 @@ impl Engine {
     }
 
     /// Returns the buckets in which objects have been counted so far.
-    #[must_use]
     pub fn buckets_with_objects(&self) -> BTreeSet<BucketId> {
         let sums = &self.inner.store.state.read().sums;
         let filled = sums.totals.iter().filter(|(_, sum)| sum.objects > 0);
@@ -196,7 +195,6 @@ impl Engine {
     }
 
     /// Returns the live bytes of every non-empty partition, or `None` while they are still being counted.
-    #[must_use]
     pub fn partition_sizes(&self) -> Option<Vec<(PartitionId, u64)>> {
         let sums = &self.inner.store.state.read().sums;
         let sizes = sums.of(None).map(|(partition, it)| (partition, it.bytes));

@@ -29,7 +29,6 @@ pub(crate) fn now(disk: &dyn Disk) -> Instant {
 
 impl Engine {
     /// Starts a time slice for one scan.
-    #[must_use]
     pub fn time_slice(&self) -> TimeSlice {
         let store = &self.inner.store;
         // Shorten the slice for background work that has only a small share of the disk's time. The node enforces that share by
@@ -46,7 +45,6 @@ impl Engine {
 
 impl TimeSlice {
     /// Whether the time is up. Call this only after making some progress, or a scan on a slow disk would never advance.
-    #[must_use]
     pub fn is_over(&self) -> bool {
         now(&*self.disk) >= self.ends
     }

@@ -208,7 +208,6 @@ pub struct PartitionFacts {
 impl PartitionFacts {
     /// Whether this disk's current replica of the partition is marked as lost, for example after data loss. If so, the disk must
     /// not vote until it has joined the partition again.
-    #[must_use]
     pub fn is_lost(&self) -> bool {
         self.lost.is_some_and(|lost| lost >= self.joined)
     }

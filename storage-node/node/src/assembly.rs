@@ -120,7 +120,6 @@ impl OpenNode {
     }
 
     /// The node.
-    #[must_use]
     pub fn node(&self) -> &Arc<Node> {
         &self.node
     }
@@ -250,19 +249,16 @@ impl Assembly {
 
     /// Returns the process's coordinator, which reads and writes on a majority of the replicas. A gateway in this process may use
     /// it too.
-    #[must_use]
     pub fn coordinator(&self) -> &Arc<Coordinator> {
         &self.coordinator
     }
 
     /// Says what keeps an older store from being raised to this release's lowest feature level. Empty if nothing is known to.
-    #[must_use]
     pub fn raise_obstacle(&self) -> &watch::Sender<String> {
         &self.raise_obstacle
     }
 
     /// Returns the service behind `unsafe-recover`, with which an operator revives a cluster that has lost a majority.
-    #[must_use]
     pub fn recoverer(&self) -> Recoverer {
         Recoverer {
             layouts: Arc::clone(&self.options.layouts),
@@ -385,7 +381,6 @@ impl Assembly {
     }
 
     /// The jobs that all nodes of the process share. Each runs in its own task until the process ends.
-    #[must_use]
     pub fn jobs(self, stops: &watch::Receiver<bool>) -> Vec<BoxFuture<()>> {
         let runner = self.coordinator.jobs().clone();
         let layouts = Arc::clone(&self.options.layouts);

@@ -204,7 +204,6 @@ impl DiskFolders<'_> {
     /// hold a disk, and is now empty or unreadable.
     ///
     /// A folder is returned only if the node can start without it.
-    #[must_use]
     pub fn awaited(&self, chosen: &[PathBuf]) -> Vec<PathBuf> {
         let has_disk = self.missing_from(chosen).len() < self.counted_on.len();
         let is_away = |folder: &PathBuf| match (self.look)(folder) {
@@ -272,7 +271,6 @@ impl DiskFolders<'_> {
 
 /// Returns the disks of `node` that are in service according to the layout. Emptying one of them would lose a copy of some
 /// data.
-#[must_use]
 pub fn counted_on(layout: Option<&Layout>, node: NodeId) -> Vec<CountedOn> {
     let Some((layout, (index, _))) = layout.and_then(|layout| Some((layout, layout.node(node)?)))
     else {
@@ -291,7 +289,6 @@ pub fn counted_on(layout: Option<&Layout>, node: NodeId) -> Vec<CountedOn> {
 }
 
 /// Inspects a folder without creating anything in it. Blocks.
-#[must_use]
 pub fn look_into(folder: &Path) -> Held {
     let Ok(names) = file::names_in(folder) else {
         return Held::Unknown;
@@ -322,7 +319,6 @@ pub fn look_into(folder: &Path) -> Held {
 }
 
 /// Whether a folder is marked as a new disk. Blocks.
-#[must_use]
 pub fn says_new(folder: &Path) -> bool {
     file::read(&folder.join(NEW_DISK)).is_ok_and(|said| said.is_some())
 }

@@ -234,7 +234,6 @@ impl Node {
 
     /// Returns the id of each open disk, and the size of its file system in bytes. The size serves as the disk's weight in the
     /// layout.
-    #[must_use]
     pub fn disks(&self) -> Vec<(DiskId, u64)> {
         self.inner
             .disks
@@ -245,33 +244,28 @@ impl Node {
 
     /// Returns the storage engines of the open disks. A simulation needs them to run the engines step by step (see
     /// [`EngineOptions::is_driven_by_caller`](ringfort_engine::EngineOptions::is_driven_by_caller)).
-    #[must_use]
     pub fn engines(&self) -> Vec<Engine> {
         let disks = self.inner.disks.iter();
         disks.map(|disk| disk.engine().clone()).collect()
     }
 
     /// Returns how many of the node's disks are not open, because opening failed or is slow.
-    #[must_use]
     pub fn failed_folders(&self) -> usize {
         let slots = self.inner.disks.slots().iter();
         slots.filter(|slot| slot.disk().is_none()).count()
     }
 
     /// Returns the folders of the node's disks.
-    #[must_use]
     pub fn folders(&self) -> &[PathBuf] {
         &self.inner.config.disks
     }
 
     /// The node's id.
-    #[must_use]
     pub fn id(&self) -> NodeId {
         self.inner.config.id
     }
 
     /// The status of all disks, including those that could not be opened.
-    #[must_use]
     pub fn disk_statuses(&self) -> Vec<DiskStatus> {
         let slots = self.inner.disks.slots().iter();
         let open = slots.clone().filter_map(|slot| {
@@ -320,7 +314,6 @@ impl Node {
     }
 
     /// Returns what the node's sweeps (comparisons with other replicas) have found and repaired since it started.
-    #[must_use]
     pub fn sweep_totals(&self) -> SweepTotals {
         *self.inner.sweeps.lock()
     }
@@ -332,7 +325,6 @@ impl Node {
 
     /// Returns the shared view of the cluster's health. It is updated by the conductor, the job that moves partitions between
     /// disks.
-    #[must_use]
     pub fn conductor_view(&self) -> Arc<ConductorView> {
         Arc::clone(&self.inner.conductor_view)
     }
@@ -342,13 +334,11 @@ impl Node {
     }
 
     /// Returns how much the node's disks have copied for new partitions since the node started.
-    #[must_use]
     pub fn join_totals(&self) -> JoinTotals {
         *self.inner.joins.lock()
     }
 
     /// Returns the progress and findings of each disk's scrub.
-    #[must_use]
     pub fn scrub_status(&self) -> Vec<DiskScrub> {
         let every = self.inner.config.scrub.every;
         let every_ms = u64::try_from(every.as_millis()).unwrap_or(u64::MAX);
@@ -402,7 +392,6 @@ impl Node {
     }
 
     /// What garbage collection has found and done since the node started.
-    #[must_use]
     pub fn garbage_totals(&self) -> GarbageTotals {
         *self.inner.garbage.lock()
     }

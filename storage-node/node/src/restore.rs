@@ -20,7 +20,6 @@ pub struct PreparedDisk {
 impl PreparedDisk {
     /// Works out the mark, without writing. `newest` is the newest layout in the node's backup. It also stands in for a layout
     /// that the disk has lost.
-    #[must_use]
     pub fn plan(folder: &Path, mut copy: DiskCopy, newest: &Layout) -> Self {
         // A file copy that has run without a restore no longer knows what it lacked.
         let mut has_run_as_copy = false;

@@ -21,7 +21,6 @@ pub struct Description {
 
 impl Description {
     /// Takes the lines of a doc comment. The first paragraph is the summary.
-    #[must_use]
     pub fn new(comment: &[&str]) -> Self {
         let lines: Vec<&str> = comment.iter().map(|line| line.trim()).collect();
         let comment = lines.join("\n");

@@ -21,7 +21,6 @@ pub struct EncodedRequest {
 
 impl EncodedRequest {
     /// A request without a query or a body. The path is already percent-encoded.
-    #[must_use]
     pub fn new(method: Method, path: String) -> Self {
         Self {
             method: match method {
@@ -69,7 +68,6 @@ impl EncodedRequest {
 }
 
 /// A path segment or a value of a query, percent-encoded.
-#[must_use]
 pub fn segment(text: &str) -> String {
     match text {
         // These would name the folder or its parent.

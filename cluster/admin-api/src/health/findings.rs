@@ -8,13 +8,11 @@ use ringfort_wire::cause::FailureCause;
 
 impl Diagnosis {
     /// Whether an operator has to act.
-    #[must_use]
     pub fn has_problems(&self) -> bool {
         self.findings.iter().any(|finding| finding.is_problem)
     }
 
     /// Whether a problem may be gone after [`SECOND_LOOK`].
-    #[must_use]
     pub fn needs_second_look(&self) -> bool {
         self.findings.iter().any(|it| it.is_problem && it.may_pass)
     }
@@ -35,7 +33,6 @@ impl Diagnosis {
 
 impl Finding {
     /// What is wrong, up to the first full stop or colon, and without a parenthesis that this would cut.
-    #[must_use]
     pub fn first_clause(&self) -> &str {
         let ends = [". ", ": "].into_iter().filter_map(|it| self.what.find(it));
         let first = ends.min().and_then(|end| self.what.get(..end));

@@ -79,7 +79,6 @@ pub fn pieces(count: u64) -> String {
 
 impl ReplicationState {
     /// The answer to "is everything replicated?". If nothing is known to lack but not everything was compared yet, it is no "no".
-    #[must_use]
     pub fn word(&self) -> &'static str {
         let lacks = self.partitions_short + self.missing_chunks + self.hints_waiting;
         match self.is_whole {
@@ -92,7 +91,6 @@ impl ReplicationState {
     }
 
     /// What is known to be lost, in a sentence.
-    #[must_use]
     pub fn loss(&self) -> Option<String> {
         match (self.lost_versions, self.lost_chunks) {
             (0, 0) => None,

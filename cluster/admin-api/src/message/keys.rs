@@ -40,7 +40,6 @@ pub enum KeyRole {
 
 impl KeyRole {
     /// As it is written.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Admin => "admin",

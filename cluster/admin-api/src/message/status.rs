@@ -310,7 +310,6 @@ pub struct DiskState {
 
 impl DiskState {
     /// What clients can still store on it, with the garbage that compaction frees when the space is needed.
-    #[must_use]
     pub fn room_bytes(&self) -> Option<u64> {
         let health = self.health.as_ref()?;
         let garbage = if health.is_full {
@@ -326,13 +325,11 @@ impl DiskState {
     }
 
     /// The first digits of its id, which commands accept.
-    #[must_use]
     pub fn short_id(&self) -> &str {
         self.id.get(..8).unwrap_or(&self.id)
     }
 
     /// Whether it is out, but works, so that an operator can bring it back in. `node` is its node.
-    #[must_use]
     pub fn can_return(&self, node: &NodeState) -> bool {
         self.standing == "out"
             && !self.is_given_up
@@ -341,20 +338,17 @@ impl DiskState {
     }
 
     /// The error that kept its last scrub from reading all of it.
-    #[must_use]
     pub fn scrub_failure(&self) -> Option<&str> {
         let trouble = self.scrub.as_ref()?.last.as_ref()?.trouble.as_ref()?;
         scrub_trouble::failure_in(trouble)
     }
 
     /// Whether it was replaced or lost, and no partition names it any more.
-    #[must_use]
     pub fn is_forgotten(&self) -> bool {
         self.is_replaced() && self.partitions == 0
     }
 
     /// Whether it was replaced or lost, and the layout knows.
-    #[must_use]
     pub fn is_replaced(&self) -> bool {
         self.is_absent && self.standing == "out"
     }

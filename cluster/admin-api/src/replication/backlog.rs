@@ -22,7 +22,6 @@ pub struct Backlog {
 
 impl Backlog {
     /// In words, unless no byte is known to wait.
-    #[must_use]
     pub fn sentence(&self) -> Option<String> {
         let amount = match (self.bytes, self.is_partial) {
             (0, _) if self.transfers == 0 => return None,

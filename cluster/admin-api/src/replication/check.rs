@@ -36,7 +36,6 @@ pub struct CopyFaults {
 
 impl CopyFaults {
     /// Whether nothing is wrong.
-    #[must_use]
     pub fn is_empty(self) -> bool {
         self == Self::default()
     }
@@ -54,7 +53,6 @@ impl CopyFaults {
     }
 
     /// The faults in words. A comparison may not have seen every key yet.
-    #[must_use]
     pub fn sentence(self) -> String {
         let counts = [
             (self.missing_keys, "keys that lack versions there"),
@@ -125,7 +123,6 @@ pub struct CopyEvidence {
 
 impl CopyEvidence {
     /// How late a check may be before that needs an operator.
-    #[must_use]
     pub fn grace_ms(&self) -> u64 {
         self.period_ms.saturating_mul(2).max(GRACE_MIN_MS)
     }
@@ -160,7 +157,6 @@ pub enum LinkProblem {
 
 impl LinkInfo {
     /// What needs an operator, worst first. A link that cannot go on is not also behind or unchecked.
-    #[must_use]
     pub fn problems(&self) -> Vec<LinkProblem> {
         let evidence = self.evidence.clone().unwrap_or_default();
         let is_following = self.state == LinkState::Following;
@@ -192,7 +188,6 @@ impl LinkInfo {
     }
 
     /// Why the link fails, or else why its last check did. An earlier check says nothing about a copy that has begun since.
-    #[must_use]
     pub fn last_error(&self) -> Option<&str> {
         let evidence = self
             .evidence
@@ -212,13 +207,11 @@ impl LinkInfo {
     }
 
     /// Whether a copy, or the comparison after it, may yet end its faults.
-    #[must_use]
     pub fn is_mending(&self) -> bool {
         self.state == LinkState::Copying || self.evidence.as_ref().is_some_and(|it| it.is_comparing)
     }
 
     /// Whether something keeps changes from being at the destination, which waiting will not mend.
-    #[must_use]
     pub fn is_blocked(&self) -> bool {
         self.problems().into_iter().any(|problem| match problem {
             LinkProblem::Behind => false,
@@ -228,7 +221,6 @@ impl LinkInfo {
     }
 
     /// Whether it has sent everything before a position that its feed had reached earlier.
-    #[must_use]
     pub fn has_sent(&self, position: FeedPosition) -> bool {
         self.state == LinkState::Following
             && self.parked_keys == 0
@@ -274,7 +266,6 @@ pub enum Arrival {
 
 impl CheckedCopies {
     /// The verdict of `replication show --wait`.
-    #[must_use]
     pub fn arrival(&self) -> Arrival {
         let Some(first) = self.links.first() else {
             return Arrival::Blocked("the bucket is no longer replicated".to_owned());

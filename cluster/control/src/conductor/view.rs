@@ -27,7 +27,6 @@ impl ConductorView {
     }
 
     /// The result of the last check.
-    #[must_use]
     pub fn seen(&self) -> Option<ClusterHealth> {
         self.seen.lock().clone()
     }

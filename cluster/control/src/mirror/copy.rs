@@ -72,7 +72,6 @@ pub struct LayoutCopy {
 
 impl LayoutCopy {
     /// A layout that has never been mirrored.
-    #[must_use]
     pub fn first(layout: Layout) -> Self {
         Self {
             layout,
@@ -90,7 +89,6 @@ impl LayoutCopy {
     }
 
     /// The copy to start from, with the highest promise of them all.
-    #[must_use]
     pub fn newest<'a>(copies: impl Iterator<Item = &'a Self> + Clone) -> Option<Self> {
         let mut newest = copies.clone().max_by_key(|it| it.rank())?.clone();
         newest.term.promised = copies.map(|it| it.term.promised).max()?;
@@ -98,19 +96,16 @@ impl LayoutCopy {
     }
 
     /// Higher for a newer copy.
-    #[must_use]
     pub fn rank(&self) -> (u64, (Era, u64), Vote) {
         (self.term.synced, place(&self.layout), self.term.vote)
     }
 
     /// Whether a [`Mirror`](super::Mirror) wrote it. Older releases copy layouts in the background, so theirs may be behind.
-    #[must_use]
     pub fn is_mirrored(&self) -> bool {
         self.term.synced > 0
     }
 
     /// What had become of the node's vote.
-    #[must_use]
     pub fn vote(&self) -> Vote {
         self.term.vote
     }

@@ -56,7 +56,6 @@ impl RecoveryForecast {
     }
 
     /// Identifies the loss. It leaves out the partitions that lose nothing, because those keep moving while the operator reads.
-    #[must_use]
     pub fn preview_id(&self) -> PreviewId {
         let next = &self.recovery.layout;
         let copy = |member: &Member| {

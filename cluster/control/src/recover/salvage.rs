@@ -27,7 +27,6 @@ impl RecoveryForecast {
     }
 
     /// What the damage may have cost in those partitions.
-    #[must_use]
     pub fn salvage_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         if self.salvaged().next().is_some() {

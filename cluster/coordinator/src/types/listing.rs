@@ -46,7 +46,6 @@ pub enum Listed {
 
 impl Listed {
     /// The key or prefix.
-    #[must_use]
     pub fn name(&self) -> &str {
         match self {
             Self::Object { key, .. }

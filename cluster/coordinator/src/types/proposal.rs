@@ -34,7 +34,6 @@ impl<S> Seen<'_, S> {
     ///    the replicas reported, its time comes from no clock, so take `now_ms` instead.
     /// 2. Correct the time if the replicas' clocks disagree with it.
     /// 3. Raise the time to at least `before_ms`, the date of the write that is being replaced.
-    #[must_use]
     pub fn written_ms(&self, now_ms: u64, before_ms: u64) -> u64 {
         let written_ms = match self.ballot.is_asked() {
             true => now_ms,
@@ -50,7 +49,6 @@ impl<S> Seen<'_, S> {
     ///
     /// The exception is a ballot that was made just to exceed one that the replicas reported. Its timestamp may be in the future,
     /// and replicas accept it anyway. So we then use samples of their clocks instead.
-    #[must_use]
     pub fn has_reached(&self, time_ms: u64) -> bool {
         if self.ballot.is_asked() {
             self.clocks.has_reached(time_ms)

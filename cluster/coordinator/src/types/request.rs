@@ -48,7 +48,6 @@ impl BucketRef {
     }
 
     /// Builds a reference from what a replica knows about a row: the bucket's id and generation, and the row's partition.
-    #[must_use]
     pub fn of_row(id: BucketId, generation: Generation, partition: PartitionId) -> Self {
         Self {
             id,

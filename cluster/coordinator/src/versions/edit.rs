@@ -108,19 +108,16 @@ impl<'a> VersionEdit<'a> {
     }
 
     /// Returns what the proposal found before this edit, including the key's unchanged value.
-    #[must_use]
     pub fn seen(&self) -> &Seen<'a, KeyState> {
         &self.seen
     }
 
     /// The key's value, with the changes so far.
-    #[must_use]
     pub fn state(&self) -> &KeyState {
         &self.state
     }
 
     /// Returns the changes that this edit has made to versions so far, in order.
-    #[must_use]
     pub fn changes(&self) -> &[VersionChange] {
         &self.changes
     }
@@ -136,7 +133,6 @@ impl<'a> VersionEdit<'a> {
     }
 
     /// How many versions this edit may remove; at least one.
-    #[must_use]
     pub fn removals_max(&self) -> usize {
         self.context.removals_max
     }
@@ -147,7 +143,6 @@ impl<'a> VersionEdit<'a> {
     }
 
     /// Whether a version is the newest.
-    #[must_use]
     pub fn is_newest(&self, id: Ballot) -> bool {
         self.state.versions().newest.is_some_and(|it| it.id == id)
     }

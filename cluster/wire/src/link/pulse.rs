@@ -16,7 +16,6 @@ pub struct Pulse {
 
 impl Pulse {
     /// Starts from a wall clock that reads `now_ms`, and follows the monotonic clock from then on.
-    #[must_use]
     pub fn new(now_ms: u64) -> Self {
         Self {
             began: Instant::now(),
@@ -25,7 +24,6 @@ impl Pulse {
     }
 
     /// The first such instant after `moment`: at most `period` later.
-    #[must_use]
     pub fn after(&self, moment: Instant, period: Duration) -> Instant {
         let shown = Duration::from_millis(self.began_ms) + moment.duration_since(self.began);
         let passed_ns = shown.as_nanos() % period.as_nanos().max(1);

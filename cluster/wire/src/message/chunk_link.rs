@@ -52,7 +52,6 @@ pub enum LinkObstacle {
 
 impl LinkObstacle {
     /// Its name in logs and metrics.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Missing => "missing",

@@ -64,7 +64,6 @@ impl Shown {
     }
 
     /// The digest of the entries added so far.
-    #[must_use]
     pub fn digest(&self) -> ShownDigest {
         let mut digest = [0; 16];
         digest.copy_from_slice(&blake3::hash(&self.0).as_bytes()[..16]);

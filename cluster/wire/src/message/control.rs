@@ -28,7 +28,6 @@ pub struct PingReply {
 impl PingReply {
     /// Whether a restarted disk will refuse writes for a little longer. A horizon beyond a clock's reach was recorded by a clock
     /// that ran ahead: writes go past it, and nobody waits for it (see [`ringfort_ring::ballots`]).
-    #[must_use]
     pub const fn is_behind_horizon(&self) -> bool {
         self.horizon_wait_ms > 0 && self.horizon_wait_ms <= Clock::REACH_MS
     }
@@ -84,7 +83,6 @@ pub enum DiskNote {
 
 impl DiskNote {
     /// Its line. Other releases compare these words, so they never change.
-    #[must_use]
     pub const fn line(self) -> &'static str {
         match self {
             Self::Resting => "it is unused, and left alone so that it can spin down",
@@ -96,7 +94,6 @@ impl DiskNote {
     }
 
     /// Whether a disk's lines have it.
-    #[must_use]
     pub fn is_in(self, lines: &[String]) -> bool {
         lines.iter().any(|line| line == self.line())
     }

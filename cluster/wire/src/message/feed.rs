@@ -49,7 +49,6 @@ pub struct DiskFeeds {
 
 impl DiskFeeds {
     /// Whether its answer counts for this partition.
-    #[must_use]
     pub fn votes_in(&self, partition: PartitionId) -> bool {
         let byte = self.votes.get(partition.0 as usize / 8);
         byte.is_some_and(|byte| byte >> (partition.0 % 8) & 1 == 1)

@@ -20,7 +20,6 @@ impl std::fmt::Debug for KeyringEntry {
 }
 
 /// Identifies a list of entries.
-#[must_use]
 pub fn keyring_digest(entries: &[KeyringEntry]) -> [u8; 32] {
     blake3::hash(&super::encode(&entries)).into()
 }

@@ -148,7 +148,6 @@ pub enum ListEntry {
 
 impl ListEntry {
     /// An upper bound on its encoded size, used to limit pages.
-    #[must_use]
     pub fn bytes_at_most(&self) -> usize {
         /// Tags, lengths, numbers and a ballot, at their longest.
         const FIXED: usize = 96;
@@ -183,7 +182,6 @@ impl ListEntry {
 
 /// The common prefix that a key is folded into: the key up to and including the first delimiter after `prefix`. `None` if it is
 /// not folded.
-#[must_use]
 pub fn common_prefix<'a>(key: &'a str, prefix: &str, delimiter: Option<&str>) -> Option<&'a str> {
     let delimiter = delimiter?;
     let rest = key.strip_prefix(prefix)?;

@@ -85,7 +85,6 @@ impl ProcessReport {
     }
 
     /// Those settings, by name.
-    #[must_use]
     pub fn settings(&self) -> std::collections::BTreeMap<String, String> {
         let kinds = self.latencies.iter().map(|it| &it.kind);
         let pairs = kinds.filter_map(|it| it.strip_prefix(SETTING)?.split_once('='));
@@ -101,7 +100,6 @@ impl ProcessReport {
     }
 
     /// Whether the process was short of CPU time while it measured its `latencies`.
-    #[must_use]
     pub fn is_short_of_cpu(&self) -> bool {
         self.latencies.iter().any(|it| it.kind == CPU_WAIT)
     }

@@ -74,7 +74,6 @@ impl AcceptRequest {
     pub const SMALL_STATE_BYTES: usize = 4 * 1024;
 
     /// Whether a full disk refuses these bytes as a new value.
-    #[must_use]
     pub fn takes_room(key: &RowKey, state_len: usize, body_len: usize) -> bool {
         !key.bucket.may_use_reserve() && (body_len > 0 || state_len > Self::SMALL_STATE_BYTES)
     }

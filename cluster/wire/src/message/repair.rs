@@ -16,7 +16,6 @@ use serde::{Deserialize, Serialize};
 pub const STRIPES: usize = 256;
 
 /// The stripe in which a disk counts a partition's changes.
-#[must_use]
 pub const fn stripe_of(partition: PartitionId) -> usize {
     partition.0 as usize % STRIPES
 }

@@ -7,7 +7,6 @@ impl Request {
     /// Whether a gateway may send this request to a node. Anything not listed as a gateway's work is for nodes only.
     ///
     /// Layout changes are allowed: an operator can request one through any process, and the control set checks it.
-    #[must_use]
     pub const fn may_come_from_gateways(&self) -> bool {
         match self {
             Self::Prepare(_)

@@ -105,7 +105,6 @@ pub struct ScrubCounts {
 
 impl ScrubCounts {
     /// All the damage found.
-    #[must_use]
     pub const fn found(&self) -> u64 {
         self.rotten_rows
             .saturating_add(self.rotten_chunks)
@@ -114,7 +113,6 @@ impl ScrubCounts {
     }
 
     /// The damage that has not been repaired yet.
-    #[must_use]
     pub const fn unmended(&self) -> u64 {
         self.found().saturating_sub(self.mended)
     }

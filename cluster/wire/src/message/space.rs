@@ -18,7 +18,6 @@ pub struct PartitionSizesReply {
 }
 
 /// Combines a node's answers into a report for each disk that the layout lists for it.
-#[must_use]
 pub fn disk_reports(
     layout: &Layout,
     status: &NodeStatusReply,

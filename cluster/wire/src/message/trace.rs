@@ -110,7 +110,6 @@ pub struct DiskLatency {
 
 impl DiskLatency {
     /// Whether half of the calls were slow, and at least `slow_calls_min`.
-    #[must_use]
     pub fn is_slow(&self, slow_calls_min: u64) -> bool {
         self.slow_calls >= slow_calls_min.max(self.calls / 2)
     }

@@ -34,7 +34,6 @@ pub struct TrafficCounts {
 
 impl TrafficCounts {
     /// The histogram bucket for a latency.
-    #[must_use]
     pub fn latency_bucket(latency: Duration) -> usize {
         let micros = latency.as_micros();
         let bucket = LATENCY_BOUNDS_US.partition_point(|bound| u128::from(*bound) < micros);
@@ -42,13 +41,11 @@ impl TrafficCounts {
     }
 
     /// The number of requests.
-    #[must_use]
     pub fn requests(&self) -> u64 {
         self.latencies.iter().copied().map(u64::from).sum()
     }
 
     /// A latency that `percent` of the requests did not exceed; `None` without requests.
-    #[must_use]
     pub fn percentile_ms(&self, percent: u64) -> Option<f64> {
         let rank = (self.requests() * percent).div_ceil(100).max(1);
         let mut seen = 0;
@@ -60,7 +57,6 @@ impl TrafficCounts {
     }
 
     /// The sum of all latencies, each rounded up to its bucket's bound.
-    #[must_use]
     pub fn total_time(&self) -> Duration {
         let time = |(count, bound): (&u32, u32)| Duration::from_micros(bound.into()) * *count;
         self.latencies.iter().zip(LATENCY_BOUNDS_US).map(time).sum()

@@ -73,7 +73,6 @@ impl Issuer {
     }
 
     /// The provider's URL within that of its discovery document.
-    #[must_use]
     pub fn url_in(discovery: &str) -> &str {
         let url = discovery.split('?').next().unwrap_or(discovery);
         let url = url.trim_end_matches('/');
@@ -86,7 +85,6 @@ impl Issuer {
     }
 
     /// Whether its tokens may name another URL than this one: see [`Issuer::locate_by`].
-    #[must_use]
     pub const fn is_located(&self) -> bool {
         self.located_by.is_some()
     }
@@ -104,7 +102,6 @@ impl Issuer {
     }
 
     /// What policies call it: the URL without the scheme.
-    #[must_use]
     pub fn name(&self) -> &str {
         self.url.split_once("://").map_or("", |(_, name)| name)
     }

@@ -15,7 +15,6 @@ const CLOCK_SKEW_MS: u64 = 5 * 60_000;
 impl People {
     /// Whether a token comes from the one issuer whose people become users, and was issued to their client. Other tokens, such as
     /// those of workloads and of other applications, can only assume roles.
-    #[must_use]
     pub fn is_for_people(&self, web: &WebIdentity) -> bool {
         self.openid().is_some_and(|config| {
             config.issuer.name() == web.verified_by && web.client.as_ref() == Some(&config.audience)

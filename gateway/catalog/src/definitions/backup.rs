@@ -25,14 +25,12 @@ impl DefinitionBackup {
     }
 
     /// Its name and definition, if it is of this kind.
-    #[must_use]
     pub fn definition<T: Definition>(&self) -> Option<(&str, T)> {
         let name = self.label().strip_prefix(T::KIND)?.strip_prefix('/')?;
         Some((name, serde_json::from_slice(&self.record.secret).ok()?))
     }
 
     /// Its kind and name, such as `target/orders`.
-    #[must_use]
     pub fn label(&self) -> &str {
         &self.register[DEFINITIONS_PREFIX.len()..]
     }

@@ -30,7 +30,6 @@ impl<C> Default for ClientCache<C> {
 
 impl<C: Send + Sync + 'static> ClientCache<C> {
     /// A cache that drops a client, and so its connections, when nobody has used it for `idle_max`.
-    #[must_use]
     pub fn closing_after(idle_max: Duration) -> Self {
         Self {
             idle_max: Some(idle_max),
@@ -65,7 +64,6 @@ impl<C: Send + Sync + 'static> ClientCache<C> {
     }
 
     /// The client that was made last for this name. It may be outdated.
-    #[must_use]
     pub fn last_known(&self, name: &str) -> Option<Arc<C>> {
         let by_name = self.by_name.lock();
         by_name.get(name).map(|it| Arc::clone(&it.client))

@@ -36,7 +36,6 @@ type Inspected<T> = (DefinitionHead, Result<T, String>);
 
 impl Catalog {
     /// The definitions of the kind `T`.
-    #[must_use]
     pub fn definitions<T: Definition>(&self) -> Definitions<'_, T> {
         Definitions {
             catalog: self,

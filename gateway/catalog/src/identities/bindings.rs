@@ -69,7 +69,6 @@ impl Catalog {
     }
 
     /// Admits many policies, and lists accounts and access keys at most once for all of them.
-    #[must_use]
     pub fn principal_resolver(&self) -> PrincipalResolver<'_> {
         PrincipalResolver {
             catalog: self,

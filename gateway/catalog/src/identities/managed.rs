@@ -39,7 +39,6 @@ const AWS_POLICIES: [(&str, &str); 6] = [
 const CREATED_MS: u64 = 1_423_180_800_000;
 
 /// All of them, by name.
-#[must_use]
 pub fn aws_policies() -> Vec<ManagedPolicy> {
     let policies = AWS_POLICIES.iter();
     let policies = policies.map(|(name, document)| ManagedPolicy {
@@ -81,7 +80,6 @@ pub(super) fn document_of(link: &IdentityRef) -> Option<&'static str> {
 
 impl IdentityRef {
     /// Whether it points to one of AWS's policies rather than one of the account's.
-    #[must_use]
     pub fn is_of_aws(&self) -> bool {
         self.id == ID
     }

@@ -32,7 +32,6 @@ pub struct LinkedGroups(pub(super) Vec<(Identity, Vec<GroupLink>)>);
 
 impl LinkedGroups {
     /// Those that link to any of these groups of the person's provider.
-    #[must_use]
     pub fn matching(&self, person: &Person, groups: &[String]) -> Vec<Identity> {
         let keys = person.link_keys(groups);
         let matching = self.0.iter().filter(|(_, links)| has_any(&keys, links));
@@ -40,7 +39,6 @@ impl LinkedGroups {
     }
 
     /// Whether [`LinkedGroups::matching`] would return any.
-    #[must_use]
     pub fn has_match(&self, person: &Person, groups: &[String]) -> bool {
         let keys = person.link_keys(groups);
         self.links().any(|link| keys.contains(link))
@@ -95,7 +93,6 @@ impl Identity {
     }
 
     /// Whether a user is in this group, directly or through a link. For display: an undecodable link counts as none.
-    #[must_use]
     pub fn has_member(&self, user: &Self) -> bool {
         let is_linked = || {
             let links = self.group_links().ok().filter(|it| !it.is_empty())?;

@@ -38,7 +38,6 @@ pub enum IdentityKind {
 
 impl IdentityKind {
     /// Its name in registers, ARNs and messages.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::User => "user",
@@ -92,7 +91,6 @@ mod notes_pin {
 
 impl Identity {
     /// A link to it.
-    #[must_use]
     pub fn link(&self) -> IdentityRef {
         IdentityRef {
             name: self.name.clone(),
@@ -101,7 +99,6 @@ impl Identity {
     }
 
     /// Its ARN.
-    #[must_use]
     pub fn arn(&self, kind: IdentityKind) -> String {
         arn(&self.account, kind.name(), &self.path, &self.name)
     }
@@ -146,7 +143,6 @@ pub struct PolicyVersion {
 
 impl ManagedPolicy {
     /// A link to it.
-    #[must_use]
     pub fn link(&self) -> IdentityRef {
         IdentityRef {
             name: self.name.clone(),
@@ -155,20 +151,17 @@ impl ManagedPolicy {
     }
 
     /// Its ARN.
-    #[must_use]
     pub fn arn(&self) -> String {
         arn(&self.account, "policy", &self.path, &self.name)
     }
 
     /// A version by its number.
-    #[must_use]
     pub fn version(&self, number: u32) -> Option<&PolicyVersion> {
         let mut versions = self.versions.iter();
         versions.find(|version| version.number == number)
     }
 
     /// The document of the default version.
-    #[must_use]
     pub fn document(&self) -> &str {
         let version = self.version(self.default);
         version.map_or("", |version| &version.document)

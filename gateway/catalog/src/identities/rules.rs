@@ -109,7 +109,6 @@ pub fn check_policy_name(name: &str) -> Result<(), IdentityError> {
 }
 
 /// The name that an import gives to something whose `wanted` name is invalid or taken here. `refused` is the name that it tried last.
-#[must_use]
 pub fn substitute_name(wanted: &str, refused: &str, bytes_max: usize) -> String {
     const DIGEST_CHARS: usize = 8;
     let stem = wanted
@@ -121,7 +120,6 @@ pub fn substitute_name(wanted: &str, refused: &str, bytes_max: usize) -> String 
 }
 
 /// The name that an import gives to a policy that cannot keep its own. Tokens go on naming it by that one.
-#[must_use]
 pub fn substitute_policy_name(name: &str) -> String {
     substitute_name(name, name, POLICY_NAME_BYTES_MAX)
 }

@@ -21,7 +21,6 @@ pub fn mark_disabled(inline: &mut Vec<(String, String)>, is_disabled: bool) {
 
 impl Identity {
     /// Whether it has the mark.
-    #[must_use]
     pub fn is_disabled(&self) -> bool {
         self.inline.iter().any(|(name, _)| name == DISABLED_POLICY)
     }

@@ -82,13 +82,11 @@ pub struct Bucket {
 
 impl Bucket {
     /// Whether it asks to compress a new object. The caller must rule out SSE-C, which is never compressed.
-    #[must_use]
     pub fn compresses(&self, is_encrypted: bool) -> bool {
         self.compression.is_some_and(|it| it.covers(is_encrypted))
     }
 
     /// What its public access block forbids: nothing if it has none.
-    #[must_use]
     pub fn access_block(&self) -> PublicAccessBlock {
         self.settings
             .access_block
@@ -129,7 +127,6 @@ pub struct Sharing {
 
 impl Sharing {
     /// The sharing of a new bucket that specifies no list.
-    #[must_use]
     pub fn new(ownership: ObjectOwnership, owner: &str) -> Self {
         Self {
             ownership: Some(ownership),
@@ -138,7 +135,6 @@ impl Sharing {
     }
 
     /// Whether access control lists are enabled for the bucket and its objects.
-    #[must_use]
     pub fn has_lists(&self) -> bool {
         self.ownership != Some(ObjectOwnership::BucketOwnerEnforced)
     }

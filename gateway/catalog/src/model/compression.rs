@@ -16,7 +16,6 @@ pub enum Compression {
 
 impl Compression {
     /// Whether it applies to an object.
-    #[must_use]
     pub fn covers(self, is_encrypted: bool) -> bool {
         self == Self::EncryptedToo || self == Self::On && !is_encrypted
     }

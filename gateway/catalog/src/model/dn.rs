@@ -2,7 +2,6 @@
 
 /// Returns the same text for every spelling of a DN, or `None` if it is no DN. Case, the spaces around values, and the choice of
 /// escapes do not count.
-#[must_use]
 pub fn dn_key(dn: &str) -> Option<String> {
     let mut key = String::new();
     for (attribute, value, separator) in dn_parts(dn)? {
@@ -20,7 +19,6 @@ pub fn dn_key(dn: &str) -> Option<String> {
 }
 
 /// The value that names the entry itself: `ann` in `uid=ann,dc=example`.
-#[must_use]
 pub fn dn_name(dn: &str) -> Option<String> {
     dn_parts(dn)?.into_iter().next().map(|(_, value, _)| value)
 }

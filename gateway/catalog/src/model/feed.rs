@@ -45,7 +45,6 @@ pub struct Subscription {
 
 impl FeedState {
     /// How long events stay in the log.
-    #[must_use]
     pub fn retention(&self) -> Duration {
         match self.retention_s {
             Some(seconds) => Duration::from_secs(seconds),
@@ -55,7 +54,6 @@ impl FeedState {
     }
 
     /// The subscription with this name.
-    #[must_use]
     pub fn subscription(&self, name: &str) -> Option<&Subscription> {
         self.subscriptions.iter().find(|it| it.name == name)
     }

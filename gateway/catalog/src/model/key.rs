@@ -43,7 +43,6 @@ pub struct AccessKey {
 
 impl AccessKey {
     /// The key itself as policies see it, if it has no user. It has no policies yet.
-    #[must_use]
     pub fn own_principal(&self) -> Principal {
         Principal {
             kind: "User",
@@ -54,7 +53,6 @@ impl AccessKey {
     }
 
     /// Its user name in policies: its name, or its id if it has none.
-    #[must_use]
     pub fn user_name(&self) -> &str {
         match self.name.as_str() {
             "" => &self.id,
@@ -63,7 +61,6 @@ impl AccessKey {
     }
 
     /// The id of the access key whose rate limit applies: this one, or the one that obtained these temporary credentials.
-    #[must_use]
     pub fn limited_key(&self) -> Option<&str> {
         match &self.session {
             None => Some(&self.id),
@@ -73,39 +70,33 @@ impl AccessKey {
 
     /// Whether these are temporary credentials without a role that must not use IAM. They come from an access key, or from a
     /// person's sign-in with a session policy.
-    #[must_use]
     pub fn is_of_session_token(&self) -> bool {
         let session = self.session.as_ref();
         session.is_some_and(|session| session.role.is_none() && !session.is_full_sign_in)
     }
 
     /// Whether these are the temporary credentials of a person who has signed in as their own user.
-    #[must_use]
     pub fn is_of_sign_in(&self) -> bool {
         let session = self.session.as_ref();
         session.is_some_and(|session| session.role.is_none() && session.key.is_none())
     }
 
     /// For how long it works, if that depends on a person's provider.
-    #[must_use]
     pub fn confirmation(&self) -> Option<Confirmation> {
         self.principal.as_ref()?.confirmation
     }
 
     /// Whether it can be used at this time: it is enabled, has not expired, and is not paused.
-    #[must_use]
     pub fn works_at(&self, now_ms: u64) -> bool {
         self.terms.hold_at(now_ms) && self.confirmation().is_none_or(|it| it.holds_at(now_ms))
     }
 
     /// Whether a cached copy is too old to use, although the keys' epoch has not changed.
-    #[must_use]
     pub fn is_stale_at(&self, now_ms: u64) -> bool {
         self.confirmation().is_some_and(|it| it.is_stale_at(now_ms))
     }
 
     /// Whether it has every right over the cluster: it is marked so, is no session, and nothing restricts it.
-    #[must_use]
     pub fn is_operator(&self) -> bool {
         self.terms.is_operator
             && self.session.is_none()
@@ -115,7 +106,6 @@ impl AccessKey {
     }
 
     /// The ARN by which policies know its user.
-    #[must_use]
     pub fn arn(&self) -> String {
         match &self.principal {
             Some(principal) => principal.arn.clone(),
@@ -125,7 +115,6 @@ impl AccessKey {
 
     /// Whether it has an expiry or its own policy, or came from a role assumed with credentials that did. By making changes in
     /// IAM, such credentials could give themselves or somebody else a key without these limits.
-    #[must_use]
     pub fn is_limited(&self) -> bool {
         let session = self.session.as_ref();
         let role = session.and_then(|session| session.role.as_ref());
@@ -165,7 +154,6 @@ pub struct NewKey {
 
 impl NewKey {
     /// A key with a generated id and secret, valid for all buckets of the first account.
-    #[must_use]
     pub const fn drawn(role: Role) -> Self {
         Self {
             id: None,
@@ -309,13 +297,11 @@ pub struct KeyNotes {
 
 impl KeyTerms {
     /// Whether a key with these terms can be used at this time.
-    #[must_use]
     pub fn hold_at(&self, now_ms: u64) -> bool {
         !self.is_inactive && self.expires_ms.is_none_or(|expires_ms| now_ms < expires_ms)
     }
 
     /// Whether these are the default terms, which are stored as no extension.
-    #[must_use]
     pub fn are_plain(&self) -> bool {
         self.user.is_none()
             && !self.is_inactive

@@ -13,7 +13,6 @@ pub struct Quota {
 
 impl Quota {
     /// Whether it limits nothing.
-    #[must_use]
     pub fn is_none(&self) -> bool {
         *self == Self::default()
     }

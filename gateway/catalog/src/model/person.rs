@@ -98,13 +98,11 @@ pub struct Confirmation {
 
 impl Confirmation {
     /// Whether the credentials work at this time.
-    #[must_use]
     pub const fn holds_at(self, now_ms: u64) -> bool {
         now_ms < self.until_ms
     }
 
     /// Whether a gateway must read the credentials again, rather than use its cache.
-    #[must_use]
     pub const fn is_stale_at(self, now_ms: u64) -> bool {
         !self.holds_at(now_ms) && now_ms.abs_diff(self.read_ms) >= REREAD_PAUSED_AFTER_MS
     }
@@ -112,7 +110,6 @@ impl Confirmation {
 
 impl Person {
     /// A person without groups, whom the provider has not confirmed yet.
-    #[must_use]
     pub const fn unconfirmed(provider: Provider, subject: Option<String>, login: String) -> Self {
         Self {
             provider,
@@ -130,7 +127,6 @@ impl Person {
     }
 
     /// Whether both describe the same person. DNs are reused, so they decide only while an id is unknown.
-    #[must_use]
     pub fn is(&self, other: &Self) -> bool {
         self.provider == other.provider
             && match (&self.subject, &other.subject) {
@@ -140,7 +136,6 @@ impl Person {
     }
 
     /// Whether a name in `policies` can mean one of AWS's. If not, deleting the account's policy of such a name gives no right.
-    #[must_use]
     pub fn may_name_aws_policy(&self) -> bool {
         self.token.as_ref().is_none_or(|it| it.names_aws_policy)
     }
@@ -154,7 +149,6 @@ impl Person {
     }
 
     /// The [keys](GroupLink::key) of the links that name these groups of the person's provider.
-    #[must_use]
     pub fn link_keys(&self, groups: &[String]) -> HashSet<GroupLink> {
         let link = match self.provider {
             Provider::Ldap => GroupLink::Ldap,
@@ -167,7 +161,6 @@ impl Person {
     ///
     /// A directory's administrators choose its names, so a valid one comes first. People may choose their own names at an OpenID
     /// provider, and such a name must not open the folder `${aws:username}` of somebody else.
-    #[must_use]
     pub fn user_names(&self) -> Vec<String> {
         let id = self.subject.clone().or_else(|| dn_key(&self.dn));
         let (prefix, issuer, own) = match &self.provider {
@@ -182,7 +175,6 @@ impl Person {
 
 impl GroupLink {
     /// The DN, if the link names a group of the directory.
-    #[must_use]
     pub const fn dn(&self) -> Option<&String> {
         match self {
             Self::Ldap(dn) => Some(dn),

@@ -48,7 +48,6 @@ impl Protections {
     pub const LDAP_ID_ATTRIBUTE: &str = "ldap-id-attribute";
 
     /// The value of a setting, unless it is absent or off.
-    #[must_use]
     pub fn get(&self, name: &str) -> Option<&str> {
         let value = self.0.get(name)?;
         (value != Self::OFF).then_some(value)
@@ -60,7 +59,6 @@ impl Protections {
     }
 
     /// The compression of new buckets, unless it is off.
-    #[must_use]
     pub fn default_compression(&self) -> Option<Compression> {
         self.get(Self::DEFAULT_COMPRESSION)?.parse().ok()
     }

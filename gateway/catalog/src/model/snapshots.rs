@@ -93,13 +93,11 @@ pub enum SnapshotError {
 
 impl Snapshots {
     /// The snapshot with this name.
-    #[must_use]
     pub fn named(&self, name: &str) -> Option<&Snapshot> {
         self.list.iter().find(|it| it.name == name)
     }
 
     /// The snapshot with this generation.
-    #[must_use]
     pub fn at(&self, generation: Generation) -> Option<&Snapshot> {
         self.list.iter().find(|it| it.generation == generation)
     }
@@ -110,13 +108,11 @@ impl Snapshots {
     }
 
     /// Whether none of them can change any more.
-    #[must_use]
     pub fn are_final(&self) -> bool {
         self.list.iter().all(|it| it.is_final)
     }
 
     /// Whether lifecycle rules must leave a version alone: a snapshot holds it, or one that a recovery has lost may.
-    #[must_use]
     pub fn prevent_expiry(&self, stamp: Stamp) -> bool {
         let may_be_held = |hold: RecoveryHold| {
             hold.after < stamp.last_generation() && stamp.precedes(hold.before)

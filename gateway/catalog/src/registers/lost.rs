@@ -81,7 +81,6 @@ impl Catalog {
     }
 
     /// Returns the registers of the system bucket, the ledger or a feed's log.
-    #[must_use]
     pub fn registers_in(&self, id: BucketId) -> Registers {
         match id {
             BucketId::SYSTEM => self.registers.clone(),

@@ -138,13 +138,11 @@ impl<T: Record> Register<T> {
 
 impl<T: StoredValue> Register<Stored<T>> {
     /// Its value, if it has one.
-    #[must_use]
     pub fn value(&self) -> Option<&T> {
         self.record.as_ref().map(|stored| &stored.value)
     }
 
     /// An extension beside its value. One that cannot be decoded counts as absent.
-    #[must_use]
     pub fn extension<E: DeserializeOwned>(&self, key: Extension<E>) -> Option<E> {
         self.record.as_ref()?.extensions.get(key).ok()?
     }

@@ -33,7 +33,6 @@ pub(crate) enum ResponseBody {
 
 impl ResponseBody {
     /// How many bytes remain, if known.
-    #[must_use]
     pub(crate) fn len(&self) -> Option<u64> {
         match self {
             Self::Empty => Some(0),
@@ -44,7 +43,6 @@ impl ResponseBody {
     }
 
     /// Whether no bytes remain.
-    #[must_use]
     pub(crate) fn is_empty(&self) -> bool {
         self.len() == Some(0)
     }

@@ -76,7 +76,6 @@ impl KeyDerivations {
 }
 
 /// Encrypts with the algorithm that every client reads. `random` supplies the salt and the nonce.
-#[must_use]
 pub fn encrypt(secret: &str, random: [u8; HEADER_BYTES], plain: &[u8]) -> Option<Vec<u8>> {
     let mut header = random;
     header[SALT_BYTES] = ARGON2_AES_GCM;

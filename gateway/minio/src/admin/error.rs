@@ -78,7 +78,6 @@ impl AdminError {
     }
 
     /// The answer that reports it.
-    #[must_use]
     pub fn reply(&self, request_id: &str) -> Reply {
         let document = json!({"Code": self.code, "Message": self.message, "RequestId": request_id});
         Reply {

@@ -33,7 +33,6 @@ impl ReplicaAcl {
     ///
     /// Suppose that an object was replicated here without its ACL. Sending an empty ACL back would erase the original's ACL.
     /// `None` ensures that nothing is sent.
-    #[must_use]
     pub fn of(extensions: &Extensions) -> Option<Self> {
         let acl = Self {
             list: access_list(extensions).ok().flatten(),
@@ -43,7 +42,6 @@ impl ReplicaAcl {
     }
 
     /// Whether a client of this cluster has changed the object's ACL, and the change has yet to be sent to the paired site.
-    #[must_use]
     pub fn is_unsent(extensions: &Extensions) -> bool {
         extensions.bytes(ExtensionTag::ACL_UNSENT).is_some()
     }

@@ -62,14 +62,12 @@ pub struct DoubtfulWrite {
 
 impl CopyCursor {
     /// Reads from a key's state how far the key has been replicated to `destination`.
-    #[must_use]
     pub fn of(state: &KeyState, destination: u64) -> Self {
         Self::find(all(state, CURSORS), destination)
     }
 
     /// Reads the cursor that the key had when its last version was removed. A key keeps that until its
     /// tombstone is purged, or its next copy is recorded.
-    #[must_use]
     pub fn former(state: &KeyState, destination: u64) -> Self {
         Self::find(all(state, FORMER), destination)
     }

@@ -46,7 +46,6 @@ pub struct KeyHistory {
 
 impl KeyHistory {
     /// The version that a snapshot shows. It may be a delete marker.
-    #[must_use]
     pub fn shown_in(&self, snapshot: Generation) -> Option<&HistoryEntry> {
         let existed = |it: &&HistoryEntry| it.stamp.existed_at(snapshot);
         let found = self.hidden.iter().filter(existed);

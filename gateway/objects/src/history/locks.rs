@@ -44,7 +44,6 @@ pub struct LeaderLabels {
 
 impl LeaderLabels {
     /// Adds the retention's stamp to labels that were read at this site.
-    #[must_use]
     pub fn new(merge: LabelMerge, is_original: bool) -> Self {
         Self {
             retention: merge.stamps.retention.clone(),

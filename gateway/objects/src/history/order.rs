@@ -34,7 +34,6 @@ pub struct Clocks {
 impl Clocks {
     /// Estimates the clock skew from one round trip. The sender asked at `asked_ms` and got the answer at `answered_ms`, both by
     /// its own clock. The receiver reported the time `receiver_ms`.
-    #[must_use]
     pub fn measure(asked_ms: u64, answered_ms: u64, receiver_ms: u64) -> Self {
         let error_ms = asked_ms.abs_diff(answered_ms) / 2 + SKEW_MS_MIN;
         let skew_ms = receiver_ms.checked_signed_diff(asked_ms.midpoint(answered_ms));
@@ -50,7 +49,6 @@ impl Clocks {
     ///
     /// With one-way replication, the receiver keeps its own change whenever there is doubt. With two-way replication, both sites
     /// must reach the same result, so the more likely order decides.
-    #[must_use]
     pub fn keeps(self, held: Dated<'_>, sent: Dated<'_>, is_two_way: bool) -> bool {
         let skew_ms = if sent.is_own { self.skew_ms } else { 0 };
         let corrected_ms = sent.at_ms.saturating_add_signed(skew_ms);

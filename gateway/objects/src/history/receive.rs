@@ -90,7 +90,6 @@ impl ObjectHandle<'_> {
 
     /// Whether an enabled rule replicates this key to another store. That store may also be replicating the key back to this
     /// cluster.
-    #[must_use]
     pub fn is_replicated(&self) -> bool {
         let mut rules = self
             .bucket

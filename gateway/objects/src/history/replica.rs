@@ -74,7 +74,6 @@ pub struct ReplicaLabels {
 
 impl ReplicaLabels {
     /// Reads the tags and the lock from an object's extensions.
-    #[must_use]
     pub fn of(extensions: &Extensions) -> Self {
         let Lock {
             retention,
@@ -90,7 +89,6 @@ impl ReplicaLabels {
 
     /// Returns a digest of the tags, the lock and their version vectors. Its lowest bit says whether the legal hold is on.
     /// Digests are stored, so the computation must not change.
-    #[must_use]
     pub fn digest(&self) -> u64 {
         let mut bytes = encode(self);
         if self.stamps != LabelStamps::default() {
@@ -107,7 +105,6 @@ impl ReplicaLabels {
     ///
     /// The placeholder matches no real digest. Only its lowest bit has a meaning: that bit is set if either candidate has a legal
     /// hold.
-    #[must_use]
     pub fn digest_in_doubt(&self, known: u64) -> u64 {
         (known | self.digest()) & 1
     }
@@ -115,7 +112,6 @@ impl ReplicaLabels {
     /// Whether replication may have put a legal hold on the object at the destination.
     ///
     /// `digest` summarises the replicated tags and lock. Its lowest bit marks a legal hold.
-    #[must_use]
     pub const fn has_hold(digest: u64) -> bool {
         digest & 1 == 1
     }
@@ -133,7 +129,6 @@ impl ReplicaLabels {
     }
 
     /// The retention and the legal hold.
-    #[must_use]
     pub const fn lock(&self) -> Lock {
         Lock {
             retention: self.retention,
@@ -145,7 +140,6 @@ impl ReplicaLabels {
     ///
     /// The sent retention replaces the held one only if that weakens nothing. The two are never combined: the date of one with
     /// the mode of the other would be a lock that nobody set.
-    #[must_use]
     pub fn lock_after(&self, held: Lock, now_ms: u64) -> Lock {
         let is_taken = covers(self.retention, held.retention, now_ms);
         Lock {
@@ -155,7 +149,6 @@ impl ReplicaLabels {
     }
 
     /// Whether a copy with the lock `held` is protected at least as well as this retention demands.
-    #[must_use]
     pub fn is_retained_by(&self, held: Lock, now_ms: u64) -> bool {
         let running = self.retention.filter(|it| it.until_ms > now_ms);
         covers(held.retention, running, now_ms)
@@ -184,7 +177,6 @@ impl ReplicaLabels {
 }
 
 /// Returns the first 64 bits of the BLAKE3 hash of `bytes`.
-#[must_use]
 pub fn short_digest(bytes: &[u8]) -> u64 {
     let mut digest = [0; 8];
     let mut hasher = blake3::Hasher::new();
@@ -226,7 +218,6 @@ pub struct ReplicaDelivery {
 
 impl ReplicationState {
     /// Reads the state from an object's extensions.
-    #[must_use]
     pub fn of(extensions: &Extensions) -> Self {
         extensions.get(STATE).ok().flatten().unwrap_or_default()
     }
@@ -237,14 +228,12 @@ impl ReplicationState {
     }
 
     /// Whether a destination has got the object.
-    #[must_use]
     pub fn has_reached(&self, destination: u64) -> bool {
         self.delivery(destination)
             .is_some_and(|it| it.labels.is_some())
     }
 
     /// Returns the progress of replicating the object to `destination`, or `None` if that has not been tried.
-    #[must_use]
     pub fn delivery(&self, destination: u64) -> Option<&ReplicaDelivery> {
         self.deliveries
             .iter()

@@ -12,7 +12,6 @@ use ringfort_types::merge::SiteId;
 
 /// Returns the id by which replication senders recognise this bucket. The id changes if the bucket is recreated or newly paired
 /// with another site, or the cluster is recovered.
-#[must_use]
 pub fn incarnation(catalog: &Catalog, bucket: &Bucket) -> String {
     let layout = catalog.coordinator().layout();
     let era = layout.map(|layout| layout.era).unwrap_or_default();
@@ -26,13 +25,11 @@ pub fn incarnation(catalog: &Catalog, bucket: &Bucket) -> String {
 }
 
 /// Hashes a bucket's [`incarnation`] to the short id that is stored with versions.
-#[must_use]
 pub fn site_id(incarnation: &str) -> SiteId {
     SiteId(short_digest(incarnation.as_bytes()))
 }
 
 /// Hashes a destination to the short id that is stored with objects.
-#[must_use]
 pub fn destination_id(destination: &ReplicationDestination) -> u64 {
     short_digest(destination.to_string().as_bytes())
 }
@@ -53,7 +50,6 @@ pub struct Candidate<'a> {
 
 impl Candidate<'_> {
     /// Returns the rule that replicates this version to `destination`, if any.
-    #[must_use]
     pub fn rule<'r>(
         self,
         rules: &'r Replication,
@@ -85,7 +81,6 @@ impl Candidate<'_> {
 }
 
 /// The value of an object's `x-amz-replication-status`. With several destinations, it is `COMPLETED` once all have the object.
-#[must_use]
 pub fn replication_status(bucket: &Bucket, key: &str, head: &ObjectHead) -> Option<&'static str> {
     if !bucket.has_replicas && bucket.settings.replication.is_none() {
         return None;
@@ -127,7 +122,6 @@ pub fn replication_status(bucket: &Bucket, key: &str, head: &ObjectHead) -> Opti
 }
 
 /// Whether this object has yet to be replicated to some destination. As on S3, lifecycle rules leave such an object alone.
-#[must_use]
 pub fn awaits_replication(bucket: &Bucket, key: &str, head: &ObjectHead) -> bool {
     matches!(
         replication_status(bucket, key, head),

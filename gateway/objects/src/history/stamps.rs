@@ -151,7 +151,6 @@ pub struct LabelMerge {
 
 impl LabelMerge {
     /// The tags and lock in an object's extensions.
-    #[must_use]
     pub fn of(extensions: &Extensions) -> Self {
         Self {
             labels: ReplicaLabels::of(extensions),
@@ -262,7 +261,6 @@ pub enum TagsThere {
 impl TagsThere {
     /// Decides who set `there`, the tags found at the replication destination. Compares them with the local object's current and
     /// earlier tags. `there` must be sorted.
-    #[must_use]
     pub fn of(extensions: &Extensions, there: &Tags) -> Self {
         let earlier = earlier_tags(extensions);
         let here = tags_digest(&labels::tags(extensions));

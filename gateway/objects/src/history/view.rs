@@ -87,7 +87,6 @@ impl ReplicaObject {
 
 impl MirrorView {
     /// The view of the version that a state holds, unless that is a delete marker.
-    #[must_use]
     pub fn of_state(state: &KeyState, now_ms: u64) -> Option<Self> {
         let KeyState {
             head,
@@ -102,7 +101,6 @@ impl MirrorView {
     }
 
     /// The view of an object. A retention that has ended by `now_ms` counts as none, so both sites must use the same time.
-    #[must_use]
     pub fn of(head: &ObjectHead, now_ms: u64) -> Self {
         let unread = ReplicaBody::Sealed { envelope: vec![] };
         let ReplicaObject {
@@ -155,7 +153,6 @@ impl MirrorView {
     }
 
     /// The most serious way in which the follower's `copy` differs from this view of the leader's.
-    #[must_use]
     pub fn mismatch(&self, copy: &Self) -> Option<Mismatch> {
         let key = |it: &ManagedEncryption| KeyName::from_key_id(it.key_id.as_deref()?).ok();
         let encryption = match (&self.encryption, &copy.encryption) {

@@ -58,7 +58,6 @@ impl Definition for TierDefinition {
 
 impl TierDefinition {
     /// The endpoint, bucket and prefix, which decide where the bodies are.
-    #[must_use]
     pub fn place(&self) -> (&str, &str, &str) {
         (&self.endpoint, &self.bucket, &self.prefix)
     }

@@ -14,7 +14,6 @@ use ringfort_s3::xml::tree::Element;
 const IMPLIED_SUFFIX: &str = "-deleted";
 
 /// Whether this is the id of a delete marker that stands for the lack of a live generation.
-#[must_use]
 pub fn is_implied_marker(id: &str) -> bool {
     id.strip_suffix(IMPLIED_SUFFIX)
         .is_some_and(|it| it.parse::<u64>().is_ok())

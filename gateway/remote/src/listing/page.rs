@@ -144,7 +144,6 @@ fn parse_details(element: &Element) -> Option<ListedDetails> {
 
 impl ListedDetails {
     /// Reads tags in the form of a query, as MinIO lists and stores them.
-    #[must_use]
     pub fn parse_tags(query: &str) -> Option<Vec<(String, String)>> {
         let pairs = query.split('&').filter(|pair| !pair.is_empty());
         let tags = pairs.map(|pair| {

@@ -30,7 +30,6 @@ pub struct UploadListing {
 
 impl RemoteStore {
     /// Lists open uploads. There are none if the store does not implement the listing.
-    #[must_use]
     pub fn list_uploads(&self, bucket: &str) -> UploadListing {
         UploadListing {
             store: self.clone(),

@@ -58,19 +58,16 @@ const BY_OBJECT: [(Permission, &[&str]); 3] = [
 ];
 
 /// Whether an object's ACL can grant this policy action.
-#[must_use]
 pub fn is_by_object(name: &str) -> bool {
     BY_OBJECT.iter().any(|(_, names)| names.contains(&name))
 }
 
 /// Returns the policy actions, such as `ListBucket`, that a bucket's ACL grants to `asker`.
-#[must_use]
 pub fn granted_by_bucket(list: &AccessList, asker: AclRequester<'_>) -> Vec<&'static str> {
     granted(&BY_BUCKET, list, asker)
 }
 
 /// Returns the policy actions, such as `GetObject`, that an object's ACL grants to `asker`.
-#[must_use]
 pub fn granted_by_object(list: &AccessList, asker: AclRequester<'_>) -> Vec<&'static str> {
     granted(&BY_OBJECT, list, asker)
 }

@@ -20,7 +20,6 @@ static GROUPS: [(Grantee, &str); 3] = [
 ];
 
 /// Returns the URI by which S3 identifies a predefined group, such as all users. Returns `None` if the grantee is an account.
-#[must_use]
 pub fn group_uri(grantee: &Grantee) -> Option<&'static str> {
     let found = GROUPS.iter().find(|(group, _)| group == grantee);
     found.map(|(_, uri)| *uri)

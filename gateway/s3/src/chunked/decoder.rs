@@ -67,7 +67,6 @@ const SIGNED_CHUNK_BYTES_MIN: u64 = 8192;
 
 impl ChunkedDecoder {
     /// A decoder for a body that holds `decoded_length` bytes of data.
-    #[must_use]
     pub fn new(framing: ChunkFraming, decoded_length: u64) -> Self {
         let (signer, trailer) = match framing {
             ChunkFraming::Signed(signer) => (Some(signer), None),

@@ -106,7 +106,6 @@ impl PostForm {
     }
 
     /// The value of a field, by its name in lower case.
-    #[must_use]
     pub fn get(&self, name: &str) -> Option<&str> {
         let found = self.fields.iter().find(|(known, _)| known == name);
         found.map(|(_, value)| value.as_str())
@@ -192,7 +191,6 @@ impl PostForm {
     }
 
     /// Returns the response that the form asks for after a successful upload. An invalid redirect URL is ignored, as on S3.
-    #[must_use]
     pub fn success(&self, bucket: &str, key: &str, etag: &str) -> SuccessAction {
         let address = REDIRECTS.iter().find_map(|name| self.get(name));
         if let Some(address) = address.and_then(|address| redirect(address, bucket, key, etag)) {
@@ -277,7 +275,6 @@ fn redirect(address: &str, bucket: &str, key: &str, etag: &str) -> Option<String
 }
 
 /// A key, percent-encoded for a URL.
-#[must_use]
 pub fn encoded_key(key: &str) -> String {
     let mut out = String::with_capacity(key.len());
     percent::encode(&mut out, key.as_bytes(), true);
@@ -285,7 +282,6 @@ pub fn encoded_key(key: &str) -> String {
 }
 
 /// Writes the `PostResponse` document, which describes the uploaded object. As on S3, it has no namespace.
-#[must_use]
 pub fn write_posted(location: &str, bucket: &str, key: &str, etag: &str) -> String {
     let etag = format!("\"{etag}\"");
     let mut xml = format!("{DECLARATION}<PostResponse>");

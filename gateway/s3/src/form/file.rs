@@ -29,7 +29,6 @@ struct TrailingState {
 
 impl FileReader {
     /// A reader at the first byte of the file.
-    #[must_use]
     pub fn new(boundary: &str) -> Self {
         Self {
             delimiter: Finder::new(&delimiter(boundary)).into_owned(),

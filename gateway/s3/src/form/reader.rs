@@ -76,7 +76,6 @@ enum FormToken {
 
 impl FormReader {
     /// A reader at the beginning of a body.
-    #[must_use]
     pub fn new(boundary: &str) -> Self {
         Self {
             delimiter: delimiter(boundary),
@@ -156,7 +155,6 @@ impl FormReader {
     }
 
     /// Returns the error for a body that ends before its file begins.
-    #[must_use]
     pub fn refuse_end(&self) -> S3Error {
         malformed()
     }

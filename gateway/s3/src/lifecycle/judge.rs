@@ -14,20 +14,17 @@ pub struct LifecycleDay {
 
 impl LifecycleDay {
     /// Defines a day, for the purposes of lifecycle rules, as `length`. The minimum is one millisecond.
-    #[must_use]
     pub fn lasting(length: Duration) -> Self {
         let ms = u64::try_from(length.as_millis()).unwrap_or(u64::MAX);
         Self { ms: ms.max(1) }
     }
 
     /// Returns the number of whole days between 1970 and `time_ms`.
-    #[must_use]
     pub const fn of(self, time_ms: u64) -> u64 {
         time_ms / self.ms
     }
 
     /// Adds `days` days to `time_ms`, and returns the next midnight after that.
-    #[must_use]
     pub fn midnight_after(self, time_ms: u64, days: u32) -> u64 {
         let midnights = self.of(time_ms).saturating_add(u64::from(days) + 1);
         midnights.saturating_mul(self.ms)
@@ -47,7 +44,6 @@ pub struct RuleSubject<'a> {
 
 impl<'a> RuleSubject<'a> {
     /// Describes a delete marker at `key` for a rule's filter. A marker has size 0 and no tags.
-    #[must_use]
     pub fn marker(key: &'a str) -> Self {
         static NO_TAGS: Tags = Tags::new();
         Self {
@@ -70,7 +66,6 @@ pub struct NoncurrentPosition {
 
 impl NoncurrentPosition {
     /// Returns the position of a key's newest noncurrent version. `made_ms` is when the current version was created.
-    #[must_use]
     pub const fn newest(made_ms: u64) -> Self {
         Self {
             since_ms: made_ms,
@@ -117,7 +112,6 @@ impl Filter {
 
 impl Lifecycle {
     /// Returns when a current object expires, given that it was created at `made_ms`. Returns `None` if no rule expires it.
-    #[must_use]
     pub fn object_expires(
         &self,
         day: LifecycleDay,
@@ -133,7 +127,6 @@ impl Lifecycle {
     }
 
     /// Returns when the rules remove a delete marker that is the only version of its key.
-    #[must_use]
     pub fn lone_marker_expires(
         &self,
         day: LifecycleDay,
@@ -149,7 +142,6 @@ impl Lifecycle {
     }
 
     /// Returns when the rules remove a noncurrent version, which may be an object or a delete marker.
-    #[must_use]
     pub fn older_expires(
         &self,
         day: LifecycleDay,
@@ -166,7 +158,6 @@ impl Lifecycle {
 
     /// Returns the earliest time at which a key's newest noncurrent version could expire, assuming that all size and tag filters
     /// match.
-    #[must_use]
     pub fn any_older_expires(
         &self,
         day: LifecycleDay,
@@ -180,7 +171,6 @@ impl Lifecycle {
     }
 
     /// Returns when the rules abort an incomplete multipart upload.
-    #[must_use]
     pub fn upload_expires(
         &self,
         day: LifecycleDay,
@@ -194,7 +184,6 @@ impl Lifecycle {
     }
 
     /// Returns whether any enabled rule for this key filters by tags.
-    #[must_use]
     pub fn asks_for_tags(&self, key: &str) -> bool {
         let mut rules = self.enabled();
         rules.any(|rule| !rule.filter.tags.is_empty() && rule.filter.covers_key(key))
@@ -202,7 +191,6 @@ impl Lifecycle {
 
     /// Returns the sorted key prefixes of the enabled rules that satisfy `has_effect`. Redundant prefixes are left out:
     /// `logs/old/` is dropped if `logs/` is in the list.
-    #[must_use]
     pub fn prefixes(&self, has_effect: impl Fn(&Rule) -> bool) -> Vec<&str> {
         let rules = self.enabled().filter(|rule| has_effect(rule));
         let mut prefixes: Vec<&str> = rules

@@ -61,13 +61,11 @@ pub enum VersionAge {
 
 impl Transition {
     /// Returns whether the transition applies to noncurrent versions.
-    #[must_use]
     pub const fn is_noncurrent(&self) -> bool {
         matches!(self.time, TransitionTime::Noncurrent { .. })
     }
 
     /// Returns the name of the transition's XML element.
-    #[must_use]
     pub const fn action(&self) -> &'static str {
         if self.is_noncurrent() {
             "NoncurrentVersionTransition"
@@ -78,7 +76,6 @@ impl Transition {
 
     /// Returns whether the transition leads to a storage class that is colder (meant for rarer access) than `class`. Versions
     /// only move to colder classes.
-    #[must_use]
     pub fn is_colder_than(&self, class: &str) -> bool {
         coldness(&self.class) > coldness(class)
     }
@@ -102,7 +99,6 @@ impl Lifecycle {
     /// Returns the schedule of storage class changes for a version that is now in `class`. Each entry has the new class, the due
     /// time and the rule, and the entries are in time order. If several changes are already due at `now_ms`, the version skips
     /// straight to the coldest of those classes.
-    #[must_use]
     pub fn transitions(
         &self,
         day: LifecycleDay,
@@ -137,7 +133,6 @@ impl Lifecycle {
     }
 
     /// Whether any rule has a transition.
-    #[must_use]
     pub fn has_transitions(&self) -> bool {
         self.rules.iter().any(|rule| !rule.transitions.is_empty())
     }
@@ -145,7 +140,6 @@ impl Lifecycle {
     /// Serialises the storage class transitions of all rules, or returns `None` if there are none.
     ///
     /// Transitions are stored in their own entry of the bucket's metadata, apart from the rest of the rules.
-    #[must_use]
     pub fn encode_transitions(&self) -> Option<Vec<u8>> {
         let lists: Vec<_> = self.rules.iter().map(|rule| &rule.transitions).collect();
         self.has_transitions().then(|| encode(&lists))

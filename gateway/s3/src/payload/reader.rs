@@ -82,7 +82,6 @@ impl PayloadReader {
 
     /// Creates a reader for `length` plain bytes, such as the source object of a copy request. It computes their digests, but has
     /// no expected values to compare them with.
-    #[must_use]
     pub fn plain(length: u64, checksum: ChecksumAlgorithm) -> Self {
         let checksums = RequestChecksums::default();
         Self {
@@ -101,7 +100,6 @@ impl PayloadReader {
     }
 
     /// Returns the length of the body's data. For a form upload, whose length is unknown, returns the maximum allowed.
-    #[must_use]
     pub const fn length(&self) -> u64 {
         self.length
     }
@@ -122,7 +120,6 @@ impl PayloadReader {
     }
 
     /// Returns the checksums that the request's headers declare.
-    #[must_use]
     pub const fn checksums(&self) -> &RequestChecksums {
         &self.checksums
     }

@@ -55,7 +55,6 @@ pub struct BodyVerifier {
 
 impl BodyVerifier {
     /// A new verifier.
-    #[must_use]
     pub fn new(expectation: BodyExpectation) -> Self {
         let algorithm = expectation.checksum_algorithm();
         let sha256 = expectation
@@ -116,7 +115,6 @@ impl BodyVerifier {
     }
 
     /// How many bytes have arrived.
-    #[must_use]
     pub const fn size(&self) -> u64 {
         self.size
     }

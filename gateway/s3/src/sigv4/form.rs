@@ -109,20 +109,17 @@ impl FormAuth {
     }
 
     /// Returns the id of the access key that the form claims to be signed with.
-    #[must_use]
     pub fn access_key_id(&self) -> &str {
         &self.access_key_id
     }
 
     /// Returns the session token, if the form uses temporary credentials. Like other form fields, the token is covered by the
     /// signed policy.
-    #[must_use]
     pub fn session_token(&self) -> Option<&str> {
         self.session_token.as_deref()
     }
 
     /// Returns the form's policy in base64, which is the exact text that the client signed.
-    #[must_use]
     pub fn policy(&self) -> &str {
         &self.policy
     }
@@ -175,7 +172,6 @@ impl Verifier {
 }
 
 /// Accepts an unsigned form as an anonymous request. Authorization decides later whether the bucket allows the upload.
-#[must_use]
 pub fn admit_anonymous_form() -> VerifiedRequest {
     VerifiedRequest::of_form(None, SignatureInfo::default())
 }

@@ -27,7 +27,6 @@ pub enum AuthRequest {
 
 impl AuthRequest {
     /// Returns the id of the access key that the request claims to be signed with, or `None` for an anonymous request.
-    #[must_use]
     pub fn access_key_id(&self) -> Option<&str> {
         match self {
             Self::Anonymous => None,
@@ -138,7 +137,6 @@ pub fn parse_for(
 
 /// Returns IAM or STS if the `Authorization` header is signed for that service. Returns `None` for S3, and for a missing or
 /// malformed header.
-#[must_use]
 pub fn other_service(parts: &Parts) -> Option<Service> {
     let text = parts.headers.get(AUTHORIZATION)?.to_str().ok()?;
     let fields = text.strip_prefix(ALGORITHM)?;

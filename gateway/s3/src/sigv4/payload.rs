@@ -41,7 +41,6 @@ pub enum PayloadMode {
 
 impl PayloadMode {
     /// Returns the value of `x-amz-content-sha256` for this mode, or `None` for a form upload, which has no such header.
-    #[must_use]
     pub fn content_sha256(&self) -> Option<String> {
         let keyword = match self {
             Self::Hash(hash) => return Some(hex::encode(hash)),
@@ -55,7 +54,6 @@ impl PayloadMode {
     }
 
     /// Whether the body is `aws-chunked`.
-    #[must_use]
     pub const fn is_streaming(&self) -> bool {
         !matches!(self, Self::Hash(_) | Self::Unsigned | Self::File(_))
     }

@@ -15,7 +15,6 @@ pub enum Service {
 
 impl Service {
     /// Returns the service's name in a credential scope.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::S3 | Self::MinioAdmin => "s3",

@@ -81,31 +81,26 @@ impl SignatureInfo {
 
 impl VerifiedRequest {
     /// The version and time of the signature.
-    #[must_use]
     pub const fn signing(&self) -> SignatureInfo {
         self.signing
     }
 
     /// Returns the id of the access key that signed the request, or `None` for an anonymous request.
-    #[must_use]
     pub fn access_key_id(&self) -> Option<&str> {
         self.access_key_id.as_deref()
     }
 
     /// How the body is encoded.
-    #[must_use]
     pub const fn payload(&self) -> &PayloadMode {
         &self.payload
     }
 
     /// The headers that the signature covers, sorted.
-    #[must_use]
     pub fn signed_headers(&self) -> &[HeaderName] {
         &self.signed_headers
     }
 
     /// Returns whether the request used a presigned URL.
-    #[must_use]
     pub const fn is_presigned(&self) -> bool {
         self.is_presigned
     }
@@ -155,7 +150,6 @@ pub struct Verifier {
 
 impl Verifier {
     /// A verifier for requests to `region`.
-    #[must_use]
     pub fn new(region: impl Into<String>) -> Self {
         Self {
             region: region.into(),

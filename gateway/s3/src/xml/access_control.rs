@@ -84,7 +84,6 @@ pub fn read_access_control(document: &[u8]) -> Result<(String, RequestedAcl), S3
 }
 
 /// Writes the response of GetBucketAcl or GetObjectAcl.
-#[must_use]
 pub fn write_access_control(list: &AccessList) -> String {
     let shown = |account: &str| Owner {
         id: account.to_owned(),

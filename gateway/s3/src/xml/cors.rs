@@ -96,7 +96,6 @@ fn is_name(text: &str) -> bool {
 }
 
 /// Writes the response of GetBucketCors, with the rules as the client set them.
-#[must_use]
 pub fn write_cors(cors: &Cors) -> String {
     let mut document = Document::new(ROOT);
     for rule in &cors.rules {

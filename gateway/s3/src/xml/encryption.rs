@@ -24,7 +24,6 @@ pub struct EncryptionRule {
 impl EncryptionRule {
     /// Merges this rule into `before`, the bucket's previous setting. Fields that the rule leaves out keep their previous values.
     /// The exception is `bucket_key`, which defaults to `false` if the rule sets a default encryption.
-    #[must_use]
     pub fn applied_to(&self, before: BucketEncryption) -> BucketEncryption {
         BucketEncryption {
             bucket_key: self
@@ -104,7 +103,6 @@ fn read_algorithm(name: &str) -> Result<SseAlgorithm, S3Error> {
 }
 
 /// Writes the response of GetBucketEncryption.
-#[must_use]
 pub fn write_encryption(setting: &BucketEncryption) -> String {
     let mut document = Document::new(ROOT);
     document.open("Rule");
@@ -125,7 +123,6 @@ pub fn write_encryption(setting: &BucketEncryption) -> String {
 }
 
 /// Describes the setting in one line for the audit log, such as `AES256, SSE-C blocked`.
-#[must_use]
 pub fn summarize(setting: &BucketEncryption) -> String {
     let default = setting.default.as_ref();
     let mut words = vec![default.map_or("no default", |it| it.algorithm.name())];

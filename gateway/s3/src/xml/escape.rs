@@ -4,7 +4,6 @@ use std::fmt::Write as _;
 
 /// Whether XML 1.0 allows the character at all, even as a reference
 /// (<https://www.w3.org/TR/xml/#charsets>).
-#[must_use]
 pub const fn is_xml_char(c: char) -> bool {
     matches!(c, '\t' | '\n' | '\r' | ' '..='\u{d7ff}' | '\u{e000}'..='\u{fffd}' | '\u{10000}'..='\u{10ffff}')
 }

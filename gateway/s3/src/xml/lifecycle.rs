@@ -69,7 +69,6 @@ fn check_version(rules: &[RuleBuilder]) -> Result<(), S3Error> {
 }
 
 /// Writes the response of GetBucketLifecycleConfiguration, with the rules as the client set them.
-#[must_use]
 pub fn write_lifecycle(lifecycle: &Lifecycle) -> String {
     let mut document = Document::new(ROOT);
     for rule in &lifecycle.rules {

@@ -199,7 +199,6 @@ fn check_among(earlier: &[NotificationRule], rule: &NotificationRule) -> Result<
 }
 
 /// Writes the rules as XML, grouped into topics, queues and functions.
-#[must_use]
 pub fn write_notifications(notifications: &Notifications) -> String {
     let mut document = Document::new(ROOT);
     for form in FORMS {

@@ -71,7 +71,6 @@ pub fn read_configuration(document: &[u8]) -> Result<BucketLock, S3Error> {
 }
 
 /// Writes the response of GetObjectLockConfiguration.
-#[must_use]
 pub fn write_configuration(lock: &BucketLock) -> String {
     let mut document = Document::new("ObjectLockConfiguration");
     document.text("ObjectLockEnabled", "Enabled");
@@ -117,7 +116,6 @@ pub fn read_retention(document: &[u8]) -> Result<Option<Retention>, S3Error> {
 }
 
 /// Writes the response of GetObjectRetention.
-#[must_use]
 pub fn write_retention(retention: &Retention) -> String {
     let mut document = Document::new("Retention");
     document.text("Mode", mode_name(retention.mode));
@@ -142,7 +140,6 @@ pub fn read_legal_hold(document: &[u8]) -> Result<bool, S3Error> {
 }
 
 /// Writes the response of GetObjectLegalHold.
-#[must_use]
 pub fn write_legal_hold(is_on: bool) -> String {
     let mut document = Document::new("LegalHold");
     document.text("Status", hold_name(is_on));

@@ -28,7 +28,6 @@ pub fn read_ownership(document: &[u8]) -> Result<ObjectOwnership, S3Error> {
 }
 
 /// Writes the response of GetBucketOwnershipControls.
-#[must_use]
 pub fn write_ownership(ownership: ObjectOwnership) -> String {
     let mut document = Document::new(ROOT);
     document.open("Rule");

@@ -17,7 +17,6 @@ const NAMES: [&str; 4] = [
 ];
 
 /// Returns the names of the enabled settings, separated by commas, or `none`.
-#[must_use]
 pub fn blocked(block: &PublicAccessBlock) -> String {
     let all = NAMES.into_iter().zip(block.all());
     let on: Vec<&str> = all
@@ -53,7 +52,6 @@ pub fn read_public_access_block(document: &[u8]) -> Result<PublicAccessBlock, S3
 }
 
 /// Writes the response of GetPublicAccessBlock.
-#[must_use]
 pub fn write_public_access_block(block: &PublicAccessBlock) -> String {
     let mut document = Document::new(ROOT);
     for (name, is_on) in NAMES.into_iter().zip(block.all()) {

@@ -53,7 +53,6 @@ impl DeleteEntry {
     }
 
     /// Returns the `NoSuchVersion` error for this entry. It is also used for ids that Ringfort cannot have issued.
-    #[must_use]
     pub fn no_such_version(&self) -> S3Error {
         S3Error::new(ErrorCode::NoSuchVersion)
             .with_extra("VersionId", self.version_id.clone().unwrap_or_default())

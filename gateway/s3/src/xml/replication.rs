@@ -299,7 +299,6 @@ fn wrong_schema(what: &str) -> S3Error {
 }
 
 /// Writes the response of GetBucketReplication, with the rules as the client set them.
-#[must_use]
 pub fn write_replication(replication: &Replication) -> String {
     let mut document = Document::new(ROOT);
     document.text("Role", &replication.role);
@@ -368,7 +367,6 @@ const fn status(is_on: bool) -> &'static str {
 }
 
 /// Lists the destinations of the enabled rules on one line, separated by commas.
-#[must_use]
 pub fn summarize(replication: &Replication) -> String {
     let destinations = replication
         .destinations()

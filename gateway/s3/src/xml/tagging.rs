@@ -74,13 +74,11 @@ impl TagList {
 }
 
 /// Writes the response of GetObjectTagging or GetBucketTagging.
-#[must_use]
 pub fn write_tagging(tags: &Tags) -> String {
     write_tags(ROOT, "TagSet", tags)
 }
 
 /// Writes the response of S3 Control's ListTagsForResource.
-#[must_use]
 pub fn write_resource_tags(tags: &Tags) -> String {
     write_tags("ListTagsForResourceResult", "Tags", tags)
 }

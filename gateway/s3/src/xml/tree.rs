@@ -22,7 +22,6 @@ pub struct Element {
 }
 
 impl Element {
-    #[must_use]
     pub fn new(name: &str, children: Vec<Self>) -> Self {
         Self {
             name: name.to_owned(),
@@ -32,7 +31,6 @@ impl Element {
     }
 
     /// Parses a document, and returns its root. Returns `None` if it is malformed, truncated, too deep or too large.
-    #[must_use]
     pub fn parse(document: &[u8]) -> Option<Self> {
         let mut reader = Reader::from_str(str::from_utf8(document).ok()?);
         reader.config_mut().expand_empty_elements = true;
@@ -72,7 +70,6 @@ impl Element {
         self.children.iter().filter(move |child| child.name == name)
     }
 
-    #[must_use]
     pub fn child(&self, name: &str) -> Option<&Self> {
         self.children.iter().find(|child| child.name == name)
     }
@@ -82,14 +79,12 @@ impl Element {
     }
 
     /// The text of a child, unless it is missing or empty.
-    #[must_use]
     pub fn text_of(&self, name: &str) -> Option<&str> {
         Some(self.child(name)?.text.as_str()).filter(|text| !text.is_empty())
     }
 
     /// Follows `path` through nested child elements, and returns the trimmed text of the last one. Returns an empty string if
     /// there is no such element.
-    #[must_use]
     pub fn text_at(&self, path: &[&str]) -> &str {
         let found = path
             .iter()
@@ -104,7 +99,6 @@ impl Element {
             .collect()
     }
 
-    #[must_use]
     pub fn to_xml(&self) -> String {
         let mut inner: String = self.children.iter().map(Self::to_xml).collect();
         push_text(&mut inner, &self.text);

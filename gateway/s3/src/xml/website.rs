@@ -182,7 +182,6 @@ fn protocol_name(text: &str) -> Result<String, S3Error> {
 }
 
 /// Writes the response of GetBucketWebsite, with the configuration as the client set it.
-#[must_use]
 pub fn write_website(website: &Website) -> String {
     let mut document = Document::new(ROOT);
     match website {

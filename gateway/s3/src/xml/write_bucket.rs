@@ -28,7 +28,6 @@ pub struct ListBuckets {
 }
 
 /// Writes the response of ListBuckets.
-#[must_use]
 pub fn list_buckets(answer: &ListBuckets) -> String {
     let mut document = Document::new("ListAllMyBucketsResult");
     document.owner("Owner", &answer.owner);
@@ -49,7 +48,6 @@ pub fn list_buckets(answer: &ListBuckets) -> String {
 
 /// Writes the response of GetBucketLocation (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetBucketLocation.html>). The
 /// region `us-east-1` is written as an empty element.
-#[must_use]
 pub fn location(region: &str) -> String {
     let mut document = Document::new("LocationConstraint");
     if region != "us-east-1" {
@@ -60,7 +58,6 @@ pub fn location(region: &str) -> String {
 
 /// Writes the response of GetBucketVersioning (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetBucketVersioning.html>).
 /// `status` is `None` for an unversioned bucket.
-#[must_use]
 pub fn versioning(status: Option<&str>, is_mfa_delete_disabled: bool) -> String {
     let mut document = Document::new("VersioningConfiguration");
     document.optional("Status", status);
@@ -70,7 +67,6 @@ pub fn versioning(status: Option<&str>, is_mfa_delete_disabled: bool) -> String 
 
 /// Writes the response of GetBucketPolicyStatus
 /// (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetBucketPolicyStatus.html>).
-#[must_use]
 pub fn policy_status(is_public: bool) -> String {
     let mut document = Document::new("PolicyStatus");
     document.value("IsPublic", is_public);

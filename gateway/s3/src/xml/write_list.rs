@@ -133,7 +133,6 @@ pub struct ListPage {
 }
 
 /// Writes the response of ListObjects. Pass `next_marker` if the request had a delimiter and more pages follow.
-#[must_use]
 pub fn list_objects(page: &ListPage, marker: &str, next_marker: Option<&str>) -> String {
     let mut document = Document::new("ListBucketResult");
     document.text("Name", &page.bucket);
@@ -157,7 +156,6 @@ pub struct ListV2 {
 }
 
 /// Writes the response of ListObjectsV2.
-#[must_use]
 pub fn list_objects_v2(page: &ListPage, v2: &ListV2) -> String {
     let mut document = Document::new("ListBucketResult");
     document.text("Name", &page.bucket);

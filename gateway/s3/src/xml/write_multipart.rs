@@ -3,7 +3,6 @@
 use super::write::{Checksums, Document, Owner};
 
 /// Writes the response of CreateMultipartUpload.
-#[must_use]
 pub fn create_multipart_upload(bucket: &str, key: &str, upload_id: &str) -> String {
     let mut document = Document::new("InitiateMultipartUploadResult");
     document.text("Bucket", bucket);
@@ -13,7 +12,6 @@ pub fn create_multipart_upload(bucket: &str, key: &str, upload_id: &str) -> Stri
 }
 
 /// Writes the response of CompleteMultipartUpload. `location` is the object's URL, and `etag` must have no quotes.
-#[must_use]
 pub fn complete_multipart_upload(
     location: &str,
     bucket: &str,
@@ -79,7 +77,6 @@ pub struct ListParts {
 }
 
 /// Writes the response of ListParts.
-#[must_use]
 pub fn list_parts(answer: &ListParts) -> String {
     let mut document = Document::new("ListPartsResult");
     document.text("Bucket", &answer.bucket);
@@ -169,7 +166,6 @@ pub struct ListMultipartUploads {
 }
 
 /// Writes the response of ListMultipartUploads.
-#[must_use]
 pub fn list_multipart_uploads(answer: &ListMultipartUploads) -> String {
     let url = answer.encodes_url;
     let mut document = Document::new("ListMultipartUploadsResult");

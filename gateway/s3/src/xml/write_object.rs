@@ -17,13 +17,11 @@ fn copy_result(
 }
 
 /// Writes the response of CopyObject. `etag` must have no quotes.
-#[must_use]
 pub fn copy_object(etag: &str, last_modified_ms: u64, checksums: &Checksums) -> String {
     copy_result("CopyObjectResult", etag, last_modified_ms, checksums)
 }
 
 /// Writes the response of UploadPartCopy. `etag` must have no quotes.
-#[must_use]
 pub fn copy_part(etag: &str, last_modified_ms: u64, checksums: &Checksums) -> String {
     copy_result("CopyPartResult", etag, last_modified_ms, checksums)
 }
@@ -40,7 +38,6 @@ pub struct DeleteOutcome {
 }
 
 /// Writes the response of DeleteObjects. If `is_quiet` is set, it lists only the failures.
-#[must_use]
 pub fn delete_objects(outcomes: &[DeleteOutcome], is_quiet: bool) -> String {
     let mut document = Document::new("DeleteResult");
     for outcome in outcomes {
@@ -168,7 +165,6 @@ pub struct ObjectAttributes {
 }
 
 /// Writes the response of GetObjectAttributes (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetObjectAttributes.html>).
-#[must_use]
 pub fn object_attributes(wanted: RequestedAttributes, object: &ObjectAttributes) -> String {
     let mut document = Document::new("GetObjectAttributesResponse");
     if wanted.etag {

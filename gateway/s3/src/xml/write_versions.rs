@@ -58,7 +58,6 @@ pub struct VersionsPage {
 }
 
 /// Writes the response of ListObjectVersions.
-#[must_use]
 pub fn list_versions(page: &VersionsPage) -> String {
     let mut document = Document::new("ListVersionsResult");
     document.text("Name", &page.bucket);

@@ -14,7 +14,6 @@ pub struct VersionSummary<'a> {
 
 impl<'a> VersionSummary<'a> {
     /// `object` is the size and the ETag; `None`: a delete marker.
-    #[must_use]
     pub fn new(id: &'a str, modified_ms: u64, object: Option<(u64, &'a str)>) -> Self {
         // SeaweedFS lists no ETag for an empty object.
         let object = object.map(|(size, etag)| (size, if size == 0 { "" } else { etag }));
@@ -26,7 +25,6 @@ impl<'a> VersionSummary<'a> {
     }
 
     /// Whether both are delete markers, or objects with the same size and ETag.
-    #[must_use]
     pub fn has_contents_of(&self, other: &VersionSummary<'_>) -> bool {
         self.object == other.object
     }
@@ -45,7 +43,6 @@ pub struct HistoryDiff {
 
 impl HistoryDiff {
     /// Compares two histories, each oldest first, in linear time.
-    #[must_use]
     pub fn new(source: &[VersionSummary<'_>], local: &[VersionSummary<'_>]) -> Self {
         let indices: HashMap<_, _> = local.iter().zip(0..).collect();
         let mut diff = Self::default();

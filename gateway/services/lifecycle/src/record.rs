@@ -83,7 +83,6 @@ pub(crate) struct Removed {
 
 impl Removed {
     /// How many of each kind, by its name in metrics.
-    #[must_use]
     pub(crate) const fn counts(&self) -> [(&'static str, u64); 4] {
         [
             ("object", self.objects),

@@ -30,7 +30,6 @@ pub struct TargetClient {
 }
 
 /// The dialect of a rule for a target of this format.
-#[must_use]
 pub fn dialect_of(format: MessageFormat, rule: &NotificationRule) -> Dialect {
     match format {
         MessageFormat::Auto => rule.dialect(),
@@ -41,13 +40,11 @@ pub fn dialect_of(format: MessageFormat, rule: &NotificationRule) -> Dialect {
 
 impl TargetClient {
     /// The dialect of a rule for this target.
-    #[must_use]
     pub fn dialect_of(&self, rule: &NotificationRule) -> Dialect {
         dialect_of(self.format, rule)
     }
 
     /// Whether it gets a test event when this rule is set. Receivers that were written for MinIO know none.
-    #[must_use]
     pub fn is_tested_for(&self, rule: &NotificationRule) -> bool {
         !self.skips_test && self.dialect_of(rule) == Dialect::Aws
     }

@@ -48,7 +48,6 @@ pub struct TestEvent<'a> {
 
 impl Notifier {
     /// A notifier without connections.
-    #[must_use]
     pub fn new(catalog: Catalog, webhook_client: WebhookClient) -> Self {
         Self {
             catalog,

@@ -212,7 +212,6 @@ impl Notifier {
 }
 
 /// A stuck event as the admin API shows it.
-#[must_use]
 pub fn stuck_event_info(StuckEvent { id, name, key, .. }: StuckEvent) -> StuckEventInfo {
     StuckEventInfo { id, name, key }
 }

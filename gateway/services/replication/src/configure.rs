@@ -380,7 +380,6 @@ pub(crate) fn deletes_versions(rules: &Replication, destination: &ReplicationDes
 
 /// The wanted rules, and those of the stored ones that `ringfort site` keeps. A link that ended, however briefly, would lose its
 /// erasures: no later comparison may repeat them.
-#[must_use]
 pub fn with_site_rules(
     wanted: Option<&Replication>,
     stored: Option<&Replication>,

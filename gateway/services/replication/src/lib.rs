@@ -70,7 +70,6 @@ pub struct Replicator {
 
 impl Replicator {
     /// Replicates the buckets of this catalog, and reaches remotes through `client`.
-    #[must_use]
     pub fn new(catalog: Catalog, client: SourceClient) -> Self {
         Self {
             // Use a separate `Objects`. The gateway's own holds the feed, which in turn holds this replicator as a consumer.
@@ -105,7 +104,6 @@ impl Replicator {
     }
 
     /// How this process reaches other stores.
-    #[must_use]
     pub const fn client(&self) -> &SourceClient {
         &self.client
     }

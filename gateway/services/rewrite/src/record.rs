@@ -30,13 +30,11 @@ pub enum RewriteAction {
 
 impl RewriteAction {
     /// Whether it seals bodies under the bucket's default encryption.
-    #[must_use]
     pub const fn encrypts(self) -> bool {
         matches!(self, Self::Encrypt | Self::Reencrypt)
     }
 
     /// Whether it moves bodies to where their storage class keeps new ones.
-    #[must_use]
     pub const fn relocates(self) -> bool {
         matches!(self, Self::Relocate | Self::Recompress)
     }

@@ -39,7 +39,6 @@ macro_rules! bucket_settings {
             pub const ALL: &[Self] = &[$(Self::$variant),+];
 
             /// Its key in a set-up.
-            #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Self::$variant => stringify!($field),)+
@@ -54,7 +53,6 @@ macro_rules! bucket_settings {
             }
 
             /// Whether two set-ups differ in it.
-            #[must_use]
             pub fn differs(self, one: &BucketSetup, other: &BucketSetup) -> bool {
                 match self {
                     $(Self::$variant => one.$field != other.$field,)+
@@ -130,7 +128,6 @@ pub struct SnapshotSchedule {
 
 impl BucketSetup {
     /// The settings of a bucket that has these tags.
-    #[must_use]
     pub fn of(bucket: &Bucket, tags: &Tags) -> Self {
         Settings::of(bucket, tags).describe()
     }

@@ -103,7 +103,6 @@ impl SetupFile {
     }
 
     /// The line that a remark is about; `None` if it is about nothing in the file.
-    #[must_use]
     pub fn line_of(&self, remark: &Remark) -> Option<usize> {
         (!remark.path.is_empty()).then(|| self.tree.line_of(&remark.path))
     }

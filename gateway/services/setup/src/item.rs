@@ -304,7 +304,6 @@ impl Setup {
     }
 
     /// The rights that comparing its secrets with a store's needs. Without them, a plan would confirm guesses.
-    #[must_use]
     pub fn rights_to_compare(&self) -> Vec<Right> {
         let mut rights = Vec::new();
         for (item, fields) in self.items() {

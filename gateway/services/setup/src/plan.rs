@@ -121,7 +121,6 @@ struct Draft<'a> {
 }
 
 /// Plans the changes that make the store in `snapshot` match `wanted`.
-#[must_use]
 pub fn plan(snapshot: &Snapshot, wanted: &Setup, options: &PlanOptions) -> Plan {
     let mut draft = Draft::new(snapshot, wanted, options);
     if options.prunes {
@@ -153,7 +152,6 @@ pub fn plan(snapshot: &Snapshot, wanted: &Setup, options: &PlanOptions) -> Plan 
 }
 
 /// The mistakes that a set-up has whatever the store holds.
-#[must_use]
 pub fn check(wanted: &Setup) -> Vec<Remark> {
     let (snapshot, options) = (Snapshot::default(), PlanOptions::default());
     let mut draft = Draft::new(&snapshot, wanted, &options);
@@ -311,7 +309,6 @@ fn differences(kind: Kind, before: Option<&Fields>, goal: &Fields) -> Vec<FieldC
 
 impl Plan {
     /// The plan, without secrets.
-    #[must_use]
     pub fn report(&self) -> SetupReport {
         let shown = self.changes.iter().filter(|_| self.mistakes.is_empty());
         let changes = shown.clone().map(|change| SetupChange {
@@ -331,7 +328,6 @@ impl Plan {
     }
 
     /// The accounts in which it creates a key or an identity, or widens the access of one.
-    #[must_use]
     pub fn granting_accounts(&self) -> BTreeSet<&str> {
         let kinds = [Kind::Policy, Kind::Group, Kind::User, Kind::Key, Kind::Role];
         let changes = self
@@ -419,7 +415,6 @@ impl Plan {
     }
 
     /// The rights that its changes would need one by one.
-    #[must_use]
     pub fn rights(&self) -> Vec<Right> {
         let mut rights = Vec::new();
         for change in &self.changes {

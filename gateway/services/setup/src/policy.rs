@@ -28,7 +28,6 @@ pub(crate) enum Holder<'a> {
 }
 
 /// The bucket policy for a word of `mc anonymous set`: `download`, `upload` or `public`.
-#[must_use]
 pub fn anonymous_policy(bucket: &str, access: &str) -> Option<Value> {
     let grants = match access {
         "download" => vec![DOWNLOAD],

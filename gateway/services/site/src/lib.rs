@@ -63,7 +63,6 @@ struct Shared {
 
 impl Sites {
     /// The site of this catalog. While nothing changes, it is compared with its follower once in `compare_every`.
-    #[must_use]
     pub fn new(catalog: Catalog, replicator: Replicator, compare_every: Duration) -> Self {
         let holder = LeaseHolder::new(catalog.coordinator().environment(), job::LEASE);
         Self {

@@ -66,7 +66,6 @@ pub struct TierHandle<'a> {
 
 impl Tiers {
     /// The tiers of these objects.
-    #[must_use]
     pub fn new(objects: Objects) -> Self {
         Self {
             catalog: objects.catalog().clone(),
@@ -76,13 +75,11 @@ impl Tiers {
     }
 
     /// The object layer that it works on.
-    #[must_use]
     pub fn objects(&self) -> &Objects {
         &self.objects
     }
 
     /// This process's connections to the stores.
-    #[must_use]
     pub fn stores(&self) -> &TierStores {
         self.objects.tier_stores()
     }

@@ -99,7 +99,6 @@ impl TierHandle<'_> {
     }
 
     /// Whether a client was promised that the body stays in the cluster for now.
-    #[must_use]
     pub fn is_held_by_restore(&self, head: &ObjectHead) -> bool {
         match head.tier_restore() {
             None => false,

@@ -21,7 +21,6 @@ impl Engine {
     ///
     /// Use the answer only to skip forwards from `row`, and do not keep it. An answer from before a key's main row was read could
     /// hide a version that has just moved to its own row.
-    #[must_use]
     pub fn dead_run_end(
         &self,
         bucket: BucketId,

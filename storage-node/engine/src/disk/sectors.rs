@@ -31,7 +31,6 @@ struct BadSector {
 }
 
 /// Whether an error means that a sector is unreadable although its device works.
-#[must_use]
 pub fn is_bad_sector(error: &io::Error) -> bool {
     bad_sector_offset(error).is_some()
 }

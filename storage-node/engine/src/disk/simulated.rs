@@ -35,7 +35,6 @@ pub struct Random(u64);
 
 impl Random {
     /// Starts from a seed.
-    #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
@@ -276,7 +275,6 @@ pub struct SimulatedDisk {
 
 impl SimulatedDisk {
     /// Creates an empty disk. The seed decides which unsynced writes survive a simulated power loss.
-    #[must_use]
     pub fn new(seed: u64) -> Self {
         let disk = Self::default();
         disk.world.lock().seed = seed;
@@ -284,7 +282,6 @@ impl SimulatedDisk {
     }
 
     /// The number of mutating operations so far.
-    #[must_use]
     pub fn operations(&self) -> u64 {
         self.world.lock().operations
     }
@@ -297,7 +294,6 @@ impl SimulatedDisk {
     }
 
     /// Whether the power is off.
-    #[must_use]
     pub fn is_down(&self) -> bool {
         self.world.lock().is_down
     }
@@ -400,7 +396,6 @@ impl SimulatedDisk {
     }
 
     /// The number of reads so far, across all files.
-    #[must_use]
     pub fn reads(&self) -> u64 {
         self.world.lock().reads
     }
@@ -411,13 +406,11 @@ impl SimulatedDisk {
     }
 
     /// Files that the process has open.
-    #[must_use]
     pub fn files_open(&self) -> usize {
         self.world.lock().files_open
     }
 
     /// How many times a file has been created or opened.
-    #[must_use]
     pub fn opened(&self) -> u64 {
         self.world.lock().opened
     }
@@ -428,7 +421,6 @@ impl SimulatedDisk {
     }
 
     /// The total size of all files. Unlinked files count until the directory is synced.
-    #[must_use]
     pub fn used_bytes(&self) -> u64 {
         self.world.lock().used
     }
@@ -450,7 +442,6 @@ impl SimulatedDisk {
     }
 
     /// The bytes of a file, as readers see them.
-    #[must_use]
     pub fn bytes(&self, name: &str) -> Option<Vec<u8>> {
         let world = self.world.lock();
         let inode = world.names.get(name)?;

@@ -187,13 +187,11 @@ impl Selection {
     }
 
     /// Returns the ids of the disk and of its cluster.
-    #[must_use]
     pub fn ids(&self) -> (DiskId, ClusterId) {
         self.log.ids()
     }
 
     /// Returns the time of the pin that the disk returns to, or `None` if it keeps everything.
-    #[must_use]
     pub fn returns_to_ms(&self) -> Option<u64> {
         self.used_pin().map(|it| it.status.at_ms)
     }
@@ -201,7 +199,6 @@ impl Selection {
     /// Returns the cluster's layout at the time of the pin that the disk returns to.
     ///
     /// Do not use the backup's own layout files instead. They may show partition moves that happened after the pin.
-    #[must_use]
     pub fn pinned_layout(&self) -> Option<&Layout> {
         self.used_pin()?.layout.as_ref()
     }
@@ -215,7 +212,6 @@ impl Selection {
     }
 
     /// Whether the copy should have a record at this position. An index that was copied later than the log also names others.
-    #[must_use]
     pub fn covers(&self, at: Position) -> bool {
         match self.used_pin() {
             Some(pin) => pin.segments.binary_search(&at.segment).is_ok(),
@@ -224,7 +220,6 @@ impl Selection {
     }
 
     /// Whether the restore keeps every segment file, because neither a pin nor an inventory says which belong to the log.
-    #[must_use]
     pub fn lacks_list(&self) -> bool {
         !self.uses_pin && self.log.inventory.is_none()
     }

@@ -108,7 +108,6 @@ impl Engine {
     }
 
     /// How many of these segments still exist.
-    #[must_use]
     pub fn segments_left(&self, numbers: &[u64]) -> usize {
         let state = self.inner.store.state.read();
         let is_there = |number: &&u64| state.segments.contains_key(number);

@@ -19,7 +19,6 @@ const LEN_MAX: usize = 1 << 20;
 
 impl Engine {
     /// Returns the progress that a scrub last saved, or `None` if the file is missing or damaged. Blocks.
-    #[must_use]
     pub fn read_note(&self) -> Option<Vec<u8>> {
         let file = self.inner.store.disk.open(NOTE_NAME).ok()?;
         let mut head = [0; HEAD_LEN];

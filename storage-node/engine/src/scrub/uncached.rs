@@ -17,7 +17,6 @@ impl Drop for CacheBypass {
 
 impl Engine {
     /// Makes all reads bypass the page cache until the guard is dropped. The cache can hold bytes that a failed sync never wrote.
-    #[must_use]
     pub fn bypass_cache(&self) -> CacheBypass {
         let memories = Vec::from_iter(self.sector_memories().cloned());
         memories.iter().for_each(|it| it.begin_bypass());

@@ -40,13 +40,11 @@ pub struct BodyExtent {
 
 impl BodyLocation {
     /// No body.
-    #[must_use]
     pub fn none() -> Self {
         Self::default()
     }
 
     /// Length of the body.
-    #[must_use]
     pub fn len(&self) -> u32 {
         self.at
             .as_ref()
@@ -54,7 +52,6 @@ impl BodyLocation {
     }
 
     /// Whether there is no body.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

@@ -23,7 +23,6 @@ impl Node {
     }
 
     /// Explains to an operator why the node has not taken its place in the layout yet, and what to do about it.
-    #[must_use]
     pub fn arrival_advice(&self) -> Option<String> {
         let arrival = self.inner.arrival.get()?;
         let layout = self.layout()?;

@@ -52,13 +52,11 @@ pub(super) fn repair_status(node: &Node) -> RepairStatusReply {
 
 impl Node {
     /// Returns the health measurements of the node's open disks.
-    #[must_use]
     pub fn disk_healths(&self) -> Vec<DiskHealth> {
         self.disks_open().into_iter().map(disk_health).collect()
     }
 
     /// Returns how many group commits (batches of writes) each open disk has made since the node started.
-    #[must_use]
     pub fn commits(&self) -> Vec<(DiskId, u64)> {
         let disks = self.disks_open().into_iter();
         disks

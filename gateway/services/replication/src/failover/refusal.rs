@@ -18,7 +18,6 @@ pub struct Obstacle {
 }
 
 /// Refuses a switch. The remedies of all obstacles come before any fallback, and waiving them comes last.
-#[must_use]
 pub fn refusal(request: &RoleChange, obstacles: &[Obstacle]) -> Handover {
     let (mut reasons, mut steps) = (Vec::new(), Vec::new());
     for obstacle in obstacles.iter().take(OBSTACLES_SHOWN) {

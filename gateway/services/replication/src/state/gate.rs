@@ -29,7 +29,6 @@ pub trait Gate: Send + Sync {
 }
 
 /// A bucket's copy at the paired site. Its key reaches every bucket there, so no rule may name another.
-#[must_use]
 pub fn site_destination(bucket: &Bucket) -> ReplicationDestination {
     ReplicationDestination {
         remote: SITE_REMOTE.to_owned(),

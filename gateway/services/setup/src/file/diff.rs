@@ -12,7 +12,6 @@ const CONTEXT_LINES: usize = 12;
 const PAIRS_MAX: usize = 1 << 22;
 
 /// The lines of a field. Each begins with `-`, `+` or a space.
-#[must_use]
 pub fn diff(action: SetupAction, FieldChange { name, from, to }: &FieldChange) -> Vec<String> {
     let unset = match name.as_str() {
         _ if action == SetupAction::Create => None,

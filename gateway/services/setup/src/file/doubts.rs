@@ -38,7 +38,6 @@ impl Doubts {
     }
 
     /// The placeholders that these changes would store. One that the store already has may be in use.
-    #[must_use]
     pub fn new_placeholders(&self, changes: &[SetupChange]) -> Vec<Remark> {
         let fields = changes.iter().flat_map(|change| {
             change

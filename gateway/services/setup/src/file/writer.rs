@@ -16,7 +16,6 @@ const KEYWORDS: [&str; 9] = ["y", "n", "yes", "no", "on", "off", "true", "false"
 const DIGITS_MAX: usize = 15;
 
 /// A set-up as JSON. Its secrets are sealed with `key`, or left out.
-#[must_use]
 pub fn to_json(setup: &Setup, key: Option<&SecretKey>) -> Value {
     setup.to_json(|context, secret| {
         let sealed = key?.seal_repeatably(context.as_bytes(), secret.as_bytes());
@@ -25,7 +24,6 @@ pub fn to_json(setup: &Setup, key: Option<&SecretKey>) -> Value {
 }
 
 /// The same as YAML, with the root account at the top.
-#[must_use]
 pub fn write(setup: &Setup, key: Option<&SecretKey>) -> String {
     let mut top = to_json(setup, key).as_object().cloned().unwrap_or_default();
     if let Some(Value::Object(accounts)) = top.get_mut("accounts")

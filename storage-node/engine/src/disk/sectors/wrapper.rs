@@ -11,7 +11,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// Returns a view of `disk` whose reads tell bad sectors from other failures.
-#[must_use]
 pub fn confirming(disk: Arc<dyn Disk>) -> Arc<dyn Disk> {
     if disk.sector_memory().is_some() {
         return disk;

@@ -122,7 +122,6 @@ impl SimulatedDisk {
     }
 
     /// How many calls have run into a bad sector. Each can take a real drive several seconds.
-    #[must_use]
     pub fn bad_hits(&self) -> u64 {
         self.world.lock().surface.hits
     }
