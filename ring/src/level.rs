@@ -36,6 +36,9 @@ pub const KNOWN_SECRETS: Level = Level(7);
 /// Buckets may ask for compression, and bodies may be stored compressed.
 pub const COMPRESSION: Level = Level(7);
 
+/// Every process records the use of access keys. So a key without a record has not been used.
+pub const SIGHTINGS: Level = Level(7);
+
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

@@ -21,6 +21,7 @@ mod jobs;
 mod kms;
 mod kms_risks;
 mod latency;
+mod limits;
 mod log;
 pub mod margin;
 pub mod moves;
@@ -82,6 +83,7 @@ const LOOKS: &[fn(&ClusterStatus, &mut Vec<Finding>)] = &[
     hold::look,
     people::look,
     protections::look,
+    limits::look,
     jobs::look,
     log::look,
     control::restored,

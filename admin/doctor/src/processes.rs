@@ -17,7 +17,7 @@ const CRASHES_MIN: usize = 3;
 const STABLE_AFTER_S: u64 = 60;
 /// The failures of these jobs have findings of their own.
 const JUDGED_ELSEWHERE: &str = "write-log send-audit-log check-keys watch-keys renew-vault-token sweep scrub fetch-chunks \
-                                rebuild-fragments move-partitions fetch-layout keep-protections report-stale-secret";
+                                rebuild-fragments move-partitions fetch-layout keep-protections report-stale-secret record-use";
 
 /// The processes whose reports are current.
 pub(super) fn running(status: &ClusterStatus) -> impl Iterator<Item = &ProcessState> {

@@ -2,6 +2,7 @@
 //! A healthy cluster of three nodes, and what is found when one thing is wrong with it.
 
 pub(crate) mod evidence;
+mod limits;
 mod people;
 mod plans;
 mod redundancy;

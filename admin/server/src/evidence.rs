@@ -5,6 +5,7 @@ mod bad_disks;
 pub(crate) mod deadline;
 pub(crate) mod hardware;
 pub(crate) mod jobs;
+pub(crate) mod limits;
 pub(crate) mod nodes;
 pub(crate) mod planner;
 pub(crate) mod status;

@@ -1,8 +1,8 @@
 //! All the evidence for the health report.
 
 use crate::AdminState;
-use crate::evidence::deadline::{STATUS_TIMEOUT, TOO_SLOW};
-use crate::evidence::{jobs, status};
+use crate::evidence::deadline::{STATUS_TIMEOUT, TOO_SLOW, in_time};
+use crate::evidence::{jobs, limits, status};
 use ringfort_admin_api::message::ClusterStatus;
 use ringfort_kms::Freshness;
 use ringfort_wire::foreign::ForeignCalls;
@@ -64,12 +64,14 @@ async fn complete(
     let has_quorum = status.partitions.total > 0 && status.partitions.without_quorum == 0;
     if has_quorum && is_catalog_silent(status) {
         status.snapshots = Some(Err(TOO_SLOW.to_owned()));
+        status.limits = Some(Err(TOO_SLOW.to_owned()));
     } else if has_quorum {
         let keys = crate::kms::evidence(state, status.jobs.as_ref(), freshness);
         let people = crate::people::evidence(state);
-        let (keys, snapshots, people) =
-            tokio::join!(keys, crate::snapshots::evidence(state), people);
-        status.people = Some(people);
+        let limits = in_time(Box::pin(limits::gather(&state.catalog)));
+        let (keys, snapshots, people, limits) =
+            tokio::join!(keys, crate::snapshots::evidence(state), people, limits);
+        (status.people, status.limits) = (Some(people), Some(limits));
         (status.keys, status.snapshots) = (Some(keys), Some(snapshots));
     }
     status.foreign_caller = foreign.and_then(|calls| calls.caller(Instant::now()));

@@ -331,6 +331,16 @@ findings! {
     FolderUnwritable = "folder-unwritable", Cluster, [], "Make room on its file system, or mount it for writing.";
     /// A TLS certificate expires within two weeks.
     CertificateExpiring = "certificate-expiring", Cluster, [], "Renew it.";
+    /// A quota has refused a write within a day. It is a note if that was over 15 minutes ago, and a tenth is free.
+    QuotaExceeded = "quota-exceeded", Cluster, [], "Raise it with `ringfort bucket quota` or `ringfort account quota`, or delete what `ringfort du` shows.";
+    /// A bucket or an account uses at least 90 % of a quota.
+    QuotaNearlyFull = "quota-nearly-full", Cluster, [], "Raise it with `ringfort bucket quota` or `ringfort account quota`, or delete what `ringfort du` shows.";
+    /// A client has used an expired access key within a day. It is a note for a key that was made for a day or less.
+    KeyExpired = "key-expired", Cluster, [], "Give the client a new key with `ringfort key create`. Then delete or disable the old one.";
+    /// An access key expires within 31 days. It is a problem in the last week of a key that is in use, and was made for more than a day.
+    KeyExpiring = "key-expiring", Cluster, [], "Give the client a new key with `ringfort key create`. Then delete or disable the old one.";
+    /// Quotas or access keys could not be checked.
+    LimitsUnchecked = "limits-unchecked", Cluster, [Any(QUORUM)], "Run `ringfort account list` and `ringfort key list`.";
     /// A node is back, and is being watched.
     NodeReturning = "node-returning", Cluster, [], "Wait.";
     /// A node has gone down at least three times recently.

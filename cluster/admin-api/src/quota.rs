@@ -19,6 +19,28 @@ endpoints! {
         body: QuotaInfo, response: QuotaInfo;
 }
 
+/// What can stop a client although the cluster is healthy. Times are in milliseconds since 1970.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LimitEvidence {
+    /// The buckets that are under a quota, and their accounts.
+    pub quotas: Vec<QuotaEvidence>,
+    /// The keys, each with the last time at which a request failed because it had expired.
+    pub keys: Vec<(crate::message::KeyInfo, Option<u64>)>,
+}
+
+/// One quota.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QuotaEvidence {
+    /// Such as `Bucket photos`.
+    pub holder: String,
+    /// Its limits.
+    pub quota: QuotaInfo,
+    /// `None`: the nodes are still counting.
+    pub usage: Option<UsageInfo>,
+    /// When these limits last refused a write.
+    pub refused_ms: Option<u64>,
+}
+
 /// Objects and bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UsageInfo {

@@ -16,7 +16,7 @@ mod token;
 mod web_identity;
 
 pub use people::{DURATION_KEY, SIGN_IN_ACTION};
-pub use requester::signer;
+pub use requester::{KEY_EXPIRED, signer};
 pub use sign_in::{Credentials, WebSignIn, sign_in, sign_in_with_password};
 
 use crate::query_api::{Action, QueryError, QueryRequest, Reply};
@@ -59,20 +59,9 @@ fn signed(call: &QueryRequest) -> Result<&AccessKey, QueryError> {
 
 /// Identifies the caller. Needs no permission.
 fn get_caller_identity(key: &AccessKey) -> Reply {
-    let account = account_id(&key.owner);
-    let session = key.session.as_ref();
-    let arn = match session.and_then(|session| session.role.as_ref()) {
-        Some(role) => session_arn(&account, &role.name, &role.session),
-        None => key.arn(),
-    };
     let id = key.principal.as_ref().map_or(&key.id, |who| &who.id);
     let mut reply = Reply::default();
-    reply.text("Arn", &arn).text("UserId", id);
-    reply.text("Account", &account);
+    reply.text("Arn", &key.caller_arn()).text("UserId", id);
+    reply.text("Account", &account_id(&key.owner));
     reply
-}
-
-/// The ARN of a role's session. `account` is the account's number.
-fn session_arn(account: &str, role: &str, session: &str) -> String {
-    format!("arn:aws:sts::{account}:assumed-role/{role}/{session}")
 }

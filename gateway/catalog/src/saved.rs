@@ -204,6 +204,7 @@ impl Catalog {
         let (mut names, is_truncated) = self.registers.names("", after, limit).await?;
         let next = names.last().cloned().filter(|_| is_truncated);
         names.retain(|name| !name.starts_with(crate::sign_outs::PREFIX));
+        names.retain(|name| name != crate::sightings::REGISTER);
         names.retain(|name| !name.starts_with(crate::replication::PREFIX));
         names.retain(|name| !name.starts_with(crate::snapshot_schedule::PREFIX));
         names.retain(|name| !name.starts_with(ringfort_types::catalog::UNCONFIRMED_PREFIX));

@@ -137,8 +137,8 @@ impl Gateway {
     }
 
     /// Starts the jobs that every process needs, even one that serves no S3. They keep the store's protections, report
-    /// traces, record damage, finalise snapshots, and renew the Vault token if there is one. Every process needs the snapshot
-    /// job, because a snapshot can be taken through any node's admin API.
+    /// traces, answer questions about the audit log, record damage and the use of keys, finalise snapshots, and renew the Vault
+    /// token if there is one. Every process needs the snapshot job, because any node's admin API can take a snapshot.
     pub fn start_common_jobs(&self, serves_s3: bool, shutdown: &watch::Receiver<bool>) {
         let jobs = self.coordinator().jobs();
         let catalog = self.catalog().clone();
@@ -151,6 +151,13 @@ impl Gateway {
             },
         );
         let damage = self.damage().clone();
+        let catalog = self.catalog().clone();
+        jobs.spawn("record-use", shutdown, move || {
+            catalog.clone().keep_saving_sightings()
+        });
+        let audit_log = self.catalog().audit_log().clone();
+        let answerer = &self.coordinator().tracer().answerer;
+        answerer.get_or_init(|| Box::new(move |question| audit_log.answer(question)));
         let coordinator = Coordinator::clone(self.coordinator());
         jobs.spawn("trace", shutdown, move || {
             coordinator.clone().report_traces()

@@ -219,17 +219,17 @@ impl ObjectHandle<'_> {
         let row = &mutation.row(*self);
         let quotas = self.objects.quotas();
         let mut reloaded: Option<Arc<Bucket>> = None;
-        let mut has_recounted = false;
+        let mut recounts = false;
         for _ in 0..ATTEMPTS_MAX {
             let object = self.in_bucket(reloaded.as_deref());
             let bucket = object.bucket;
             let now_ms = self.now_ms();
             object.check_writable()?;
 
-            let reservation = &if mutation.needs_quota() && !self.actor.is_peer_site() {
-                quotas.reservation(bucket).await
-            } else {
-                QuotaReservation::default()
+            let reservation = &match mutation.needs_quota() && !self.actor.is_peer_site() {
+                true if recounts => Box::pin(quotas.fresh_reservation(bucket)).await,
+                true => quotas.reservation(bucket).await,
+                false => QuotaReservation::default(),
             };
             let recorder = object.recorder();
             let follower = SettingsFollower::new(self.objects.catalog(), bucket);
@@ -279,10 +279,9 @@ impl ObjectHandle<'_> {
                 }
                 // Another gateway may have freed space. Recount the usage once before refusing.
                 Ok(Proposed::Refused(NoWriteReason::Failed(error)))
-                    if error.code == ErrorCode::QuotaExceeded && !has_recounted =>
+                    if error.code == ErrorCode::QuotaExceeded && !recounts =>
                 {
-                    has_recounted = true;
-                    drop(Box::pin(quotas.fresh_reservation(bucket)).await);
+                    recounts = true;
                     continue;
                 }
                 Ok(Proposed::Refused(NoWriteReason::Failed(error))) => return Err(error.into()),

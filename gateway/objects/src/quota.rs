@@ -13,7 +13,7 @@ pub(crate) use ledger::UsageDelta;
 use crate::{Objects, metrics};
 use ledger::Ledger;
 use parking_lot::Mutex;
-use ringfort_catalog::{Bucket, Catalog, CatalogError, Quota};
+use ringfort_catalog::{Bucket, Catalog, CatalogError, Quota, Sighting};
 use ringfort_coordinator::{BucketRef, Proposed, WriteError};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::versioning::Versioning;
@@ -83,6 +83,8 @@ struct QuotaLimit {
     holder: QuotaScope,
     held: Arc<ScopeUsage>,
     bucket: BucketRef,
+    /// Set if the usage is fresh, so that a refusal is final and `doctor` must learn of it.
+    reports_to: Option<Arc<Quotas>>,
 }
 
 /// The share of quota that one write reserves. Unless it is [kept](QuotaReservation::keep_if), it is released on drop.
@@ -120,6 +122,7 @@ impl Quotas {
                     holder,
                     held,
                     bucket: bucket.reference,
+                    reports_to: None,
                 });
             } else if let Some(held) = self.held.lock().get(&holder) {
                 // The quota has been removed, so nothing records this write. The next quota needs a new count.
@@ -141,8 +144,9 @@ impl Quotas {
     pub(crate) async fn fresh_reservation(self: &Arc<Self>, bucket: &Bucket) -> QuotaReservation {
         // If the lookup times out, the cached quota remains in effect.
         drop(timeout(LOOKUP_TIMEOUT, self.look_up(&bucket.owner)).await);
-        let room = self.reservation(bucket).await;
-        for limit in &room.limits {
+        let mut room = self.reservation(bucket).await;
+        for limit in &mut room.limits {
+            limit.reports_to = Some(Arc::clone(self));
             let counting = self.count(limit, REFUSAL_CACHE_TTL);
             drop(timeout(LOOKUP_TIMEOUT, counting).await);
         }
@@ -419,10 +423,13 @@ impl QuotaLimit {
     }
 
     fn refuse(&self) -> S3Error {
-        let whose = match self.holder {
-            QuotaScope::Bucket(_) => "bucket",
-            QuotaScope::Account(_) => "account",
+        let (whose, sighting) = match &self.holder {
+            QuotaScope::Bucket(id) => ("bucket", Sighting::FullBucket(*id, self.quota)),
+            QuotaScope::Account(name) => ("account", Sighting::FullAccount(name, self.quota)),
         };
+        if let Some(quotas) = &self.reports_to {
+            quotas.catalog.note(sighting);
+        }
         metrics::quota_exceeded(whose);
         S3Error::with_message(
             ErrorCode::QuotaExceeded,

@@ -1,6 +1,7 @@
 //! Every row of the table of findings, from the evidence that causes it.
 
 use super::evidence::*;
+use super::limits::{add_key, add_quota};
 use super::serving::{failures, port, process, stop_s3};
 use super::{die, healthy, node};
 use crate::{AUDIT_JOB, LOG_JOB, conclude, diagnose, report};
@@ -68,6 +69,11 @@ fn cause(code: FindingCode, it: &mut ClusterStatus, error: &str) {
         RequestsFailing => port(it).writes = failures(error),
         CertificateInvalid => process(it).report.certificate = Some((false, 1)),
         CertificateExpiring => process(it).report.certificate = Some((true, 1)),
+        QuotaExceeded => add_quota(it, Some(100), Some(0)),
+        QuotaNearlyFull => add_quota(it, Some(100), None),
+        KeyExpired => add_key(it, 1_000 * LONG, 0).1 = Some(it.at_ms),
+        KeyExpiring => add_key(it, 1_000 * LONG, 1).1 = None,
+        LimitsUnchecked => it.limits = Some(Err(error.to_owned())),
         ClockWrong => process(it).report.is_clock_unset = true,
         JobFailing => {
             process(it).report.failing_jobs = vec![("compact".into(), false, error.into())]

@@ -143,6 +143,9 @@ pub struct ClusterStatus {
     /// The people from a provider, or why they could not be read. Gathered only for the health report.
     #[serde(skip)]
     pub people: Option<Result<crate::people::PeopleEvidence, String>>,
+    /// The quotas and the expiring keys, or why they could not be read. Gathered only for the health report.
+    #[serde(skip)]
+    pub limits: Option<Result<crate::quota::LimitEvidence, String>>,
     /// The jobs of all processes. Gathered only for the health report; `None`: they are unknown.
     #[serde(skip)]
     pub jobs: Option<crate::jobs::JobList>,

@@ -1,5 +1,6 @@
 //! Errors as query APIs have them (<https://docs.aws.amazon.com/IAM/latest/APIReference/CommonErrors.html>).
 
+use crate::sts::KEY_EXPIRED;
 use ringfort_catalog::CatalogError;
 use ringfort_catalog::failure::{OperationError, refusal};
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -39,6 +40,9 @@ impl From<S3Error> for QueryError {
     fn from(error: S3Error) -> Self {
         let status = error.status();
         match error.code {
+            _ if error.message == KEY_EXPIRED => {
+                Self::new(403, "InvalidClientTokenId", KEY_EXPIRED)
+            }
             ErrorCode::InvalidAccessKeyId | ErrorCode::InvalidToken => Self::new(
                 403,
                 "InvalidClientTokenId",

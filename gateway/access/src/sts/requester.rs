@@ -5,13 +5,15 @@ use crate::IdentityService;
 use ringfort_catalog::failure::refusal;
 use ringfort_catalog::{
     AccessKey, Catalog, CatalogError, IdentityKind, IdentityRef, KeyTerms, Principal, RateLimit,
-    Role, Session, SessionRole, SessionSeed, SharedLimit,
+    Role, Session, SessionRole, SessionSeed, SharedLimit, Sighting,
 };
 use ringfort_s3::error::{ErrorCode, S3Error};
 use std::sync::Arc;
 
 /// How far the clock of the gateway that created a key may be ahead of one that issued a token. Deleting a key takes longer.
 const CLOCK_SKEW_MS: u64 = 1_000;
+/// The message of an `InvalidAccessKeyId` about a key that exists. The audit log may therefore quote its id.
+pub const KEY_EXPIRED: &str = "The access key has expired. Ask for a new one.";
 
 /// The access key that a request names, or its session if it carries a token.
 ///
@@ -263,8 +265,16 @@ pub(super) async fn access_key(
     key_id: &str,
     shown: &str,
 ) -> Result<Arc<AccessKey>, S3Error> {
-    let found = catalog.access_key(key_id).await;
+    let found = catalog.known_key(key_id).await;
     let key = found.map_err(|error| refusal(&error.into()))?;
+    let now_ms = catalog.coordinator().environment().now_ms();
+    if key.iter().any(|it| it.terms.has_expired(now_ms)) {
+        catalog.note(Sighting::ExpiredKey(key_id));
+        let mut error = no_such_key(shown);
+        error.message = KEY_EXPIRED.into();
+        return Err(error);
+    }
+    let key = key.filter(|it| it.works_at(now_ms));
     let key = key.ok_or_else(|| no_such_key(shown))?;
     refuse_disabled(&key)?;
     Ok(key)

@@ -60,6 +60,15 @@ impl AccessKey {
         }
     }
 
+    /// Its user in the audit log: a person's login, because their user's name may be a hash, or the name of a role's session.
+    pub fn audit_user(&self) -> &str {
+        let person = self.principal.as_ref().and_then(|it| it.person.as_ref());
+        let role = self.session.as_ref().and_then(|it| it.role.as_ref());
+        let name = role.map_or(self.user_name(), |role| &role.session);
+        let login = person.map(|it| it.login.as_str());
+        login.filter(|it| !it.is_empty()).unwrap_or(name)
+    }
+
     /// The id of the access key whose rate limit applies: this one, or the one that obtained these temporary credentials.
     pub fn limited_key(&self) -> Option<&str> {
         match &self.session {
@@ -110,6 +119,14 @@ impl AccessKey {
         match &self.principal {
             Some(principal) => principal.arn.clone(),
             None => iam_arn(&self.owner, &format!("user/{}", self.user_name())),
+        }
+    }
+
+    /// Like [`AccessKey::arn`], but a role's session has an ARN of its own.
+    pub fn caller_arn(&self) -> String {
+        match self.session.as_ref().and_then(|it| it.role.as_ref()) {
+            Some(role) => session_arn(&self.owner, &role.name, &role.session),
+            None => self.arn(),
         }
     }
 
@@ -257,6 +274,12 @@ pub fn iam_arn(account: &str, resource: &str) -> String {
     format!("arn:aws:iam::{account}:{resource}")
 }
 
+/// The ARN of a role's session.
+pub fn session_arn(account: &str, role: &str, session: &str) -> String {
+    let account = account_id(account);
+    format!("arn:aws:sts::{account}:assumed-role/{role}/{session}")
+}
+
 /// The terms on which an access key is valid.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyTerms {
@@ -298,7 +321,12 @@ pub struct KeyNotes {
 impl KeyTerms {
     /// Whether a key with these terms can be used at this time.
     pub fn hold_at(&self, now_ms: u64) -> bool {
-        !self.is_inactive && self.expires_ms.is_none_or(|expires_ms| now_ms < expires_ms)
+        !self.is_inactive && !self.has_expired(now_ms)
+    }
+
+    /// Whether the time of a key with these terms is over.
+    pub fn has_expired(&self, now_ms: u64) -> bool {
+        self.expires_ms.is_some_and(|until_ms| until_ms <= now_ms)
     }
 
     /// Whether these are the default terms, which are stored as no extension.

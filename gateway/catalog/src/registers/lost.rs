@@ -23,6 +23,7 @@ pub(super) fn is_expendable(name: &str) -> bool {
         directory_check::DIRECTORY_JOB_REGISTER,
         known_secrets::PREFIX,
         leading_slash::REGISTER,
+        crate::sightings::REGISTER,
     ];
     prefixes.iter().any(|it| name.starts_with(it))
 }

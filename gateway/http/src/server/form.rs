@@ -70,7 +70,8 @@ pub(super) async fn post_object(
         Some(auth) => {
             let id = auth.access_key_id();
             let token = auth.session_token();
-            let access_key = sts::signer(gateway.identities(), id, token).await?;
+            let found = sts::signer(gateway.identities(), id, token).await;
+            let access_key = found.inspect_err(|error| audit.record_expiry(id, error))?;
             let verifier = gateway.verifier_for_region().await?;
             let verified = verifier.verify_form(&auth, &access_key.secret);
             audit.record_key(&access_key, verified.is_ok());

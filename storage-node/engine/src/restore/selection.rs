@@ -22,7 +22,7 @@ const PREVIEWED_MAX: usize = 10;
 
 /// How the names of those catalog records begin that starts and background jobs write unasked. They hold leases, progress and what
 /// the next start writes again, so a restore may undo them. Every other record counts as a client's, also one of a new kind.
-const HOUSEKEEPING: [&str; 15] = [
+const HOUSEKEEPING: [&str; 16] = [
     "damage/open/",
     "damage/pass/",
     "directory-job",
@@ -36,6 +36,7 @@ const HOUSEKEEPING: [&str; 15] = [
     "replication/transfers/",
     "secret/list-tokens",
     "secret/session-tokens",
+    "sighting/",
     "snapshot-schedule/",
     "store/",
 ];

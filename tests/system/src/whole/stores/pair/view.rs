@@ -155,7 +155,9 @@ impl View {
         };
         let identities = end.admins.insist(request).await?;
         view.add(Question::Identities, &format!("{identities:?}"));
-        for key in end.admins.insist(|| GetKeys {}).await?.keys {
+        for mut key in end.admins.insist(|| GetKeys {}).await?.keys {
+            // Each site records the uses that it has served.
+            (key.last_used_ms, key.unused_since_ms) = (None, None);
             view.add(Question::Key(key.access_key.clone()), &format!("{key:?}"));
         }
         for key in keys {

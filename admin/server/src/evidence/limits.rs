@@ -1,0 +1,38 @@
+//! The quotas and the expiring access keys. Lists read only the records that have changed, and only buckets under a quota are counted.
+
+use crate::{keys, quotas};
+use ringfort_admin_api::quota::{LimitEvidence, QuotaEvidence};
+use ringfort_catalog::{Catalog, CatalogError, Sighting};
+
+pub(crate) async fn gather(catalog: &Catalog) -> Result<LimitEvidence, CatalogError> {
+    let seen = catalog.sightings().await?;
+    let limited = quotas::account_totals(catalog, &[], &[]).await?;
+    let mut buckets = catalog.list_recorded_buckets().await?;
+    buckets.retain(|it| !it.quota.is_none() || limited.contains_key(&it.owner));
+    let references = Vec::from_iter(buckets.iter().map(|it| it.reference));
+    let usage = quotas::usage_of(catalog.coordinator(), &references).await;
+
+    let mut found = LimitEvidence::default();
+    for (name, account) in quotas::account_totals(catalog, &buckets, &usage).await? {
+        found.quotas.push(QuotaEvidence {
+            holder: format!("Account {name}"),
+            quota: account.quota,
+            usage: account.usage,
+            refused_ms: seen.last(Sighting::FullAccount(&name, quotas::of_info(account.quota))),
+        });
+    }
+    for (bucket, usage) in buckets.iter().zip(usage) {
+        found.quotas.push(QuotaEvidence {
+            holder: format!("Bucket {}", bucket.name),
+            quota: quotas::to_info(bucket.quota),
+            usage,
+            refused_ms: seen.last(Sighting::FullBucket(bucket.reference.id, bucket.quota)),
+        });
+    }
+    for key in catalog.list_keys().await? {
+        let refused_ms = seen.last(Sighting::ExpiredKey(&key.id));
+        let key = keys::to_info(key, &[], &seen);
+        found.keys.push((key, refused_ms));
+    }
+    Ok(found)
+}
