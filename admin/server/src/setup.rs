@@ -83,6 +83,7 @@ pub(crate) async fn apply(
     if !report.changes.is_empty() || caller.has(Right::ManageAccounts) {
         let author = Author {
             name: &caller.audit_name(),
+            user: &caller.audit_user(""),
             address: caller.client.origin.address,
         };
         report.failures = store.apply(&plan, &author).await;

@@ -1,41 +1,20 @@
-//! The latest changes in one process's audit log.
+//! What the processes remember of their audit logs.
 
 use crate::endpoints;
+pub use ringfort_wire::message::{AuditEntry, AuditList};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::IntoParams;
 
 endpoints! {
-    /// Lists the latest changes that were made through the process that answers.
+    /// Lists the latest changes of all processes, or who has deleted an object. Each process gives at most 1,000.
     pub GetAudit: GET "/admin/v1/audit",
-        response: AuditList;
+        query: AuditQuery, response: AuditList;
 }
 
-/// The changes that one process remembers: at most 1,000, and none from before its start.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct AuditList {
-    /// The list lacks no change that this process has made after this time, in milliseconds since 1970.
-    pub since_ms: u64,
-    /// Newest first.
-    pub entries: Vec<AuditEntry>,
-}
-
-/// A change that was made or refused. Texts are cut after 1,024 bytes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct AuditEntry {
-    /// Milliseconds since 1970.
-    pub at_ms: u64,
-    /// An access key's id, `admin token`, or whatever else made the change.
-    pub by: String,
-    /// The client's address, if a client asked for it.
-    pub client: Option<String>,
-    /// The account that it concerns; empty for the whole cluster.
-    pub account: String,
-    /// Such as `CreateAccessKey`.
-    pub action: String,
-    /// What was changed.
-    pub what: String,
-    /// Its new value; never a secret.
-    pub value: String,
-    /// The error's code; empty if the change was made.
-    pub code: String,
+/// What to list.
+#[derive(Clone, Debug, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct AuditQuery {
+    /// `BUCKET/KEY`, the beginning of a key, or a bucket: lists deletions instead of changes, and also searches the bucket's feed.
+    pub deleted: Option<String>,
 }

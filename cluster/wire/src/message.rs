@@ -3,6 +3,7 @@
 //! A message is a kind (a number that is never reused), a postcard body and a payload of plain bytes (an inline
 //! body, a chunk), which is never copied into the body. Every kind has one line in `requests!`.
 
+mod audit;
 mod backlog;
 mod backup_pin;
 mod chunk;
@@ -31,6 +32,7 @@ mod traffic;
 mod usage;
 mod versions;
 
+pub use audit::*;
 pub use backlog::*;
 pub use backup_pin::*;
 pub use chunk::*;

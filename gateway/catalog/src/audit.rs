@@ -4,16 +4,18 @@
 //! What somebody chose is written as a string value, which the log's form quotes.
 
 use parking_lot::Mutex;
-use ringfort_types::id::ObjectKey;
 use ringfort_wire::environment::Environment;
+use ringfort_wire::message::{AuditEntry, AuditList};
 use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 /// How many characters of an unchecked text from a client are written to the log.
 const EXCERPT_CHARS: usize = 256;
-/// How many changes a process remembers.
-const RECENT_MAX: usize = 1_000;
+/// How many changes a process remembers, and how many entries it lists.
+pub const RECENT_MAX: usize = 1_000;
+/// How many deletions of objects it remembers.
+const DELETIONS_MAX: usize = 10_000;
 
 /// A line's fields, as a JSON object.
 pub type AuditRecord = serde_json::Value;
@@ -38,6 +40,8 @@ macro_rules! audit_line {
 pub struct AuditEvent<'a> {
     /// The access key's id, `admin token`, or whatever else made it. A person is a provider of identities and whom it knows.
     pub by: &'a str,
+    /// The key's [user](crate::AccessKey::audit_user); empty without a key.
+    pub user: &'a str,
     /// The client's address; `None`: no client asked for it.
     pub client: Option<IpAddr>,
     /// Empty where S3's port had no part in it.
@@ -61,6 +65,7 @@ impl AuditEvent<'_> {
             "change";
             request_id = self.request_id,
             by = self.by,
+            user = self.user,
             client = self.client.map(|address| address.to_string()).unwrap_or_default(),
             account = self.account,
             action = self.action,
@@ -75,73 +80,97 @@ impl AuditEvent<'_> {
 #[derive(Clone)]
 pub struct AuditLog {
     environment: Environment,
-    recent: Arc<Mutex<RecentChanges>>,
+    changes: Arc<Mutex<Recent>>,
+    /// Kept apart, because they would crowd out the changes.
+    deletions: Arc<Mutex<Recent>>,
 }
 
-/// Every change that a process has recorded since some time.
-#[derive(Clone, Debug)]
-pub struct RecentChanges {
-    /// When the process started, or made the last change that it has forgotten.
-    pub since_ms: u64,
-    /// Oldest first.
-    pub changes: VecDeque<RecordedChange>,
-}
-
-/// An [`AuditEvent`] with its time. Long texts are cut.
-#[derive(Clone, Debug)]
-#[allow(missing_docs, reason = "the fields are those of `AuditEvent`")]
-pub struct RecordedChange {
-    pub at_ms: u64,
-    pub by: String,
-    pub client: Option<IpAddr>,
-    pub account: String,
-    pub action: String,
-    pub what: String,
-    pub value: String,
-    pub code: String,
+/// Everything of one kind that a process has recorded since some time.
+struct Recent {
+    /// When the process started, or made the last entry that it has forgotten.
+    since_ms: u64,
+    /// Newest first.
+    entries: VecDeque<AuditEntry>,
 }
 
 impl AuditLog {
     pub(crate) fn new(environment: Environment) -> Self {
-        let recent = RecentChanges {
+        let empty = || Recent {
             since_ms: environment.now_ms(),
-            changes: VecDeque::new(),
+            entries: VecDeque::new(),
         };
         Self {
+            changes: Arc::new(Mutex::new(empty())),
+            deletions: Arc::new(Mutex::new(empty())),
             environment,
-            recent: Arc::new(Mutex::new(recent)),
         }
     }
 
     /// Writes the event's line, and remembers it.
     pub fn record(&self, event: &AuditEvent<'_>) {
         event.write();
+        self.remember(event, &self.changes, RECENT_MAX);
+        if matches!(event.action, "DeleteBucket" | "RestoreBucket") {
+            self.remember_deletion(event);
+        }
+    }
+
+    /// Remembers an event that has deleted objects, or may have. It writes no line.
+    pub fn remember_deletion(&self, event: &AuditEvent<'_>) {
+        self.remember(event, &self.deletions, DELETIONS_MAX);
+    }
+
+    fn remember(&self, event: &AuditEvent<'_>, recent: &Mutex<Recent>, entries_max: usize) {
         let cut = |text: &str| match shortened(text) {
             start if start.len() < text.len() => format!("{start}…"),
             whole => whole.to_owned(),
         };
-        let change = RecordedChange {
+        let entry = AuditEntry {
             at_ms: self.environment.now_ms(),
             by: cut(event.by),
-            client: event.client,
+            user: cut(event.user),
+            client: event.client.map(|address| address.to_string()),
+            request_id: cut(event.request_id),
             account: cut(event.account),
             action: cut(event.action),
             what: cut(event.what),
             value: cut(event.value),
             code: cut(event.code),
         };
-        let mut recent = self.recent.lock();
-        if recent.changes.len() >= RECENT_MAX
-            && let Some(forgotten) = recent.changes.pop_front()
+        let mut recent = recent.lock();
+        if recent.entries.len() >= entries_max
+            && let Some(forgotten) = recent.entries.pop_back()
         {
             recent.since_ms = forgotten.at_ms;
         }
-        recent.changes.push_back(change);
+        recent.entries.push_front(entry);
     }
 
-    /// What this process remembers.
-    pub fn recent(&self) -> RecentChanges {
-        self.recent.lock().clone()
+    /// The latest changes or, with `deleted`, the deletions of the objects whose `BUCKET/KEY` begins so. A list that would outgrow
+    /// `bytes_max` of JSON reaches less far back.
+    pub fn list(&self, deleted: Option<&str>, bytes_max: usize) -> AuditList {
+        let recent = deleted.map_or(&self.changes, |_| &self.deletions).lock();
+        let start = shortened(deleted.unwrap_or_default());
+        let bucket = start.split_once('/').map(|(bucket, _)| bucket);
+        let is_wanted = |it: &&AuditEntry| it.what.starts_with(start) || bucket == Some(&it.what);
+
+        let (mut list, mut bytes) = (AuditList::default(), 0);
+        list.since_ms = recent.since_ms;
+        for entry in recent.entries.iter().filter(is_wanted) {
+            bytes += serde_json::json!(entry).to_string().len();
+            if bytes > bytes_max || list.entries.len() == RECENT_MAX {
+                list.since_ms = entry.at_ms;
+                break;
+            }
+            list.entries.push(entry.clone());
+        }
+        list
+    }
+
+    /// Answers another process. The question holds the arguments of [`AuditLog::list`]; both are JSON.
+    pub fn answer(&self, question: &str) -> Option<String> {
+        let (deleted, bytes_max): (Option<String>, _) = serde_json::from_str(question).ok()?;
+        serde_json::to_string(&self.list(deleted.as_deref(), bytes_max)).ok()
     }
 }
 
@@ -155,7 +184,62 @@ pub fn shortened(text: &str) -> &str {
     &text[..text.floor_char_boundary(1024)]
 }
 
-/// An object by name. `selected`: the version or upload, as a query names it, or nothing.
-pub fn object_name(bucket: &str, key: &ObjectKey, selected: &str) -> String {
-    format!("{bucket}/{}{selected}", key.as_str())
+/// An object, or one of its versions.
+pub fn object_name(bucket: &str, key: &str, version: Option<&str>) -> String {
+    let version = version.map(|id| format!("?versionId={id}"));
+    format!("{bucket}/{key}{}", version.unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn delete(log: &AuditLog, what: &str) {
+        log.remember_deletion(&AuditEvent {
+            what,
+            ..AuditEvent::default()
+        });
+    }
+
+    fn names(list: &AuditList) -> Vec<&str> {
+        list.entries.iter().map(|it| it.what.as_str()).collect()
+    }
+
+    #[test]
+    fn a_search_finds_the_deletions_of_its_keys_and_of_their_bucket() {
+        let log = AuditLog::new(Environment::os());
+        let long = format!("b/{}", "k".repeat(1_024));
+        for what in ["b/a?versionId=1", "b/other", "b2/a", "b/a/1", &long] {
+            delete(&log, what);
+        }
+        for action in ["PutBucketPolicy", "DeleteBucket"] {
+            log.record(&AuditEvent {
+                action,
+                what: "b",
+                ..AuditEvent::default()
+            });
+        }
+        assert_eq!(
+            names(&log.list(Some("b/a"), usize::MAX)),
+            ["b", "b/a/1", "b/a?versionId=1"]
+        );
+        assert_eq!(log.list(Some(&long), usize::MAX).entries.len(), 2);
+        assert_eq!(names(&log.list(None, usize::MAX)), ["b", "b"]);
+    }
+
+    #[test]
+    fn a_list_that_leaves_something_out_reaches_less_far_back() {
+        let log = AuditLog::new(Environment::os());
+        log.deletions.lock().since_ms = 0;
+        (0..DELETIONS_MAX).for_each(|number| delete(&log, &format!("b/{number}/")));
+        let reach = |start, bytes_max| {
+            let list = log.list(Some(start), bytes_max);
+            (list.entries.len(), list.since_ms > 0)
+        };
+        assert_eq!(reach("b/0/", usize::MAX), (1, false));
+        assert_eq!(reach("b/0/", 10), (0, true));
+        assert_eq!(reach("b/", usize::MAX), (RECENT_MAX, true));
+        delete(&log, "b/one more");
+        assert_eq!(reach("b/0/", usize::MAX), (0, true));
+    }
 }

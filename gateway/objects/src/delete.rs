@@ -38,6 +38,8 @@ pub struct DeleteResult {
     pub is_marker: bool,
     /// The metadata of the removed version, if it was an object and its space was freed.
     pub head: Option<Box<ObjectHead>>,
+    /// Whether there was nothing to delete.
+    pub was_absent: bool,
 }
 
 impl DeleteResult {
@@ -45,7 +47,15 @@ impl DeleteResult {
         Self {
             version: Some(version.clone()),
             is_marker,
-            head: None,
+            ..Self::default()
+        }
+    }
+
+    fn of_absent(version: Option<&VersionId>) -> Self {
+        Self {
+            version: version.cloned(),
+            was_absent: true,
+            ..Self::default()
         }
     }
 }
@@ -108,15 +118,17 @@ impl ObjectHandle<'_> {
             if self.objects.catalog.has_changed(self.bucket).await? {
                 return Err(OperationError::BucketChanged);
             }
+            Ok(DeleteResult::of_absent(Some(version)))
         } else {
             // The client asked to remove the null version. If versioning has been enabled meanwhile, `delete_current` would
             // reload the bucket and add a delete marker instead. `SystemFor` prevents that: it never reloads a bucket, so the
             // request fails with `BucketChanged` and starts over.
             let actor = SystemFor(self.actor.event_source());
             let object = self.objects.object(&actor, self.bucket, self.key);
-            object.delete_current(condition, invocation).await?;
+            let mut deleted = object.delete_current(condition, invocation).await?;
+            deleted.version = Some(version.clone());
+            Ok(deleted)
         }
-        Ok(DeleteResult::of_version(version, false))
     }
 
     /// Carries out the first of `removals`, and as many more as fit into the same consensus write. Returns their results, in
@@ -169,7 +181,7 @@ impl ObjectHandle<'_> {
         let ballot = match committed.outcome {
             Proposed::Written { ballot, .. } => ballot,
             Proposed::AlreadyDone { record, .. } => record.ballot,
-            Proposed::Refused(_) => return Ok(DeleteResult::default()),
+            Proposed::Refused(_) => return Ok(DeleteResult::of_absent(None)),
         };
         let marker = self
             .in_bucket(committed.reloaded.as_deref())
@@ -284,7 +296,7 @@ fn remove(
     let found = id.map(|id| edit.version(id)).transpose()?.flatten();
     let Some((id, found)) = id.zip(found.filter(|it| version.names(it))) else {
         if *condition == WriteCondition::None && object.is_plausible(version) {
-            return Ok(Ok(DeleteResult::of_version(version, false)));
+            return Ok(Ok(DeleteResult::of_absent(Some(version))));
         }
         return Ok(Err(object.missing(None, Some(version))));
     };
@@ -298,6 +310,7 @@ fn remove(
         version: Some(version.clone()),
         is_marker: found.head.is_none(),
         head: found.head,
+        was_absent: false,
     };
     if removed.is_marker {
         edit.set_answer(WAS_MARKER.to_vec());

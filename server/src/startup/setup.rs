@@ -212,6 +212,7 @@ async fn pass(
     let path = file.path().display().to_string();
     let author = Author {
         name: &path,
+        user: "",
         address: None,
     };
     // Earlier releases accepted such a file, so it must not keep the rest from being applied.

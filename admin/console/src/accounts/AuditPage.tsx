@@ -1,7 +1,10 @@
 import { ScrollText } from "lucide-react";
+import { useState } from "react";
 import { admin, type Received, unwrap } from "../api/admin";
 import { useLive } from "../cluster/queries";
 import { exactTime } from "../lib/format";
+import { Button } from "../ui/Button";
+import { Field } from "../ui/fields";
 import { Page } from "../ui/layout";
 import { Empty, Loaded } from "../ui/states";
 import { Badge, Notice } from "../ui/status";
@@ -12,28 +15,24 @@ type Entry = Received<"AuditEntry">;
 const VALUE_SHOWN_MAX = 80;
 
 export function AuditPage() {
-  const query = useLive("audit", () => unwrap(admin.GET("/admin/v1/audit")), 10_000);
+  const [deleted, setDeleted] = useState<string>();
+  const read = () => unwrap(admin.GET("/admin/v1/audit", { params: { query: { deleted } } }));
+  const query = useLive(`audit ${deleted}`, read, deleted ? 60_000 : 10_000);
   return (
     <Page title="Audit log" summary="Who changed access, retention or the cluster, newest first.">
+      <form className="fields filters" action={(form) => setDeleted(String(form.get("deleted")) || undefined)}>
+        <Field key={deleted} label="Who deleted" name="deleted" placeholder="bucket/key" defaultValue={deleted} />
+        <Button type="submit">Search</Button>
+      </form>
       <Loaded query={query}>
-        {({ entries, since_ms }) => (
+        {({ entries, silent, coverage }) => (
           <>
-            <Notice tone="neutral">
-              <p>
-                These are the changes made since {exactTime(since_ms)} through the one process that answered. Other
-                nodes and gateways have their own lists. Each keeps 1,000 until it restarts. Only the processes’ logs
-                have everything, with S3 requests and sign-ins.
-              </p>
-            </Notice>
+            <Notice tone={silent.length > 0 ? "warn" : "neutral"}>{coverage}</Notice>
             <FilteredTable
               label="Entries"
               rows={entries.map((entry, index) => ({ ...entry, number: entries.length - index }))}
-              rowKey={(it) => [it.action, it.what, it.by, it.account, it.client, it.code, it.number].join(" ")}
-              empty={
-                <Empty icon={ScrollText} title="No changes yet">
-                  New keys, policies, limits and layout changes will appear here.
-                </Empty>
-              }
+              rowKey={(it) => [it.action, it.what, it.user, it.by, it.account, it.client, it.code, it.number].join(" ")}
+              empty={<Empty icon={ScrollText} title={deleted ? "No deletion found" : "No changes yet"} />}
               columns={[
                 { title: "Change", cell: change },
                 { title: "By", cell: author },
@@ -71,14 +70,12 @@ function change({ action, what, value, code, at_ms }: Entry) {
   );
 }
 
-function author({ by, client }: Entry) {
-  // The ARN repeats the account, so only its last part is news.
-  const [, id, name] = /^(\S+) arn:aws:.*\/(.+)$/.exec(by) ?? [];
+function author({ user, by, client }: Entry) {
   return (
     <div className="subject">
-      <bdi>{name ?? by}</bdi>
+      <bdi>{user || by || "unknown"}</bdi>
       <small>
-        <bdi>{[id, client].filter(Boolean).join(" · ")}</bdi>
+        <bdi>{[user && by.split(" ")[0], client].filter(Boolean).join(" · ")}</bdi>
       </small>
     </div>
   );

@@ -183,10 +183,6 @@ async fn describe(state: &AdminState, caller: &Caller) -> Result<SessionInfo, Ap
     let is_ldap = caller
         .person()
         .is_some_and(|it| it.provider == Provider::Ldap);
-    let login = person
-        .as_ref()
-        .map(|it| it.login.as_str())
-        .filter(|it| !it.is_empty());
     Ok(SessionInfo {
         kind: match key {
             None => SessionKind::Token,
@@ -194,10 +190,10 @@ async fn describe(state: &AdminState, caller: &Caller) -> Result<SessionInfo, Ap
             Some(key) if key.session.is_some() => SessionKind::Oidc,
             Some(_) => SessionKind::Key,
         },
-        name: login.unwrap_or(caller.name()).to_owned(),
+        name: caller.name().to_owned(),
         person,
         account: key.map_or(DEFAULT_ACCOUNT, |key| &key.owner).to_owned(),
-        arn: caller.arn(),
+        arn: key.map(|key| key.caller_arn()),
         access_key: key.map(|key| key.id.clone()),
         expires_ms: caller.session.as_ref().map(|session| session.expires_ms),
         rights: caller

@@ -1,14 +1,16 @@
 //! AssumeRole (<https://docs.aws.amazon.com/STS/latest/APIReference/API_AssumeRole.html>) and GetSessionToken.
 
+use super::Credentials;
 use super::grant::RoleGrant;
 use super::session_policies::{POLICY_CHARS_MAX, SessionPolicies};
 use super::token::{Claims, RoleSource, SessionSource, Trailer, fingerprint, sign};
-use super::{Credentials, session_arn};
 use crate::authorization::identity::{IdentityDecision, ask, caller, principal_of, verdict};
 use crate::query_api::{QueryError, QueryParameters, QueryRequest, Reply};
 use ringfort_catalog::audit::{AuditEvent, excerpt};
-use ringfort_catalog::{AccessKey, CatalogError, Identity, IdentityKind, Role, read_role_arn};
-use ringfort_policy::{Context, Grant, Request, Verdict, account_id};
+use ringfort_catalog::{
+    AccessKey, CatalogError, Identity, IdentityKind, Role, read_role_arn, session_arn,
+};
+use ringfort_policy::{Context, Grant, Request, Verdict};
 use std::ops::RangeInclusive;
 
 pub(super) const DEFAULT_S: u64 = 3_600;
@@ -36,6 +38,8 @@ pub(super) enum Requester<'a> {
     Person {
         provider: &'a str,
         subject: &'a str,
+        /// Their name, for the audit log.
+        login: &'a str,
         claims: &'a [(String, String)],
     },
 }
@@ -124,7 +128,7 @@ impl<'a> AssumeRoleParameters<'a> {
         .await?;
         let reply = &mut issued.reply;
         reply.within("AssumedRoleUser", |user| {
-            let arn = session_arn(&account_id(&role.account), &role.name, self.session);
+            let arn = session_arn(&role.account, &role.name, self.session);
             user.text("Arn", &arn);
             user.text("AssumedRoleId", &format!("{}:{}", role.id, self.session));
         });
@@ -230,19 +234,22 @@ fn end_of(key: &AccessKey) -> Option<u64> {
 /// Records in the audit log who got these credentials: their later requests name only the new access key id.
 fn note(call: &QueryRequest, requester: Requester<'_>, claims: &Claims) {
     let person;
-    let (by, owner) = match requester {
-        Requester::Key(key) => (key.id.as_str(), Some(key.owner.as_str())),
+    let (by, user, owner) = match requester {
+        Requester::Key(key) => (key.id.as_str(), key.audit_user(), Some(key.owner.as_str())),
         Requester::Person {
-            provider, subject, ..
+            provider,
+            subject,
+            login,
+            ..
         } => {
             person = format!("{provider} {}", excerpt(subject));
-            (person.as_str(), None)
+            (person.as_str(), login, None)
         }
     };
     let (account, value) = match &claims.source {
         SessionSource::Key(_) => ("", String::new()),
         SessionSource::Role(role) => {
-            let arn = session_arn(&account_id(&role.account), &role.name, &role.session);
+            let arn = session_arn(&role.account, &role.name, &role.session);
             (role.account.as_str(), arn)
         }
         SessionSource::Person { account, user } => {
@@ -251,6 +258,7 @@ fn note(call: &QueryRequest, requester: Requester<'_>, claims: &Claims) {
     };
     AuditEvent {
         by,
+        user: &excerpt(user),
         client: call.origin.address,
         request_id: &call.request_id,
         account: owner.unwrap_or(account),

@@ -127,6 +127,7 @@ pub(super) async fn issue_for(
             "" => person.subject.as_deref().unwrap_or_default(),
             dn => dn,
         },
+        login: &person.login,
         claims: &[],
     };
     let left_s = signed_in.until_ms.saturating_sub(call.now_ms()) / 1_000;

@@ -128,6 +128,7 @@ pub(super) async fn issue(
         provider: &person.provider,
         claims: &kept_claims(person, claims),
         subject: person.claim("sub").unwrap_or_default(),
+        login: wanted.session,
     };
     wanted
         .issue(call, role, most_s, requester, vec![grant])

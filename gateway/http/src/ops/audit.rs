@@ -1,22 +1,25 @@
-//! Writes audit log entries for S3 requests that change permissions or locks, and for each object in a DeleteObjects request.
+//! Writes audit log entries for S3 requests that change permissions or locks, and for each object of a batch.
+//! Deletions are also remembered for `ringfort audit list`.
 
 use super::RequestContext;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::audit::{AuditEvent, object_name, shortened};
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::WriteError;
 use ringfort_objects::{DeleteResult, ObjectHandle};
 use ringfort_ring::register::lock::Retention;
 use ringfort_s3::error::S3Error;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::object_lock::mode_name;
 use ringfort_s3::time::iso8601;
-use ringfort_s3::xml::read_delete::DeleteEntry;
 use ringfort_types::id::ObjectKey;
 use ringfort_types::locks::{BucketLock, RetentionPeriod, lock};
 
 impl RequestContext {
     /// Writes an audit entry for a change to a bucket.
     pub(super) fn audit_change(&self, bucket: &Bucket, value: &str) {
-        self.note(bucket.name.as_str(), value);
+        let event = self.event(bucket.name.as_str(), value);
+        self.gateway.catalog().audit_log().record(&event);
     }
 
     /// Writes an audit entry for a change to a version of an object.
@@ -27,9 +30,9 @@ impl RequestContext {
         version: &VersionId,
         value: &str,
     ) {
-        let version = format!("?versionId={}", version.as_str());
-        let name = object_name(bucket.name.as_str(), key, &version);
-        self.note(&name, value);
+        let name = object_name(bucket.name.as_str(), key.as_str(), Some(version.as_str()));
+        let event = self.event(&name, value);
+        self.gateway.catalog().audit_log().record(&event);
     }
 
     /// Writes an audit entry if a deletion succeeded only because it bypassed governance retention.
@@ -47,14 +50,26 @@ impl RequestContext {
         }
     }
 
-    /// Logs the outcome of one entry of DeleteObjects.
-    pub(super) fn audit_delete_entry(
+    /// Remembers a deletion, unless it has certainly had no effect. Returns that effect in words, or nothing after an error.
+    pub(super) fn audit_deletion(
         &self,
         bucket: &Bucket,
-        entry: &DeleteEntry,
-        error: Option<&S3Error>,
-    ) {
-        self.audit_entry(bucket, &entry.key, entry.version_id.as_deref(), error);
+        key: &str,
+        version_id: Option<&str>,
+        result: &Result<DeleteResult, OperationError>,
+    ) -> &'static str {
+        let effect = match result {
+            Ok(deleted) if deleted.was_absent => return "did not exist",
+            Ok(deleted) if deleted.is_marker && version_id.is_none() => "added a delete marker",
+            Ok(deleted) if deleted.is_marker => "removed a delete marker",
+            Ok(_) => "deleted",
+            Err(OperationError::Write(WriteError::OutcomeUnknown(_))) => "perhaps deleted",
+            Err(_) => return "",
+        };
+        let what = object_name(bucket.name.as_str(), key, version_id);
+        let audit_log = self.gateway.catalog().audit_log();
+        audit_log.remember_deletion(&self.event(&what, effect));
+        effect
     }
 
     /// Logs the outcome for one object of a batch request.
@@ -63,29 +78,35 @@ impl RequestContext {
         bucket: &Bucket,
         key: &str,
         version_id: Option<&str>,
+        effect: &str,
         error: Option<&S3Error>,
     ) {
         ringfort_catalog::audit_line!(
             "entry";
             request_id = self.request_id.as_str(),
+            access_key_id = self.key.as_ref().map_or("", |it| it.id.as_str()),
+            user = self.key.as_ref().map_or("", |it| it.audit_user()),
+            account = self.key.as_ref().map_or("", |it| it.owner.as_str()),
             bucket = bucket.name.as_str(),
             key = shortened(key),
             version_id = version_id.map_or("", shortened),
+            effect = effect,
             code = error.map_or("", |error| error.code.as_str())
         );
     }
 
-    fn note(&self, what: &str, value: &str) {
-        self.gateway.catalog().audit_log().record(&AuditEvent {
+    fn event<'a>(&'a self, what: &'a str, value: &'a str) -> AuditEvent<'a> {
+        AuditEvent {
             by: self.key.as_ref().map_or("", |key| &key.id),
+            user: self.key.as_ref().map_or("", |key| key.audit_user()),
             client: self.origin.address,
             request_id: &self.request_id,
             account: self.account(),
             action: self.routed.operation.name(),
             what,
             value,
-            ..AuditEvent::default()
-        });
+            code: "",
+        }
     }
 }
 

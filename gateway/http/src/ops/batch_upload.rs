@@ -117,7 +117,7 @@ async fn store_all(
             }
             let failure = store(request, Arc::clone(bucket), &entry).await.err();
             let error = failure.map(|it| entry_error(&entry, &it));
-            request.audit_entry(bucket, entry.key.as_str(), None, error.as_ref());
+            request.audit_entry(bucket, entry.key.as_str(), None, "", error.as_ref());
             if let Some(error) = error {
                 first_error.get_or_init(|| error);
             }

@@ -17,7 +17,10 @@ pub(super) async fn delete_object(
     let condition = &request.parameters.condition;
     let version = request.routed.version.as_ref();
     let may_bypass = request.may_bypass(bucket, &request.access()).await?;
-    let deleted = object.delete(version, condition, may_bypass).await?;
+    let result = object.delete(version, condition, may_bypass).await;
+    let version_id = version.map(|it| it.as_str());
+    request.audit_deletion(bucket, object.key.as_str(), version_id, &result);
+    let deleted = result?;
     request.audit_bypass(object, &deleted);
     let mut response = empty(StatusCode::NO_CONTENT);
     if let Some(version) = &deleted.version {

@@ -259,8 +259,10 @@ fn outcome(
     entry: DeleteEntry,
     result: Result<DeleteResult, OperationError>,
 ) -> DeleteOutcome {
+    let (key, version_id) = (entry.key.as_str(), entry.version_id.as_deref());
+    let effect = request.audit_deletion(bucket, key, version_id, &result);
     let result = result.map_err(|failure| refusal(&failure));
-    request.audit_delete_entry(bucket, &entry, result.as_ref().err());
+    request.audit_entry(bucket, key, version_id, effect, result.as_ref().err());
     DeleteOutcome {
         key: entry.key,
         version_id: entry.version_id,

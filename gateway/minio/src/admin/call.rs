@@ -302,6 +302,7 @@ impl Call {
         let (what, value) = &self.change;
         self.catalog.audit_log().record(&AuditEvent {
             by: &self.key().id,
+            user: self.key().audit_user(),
             client: self.request.origin.address,
             request_id: &self.request.request_id,
             account: self.account(),

@@ -8,7 +8,7 @@ mod versions;
 
 use crate::record::Removed;
 use ringfort_catalog::Bucket;
-use ringfort_catalog::audit::{AuditEvent, object_name};
+use ringfort_catalog::audit::AuditEvent;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Proposed, Seen};
 use ringfort_objects::multipart::ended_between;
@@ -65,14 +65,17 @@ impl Expiry<'_> {
 
     /// Notes what a rule has done. `selected`: the version or upload, as a query names it.
     pub(super) fn audit(&self, action: &str, rule: Option<&str>, key: &ObjectKey, selected: &str) {
-        AuditEvent {
+        let event = AuditEvent {
             by: &format!("lifecycle rule {}", rule.unwrap_or_default()),
             account: &self.bucket.owner,
             action,
-            what: &object_name(self.bucket.name.as_str(), key, selected),
+            what: &format!("{}/{}{selected}", self.bucket.name, key.as_str()),
             ..AuditEvent::default()
+        };
+        event.write();
+        if matches!(action, "ExpireObject" | "ExpireVersion") {
+            self.objects.catalog().audit_log().remember_deletion(&event);
         }
-        .write();
     }
 
     /// Removes the newest version of a key, if it is an object that has expired.

@@ -29,6 +29,8 @@ const OUTAGES_MAX: usize = 2 * CHANGES_AT_ONCE;
 pub struct Author<'a> {
     /// An access key, the admin token or a file.
     pub name: &'a str,
+    /// The key's user; empty without a key.
+    pub user: &'a str,
     /// The client's address, if there is a client.
     pub address: Option<IpAddr>,
 }
@@ -344,6 +346,7 @@ impl Run<'_> {
             fields.map(|it| format!(" {}={}", it.name, it.to.as_deref().unwrap_or("none")));
         self.store.catalog.audit_log().record(&AuditEvent {
             by: self.author.name,
+            user: self.author.user,
             client: self.author.address,
             account: &change.item.account,
             action: "ApplySetup",

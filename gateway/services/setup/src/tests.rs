@@ -76,6 +76,7 @@ async fn try_apply(store: &Store, text: &str, options: PlanOptions) -> (SetupRep
     assert_eq!(plan.mistakes, []);
     let author = Author {
         name: "test",
+        user: "",
         address: None,
     };
     (plan.report(), store.apply(&plan, &author).await)

@@ -113,6 +113,7 @@ async fn links_widen_rights_only_after_the_denials_are_stored() {
         node.hold(Some(&format!("identity/root/group/{failing}")));
         let author = crate::Author {
             name: "test",
+            user: "",
             address: None,
         };
         assert_eq!(store.apply(&plan, &author).await.len(), 2, "{to}");

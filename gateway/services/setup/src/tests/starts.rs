@@ -6,6 +6,7 @@ use ringfort_ring::level::Level;
 
 const AUTHOR: Author<'static> = Author {
     name: "start",
+    user: "",
     address: None,
 };
 

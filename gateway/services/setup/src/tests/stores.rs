@@ -226,6 +226,7 @@ async fn a_clients_run_outlasts_the_cached_rights_even_without_changes() {
     let plan = store.plan(&setup, PlanOptions::default()).await.unwrap();
     let author = crate::Author {
         name: "test",
+        user: "",
         address: Some([127, 0, 0, 1].into()),
     };
     let began = tokio::time::Instant::now();
