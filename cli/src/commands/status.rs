@@ -5,6 +5,7 @@ use crate::commands::admin_args::AdminArgs;
 use crate::commands::doctor;
 use crate::commands::layout::moves;
 use crate::commands::output::{bytes, moment, print_json, print_table, printable, span};
+use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::{FAILED, Failure};
 use clap::Args;
 use ringfort_admin_api::client::{AdminClient, AdminError};
@@ -25,6 +26,9 @@ pub(crate) struct StatusArgs {
     /// Also show the layout, nodes, disks, scrubs, tiers and remote copies
     #[arg(long, short)]
     verbose: bool,
+    /// First wait until the next node may be restarted: everything is replicated and compared
+    #[arg(long)]
+    wait: bool,
     #[command(flatten)]
     admin: AdminArgs,
 }
@@ -32,6 +36,10 @@ pub(crate) struct StatusArgs {
 /// Runs the command.
 pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
     let client = args.admin.client()?;
+    if args.wait {
+        let request = || client.call(GetStatus {});
+        wait::until(args.admin.json, None, request, judge_restart).await?;
+    }
     let (status, report) = match args.admin.json {
         true => (client.call(GetStatus {}).await?, None),
         false => {
@@ -61,6 +69,14 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
         true => ExitCode::SUCCESS,
         false => ExitCode::from(FAILED),
     })
+}
+
+/// Whether the cluster has recovered from the last restart.
+fn judge_restart(status: ClusterStatus) -> Verdict<()> {
+    match status.is_ready && status.replication.is_whole {
+        true => Verdict::Done(()),
+        false => Verdict::Waiting(Progress::new(status.replication.sentence)),
+    }
 }
 
 /// What is left to move, if anything. Between two waves, "0 moving" alone would look like the end.
