@@ -48,8 +48,10 @@ def test_new_buckets_get_the_default_and_the_savings_are_shown(tmp_path):
             store.s3().put_object(Bucket=bucket, Key="log", Body=LOG)
         saved = store.ringfort("bucket", "show", "first")["saved_bytes"]
         assert saved > len(LOG) / 2 and store.ringfort("bucket", "show", "raw")["saved_bytes"] == 0
-        with urllib.request.urlopen(f"http://{store.admin}/metrics") as answer:
-            assert re.findall(r"(?m)^ringfort_compression_saved_bytes (.*)", answer.read().decode()) == [str(2 * saved)]
+        keys = store.ringfort("operator", "create", "prometheus", "--read-only")
+        bearer = {"Authorization": f"Bearer {keys['access_key']}:{keys['secret_key']}"}
+        with urllib.request.urlopen(urllib.request.Request(f"http://{store.admin}/admin/v1/metrics", headers=bearer)) as answer:
+            assert sum(map(int, re.findall(r"(?m)^ringfort_bucket_saved_bytes.* (.*)", answer.read().decode()))) == 2 * saved
 
         apply(store, "default_compression: off")
         store.s3().create_bucket(Bucket="later")

@@ -1,7 +1,6 @@
 //! `/metrics`: the recorder, and the figures that are read from a node on request.
 
 mod claims;
-mod compression;
 mod health;
 mod storage;
 
@@ -10,7 +9,6 @@ use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use parking_lot::Mutex;
 use ringfort_admin_server::HealthSampler;
-use ringfort_catalog::Catalog;
 use ringfort_jobs::{JobRunner, report};
 use ringfort_storage_node::node::Node;
 use ringfort_wire::transport::Lane;
@@ -47,7 +45,6 @@ pub(crate) struct Metrics {
     nodes: Arc<Vec<Arc<Node>>>,
     sampler: HealthSampler,
     gauges: Arc<Mutex<claims::HealthGauges>>,
-    savings: Arc<compression::SavingsGauge>,
 }
 
 /// Creates counters at zero, because an alert cannot see the first event of a counter that did not exist before. Counters whose labels
@@ -84,7 +81,6 @@ pub fn describe() {
     ringfort_wire::metrics::describe();
     crate::listen::tls::describe_metrics();
     claims::describe();
-    compression::describe();
     health::describe();
     storage::describe();
     describe_counter!(SCRUB_RECORDS, "Records read. Labels: `disk`.");
@@ -117,20 +113,18 @@ impl Metrics {
         recorder: PrometheusHandle,
         nodes: Vec<Arc<Node>>,
         sampler: HealthSampler,
-        catalog: Catalog,
     ) -> Self {
         Self {
             recorder,
             nodes: Arc::new(nodes),
             sampler,
             gauges: Arc::new(Mutex::new(claims::HealthGauges::new())),
-            savings: Arc::new(compression::SavingsGauge::new(catalog)),
         }
     }
 
     /// The text that Prometheus reads.
     pub(crate) async fn render(&self) -> String {
-        let (health, ()) = tokio::join!(self.sampler.latest(), self.savings.renew());
+        let health = self.sampler.latest().await;
         self.gauges.lock().set(health.as_deref());
         counter!(LOG_DROPPED).absolute(crate::output::dropped_lines());
         self.scrubs();

@@ -37,12 +37,14 @@ mod kms_retire;
 mod layers;
 mod layout;
 mod layout_loss;
+mod layout_seats;
 mod lifecycle;
 mod openapi;
 mod people;
 mod permissions;
 mod policy;
 mod policy_validation;
+mod public_access;
 mod quotas;
 mod rate_limits;
 mod recovery;
@@ -69,6 +71,8 @@ mod tiers;
 mod tokens;
 mod trace;
 mod traffic;
+mod usage;
+mod usage_metrics;
 mod verify;
 
 pub use admin_token::{AdminAccess, hash_token};
@@ -83,3 +87,4 @@ pub use state::{
     AdminState, ChangeLayout, ConnectS3, IssueToken, JoinTokens, Recover, RevokeJoinToken,
     S3Backend, TrafficReporter,
 };
+pub use usage_metrics::usage_metrics;

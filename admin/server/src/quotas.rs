@@ -9,10 +9,11 @@ use ringfort_admin_api::quota::{
     AccountInfo, AccountList, GetAccounts, PutAccountQuota, PutBucketQuota, QuotaInfo, UsageInfo,
 };
 use ringfort_admin_api::rate_limit::RateLimitInfo;
-use ringfort_catalog::Quota;
+use ringfort_catalog::{Bucket, Catalog, CatalogError, Quota};
 use ringfort_coordinator::{BucketRef, Coordinator};
 use ringfort_wire::message::Usage;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -55,24 +56,36 @@ pub(crate) async fn accounts(
     _: GetAccounts,
 ) -> Result<AccountList, ApiError> {
     let catalog = &state.catalog;
-    let mut accounts: BTreeMap<String, AccountInfo> = BTreeMap::new();
+    let mut buckets = catalog.list_recorded_buckets().await?;
+    buckets.retain(|bucket| caller.may_read(&bucket.owner));
+    let references: Vec<BucketRef> = buckets.iter().map(|bucket| bucket.reference).collect();
+    let usage = usage_of(catalog.coordinator(), &references).await;
+    let mut accounts = account_totals(catalog, &buckets, &usage).await?;
     for key in catalog.list_keys().await? {
         entry(&mut accounts, &key.owner);
-    }
-    for (name, quota, limit) in catalog.account_limits().await? {
-        let account = entry(&mut accounts, &name);
-        account.quota = to_info(quota);
-        account.rate_limit = rate_limits::to_info(limit);
     }
     for name in catalog.accounts_with_identities().await? {
         entry(&mut accounts, &name);
     }
     accounts.retain(|name, _| caller.may_read(name));
-    let mut buckets = catalog.list_buckets().await?;
-    buckets.retain(|bucket| caller.may_read(&bucket.owner));
-    let references: Vec<BucketRef> = buckets.iter().map(|bucket| bucket.reference).collect();
-    let usage = usage_of(catalog.coordinator(), &references).await;
-    for (bucket, usage) in buckets.iter().zip(usage) {
+    Ok(AccountList {
+        accounts: accounts.into_values().collect(),
+    })
+}
+
+/// The accounts that have limits or own one of these buckets. `usage` is that of each bucket.
+pub(crate) async fn account_totals(
+    catalog: &Catalog,
+    buckets: &[Arc<Bucket>],
+    usage: &[Option<UsageInfo>],
+) -> Result<BTreeMap<String, AccountInfo>, CatalogError> {
+    let mut accounts = BTreeMap::new();
+    for (name, quota, limit) in catalog.account_limits().await? {
+        let account = entry(&mut accounts, &name);
+        account.quota = to_info(quota);
+        account.rate_limit = rate_limits::to_info(limit);
+    }
+    for (bucket, &usage) in buckets.iter().zip(usage) {
         let account = entry(&mut accounts, &bucket.owner);
         account.buckets += 1;
         account.usage = account.usage.zip(usage).map(|(sum, more)| UsageInfo {
@@ -80,9 +93,7 @@ pub(crate) async fn accounts(
             bytes: sum.bytes.saturating_add(more.bytes),
         });
     }
-    Ok(AccountList {
-        accounts: accounts.into_values().collect(),
-    })
+    Ok(accounts)
 }
 
 fn entry<'a>(accounts: &'a mut BTreeMap<String, AccountInfo>, name: &str) -> &'a mut AccountInfo {
@@ -118,7 +129,7 @@ pub(crate) fn to_info(quota: Quota) -> QuotaInfo {
     }
 }
 
-fn of_info(quota: QuotaInfo) -> Quota {
+pub(crate) fn of_info(quota: QuotaInfo) -> Quota {
     Quota {
         objects: quota.objects,
         bytes: quota.bytes,

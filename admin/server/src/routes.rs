@@ -38,8 +38,9 @@ pub(crate) fn table() -> RouteTable {
         // The handler applies the caller's policies, to each key.
         .add(SignedIn, search::page)
 
-        .add(OwnAccount(Right::ReadAccounts), quotas::accounts)
-        .add(OwnAccount(Right::ReadAccounts), buckets::list)
+        .add(OwnAccount(Right::ReadAccounts), quotas::accounts).or(Right::SetLimits)
+        .add(OwnAccount(Right::ReadAccounts), buckets::list).or(Right::SetLimits)
+        .add_plain(OwnAccount(Right::ReadAccounts), routes!(usage_metrics::show))
         .add(OwnAccount(Right::ReadAccounts), keys::list)
         .add(OwnAccount(Right::ManageAccounts), keys::create).followed()
         .add(OwnAccount(Right::ManageAccounts), keys::set_status).followed()
@@ -52,9 +53,10 @@ pub(crate) fn table() -> RouteTable {
         .add(AccountInPath(Right::ManageAccounts), roles::create).followed()
         .add(AccountInPath(Right::ManageAccounts), roles::delete).followed()
 
-        .add(Bucket(Right::ReadAccounts, "s3:ListBucket"), buckets::info)
+        .add(Bucket(Right::ReadAccounts, "s3:ListBucket"), buckets::info).or(Right::SetLimits)
         .add(Bucket(Right::ReadAccounts, "s3:GetLifecycleConfiguration"), lifecycle::rules)
         .add(Bucket(Right::InspectObjects, "s3:ListBucketVersions"), lifecycle::preview)
+        .add(Bucket(Right::InspectObjects, "s3:ListBucketVersions"), usage::page)
         .add(BucketAdmin(Right::ReadAccounts), feed::show)
         .add(BucketAdmin(Right::InspectObjects), feed::events)
         .add(BucketAdmin(Right::ReadAccounts), policy::explain)
@@ -87,7 +89,7 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::ReadCluster), layout::show)
         .add(Operator(Right::ReadCluster), layout::plan)
         .add(Operator(Right::ChangeLayout), layout::change)
-        .add(Operator(Right::ReadCluster), kms::list)
+        .add(Operator(Right::ReadCluster), kms::list).or(Right::ManageKms)
         .add(Operator(Right::ManageKms), kms::create)
         .add(Operator(Right::ManageKms), kms::rotate)
         .add(Operator(Right::ManageKms), crate::kms_retire::retire)
@@ -111,7 +113,7 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::ManageAccounts), clones::start)
         .add(Operator(Right::ManageAccounts), clones::cancel)
 
-        .add(Operator(Right::ReadCluster), rewrite::list)
+        .add(Operator(Right::ReadCluster), rewrite::list).or(Right::ManageKms)
         .add(Operator(Right::ManageKms), rewrite::start)
         .add(Operator(Right::ManageKms), rewrite::cancel)
         .add(Operator(Right::ManageKms), rewrite::preview_relocation)

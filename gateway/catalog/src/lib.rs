@@ -54,6 +54,7 @@ mod saved;
 mod settings;
 mod shared_limit;
 mod sharing;
+mod sightings;
 mod sign_outs;
 mod single_flight;
 mod site_key;
@@ -70,6 +71,7 @@ mod subscriptions;
 pub mod testing;
 mod tier_ledger;
 mod token_key;
+mod traffic;
 mod unconfirmed;
 mod versioning;
 
@@ -106,7 +108,7 @@ pub use model::dn::{dn_key, dn_name};
 pub use model::feed::{FeedState, LogPosition, Subscription};
 pub use model::key::{
     AccessKey, IdentityRef, KeyNotes, KeyTerms, NamedPolicy, NewKey, Principal, ROOT_ACCOUNT,
-    Session, SessionRole, iam_arn,
+    Session, SessionRole, iam_arn, session_arn,
 };
 pub use model::leading_slash::LeadingSlash;
 pub use model::limits::{Quota, RateLimit, SharedLimit};
@@ -124,10 +126,12 @@ pub use record::{Record, Stored, StoredValue};
 pub use registers::{Register, Registers, Update};
 pub use role::Role;
 pub use saved::{BackupEntry, BucketBackup};
+pub use sightings::{Sighting, Sightings};
 pub use single_flight::SingleFlight;
 pub use site_key::{SITE_KEY_ID, site_key_secret};
 pub use snapshot_schedule::{ScheduleJob, ScheduleProgress};
 pub use tier_ledger::LedgerRegister;
+pub use traffic::{BUCKETS_MEASURED_MAX, BucketTraffic};
 
 pub use key_cache::CacheGeneration;
 use key_cache::KeyCache;
@@ -168,10 +172,12 @@ pub struct Catalog {
     registers: Registers,
     kms: Kms,
     audit_log: audit::AuditLog,
+    unsaved_sightings: Arc<ringfort_wire::locks::RwLock<sightings::Times>>,
     /// Whether a request has read a credential that is not sealed.
     has_unsealed: Arc<AtomicBool>,
     coordinator: Arc<Coordinator>,
     live: Arc<Cache<BucketName, Arc<Bucket>>>,
+    traffic: Arc<Cache<BucketName, Arc<BucketTraffic>>>,
     /// When [`Catalog::recent_bucket`] last read each name, and whether a bucket had it.
     recent_reads: Arc<Cache<BucketName, (tokio::time::Instant, bool)>>,
     without_snapshots: Arc<state::WithoutSnapshots>,
@@ -198,6 +204,8 @@ pub struct Catalog {
     clone_started: Arc<tokio::sync::Notify>,
     /// See [`Catalog::pinned_to`].
     pin: Option<Arc<state::PinnedName>>,
+    /// See [`Catalog::replacing`].
+    replaced: Option<Arc<str>>,
     /// See [`Catalog::for_start`].
     is_start: bool,
     /// The region if neither the process nor the store names one.
@@ -224,9 +232,12 @@ impl Catalog {
             registers,
             kms: Kms::new(Arc::clone(&coordinator), registry, kms),
             audit_log: audit::AuditLog::new(coordinator.environment().clone()),
+            unsaved_sightings: Arc::default(),
             has_unsealed: Arc::default(),
             coordinator,
             live: Arc::new(Cache::new(BUCKETS_CACHED)),
+            // The cache evicts as soon as one of its shards is full.
+            traffic: Arc::new(Cache::new(2 * BUCKETS_MEASURED_MAX)),
             recent_reads: Arc::new(Cache::new(RECENT_READS_REMEMBERED)),
             without_snapshots: Arc::default(),
             aliased_names: Arc::new(Cache::new(BUCKETS_CACHED)),
@@ -246,6 +257,7 @@ impl Catalog {
             clone_started: Arc::default(),
             import_updates: Default::default(),
             pin: None,
+            replaced: None,
             is_start: false,
             default_region: Arc::from(region),
             protections: Arc::default(),

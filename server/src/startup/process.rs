@@ -148,8 +148,7 @@ impl Process {
             parts.recovery.clone(),
         );
         let sampler = HealthSampler::new(state.clone(), Arc::clone(&parts.foreign));
-        let catalog = parts.gateway.catalog().clone();
-        let metrics = Metrics::new(self.recorder.clone(), parts.nodes.clone(), sampler, catalog);
+        let metrics = Metrics::new(self.recorder.clone(), parts.nodes.clone(), sampler);
         metrics.start_upkeep(parts.gateway.coordinator().jobs(), &self.stops);
         let api = ringfort_admin_server::router(state).layer(Extension(Arc::clone(&parts.foreign)));
         listen::routes(api, metrics, Arc::clone(&parts.ready))
@@ -171,6 +170,9 @@ impl Process {
             // Send a last report, so that the cluster knows this gateway stopped on purpose and does not list it as missing.
             tokio::join!(s3.shutdown(), parts.gateway.coordinator().send_report());
         }
+        // A cluster that stops as a whole has no quorum left. The last seconds' uses of keys are not worth a longer wait.
+        let saving = parts.gateway.catalog().save_sightings();
+        drop(tokio::time::timeout(std::time::Duration::from_secs(1), saving).await);
         self.flush_audit_log().await;
         if let Some(serving) = &mut parts.serving_peers
             && let Err(error) = serving.await

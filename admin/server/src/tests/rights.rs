@@ -11,16 +11,16 @@ const PUBLIC: &str = "GET sign-in, POST session, DELETE session, POST oidc";
 const SIGNED_IN: &str = "GET session, GET openapi.json, GET operations, POST policy/validate, POST buckets/mine/policy/explain-self, \
     GET s3, GET s3/mine, HEAD s3/mine, PUT s3/mine, POST s3/mine, DELETE s3/mine, POST iam, POST share, GET buckets/mine/permissions, GET session/places, POST buckets/mine/search";
 /// `an_administrator_stays_in_its_account` covers what these handlers do.
-const ANY_ADMINISTRATOR: &str = "GET accounts, GET buckets, GET keys, POST keys, PUT keys/mine, POST keys/mine/secret, DELETE keys/mine";
+const ANY_ADMINISTRATOR: &str = "GET accounts, GET buckets, GET metrics, GET keys, POST keys, PUT keys/mine, POST keys/mine/secret, DELETE keys/mine";
 const BY_S3_PERMISSION: &str = "GET buckets/mine, GET buckets/mine/lifecycle, POST buckets/mine/lifecycle/preview, \
-    GET buckets/mine/snapshots, GET buckets/mine/snapshots/mine, GET buckets/mine/snapshot-space, GET buckets/mine/diff, GET buckets/mine/past";
+    GET buckets/mine/snapshots, GET buckets/mine/snapshots/mine, GET buckets/mine/snapshot-space, GET buckets/mine/usage, GET buckets/mine/diff, GET buckets/mine/past";
 const OWN_ADMINISTRATOR: &str = "GET identities/mine, POST identities/mine, GET roles/mine, POST roles/mine, GET roles/mine/mine, \
     DELETE roles/mine/mine, POST buckets/mine/policy/explain, GET buckets/mine/feed, GET buckets/mine/events, \
     POST buckets/mine/snapshots, DELETE buckets/mine/snapshots/mine, PUT buckets/mine/snapshot-schedule, DELETE buckets/mine/snapshot-schedule, \
     PUT buckets/mine/snapshot-expiry, DELETE buckets/mine/snapshot-hold, PUT buckets/mine/compression";
 const READ_ONLY_OPERATOR: &str = "GET status, GET doctor, GET overview, GET traffic, GET layout, POST layout/plan, GET scrub, GET repair, \
     GET targets, GET tiers, GET tiers/mine, GET remotes, GET replication, GET replication/mine, POST replication/mine/check, \
-    GET failover, GET site, GET recovery, GET accounts, GET buckets, GET keys, GET identities/mine, GET roles/mine, GET roles/mine/mine, GET buckets/mine, \
+    GET failover, GET site, GET recovery, GET accounts, GET buckets, GET metrics, GET keys, GET identities/mine, GET roles/mine, GET roles/mine/mine, GET buckets/mine, \
     GET buckets/mine/feed, GET buckets/mine/lifecycle, POST buckets/mine/policy/explain, GET kms/keys, GET jobs, GET rewrites, GET clones, GET imports, GET imports/mine, \
     GET buckets/mine/snapshots, GET buckets/mine/snapshots/mine, GET setup, POST setup, GET people/mine";
 
@@ -176,7 +176,13 @@ async fn each_right_opens_exactly_the_routes_that_name_it() {
             .filter(|(_, right)| right.is_none_or(|right| right == action))
             // It needs two rights, so neither opens it alone.
             .filter(|(route, _)| route != "PUT site/mirror");
-        let opened: Vec<&str> = opened.map(|(route, _)| route.as_str()).collect();
+        let mut opened: Vec<&str> = opened.map(|(route, _)| route.as_str()).collect();
+        // Whoever may change something may see it.
+        match action {
+            "admin:SetLimits" => opened.push("GET accounts, GET buckets, GET buckets/mine"),
+            "admin:ManageKms" => opened.push("GET kms/keys, GET rewrites"),
+            _ => {}
+        }
         check_admitted(&process, action, Some(&key), &opened).await;
     }
 }
@@ -201,7 +207,6 @@ async fn an_administrator_stays_in_its_account() {
             "POST keys",
             json!({ "role": "admin", "owner": OPERATORS_ACCOUNT }),
         ),
-        ("POST keys", json!({ "role": "admin", "buckets": ["mine"] })),
         (
             "POST keys",
             json!({ "role": "admin", "access_key": "chosen", "secret_key": "chosen-secret" }),

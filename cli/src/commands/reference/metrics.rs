@@ -31,10 +31,14 @@ const SECTIONS: &[(&[&str], &str)] = &[
     ),
     (&["bucket_replication_"], "Replication to other stores"),
     (
+        &["account_", "bucket_"],
+        "Buckets and accounts\n\nThese are at `/admin/v1/metrics`, which [needs a credential](../guide/monitor.md#who-uses-what). \
+         Every process reports\nthe gauges of the whole store, and counts its own requests. Their number is [limited](limits.md).",
+    ),
+    (
         &["tier_"],
         "Tiers\n\n`tier` is the storage class. Its counters appear with their first event.",
     ),
-    (&["compression_"], "Compression"),
     (&["kms_"], "Encryption keys"),
     (&["disk_", "scrub_"], "Disks\n\n`disk` is the disk's id."),
     (
@@ -59,6 +63,9 @@ const SECTIONS: &[(&[&str], &str)] = &[
 pub(super) fn page() -> String {
     let recorder = DescriptionRecorder::default();
     metrics::with_local_recorder(&recorder, describe);
+    for [name, kind, meaning, labels] in ringfort_admin_server::usage_metrics() {
+        recorder.add(&name.into(), kind, &format!("{meaning} Labels: {labels}"));
+    }
     let mut rows = recorder.rows.into_inner();
     let buckets = SECONDS.map(|bound| bound.to_string()).join(", ");
     let mut page = format!("{INTRODUCTION}\nBuckets end at {buckets} seconds.\n");

@@ -5,8 +5,10 @@
 
 use crate::occupancy::Occupant;
 use http::Method;
+use ringfort_access::sts;
 use ringfort_catalog::AccessKey;
 use ringfort_catalog::audit::{object_name, shortened};
+use ringfort_s3::error::S3Error;
 use ringfort_s3::names::{BucketName, VersionId};
 use ringfort_s3::origin::Origin;
 use ringfort_s3::parameters::Parameters;
@@ -69,7 +71,7 @@ pub(super) struct RequestLog {
     pub(super) source: Option<String>,
     /// The ACL in the headers.
     pub(super) acl: Option<String>,
-    /// The access key id that the request claimed, if its signature was wrong or expired. An unknown id is not logged, because
+    /// The access key id that the request claimed, if its signature was wrong, or if that or the key had expired. An unknown id is not logged, because
     /// the client may have sent its secret key in that field by mistake.
     pub(super) claimed_key_id: Option<String>,
     /// The error code of the response; empty if there is none.
@@ -82,6 +84,8 @@ pub(super) struct RequestLog {
     pub(super) began: Option<Instant>,
     /// The body bytes received and sent so far.
     pub(super) bytes: u64,
+    /// How many of `bytes` are the request's body. Set once the response's head is ready.
+    pub(super) received: u64,
     pub(super) timeline: Timeline,
     /// The bytes and time that this request has already reported to live traces while it was running. `traced_round` is the time
     /// of that report, on a counter that the tracer advances about once a second.
@@ -104,6 +108,11 @@ impl RequestLog {
         }
     }
 
+    /// Names the key of a request that has failed because that key has expired.
+    pub(super) fn record_expiry(&mut self, id: &str, error: &S3Error) {
+        self.claimed_key_id = (error.message == sts::KEY_EXPIRED).then(|| id.to_owned());
+    }
+
     pub(super) fn record_key(&mut self, key: &Arc<AccessKey>, is_verified: bool) {
         if is_verified {
             self.signer = Some(Arc::clone(key));
@@ -117,15 +126,9 @@ impl RequestLog {
 
     pub(super) fn record_parameters(&mut self, parameters: &Parameters) {
         if let Some(source) = &parameters.copy_source {
-            let version = source
-                .version
-                .as_ref()
-                .map(|id| format!("?versionId={}", id.as_str()));
-            self.source = Some(object_name(
-                source.bucket.as_str(),
-                &source.key,
-                &version.unwrap_or_default(),
-            ));
+            let version = source.version.as_ref().map(VersionId::as_str);
+            let name = object_name(source.bucket.as_str(), source.key.as_str(), version);
+            self.source = Some(name);
         }
         self.acl = parameters.acl.as_ref().map(ToString::to_string);
     }
@@ -150,6 +153,8 @@ impl RequestLog {
             path = shortened(&self.path),
             operation = self.operation(),
             access_key_id = self.signer.as_ref().map_or("", |it| it.id.as_str()),
+            user = self.signer.as_ref().map_or("", |it| it.audit_user()),
+            account = self.signer.as_ref().map_or("", |it| it.owner.as_str()),
             status = status,
             code = code,
             received = received,

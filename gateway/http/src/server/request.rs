@@ -213,6 +213,9 @@ fn record_outcome(
     progress: Arc<BodyProgress>,
     answer: &mut Response,
 ) -> Option<Answering> {
+    if let Some(key) = &audit.signer {
+        gateway.catalog().note_use(key);
+    }
     let status = answer.status().as_u16();
     if let ResponseBody::Lasting(lasting) = answer.body_mut()
         && let Some(outcome) = lasting.take_outcome()
@@ -249,7 +252,8 @@ fn record_outcome(
 fn record_request(audit: &mut RequestLog, status: u16, real_status: u16, progress: &BodyProgress) {
     let took = audit.took();
     audit.status = real_status;
-    audit.bytes = progress.received();
+    audit.received = progress.received();
+    audit.bytes = audit.received;
     metrics::request_done(audit.operation(), real_status, took);
     metrics::bytes_received(audit.operation(), progress.received());
     if audit.operation != "Health" {
@@ -397,18 +401,13 @@ pub(super) async fn authenticate(
     audit: &mut RequestLog,
 ) -> Result<(VerifiedRequest, Arc<AccessKey>), S3Error> {
     gateway.verifier.check_allowed(auth)?;
-    let id = auth.access_key_id();
+    let id = auth.access_key_id().unwrap_or_default();
     let token = sigv4::session_token(parts)?;
     let key = match parts.extensions.get() {
         Some(DelegatedKey(key)) => Arc::clone(key),
-        None => {
-            sts::signer(
-                gateway.identities(),
-                id.unwrap_or_default(),
-                token.as_deref(),
-            )
-            .await?
-        }
+        None => sts::signer(gateway.identities(), id, token.as_deref())
+            .await
+            .inspect_err(|error| audit.record_expiry(id, error))?,
     };
 
     let now = UNIX_EPOCH + Duration::from_millis(gateway.coordinator().environment().now_ms());

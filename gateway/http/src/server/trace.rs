@@ -52,6 +52,11 @@ impl RequestLog {
     }
 
     pub(super) fn trace_end(&self, gateway: &Gateway) {
+        if let Some(bucket) = &self.bucket {
+            let (catalog, sent) = (gateway.catalog(), self.bytes - self.received);
+            catalog.count_request(bucket, self.status, self.received, sent);
+        }
+
         let coordinator = gateway.coordinator();
         let tracer = coordinator.tracer();
         let timings = self.timeline.0.lock();
