@@ -14,6 +14,7 @@ mod config;
 mod damage;
 mod definition;
 mod doctor;
+mod du;
 mod extract;
 mod feed;
 mod find;
@@ -161,6 +162,8 @@ pub(crate) enum Command {
     Snapshot(snapshot::SnapshotCommand),
     /// Find a bucket's objects by name, tag, size and date
     Find(find::FindArgs),
+    /// Show who uses the most space, or what takes a bucket's: current versions, old versions and open uploads, by prefix
+    Du(du::DuArgs),
     /// Define the webhooks and brokers that buckets may send events to
     #[command(subcommand)]
     Target(target::TargetCommand),
@@ -251,6 +254,7 @@ pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::Snapshot(command) => snapshot::run(command).await?,
         Command::Bucket(command) => bucket::run(command).await?,
         Command::Find(args) => find::run(args).await?,
+        Command::Du(args) => du::run(args).await?,
         Command::Target(command) => target::run(command).await?,
         Command::Account(command) => account::run(command).await?,
         Command::Operator(command) => operator::run(command).await?,

@@ -3,6 +3,8 @@ import { api, choose, dialog, follow, get, keysOf, page, press, put, see, signIn
 import { inspect } from "./inspect";
 import { deleteFolderAndBringBack, takeSnapshot } from "./steps";
 
+const ENABLE_VERSIONING = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+
 test("a snapshot is browsed, compared, restored and cloned", async () => {
   await api("PUT", "s3/photos");
   for (const key of ["2025/a.jpg", "2025/b.jpg", "notes.txt"]) await put("photos", key);
@@ -29,6 +31,7 @@ test("a snapshot is browsed, compared, restored and cloned", async () => {
   await choose("notes.txt", "Restore");
   await submit("Restore");
   expect(await get("photos", "notes.txt")).toBe("notes.txt");
+  await page.getByText("Changed", { exact: true }).waitFor({ state: "detached" });
   await press("Clone");
   await submit("Clone", { "New bucket": "trial" });
   await page.getByRole("button", { name: "Upload files" }).waitFor();
@@ -36,6 +39,37 @@ test("a snapshot is browsed, compared, restored and cloned", async () => {
 
   await deleteFolderAndBringBack("photos", "2025/");
   expect(await keysOf("photos")).toEqual(["2025/a.jpg", "2025/b.jpg", "new.txt", "notes.txt"]);
+});
+
+test("the usage tab splits a folder's size, and the list of buckets puts the largest first", async () => {
+  await api("PUT", "s3/videos");
+  await api("PUT", "s3/videos", { versioning: "" }, ENABLE_VERSIONING);
+  for (const size of [500, 300]) await put("videos", "2025/raw/a", "a".repeat(size));
+  await put("videos", "2025/b", "b".repeat(20));
+  const upload = /<UploadId>([^<]+)/.exec(await api("POST", "s3/videos", { "x-key": "2025/raw/c", uploads: "" }));
+  await api("PUT", "s3/videos", { "x-key": "2025/raw/c", uploadId: upload?.[1], partNumber: "1" }, "c".repeat(70));
+  const cells = () => page.getByRole("table", { name: "Usage by folder" }).locator("td").allInnerTexts();
+  await signIn();
+  await visit(["buckets", "videos", "usage"]);
+  await expect.poll(cells).toEqual(["2025/", "", "890 B", "320 B in 2", "500 B in 1", "–", "70 B in 1"]);
+  await follow("2025/");
+  await expect
+    .poll(cells)
+    .toEqual([
+      ...["raw/", "", "870 B", "300 B in 1", "500 B in 1", "–", "70 B in 1"],
+      ...["In no folder", "", "20 B", "20 B in 1", "–", "–", "–"],
+    ]);
+  // The chart shows only what happens while it is open.
+  await expect
+    .poll(async () => (await get("videos", "2025/b")) && page.locator(".chart").last().innerText(), {
+      timeout: 120_000,
+    })
+    .toMatch(/Peak [1-9]/);
+  await inspect("usage");
+
+  await follow("Buckets");
+  await press("Size");
+  await expect.poll(() => page.getByRole("table").getByRole("link").first().innerText()).toBe("videos");
 });
 
 test("a date is browsed and restored", async () => {

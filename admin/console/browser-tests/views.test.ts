@@ -48,7 +48,7 @@ test("buckets and objects", async () => {
   await submit("Cancel");
   await inspectLink("logo.svg");
   await follow("design");
-  for (const name of ["Snapshots", "Settings", "Events", "CORS"]) await inspectLink(name);
+  for (const name of ["Snapshots", "Usage", "Settings", "Events", "CORS"]) await inspectLink(name);
   await follow("Policy");
   await fill({ "Policy document": EXAMPLE_POLICY });
   await see(/Line \d+, column/);

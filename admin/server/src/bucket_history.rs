@@ -2,10 +2,8 @@
 
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::policy::allows_request;
+use crate::search::SearchRights;
 use crate::{AdminState, snapshots};
-use ringfort_admin_api::policy::ExplainRequest;
-use ringfort_admin_api::rights::Right;
 use ringfort_admin_api::snapshot::{
     DiffPage, DiffQuery, GetBucketDiff, GetBucketPast, GetSnapshotSpace, PastPage, SpacePage,
 };
@@ -68,7 +66,7 @@ pub(crate) async fn space(
 }
 
 /// `None`: the bucket has changed meanwhile, and may have lost the snapshot.
-fn settled<T>(page: Result<T, OperationError>) -> Result<Option<T>, ApiError> {
+pub(crate) fn settled<T>(page: Result<T, OperationError>) -> Result<Option<T>, ApiError> {
     match page {
         Ok(page) => Ok(Some(page)),
         Err(OperationError::BucketChanged) => Ok(None),
@@ -76,7 +74,7 @@ fn settled<T>(page: Result<T, OperationError>) -> Result<Option<T>, ApiError> {
     }
 }
 
-fn key_range<'a>(
+pub(crate) fn key_range<'a>(
     prefix: Option<&'a str>,
     after: Option<&'a str>,
 ) -> Result<KeyRange<'a>, ApiError> {
@@ -92,24 +90,18 @@ fn key_range<'a>(
 }
 
 /// A page shows what ListObjectVersions with this prefix would, and a policy may depend on the prefix.
-fn check_listing(
+pub(crate) fn check_listing(
     state: &AdminState,
     caller: &Caller,
     bucket: &Bucket,
     range: KeyRange<'_>,
 ) -> Result<(), ApiError> {
-    let request = ExplainRequest {
-        action: "s3:ListBucketVersions".to_owned(),
-        conditions: vec![("s3:prefix".to_owned(), range.prefix.to_owned())],
-        ..ExplainRequest::default()
+    let rights = SearchRights {
+        state,
+        caller,
+        bucket,
     };
-    let facts = caller
-        .key
-        .as_deref()
-        .map(|key| caller.client.facts(state, key));
-    if caller.has(Right::InspectObjects)
-        || facts.is_some_and(|it| allows_request(&it, bucket, &request))
-    {
+    if rights.may_list("s3:ListBucketVersions", range.prefix) {
         return Ok(());
     }
     Err(ApiError::access_denied(format!(

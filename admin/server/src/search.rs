@@ -26,7 +26,7 @@ pub(crate) async fn page(
             caller: &caller,
             bucket: &bucket,
         };
-        if !rights.may_list(&body.prefix) {
+        if !rights.may_list("s3:ListBucket", &body.prefix) {
             return Err(ApiError::access_denied(format!(
                 "{} needs s3:ListBucket for this bucket and prefix, or the right {}",
                 caller.name(),
@@ -47,16 +47,16 @@ pub(crate) async fn page(
 }
 
 /// A search shows what ListObjects and GetObjectTagging would.
-struct SearchRights<'a> {
-    state: &'a AdminState,
-    caller: &'a Caller,
-    bucket: &'a Bucket,
+pub(crate) struct SearchRights<'a> {
+    pub(crate) state: &'a AdminState,
+    pub(crate) caller: &'a Caller,
+    pub(crate) bucket: &'a Bucket,
 }
 
 impl SearchRights<'_> {
-    fn may_list(&self, prefix: &str) -> bool {
+    pub(crate) fn may_list(&self, action: &str, prefix: &str) -> bool {
         let conditions = vec![("s3:prefix".to_owned(), prefix.to_owned())];
-        self.caller.has(Right::InspectObjects) || self.allows("s3:ListBucket", None, conditions)
+        self.caller.has(Right::InspectObjects) || self.allows(action, None, conditions)
     }
 
     fn may_read_tags(&self, key: &str, tags: &Tags) -> bool {

@@ -42,9 +42,7 @@ pub(crate) async fn run(command: AccountCommand) -> Result<(), Failure> {
         AccountCommand::Create(args) => create(args).await?,
         AccountCommand::List(admin) => {
             let list = admin.call(GetAccounts {}).await?;
-            admin.print(&list, |list| {
-                print_table(&HEADER, list.accounts.iter().map(row).collect());
-            })?;
+            admin.print(&list, |list| print_list(&list.accounts))?;
         }
         AccountCommand::Show(NameArgs { name, admin }) => {
             let list = admin.call(GetAccounts {}).await?;
@@ -70,6 +68,7 @@ async fn create(NameArgs { name, admin }: NameArgs) -> Result<(), Failure> {
         buckets: None,
         owner: Some(name),
         new_account: true,
+        own_buckets_only: false,
         access_key: None,
         secret_key: None,
         user: None,
@@ -77,6 +76,10 @@ async fn create(NameArgs { name, admin }: NameArgs) -> Result<(), Failure> {
         policy: None,
     };
     key::create_and_print(&admin, first).await
+}
+
+pub(super) fn print_list(accounts: &[AccountInfo]) {
+    print_table(&HEADER, accounts.iter().map(row).collect());
 }
 
 fn row(account: &AccountInfo) -> Vec<String> {

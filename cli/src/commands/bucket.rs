@@ -139,18 +139,20 @@ async fn set_compression(args: CompressionArgs) -> Result<(), Failure> {
 
 async fn list(admin: &AdminArgs) -> Result<(), Failure> {
     let list = admin.call(GetBuckets {}).await?;
-    admin.print(list, |list| {
-        let columns: &[Column<BucketInfo>] = &[
-            ("BUCKET", |it| it.name.clone()),
-            ("ACCOUNT", |it| it.owner.clone()),
-            ("CREATED", |it| moment(it.created_ms)),
-            ("OBJECTS", |it| usage_in_words(it.usage)[0].clone()),
-            ("SIZE", |it| usage_in_words(it.usage)[1].clone()),
-            ("QUOTA", |it| quota::in_words(&it.quota)),
-            ("LIMIT", |it| rate_limit::in_words(&it.rate_limit)),
-        ];
-        print_columns(columns, &list.buckets);
-    })
+    admin.print(list, |list| print_list(&list.buckets))
+}
+
+pub(super) fn print_list(buckets: &[BucketInfo]) {
+    let columns: &[Column<BucketInfo>] = &[
+        ("BUCKET", |it| it.name.clone()),
+        ("ACCOUNT", |it| it.owner.clone()),
+        ("CREATED", |it| moment(it.created_ms)),
+        ("OBJECTS", |it| usage_in_words(it.usage)[0].clone()),
+        ("SIZE", |it| usage_in_words(it.usage)[1].clone()),
+        ("QUOTA", |it| quota::in_words(&it.quota)),
+        ("LIMIT", |it| rate_limit::in_words(&it.rate_limit)),
+    ];
+    print_columns(columns, buckets);
 }
 
 async fn delete(args: &InfoArgs) -> Result<(), Failure> {
@@ -179,7 +181,7 @@ async fn info(args: &InfoArgs) -> Result<(), Failure> {
         outln!("shards      {}", bucket.shards);
         let [objects, size] = usage_in_words(bucket.usage);
         outln!("objects     {objects}");
-        outln!("size        {size}, counting older versions and the parts of unfinished uploads");
+        outln!("size        {size}, with old versions and unfinished uploads: see `ringfort du`");
         let compression = printable(bucket.compression.as_deref().unwrap_or("off"));
         outln!("compression {compression}");
         if let Some((saved, usage)) = bucket.saved_bytes.filter(|it| *it > 0).zip(bucket.usage) {
@@ -187,6 +189,16 @@ async fn info(args: &InfoArgs) -> Result<(), Failure> {
             outln!("saved       {saved}, which leaves {stored} before redundancy");
         }
         outln!("quota       {}", quota::in_words(&bucket.quota));
+        if let Some(shared) = bucket.account_quota.filter(|it| *it != Default::default()) {
+            outln!("            its account: {}", quota::in_words(&shared));
+        }
+        if let Some(access) = &bucket.public_access {
+            outln!("anonymous   {}", printable(&access.summary));
+            let sentences = access.rules.iter().map(|it| &it.sentence);
+            for line in sentences.chain(&access.blocked_by) {
+                outln!("            {}", printable(line));
+            }
+        }
         let limit = rate_limit::in_words(&bucket.rate_limit);
         outln!("limit       {limit}");
         if !bucket.traits.is_empty() {

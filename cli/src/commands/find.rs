@@ -43,14 +43,20 @@ pub(crate) struct FindArgs {
     admin: AdminArgs,
 }
 
-pub(crate) async fn run(args: FindArgs) -> Result<(), Failure> {
-    let place = args.place.strip_prefix("s3://").unwrap_or(&args.place);
+/// Splits `BUCKET[/PREFIX]`.
+pub(super) fn split_place(place: &str) -> Result<(&str, &str), Failure> {
+    let place = place.strip_prefix("s3://").unwrap_or(place);
     let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
     if bucket.is_empty() {
         return Err(Failure::usage(
             "name a bucket, such as photos or photos/2026/",
         ));
     }
+    Ok((bucket, prefix))
+}
+
+pub(crate) async fn run(args: FindArgs) -> Result<(), Failure> {
+    let (bucket, prefix) = split_place(&args.place)?;
     let mut request = SearchRequest {
         prefix: prefix.to_owned(),
         name: args.name,

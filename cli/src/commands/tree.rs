@@ -21,7 +21,7 @@ const GROUPS: &[Group] = &[
     },
     Group {
         heading: "Buckets and objects",
-        commands: &["bucket", "snapshot", "find", "target", "tier"],
+        commands: &["bucket", "snapshot", "find", "du", "target", "tier"],
         examples: &["bucket create photos", "bucket quota photos --bytes 500GB"],
     },
     Group {

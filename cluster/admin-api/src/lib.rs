@@ -52,4 +52,5 @@ pub mod step;
 pub mod target;
 pub mod tier;
 pub mod trace;
+pub mod usage;
 pub mod verify;

@@ -2,6 +2,7 @@ import { useQuery } from "@tanstack/react-query";
 import { Building2, Plus } from "lucide-react";
 import { NewKey } from "../access/keyDialogs";
 import { admin, type Received, unwrap } from "../api/admin";
+import { largestFirst } from "../buckets/queries";
 import { ringfort } from "../lib/command";
 import { bytes, number } from "../lib/format";
 import { href, queryString } from "../lib/route";
@@ -28,7 +29,6 @@ const create = () =>
     command: (values) => ringfort("account create", [values.text("name").trim() || "NAME"]),
     async onSubmit(values) {
       const owner = values.text("name").trim();
-      if (owner === OPERATORS) throw new Error("An account of this name exists.");
       const body = { name: "admin", role: "admin", owner, new_account: true } as const;
       const key = await unwrap(admin.POST("/admin/v1/keys", { body }));
       openDialog(<NewKey id={key.access_key} secret={key.secret_key} />);
@@ -59,7 +59,7 @@ export function AccountsPage() {
         {({ accounts }) => (
           <FilteredTable
             label="Accounts"
-            rows={accounts.filter(({ name, buckets }) => name !== OPERATORS || buckets > 0)}
+            rows={accounts.filter(({ name, buckets }) => name !== OPERATORS || buckets > 0).sort(largestFirst)}
             rowKey={({ name }) => name}
             empty={
               <Empty icon={Building2} title="No accounts">

@@ -13,11 +13,13 @@ import { usePermissions } from "./permissions";
 import { describeUsage, useBucketInfo } from "./queries";
 import { SettingsTab } from "./SettingsTab";
 import { ClosedNotice, Traits } from "./Traits";
+import { UsageTab } from "./UsageTab";
 
 /** `needs`: the action that reads the tab. Operators with `right` see it through the admin API instead. */
 const TABS = [
   { id: "objects", label: "Objects", View: ObjectBrowser },
   { id: "snapshots", label: "Snapshots", View: SnapshotsTab, needs: "ListBucketVersions", right: "ReadAccounts" },
+  { id: "usage", label: "Usage", View: UsageTab, needs: "ListBucketVersions", right: "InspectObjects" },
   { id: "settings", label: "Settings", View: SettingsTab, needs: "GetBucketVersioning", right: "ReadAccounts" },
   { id: "policy", label: "Policy", View: PolicyTab, needs: "GetBucketPolicy" },
   { id: "lifecycle", label: "Lifecycle", View: LifecycleTab, needs: "GetLifecycleConfiguration" },

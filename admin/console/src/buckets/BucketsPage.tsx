@@ -1,4 +1,5 @@
 import { Database, Lock, Plus } from "lucide-react";
+import { useState } from "react";
 import { hasStatus } from "../api/error";
 import { bytes, dateTime, number } from "../lib/format";
 import { navigate } from "../lib/route";
@@ -14,12 +15,13 @@ import { FilteredTable } from "../ui/Table";
 import { CreateBucket } from "./CreateBucket";
 import { FirstSteps } from "./FirstSteps";
 import { usePlaces } from "./permissions";
-import { useBuckets } from "./queries";
+import { largestFirst, useBuckets } from "./queries";
 import { Traits } from "./Traits";
 
 export function BucketsPage() {
   const buckets = useBuckets();
   const places = usePlaces();
+  const [isBySize, setBySize] = useState(false);
   const mayCreate = useSession().is_account_admin || (places.data?.may_create_buckets ?? places.isError);
   // A bucket can be in the list although only some of its folders may be opened.
   const folders = (places.data?.places ?? []).filter((place, _, all) => !all.includes(`${place.split("/")[0]}/`));
@@ -49,7 +51,7 @@ export function BucketsPage() {
           {(rows) => (
             <FilteredTable
               label="Buckets"
-              rows={rows}
+              rows={isBySize ? rows.toSorted(largestFirst) : rows}
               rowKey={({ name }) => name}
               empty={
                 mayCreate ? (
@@ -83,6 +85,7 @@ export function BucketsPage() {
                 },
                 hasUsage && {
                   title: "Size",
+                  sort: { direction: isBySize ? "descending" : undefined, onPress: () => setBySize(!isBySize) },
                   kind: "number",
                   cell: ({ usage, quota }) => (
                     <>

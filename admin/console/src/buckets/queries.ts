@@ -13,7 +13,7 @@ export function useBuckets() {
   return useQuery({
     queryKey: ["buckets"],
     async queryFn(): Promise<BucketRow[]> {
-      if (is_account_admin || can("ReadAccounts")) {
+      if (is_account_admin || can("ReadAccounts") || can("SetLimits")) {
         const { buckets } = await unwrap(admin.GET("/admin/v1/buckets"));
         return buckets.filter(({ owner }) => kind !== "token" || owner === account);
       }
@@ -33,6 +33,10 @@ export function useBucketInfo(name: string) {
     refetchInterval: ({ state }) => !state.error && 5000,
   });
 }
+
+type Measured = Pick<BucketRow, "usage">;
+
+export const largestFirst = (a: Measured, b: Measured) => (b.usage?.bytes ?? 0) - (a.usage?.bytes ?? 0);
 
 export const describeUsage = (usage: Received<"UsageInfo">) =>
   `${bytes(usage.bytes)} in ${count(usage.objects, "object")}`;

@@ -3,6 +3,7 @@ import { FolderPlus, FolderUp, RefreshCw, SlidersHorizontal, Upload } from "luci
 import { useEffect, useState } from "react";
 import { type DropItem, DropZone, FileTrigger } from "react-aria-components";
 import { cache } from "../api/cache";
+import { hasStatus } from "../api/error";
 import { usePermissions } from "../buckets/permissions";
 import { s3 } from "../s3/request";
 import { useSetting, versioning } from "../s3/settings";
@@ -11,16 +12,20 @@ import { FormDialog, openDialog } from "../ui/Dialog";
 import { Checkbox, Field, Search } from "../ui/fields";
 import { Breadcrumbs } from "../ui/layout";
 import { Failure } from "../ui/states";
+import { toast } from "../ui/Toast";
 import { encryptionHeaders, optionsOf } from "../uploads/options";
 import { chosenFiles, droppedFiles } from "../uploads/pick";
 import { enqueue } from "../uploads/queue";
 import { editUploadOptions, UploadOptionsNotice } from "../uploads/UploadOptions";
 import { Folder, useFolderView } from "./Folder";
-import { folderCrumbs } from "./links";
+import { folderCrumbs, folderHref } from "./links";
+
+const NO_EMPTY_FOLDERS = "A browser’s chooser leaves out empty folders. To include them, drop the folder on the list.";
 
 export function ObjectBrowser({ bucket }: { bucket: string }) {
   const { prefix, deleted, change } = useFolderView();
-  const mayUpload = usePermissions(bucket, prefix)("PutObject");
+  const may = usePermissions(bucket, prefix);
+  const mayUpload = may("PutObject");
   const hasVersions = Boolean(useSetting(versioning, bucket).data);
   const drop = useMutation({
     mutationFn: async (items: DropItem[]) => enqueue(bucket, prefix, await droppedFiles(items)),
@@ -43,7 +48,7 @@ export function ObjectBrowser({ bucket }: { bucket: string }) {
               onPress={() => openDialog(<CreateFolder bucket={bucket} prefix={prefix} />)}
             />
             <IconButton icon={SlidersHorizontal} label="Upload options" onPress={() => editUploadOptions(bucket)} />
-            <FileTrigger acceptDirectory onSelect={upload}>
+            <FileTrigger acceptDirectory onSelect={(files) => upload(files).then(() => toast(NO_EMPTY_FOLDERS))}>
               <Button icon={FolderUp}>Upload folder</Button>
             </FileTrigger>
             <FileTrigger allowsMultiple onSelect={upload}>
@@ -58,9 +63,9 @@ export function ObjectBrowser({ bucket }: { bucket: string }) {
       {drop.error && <Failure error={drop.error} />}
       <div className="row nowrap">
         <div className="grow">
-          <Breadcrumbs label="Folder" crumbs={folderCrumbs(bucket, prefix, deleted)} />
+          <Breadcrumbs label="Folder" crumbs={folderCrumbs(bucket, prefix, (to) => folderHref(bucket, to, deleted))} />
         </div>
-        {hasVersions && (
+        {hasVersions && may("ListBucketVersions") && (
           <Checkbox
             label="Show deleted"
             checked={Boolean(deleted)}
@@ -109,7 +114,7 @@ function CreateFolder({ bucket, prefix }: { bucket: string; prefix: string }) {
       "PutObject",
       { bucket, key: `${prefix}${name.replace(/\/$/, "")}/` },
       { headers: { "if-none-match": "*", ...encryptionHeaders(optionsOf(bucket)) } },
-    );
+    ).catch((error) => Promise.reject(hasStatus(error, 412) ? new Error("A folder of this name exists.") : error));
   return (
     <FormDialog title="Create a folder" submit="Create" onSubmit={(values) => create(values.text("name"))}>
       <Field label="Name" name="name" isRequired autoFocus />

@@ -11,15 +11,8 @@ export const objectHref = ({ bucket, key, version }: ObjectRef) =>
 export const parentFolder = (key: string) => key.slice(0, key.lastIndexOf("/") + 1);
 
 /** The bucket, and each folder that leads to a key. */
-export function folderCrumbs(bucket: string, key: string, deleted?: string): Crumb[] {
+export function folderCrumbs(bucket: string, key: string, link = (prefix: string) => folderHref(bucket, prefix)) {
   const names = key.split("/").slice(0, -1);
-  return [
-    [bucket, folderHref(bucket, "", deleted)],
-    ...names.map(
-      (name, index): Crumb => [
-        name || "(no name)",
-        folderHref(bucket, `${names.slice(0, index + 1).join("/")}/`, deleted),
-      ],
-    ),
-  ];
+  const folders = names.map((name, at): Crumb => [name || "(no name)", link(`${names.slice(0, at + 1).join("/")}/`)]);
+  return [[bucket, link("")] as Crumb, ...folders];
 }
