@@ -7,11 +7,13 @@ import shutil
 import ssl
 import subprocess
 import urllib.request
+from functools import cached_property
 from pathlib import Path
+from urllib.parse import urlencode
 
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
-from harness.clients import s3_client
+from harness.clients import error_of, s3_client
 from harness.cluster import FEW_PARTITIONS, Cluster, Keys
 from harness.ports import free_ports
 from harness.process import ManagedProcess, wait_until
@@ -22,6 +24,10 @@ from harness.slow import BadSyncs, SlowSyncs
 
 def names_in(text):
     return set(re.findall(r"ringfort_\w+", text))
+
+
+def dashboard_expressions():
+    return [json.loads(it) for it in re.findall(r'"(?:expr|query)": (".*ringfort_.*")', (MONITORING / "dashboard.json").read_text())]
 
 
 class Server:
@@ -46,9 +52,10 @@ class Server:
         ]  # fmt: skip
         return ManagedProcess("server", argv, self.folder / "server.log")
 
-    def get(self, port, path):
+    def get(self, port, path, credential=None):
         context = ssl.create_default_context(cafile=self.certificate)
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context))
+        opener.addheaders = [("Authorization", f"Bearer {credential}")] if credential else []
         with opener.open(f"https://localhost:{port}{path}", timeout=60) as answer:
             return answer.read().decode()
 
@@ -63,8 +70,21 @@ class Server:
         self.process.start()
         wait_until(self.is_ready, "the server", 60)
 
+    def run(self, *words):
+        asked = ["--data", self.data, "--admin-endpoint", f"https://localhost:{self.admin_port}", "--ca-file", self.certificate]
+        done = subprocess.run([self.binary, *words, *asked], capture_output=True, text=True)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    @cached_property
+    def credential(self):
+        """As prometheus.yaml says."""
+        key = json.loads(self.run("operator", "create", "prometheus", "--read-only", "--json"))
+        return f"{key['access_key']}:{key['secret_key']}"
+
     def metrics(self):
-        return {re.split(r"[{ ]", line)[0] for line in self.get(self.admin_port, "/metrics").splitlines() if line[:1] != "#"}
+        text = self.get(self.admin_port, "/metrics") + self.get(self.admin_port, "/admin/v1/metrics", self.credential)
+        return {re.split(r"[{ ]", line)[0] for line in text.splitlines() if line[:1] != "#"}
 
 
 @pytest.fixture(scope="module")
@@ -77,24 +97,28 @@ def server(tmp_path_factory):
 
 def test_every_metric_is_there_from_the_start(server):
     # Before their first event, but after the first look at the disks.
-    # A tier's series begin with the tier.
+    # A tier's series begin with the tier, and a quota's with the quota.
+    server.run("bucket", "create", "limited")
+    for whose in (("bucket", "quota", "limited"), ("account", "quota", "root")):
+        server.run(*whose, "--bytes", "1GiB", "--objects", "1000")
     alerted = {name for name in names_in("".join(alerts().values())) if not name.startswith("ringfort_tier_")}
     wait_until(lambda: alerted <= server.metrics(), "the metrics of all alerts", 60)
     # Histograms and what goes up and down with requests come with the first one.
     server.get(server.port, "/health/ready")
-    expressions = re.findall(r'"(?:expr|query)": (".*")', (MONITORING / "dashboard.json").read_text())
-    shown = names_in("".join(json.loads(expression) for expression in expressions))
+    shown = names_in(" ".join(dashboard_expressions()))
     assert len(shown) > 15
     assert not shown - server.metrics()
 
 
 def test_files_are_valid(tmp_path):
-    shutil.copy(MONITORING / "alerts.yaml", tmp_path)
+    for name in ("alerts.yaml", "prometheus.yaml"):
+        shutil.copy(MONITORING / name, tmp_path)
+    (tmp_path / "ringfort-key").touch()
     # Debian's Prometheus has no discovery of pods.
     discovery = "kubernetes_sd_configs:\n      - role: pod\n"
     assert discovery in for_kubernetes()
     (tmp_path / "kubernetes.yaml").write_text(for_kubernetes().replace(discovery, "static_configs: []\n"))
-    for file in (MONITORING / "prometheus.yaml", tmp_path / "kubernetes.yaml"):
+    for file in (tmp_path / "prometheus.yaml", tmp_path / "kubernetes.yaml"):
         checked = promtool("check", "config", file)
         assert checked.returncode == 0, checked.stdout + checked.stderr
 
@@ -126,6 +150,8 @@ def test_early_warnings(tmp_path):
 def test_alerts_of_the_health_report(tmp_path):
     for alert, series in [
         ("RingfortProblem", 'ringfort_health_problems{job="ringfort", code="node-silent"}'),
+        ("RingfortProblem", 'ringfort_health_problems{job="ringfort", code="key-expiring"}'),
+        ("RingfortKeyExpired", 'ringfort_health_problems{job="ringfort", code="key-expired"}'),
         ("RingfortDataUnreadable", 'ringfort_health_claims{job="ringfort", kind="readable", state="broken"}'),
         ("RingfortHealthUnknown", 'ringfort_health_state{job="ringfort", state="unknown"}'),
     ]:
@@ -165,6 +191,15 @@ def test_alerts_of_tiers(tmp_path):
         assert not fires_by_rates(alert, {series: 0}, tmp_path, minutes=13 * 60)
 
 
+def test_alerts_of_usage(tmp_path):
+    used, quota = (f'ringfort_account_{it}{{job="ringfort-usage", account="team"}}' for it in ("objects", "quota_objects"))
+    assert fires_by_rates("RingfortQuotaAlmostFull", {used: 90, quota: 100}, tmp_path)
+    assert not fires_by_rates("RingfortQuotaAlmostFull", {used: 89, quota: 100}, tmp_path)
+    usage, process = (f'up{{job="{job}", instance="n1"}}' for job in ("ringfort-usage", "ringfort"))
+    assert fires_by_rates("RingfortUsageUnknown", {usage: 0, process: 0}, tmp_path, start={process: 1})
+    assert not fires_by_rates("RingfortUsageUnknown", {usage: 0, process: 0}, tmp_path)
+
+
 def test_every_alert_has_a_cause_here():
     source = Path(__file__).read_text()
     assert not [name for name in alerts() if f'"{name}"' not in source]
@@ -175,28 +210,27 @@ def test_alerts_of_one_server(server, tmp_path):
     s3 = s3_client(f"https://localhost:{server.port}", Keys(keys["access_key"], keys["secret_key"]), verify=str(server.certificate))
     s3.create_bucket(Bucket="rotten")
     s3.put_object(Bucket="rotten", Key="key", Body=b"a" * 5_000)
-    prometheus = Prometheus(tmp_path / "prometheus", [f"localhost:{server.admin_port}"], scheme="https", ca=server.certificate)
+    prometheus = Prometheus(tmp_path / "prometheus", [f"localhost:{server.admin_port}"], server.credential, "https", server.certificate)
     prometheus.start()
     try:
         prometheus.wait_fires("RingfortCertificateExpires")
         # Alerts fire here without their delay, so one late ping raises another one for a moment.
         wait_until(lambda: prometheus.firing() == {"RingfortCertificateExpires"}, "no other alert", 60)
 
+        server.run("bucket", "quota", "rotten", "--bytes", "5001")
+        assert error_of(s3.put_object, Bucket="rotten", Key="more", Body=b"b" * 6_000)[1] == "QuotaExceeded"
+        prometheus.wait_fires("RingfortQuotaAlmostFull", "RingfortQuotaRefuses")
+        for expression in dashboard_expressions():
+            for variable, value in {"$instance": ".*", "$__rate_interval": "1m"}.items():
+                expression = expression.replace(variable, value)
+            assert expression.startswith("label_values") or "result" in prometheus.ask("query?" + urlencode({"query": expression}))
+
         (folder,) = {path.parent for path in server.data.rglob("segment-*")}
         (row,) = [record for record in Disk(folder).rows().values() if record.body().endswith(b"a" * 5_000)]
         with open(row.path, "r+b") as file:
             file.seek(row.end - 100)
             file.write(b"b")
-        asked = [
-            "--data",
-            server.data,
-            "--admin-endpoint",
-            f"https://localhost:{server.admin_port}",
-            "--ca-file",
-            server.certificate,
-        ]
-        verified = subprocess.run([server.binary, "verify", *asked], capture_output=True, text=True)
-        assert verified.returncode == 0, verified.stdout + verified.stderr
+        server.run("verify")
         prometheus.wait_fires("RingfortDamageFound", "RingfortDamageRemains")
 
         server.process.terminate()
@@ -214,7 +248,8 @@ def cluster_and_prometheus(tmp_path_factory):
     targets = None
     try:
         cluster.start()
-        targets = Prometheus(tmp_path_factory.mktemp("cluster") / "prometheus", [*cluster.node_admin, *cluster.gateway_admin])
+        admins = [*cluster.node_admin, *cluster.gateway_admin]
+        targets = Prometheus(tmp_path_factory.mktemp("cluster") / "prometheus", admins, cluster.admin_token)
         targets.start()
         yield cluster, targets
     finally:

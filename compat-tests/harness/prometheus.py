@@ -33,17 +33,18 @@ def tool(name):
 
 
 class Prometheus:
-    def __init__(self, folder, targets, scheme="http", ca=None):
+    def __init__(self, folder, targets, credential, scheme="http", ca=None):
         """`targets` are admin listeners."""
         folder.mkdir()
         (self.port,) = free_ports(1)
         config = (MONITORING / "prometheus.yaml").read_text()
-        config, intervals = re.subn(r"(_interval:) 15s", r"\1 1s", config)
-        found = config.count("    static_configs:\n      - targets:\n          - 127.0.0.1:9001\n")
-        assert (intervals, found) == (2, 1), "the example has changed"
+        config, intervals = re.subn(r"(?m)^( +\w+_(?:interval|timeout):) \w+", r"\1 1s", config)
+        how = f"    scheme: {scheme}\n" + (f"    tls_config: {{ca_file: {ca}}}\n" if ca else "")
+        config, jobs = re.subn(r"(?m)^  - job_name: .*\n", lambda job: job[0] + how, config)
+        assert (intervals, jobs, config.count("          - 127.0.0.1:9001\n")) == (4, 2, 1), "the example has changed"
         listed = "".join(f"          - {target}\n" for target in targets)
-        config = config.replace("          - 127.0.0.1:9001\n", listed) + f"    scheme: {scheme}\n"
-        (folder / "prometheus.yaml").write_text(config + (f"    tls_config: {{ca_file: {ca}}}\n" if ca else ""))
+        (folder / "prometheus.yaml").write_text(config.replace("          - 127.0.0.1:9001\n", listed))
+        (folder / "ringfort-key").write_text(f"{credential}\n")
         rules = re.sub(r"(?m)^        for: .*\n", "", (MONITORING / "alerts.yaml").read_text())
         (folder / "alerts.yaml").write_text(rules)
         argv = [
@@ -84,7 +85,7 @@ class Prometheus:
 
 
 def for_kubernetes():
-    """The configuration with the job that is a comment at its end, instead of the other."""
+    """The configuration with the jobs that are a comment at its end, instead of the others."""
     rest, _, job = (MONITORING / "prometheus.yaml").read_text().partition("  # All pods of the Helm release `store`:\n")
     assert job
     return rest.partition("  - job_name:")[0] + re.sub(r"(?m)^  # ", "  ", job)
@@ -94,14 +95,14 @@ def promtool(*arguments):
     return subprocess.run([tool("promtool"), *arguments], cwd=MONITORING, capture_output=True, text=True)
 
 
-def fires_by_rates(alert, rates, folder, minutes=30):
-    """Whether it fires, by promtool, after `minutes` in which series have grown by so much a minute."""
+def fires_by_rates(alert, rates, folder, minutes=30, start=None):
+    """Whether it fires, by promtool, after `minutes` in which series have grown by so much a minute, from `start` or from 0."""
     firing = f'count(ALERTS{{alertname="{alert}", alertstate="firing"}})'
     for is_firing in (True, False):
         samples = [{"labels": "{}", "value": 1}] if is_firing else []
         case = {
             "interval": "1m",
-            "input_series": [{"series": series, "values": f"0+{rate}x{minutes}"} for series, rate in rates.items()],
+            "input_series": [{"series": it, "values": f"{(start or {}).get(it, 0)}+{rate}x{minutes}"} for it, rate in rates.items()],
             "promql_expr_test": [{"expr": firing, "eval_time": f"{minutes}m", "exp_samples": samples}],
         }
         rules = {"rule_files": [str(MONITORING / "alerts.yaml")], "evaluation_interval": "1m", "tests": [case]}

@@ -1,4 +1,5 @@
-# Alerts for Prometheus. The job must be called `ringfort`, as in prometheus.yaml. `ringfort doctor` says more about each and what to do.
+# Alerts for Prometheus. The jobs must be called `ringfort` and `ringfort-usage`, as in prometheus.yaml. `ringfort doctor` says more
+# about each and what to do.
 groups:
   - name: ringfort
     rules:
@@ -183,6 +184,45 @@ groups:
         annotations:
           summary: "Versions have been waiting to {{ $labels.action }} for half a day in the tier {{ $labels.tier }}"
           description: The other store is down or too slow. `ringfort tier show` has the backlog.
+
+      - alert: RingfortQuotaAlmostFull
+        expr: |
+          max by (account, bucket) (
+            ringfort_bucket_bytes{job="ringfort-usage"} / ringfort_bucket_quota_bytes{job="ringfort-usage"} >= 0.9
+            or ringfort_bucket_objects{job="ringfort-usage"} / ringfort_bucket_quota_objects{job="ringfort-usage"} >= 0.9
+            or ringfort_account_bytes{job="ringfort-usage"} / ringfort_account_quota_bytes{job="ringfort-usage"} >= 0.9
+            or ringfort_account_objects{job="ringfort-usage"} / ringfort_account_quota_objects{job="ringfort-usage"} >= 0.9
+          )
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The {{ with $labels.bucket }}bucket {{ . }} of the {{ end }}account {{ $labels.account }} has used
+            {{ $value | humanizePercentage }} of its quota
+          description: Raise the quota, or delete objects. `ringfort du` shows what takes the space.
+
+      - alert: RingfortQuotaRefuses
+        expr: sum by (of) (increase(ringfort_quota_exceeded_total{job="ringfort"}[1h])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Writes have failed because of their {{ $labels.of }}'s quota"
+          description: "`ringfort doctor` names it. Raise the quota, or delete objects."
+
+      # RingfortProblem warns a week earlier, with the code `key-expiring`.
+      - alert: RingfortKeyExpired
+        expr: max(ringfort_health_problems{job="ringfort", code="key-expired"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: A client is refused, because its access key has expired
+          description: "`ringfort doctor` names the key."
+
+      - alert: RingfortUsageUnknown
+        expr: up{job="ringfort-usage"} == 0 and on (instance) up{job="ringfort"} == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not report the metrics of buckets and accounts"
+          description: Check the credential of the job `ringfort-usage`, and that the cluster has a quorum.
 
       - alert: RingfortCertificateExpires
         expr: ringfort_tls_certificate_ends_seconds{job="ringfort"} - time() < 7 * 86400
