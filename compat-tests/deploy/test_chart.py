@@ -26,6 +26,11 @@ USUAL = {
     "nodes": {"resources": {"requests": {"memory": "2Gi"}}, "podAnnotations": {"example.net/port": "9011"}},
     "gateways": {"resources": {"limits": {"cpu": "1"}}, "podAnnotations": {"example.net/note": 'a: "b"'}},
 }
+EXPOSED = {
+    "tlsSecret": "inner",
+    "ingress": {"hosts": ["s3.example.net", "*.s3.example.net"], "className": "edge", "annotations": {"a": "0"}, "tlsSecret": "outer"},
+    "serviceMonitor": {"enabled": True, "labels": {"release": "p"}, "usageSecret": "reader", "tlsConfig": {"serverName": "s3.example.net"}},
+}
 CLIENT = """
 import sys
 sys.path.insert(0, sys.argv[1])
@@ -72,6 +77,8 @@ def test_manifests_are_those_of_helm():
         assert by_hand("store", values) == by_helm("store", values)
     for values in (USUAL, USUAL | {"userId": "auto", "setup": "buckets: {}"}, USUAL | {"restore": "one", "restoreFlags": ["--json"]}):
         assert by_hand("store", values | {"secret": "mine"}) == by_helm("store", values | {"secret": "mine"})
+    for values in (EXPOSED, {"ingress": {"hosts": ["s3"]}, "serviceMonitor": {"enabled": True}}):
+        assert by_hand("store", values | {"secret": "mine"}) == by_helm("store", values | {"secret": "mine"})
     assert ("Secret", "store-keys") in by_helm("store", {})
 
 
@@ -81,6 +88,7 @@ def test_helm_rejects_wrong_values():
     wrong = [{"replicas": 2}, {"nodes.count": 2}, {"replica": 1}, {"image": "ringfort:0.7.0"}, {"nodes.storage": "100GB"}]
     wrong += [{"userId": 0}, {"userId": "me"}, {"imageTag": "a:b"}, {"service.type": "Public"}, {"nodes.podAnnotations.port": 1}]
     wrong += [{"restore": True}, {"restore": "a/b"}, {"nodes.onePerMachine": "yes"}, {"gateways.onePerMachine": "auto"}]
+    wrong += [{"ingress.hosts": ["https://s3.example.net"]}, {"serviceMonitor.enabled": True, "tlsSecret": "inner"}]
     for values in wrong:
         with pytest.raises(AssertionError, match="schema"):
             by_helm("store", values)
@@ -106,8 +114,9 @@ def test_the_shell_is_static():
 
 
 def test_prometheus_finds_the_pods():
-    ((job,),) = [config["scrape_configs"] for config in read_yaml(for_kubernetes())]
-    assert job["job_name"] == "ringfort"
+    ((job, usage),) = [config["scrape_configs"] for config in read_yaml(for_kubernetes())]
+    assert (job["job_name"], usage["job_name"]) == ("ringfort", "ringfort-usage")
+    assert usage["relabel_configs"] == job["relabel_configs"]
     kept = re.compile(next(rule["regex"] for rule in job["relabel_configs"] if rule.get("action") == "keep"))
     for (kind, name), manifest in rendered("store").items():
         if kind == "StatefulSet":
@@ -115,6 +124,34 @@ def test_prometheus_finds_the_pods():
             ports = [port for container in pod["spec"]["containers"] for port in container["ports"]]
             found = [port["containerPort"] for port in ports if kept.fullmatch(f"{pod['metadata']['labels']['app']};{port['name']}")]
             assert found == [9011], name
+
+
+def test_the_ingress_leads_each_host_to_s3():
+    assert not {"Ingress", "ServiceMonitor"} & {kind for kind, _ in rendered("store")}
+    made = rendered("store", **EXPOSED)
+    ingress, hosts = made["Ingress", "store"]["spec"], EXPOSED["ingress"]["hosts"]
+    assert (ingress["ingressClassName"], ingress["tls"]) == ("edge", [{"hosts": hosts, "secretName": "outer"}])
+    assert [rule["host"] for rule in ingress["rules"]] == hosts
+    for rule in ingress["rules"]:
+        (path,) = rule["http"]["paths"]
+        service = path["backend"]["service"]
+        assert made["Service", service["name"]]["spec"]["ports"] == [service["port"] | {"port": 9000}]
+
+
+def test_monitors_scrape_each_pod_once_for_each_job():
+    made, scraped = rendered("store", **EXPOSED), []
+    services = {name: it for (kind, name), it in made.items() if kind == "Service"}
+    for monitor in (it["spec"] for (kind, _), it in made.items() if kind == "ServiceMonitor"):
+        (name,) = (name for name, it in services.items() if it["metadata"].get("labels") == monitor["selector"]["matchLabels"])
+        for it in monitor["endpoints"]:
+            assert {"name": it["port"], "port": 9011} in services[name]["spec"]["ports"]
+            assert ("tlsConfig" in it) == ("scheme" in it)
+            scraped.append((name, it["relabelings"][0]["replacement"], it.get("scheme"), it.get("path"), it.get("authorization")))
+    assert sorted(scraped) == [
+        ("store-gateway", "ringfort", "https", None, None),
+        ("store-gateway", "ringfort-usage", "https", "/admin/v1/metrics", {"credentials": {"name": "reader", "key": "token"}}),
+        ("store-node", "ringfort", None, None, None),
+    ]
 
 
 @pytest.mark.parametrize("render", [by_hand, by_helm])
@@ -226,6 +263,7 @@ def test_values_that_an_older_chart_lacks_have_defaults_in_the_templates():
     """`helm upgrade --reuse-values` ignores the new values.yaml. A null removes a value."""
     pods = {"podAnnotations": None}
     older = {"imageTag": None, "userId": None, "service": None, "restore": None, "restoreFlags": None, "nodes": pods, "gateways": pods}
+    older |= {"ingress": None, "serviceMonitor": None}
     given = {"secret": "mine", "setup": "buckets: {}"}
     assert rendered("store", **given, **older) == rendered("store", **given)
 

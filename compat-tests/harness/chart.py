@@ -112,7 +112,7 @@ class Template:
         return found
 
     def repeat(self, loop):
-        return "".join(Template({".": item}).render(loop[2]) for item in self.value(TOKEN.findall(loop[1])))
+        return "".join(Template(self.scope | {".": item}).render(loop[2]) for item in self.value(TOKEN.findall(loop[1])) or ())
 
     def render(self, text):
         text = re.sub(r"\s*\{\{-", "{{", text)

@@ -17,6 +17,26 @@ service:
   # PreferDualStack gives it both an IPv4 and an IPv6 address. Empty: one address.
   ipFamilyPolicy: ""
 
+ingress:
+  # The host names of S3, such as [s3.example.net]. Empty: no Ingress. For bucket names in the host, add "*.s3.example.net", and set
+  # RINGFORT_BASE_DOMAIN in `gateways.env`.
+  hosts: []
+  className: ""
+  # The controller must neither limit bodies nor change paths, and must speak HTTPS to gateways that have a `tlsSecret`.
+  annotations: {}
+  # A secret with the certificate that the controller shows for these hosts. Empty: the Ingress asks for no TLS.
+  tlsSecret: ""
+
+# For the Prometheus Operator.
+serviceMonitor:
+  enabled: false
+  # Those by which your Prometheus selects monitors, such as {release: prometheus}.
+  labels: {}
+  # A secret whose `token` is a read-only operator's ACCESS_KEY:SECRET_KEY. Empty: no metrics of buckets and accounts.
+  usageSecret: ""
+  # Needed with `tlsSecret`, because Prometheus calls pods by their addresses. For example {serverName: s3.example.net}.
+  tlsConfig: {}
+
 nodes:
   # At least `replicas`. Nodes that you add later get no data until you run `ringfort layout apply --use`.
   # Before you lower it, drain and remove the last nodes: see "Scale down" in the installation guide.

@@ -22,6 +22,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ .Release.Name }}-node
+  labels: {app: {{ .Release.Name }}-node}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -34,6 +35,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ .Release.Name }}-gateway
+  labels: {app: {{ .Release.Name }}-gateway}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
