@@ -4,17 +4,20 @@ import gzip
 import io
 import json
 import os
-from contextlib import closing
+import shutil
+from contextlib import ExitStack, closing
 
 import pytest
 from harness.cli import AwsCli
 from harness.clients import error_of, s3_client
 from harness.cluster import FEW_PARTITIONS, Cluster, Keys
+from harness.fetch import fetch
 from harness.made import made_bytes
 from harness.names import fresh_name
 from harness.process import wait_until
 from harness.proxies import ARGUMENTS, Proxy
 from harness.sigv4 import UNSIGNED, Signer
+from harness.store import Store
 
 ODD_NAMES = [
     "a b+c", "a//b", "/first", "last/", "a/./b", "a/../b", "a/..", "100%", "a%2Fb", "a;b=c&d", "what?#", "back\\slash", "it's (\"so\") *~!",
@@ -124,6 +127,14 @@ def test_odd_names_and_presigned_urls(proxy, s3, bucket):
     assert [it["Key"] for it in s3.list_objects_v2(Bucket=bucket)["Contents"]] == sorted(ODD_NAMES)
 
 
+def test_a_link_that_the_console_shares(proxy, cluster, s3, bucket):
+    s3.put_object(Bucket=bucket, Key="a b+c", Body=b"shared")
+    wanted = {"bucket": bucket, "key": "a b+c", "expires_s": 600, "endpoint": proxy.endpoint}
+    headers = {"authorization": f"Bearer {cluster.keys.access_key}:{cluster.keys.secret_key}", "content-type": "application/json"}
+    _, link, _ = fetch("POST", f"http://{cluster.gateway_admin[0]}/admin/v1/share", json.dumps(wanted), headers)
+    assert send(proxy, "GET", json.loads(link)["url"]).body == b"shared"
+
+
 def test_a_query_keeps_its_semicolons(proxy, s3, bucket):
     s3.put_object(Bucket=bucket, Key="k", Body=b"x")
     disposition = "attachment; filename=a"
@@ -202,3 +213,20 @@ def test_a_gateway_dies_during_an_upload(proxy, cluster, s3, aws, bucket):
         assert read(s3, bucket, "k") == read(s3, bucket, "cli") == body
     finally:
         cluster.ensure_all_running()
+
+
+def test_haproxy_serves_a_store_that_has_tls_itself(tmp_path):
+    """TLS on the admin port, which a Prometheus on another machine needs, covers S3 too. The example then answered 503."""
+    store = Store(tmp_path, more=("--nodes", "1", "--replicas", "1", "--tls-self-signed"))
+    proxy = Proxy("haproxy", tmp_path, [store.endpoint] * 2)
+    config = tmp_path / "haproxy.cfg"
+    config.write_text(config.read_text().replace("# default-server ssl", "default-server ssl"))
+    with ExitStack() as stack:
+        store.process.start()
+        stack.callback(store.process.terminate)
+        authority = store.data / "tls" / "ca.crt"
+        wait_until(lambda: authority.exists() and (store.data / "root-key.json").exists(), "the store's CA and key", 60)
+        shutil.copy(authority, tmp_path / "ringfort-ca.crt")
+        stack.callback(proxy.stop)
+        proxy.start()
+        assert client(proxy, store.keys()).list_buckets()["Buckets"] == []
