@@ -4,11 +4,15 @@ import { shell } from "../src/lib/shell";
 import { api, choose, fill, follow, press, region, see, setup, signIn, snippet, submit } from "./browser";
 import { inspect } from "./inspect";
 
-test("a node joins by the shown command, gets data after its plan, is drained and removed", async () => {
+test("a node joins by the shown command, gets data after its plan, and takes the place of a member of the control set", async () => {
   const [port, adminPort] = setup.freePorts;
   await signIn();
   await follow("Nodes");
   await press("Add node");
+  await fill({ Name: "n1", Address: "not an address" });
+  await press("Create join command");
+  await see("This name is taken");
+  await see("Enter a host and a port");
   await fill({ Name: "n4", Address: `127.0.0.1:${port}`, "Data folder": `${setup.folder}/new node` });
   await press("Create join command");
   const command = (await snippet("command")).replace("ringfort", shell(setup.binary));
@@ -23,11 +27,29 @@ test("a node joins by the shown command, gets data after its plan, is drained an
   await submit("Apply");
   await see(/^192$/, region("n4"));
   await region("Moving data").waitFor({ state: "detached" });
-  await press("Drain", region("n4"));
+  await api("POST", "layout/changes", {}, '{"changes": ["pause"]}', { "content-type": "application/json" });
+  await press("Drain", region("n2"));
   await see("→ 0");
+  await see("with all nodes up");
   await submit("Apply");
-  await see("Unused", region("n4"));
-  await choose("n4", "Remove");
+  const moves = region("Rebalancing is paused");
+  await see(/^192 partitions still to move/, moves);
+  expect(await moves.getByRole("progressbar").getAttribute("aria-valuenow")).toBe("0");
+  await press("Resume", moves);
+  await submit("Resume");
+  await see("Unused", region("n2"));
+  await choose("n2", "Remove");
+  await see(/The control set becomes .*n4/);
+  await see("Stop it afterwards");
   await submit("Apply");
-  await region("n4").waitFor({ state: "detached" });
+  await region("n2").waitFor({ state: "detached" });
+  await see("in the control set", region("n4"));
+});
+
+test("the loss of one of three nodes says what is at risk, as the doctor does", async () => {
+  // The end of the previous test has killed n4.
+  await signIn();
+  await follow("Overview");
+  const findings = region("Findings").locator(".notice", { hasText: /Problem.*n4/ });
+  await see("At risk:", findings);
 });

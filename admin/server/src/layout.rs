@@ -4,10 +4,11 @@ use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::evidence::hardware;
 use crate::handler::off_thread;
-use crate::{AdminState, ChangeLayout, layout_loss, tiers};
+use crate::{AdminState, ChangeLayout, layout_loss, layout_seats, tiers};
 use ringfort_admin_api::capacity::CapacityState;
 use ringfort_admin_api::change::{
-    CHECK_PENDING, ChangeRequest, PostLayoutChange, PostLayoutPlan, nodes_out, short_id,
+    CHECK_PENDING, ChangeRequest, PostLayoutChange, PostLayoutPlan, WantedChange, nodes_out,
+    short_id,
 };
 use ringfort_admin_api::effect::PREVIEW_OUTDATED;
 use ringfort_admin_api::figures::quoted;
@@ -30,6 +31,11 @@ use std::time::Duration;
 
 /// How long a process waits to see a change that it has requested.
 const SEEN_WITHIN: Duration = Duration::from_secs(5);
+/// How long a removal waits for the new control set to take over. It ends before the client times out.
+const SEATED_WITHIN: Duration = Duration::from_secs(15);
+/// How long the only member of a control set outlasts its seat. Its successor fetches the certificate authority from it at once,
+/// and again every two seconds if that fails.
+const AUTHORITY_FETCHED_WITHIN: Duration = Duration::from_secs(5);
 
 /// Submits changes to the control set, from any process.
 pub fn by_the_control_set(coordinator: Arc<Coordinator>) -> ChangeLayout {
@@ -71,11 +77,13 @@ pub(crate) async fn plan(
 async fn preview(state: AdminState, request: ChangeRequest) -> Result<LayoutPlan, ApiError> {
     let layout = current(&state)?;
     tiers::check_layout_change(&state, &request).await?;
+    let mut reseated = None;
     let next = if request.changes.is_empty() {
         Layout::clone(&layout)
     } else {
         let change = request.resolve(&layout).map_err(ApiError::invalid)?;
-        next_layout(&layout, &change)?
+        reseated = layout_seats::reseated(&state, &layout, &change).await?;
+        next_layout(reseated.as_ref().unwrap_or(&layout), &change)?
     };
     let loss = layout_loss::assess(&state, &layout, &next).await?;
     let (statuses, hardware) = tokio::join!(
@@ -109,10 +117,12 @@ async fn preview(state: AdminState, request: ChangeRequest) -> Result<LayoutPlan
                 short_id(disk)
             )
         }));
+        let members = reseated.map(|it| LayoutState::new(&it).control.join(", "));
+        plan.warnings.extend(members.map(|it| format!("the control set becomes {it}")));
         let revoked = layout.nodes.iter().filter(|node| next.revoked.contains(&node.id));
         plan.warnings.extend(revoked.map(|node| {
             format!(
-                "removing {} revokes its certificate: if that process serves S3, its clients need another endpoint",
+                "removing {} revokes its certificate: if that process serves S3, its clients need another endpoint. Stop it afterwards",
                 node.name
             )
         }));
@@ -121,7 +131,7 @@ async fn preview(state: AdminState, request: ChangeRequest) -> Result<LayoutPlan
     .await
 }
 
-fn next_layout(layout: &Layout, change: &LayoutChange) -> Result<Layout, ApiError> {
+pub(crate) fn next_layout(layout: &Layout, change: &LayoutChange) -> Result<Layout, ApiError> {
     match apply(layout, change) {
         Err(why) if why.0 == UNCHANGED && may_change_nothing(change) => Ok(layout.clone()),
         applied => applied.map_err(|why| ApiError::refused(why.to_string())),
@@ -150,11 +160,28 @@ async fn submit(
     let layout = current(&state)?;
     let change = request.resolve(&layout).map_err(ApiError::invalid)?;
     tiers::check_layout_change(&state, &request).await?;
-    if request.preview.is_some() {
-        let next = next_layout(&layout, &change)?;
+    let reseated = layout_seats::reseated(&state, &layout, &change).await?;
+    // No seat moves for a removal that would then be refused.
+    if request.preview.is_some() || reseated.is_some() {
+        let next = next_layout(reseated.as_ref().unwrap_or(&layout), &change)?;
         if let Some(loss) = layout_loss::assess(&state, &layout, &next).await? {
             let checked = loss.id.check(request.preview.as_deref());
             checked.map_err(|why| ApiError::conflict(PREVIEW_OUTDATED, why))?;
+        }
+    }
+    if let Some((ids, _)) = reseated.map(|it| it.control_ids()) {
+        let nodes = ids.iter().map(NodeId::to_string).collect();
+        let first = ChangeRequest {
+            changes: vec![WantedChange::Control { nodes }],
+            ..ChangeRequest::default()
+        };
+        let moved = Box::pin(submit(state.clone(), caller.clone(), first)).await?;
+        // The conductor's next version completes the handover. If that is late, the removal's refusal says to wait.
+        let (coordinator, complete) = (&state.coordinator, moved.version + 1);
+        coordinator.await_layout(complete, SEATED_WITHIN).await;
+        let (before, _) = layout.control_ids();
+        if !ids.iter().any(|it| before.contains(it)) {
+            tokio::time::sleep(AUTHORITY_FETCHED_WITHIN).await;
         }
     }
     // Leave validation to the deciding node: the layout known here may be slightly stale and lack the previous change.

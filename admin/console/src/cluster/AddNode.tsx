@@ -2,6 +2,7 @@ import { admin, unwrap } from "../api/admin";
 import { ringfort } from "../lib/command";
 import { splitList } from "../lib/format";
 import { given } from "../services/fields";
+import { useSession } from "../session/session";
 import { ActionDialog } from "../ui/Action";
 import { InfoDialog, openDialog } from "../ui/Dialog";
 import type { FormValues } from "../ui/Form";
@@ -10,7 +11,8 @@ import { Snippet } from "../ui/Snippet";
 import type { Node } from "./health";
 
 /** A node that joins with the name of one that is out takes its place. */
-export function AddNode({ control, replaced }: { control: string[]; replaced?: Node }) {
+export function AddNode({ control, taken, replaced }: { control: string[]; taken?: Node[]; replaced?: Node }) {
+  const { s3_port } = useSession();
   async function showCommand(values: FormValues) {
     const { token } = await unwrap(admin.POST("/admin/v1/tokens", { body: { role: "node", valid_for_s: 3600 } }));
     const flags = Object.fromEntries(
@@ -49,6 +51,7 @@ export function AddNode({ control, replaced }: { control: string[]; replaced?: N
               autoFocus={!replaced}
               isReadOnly={Boolean(replaced)}
               placeholder="n4"
+              validate={(name) => (taken?.some((it) => it.name === name.trim()) ? "This name is taken." : null)}
               defaultValue={replaced?.name}
             />
             {!replaced && <Field label="Zone" name="zone" placeholder="Optional" hint="Its rack or site." />}
@@ -59,10 +62,17 @@ export function AddNode({ control, replaced }: { control: string[]; replaced?: N
               name="listen"
               isRequired
               placeholder="10.0.0.4:9010"
+              validate={(address) => (/^\S+:\d+$/.test(address.trim()) ? null : "Enter a host and a port.")}
               hint="Where the other nodes reach it."
               defaultValue={replaced?.address}
             />
-            <Field label="S3 port" name="s3-listen" placeholder="None" hint="Such as :9000, if it serves clients." />
+            <Field
+              label="S3 port"
+              name="s3-listen"
+              placeholder="None"
+              hint="Such as :9000, if it serves clients."
+              defaultValue={replaced && s3_port ? `:${s3_port}` : ""}
+            />
           </div>
           <div className="fields">
             <Field label="Data folder" name="data" isRequired defaultValue="/srv/ringfort" />

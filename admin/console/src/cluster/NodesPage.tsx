@@ -41,7 +41,7 @@ export function NodesPage() {
           <Button
             icon={Plus}
             variant="primary"
-            onPress={() => openDialog(<AddNode control={query.data.control.members} />)}
+            onPress={() => openDialog(<AddNode control={query.data.control.members} taken={query.data.nodes} />)}
           >
             Add node
           </Button>
