@@ -161,6 +161,22 @@ def test_a_user_gets_what_its_policy_allows(cluster, s3):
     assert {user.send("GET session")[0] for _ in user.addresses} == {401}
 
 
+def test_a_setting_is_not_written_over_a_change_since_its_generation(cluster, s3):
+    s3.create_bucket(Bucket="contested")
+    browser, public = signed_in(cluster), policy(Principal="*", Action="s3:GetObject", Resource="arn:aws:s3:::contested/*")
+
+    def condition():
+        return {"x-ringfort-if-generation": browser.call("GET buckets/contested/permissions")["generation"]}
+
+    assert browser.send("PUT s3/contested?policy", public, condition())[0] == 204
+    stale = condition()
+    s3.delete_bucket_policy(Bucket="contested")
+    status, body, _ = browser.send("PUT s3/contested?policy", public, stale)
+    assert (status, b"Someone else" in body) == (409, True)
+    assert browser.send("PUT s3/contested?policy", public, {"x-ringfort-if-generation": "soon"})[0] == 400
+    assert browser.send("GET s3/contested?policy")[0] == 404
+
+
 def test_drafts_are_checked_without_being_stored(cluster, s3):
     browser = signed_in(cluster)
     (error,) = browser.call("POST policy/validate", kind="identity", document='{"Statement":\n {"Effect": "Maybe"}}')["errors"]

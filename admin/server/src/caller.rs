@@ -11,7 +11,7 @@ use ringfort_access::authorization::identity::{self, IdentityDecision};
 use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
 use ringfort_catalog::audit::{AuditEvent, AuditLog};
 use ringfort_catalog::{AccessKey, KeyTerms, Person, RateLimit, Role, SharedLimit};
-use ringfort_policy::{Request, account_id};
+use ringfort_policy::Request;
 use ringfort_s3::origin::{Origin, Peer};
 use ringfort_s3::sigv4::SignatureInfo;
 use std::convert::Infallible;
@@ -129,6 +129,7 @@ impl Caller {
                 "X-Forwarded-For and Forwarded name different clients: the proxy must remove the one that it does not write",
             ));
         }
+        state.catalog.note_use(&key);
         let mut rights = Vec::new();
         if key.is_operator() {
             rights.extend(Right::ALL);
@@ -187,9 +188,10 @@ impl Caller {
         self.require(right)
     }
 
-    /// Whether lists show the caller what belongs to this account.
+    /// Whether lists show the caller what belongs to this account. Each route's rule decides who gets that list at all.
     pub(crate) fn may_read(&self, account: &str) -> bool {
-        self.has(Right::ReadAccounts) || self.administered_account() == Some(account)
+        let sees_all = self.has(Right::ReadAccounts) || self.has(Right::SetLimits);
+        sees_all || self.administered_account() == Some(account)
     }
 
     pub(crate) fn require(&self, right: Right) -> Result<(), ApiError> {
@@ -203,30 +205,9 @@ impl Caller {
         )))
     }
 
-    /// The user, or the person behind a role's session.
+    /// The user, a person's login, or the name of a role's session.
     pub(crate) fn name(&self) -> &str {
-        let Some(key) = &self.key else {
-            return TOKEN_NAME;
-        };
-        let role = key
-            .session
-            .as_ref()
-            .and_then(|session| session.role.as_ref());
-        role.map_or(key.user_name(), |role| &role.session)
-    }
-
-    pub(crate) fn arn(&self) -> Option<String> {
-        let key = self.key.as_deref()?;
-        let role = key.session.as_ref().and_then(|it| it.role.as_ref());
-        Some(match role {
-            Some(role) => format!(
-                "arn:aws:sts::{}:assumed-role/{}/{}",
-                account_id(&key.owner),
-                role.name,
-                role.session
-            ),
-            None => key.arn(),
-        })
+        self.key.as_ref().map_or(TOKEN_NAME, |it| it.audit_user())
     }
 
     /// What the provider last said, if the caller is a person's user.
@@ -237,12 +218,19 @@ impl Caller {
     /// The access key's id, as in the lines of S3 requests, and its user. A person's login follows, because the user's name may be
     /// a hash.
     pub(crate) fn audit_name(&self) -> String {
-        match self.key.as_ref().zip(self.arn()) {
-            Some((key, arn)) => match self.person() {
-                Some(person) => format!("{} {arn} {:?}", key.id, person.login),
-                None => format!("{} {arn}", key.id),
-            },
-            None => TOKEN_NAME.to_owned(),
+        match (&self.key, self.person()) {
+            (Some(key), Some(it)) => format!("{} {} {:?}", key.id, key.caller_arn(), it.login),
+            (Some(key), None) => format!("{} {}", key.id, key.caller_arn()),
+            (None, _) => TOKEN_NAME.to_owned(),
+        }
+    }
+
+    /// The key's user in a line about `account`. A user of another account is named with it.
+    pub(crate) fn audit_user(&self, account: &str) -> String {
+        match &self.key {
+            Some(key) if key.owner == account => key.audit_user().to_owned(),
+            Some(key) => format!("{}/{}", key.owner, key.audit_user()),
+            None => String::new(),
         }
     }
 
@@ -250,6 +238,7 @@ impl Caller {
     pub(crate) fn changed(&self, account: &str, action: &str, what: &str, value: &str) {
         self.audit_log.record(&AuditEvent {
             by: &self.audit_name(),
+            user: &self.audit_user(account),
             client: self.client.origin.address,
             account,
             action,

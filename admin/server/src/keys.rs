@@ -3,16 +3,20 @@
 use crate::AdminState;
 use crate::caller::{Caller, DEFAULT_ACCOUNT};
 use crate::error::ApiError;
-use crate::{accounts, rate_limits};
+use crate::{accounts, bucket_lookup, rate_limits};
 use ringfort_admin_api::identity::{KeyStatus, PutKeyStatus};
 use ringfort_admin_api::message::{
     CreatedKey, DeleteKey, Deleted, GetKeys, KeyInfo, KeyList, KeyRole, PostKey, PostKeySecret,
     ReplacedSecret,
 };
 use ringfort_admin_api::rights::Right;
-use ringfort_catalog::{AccessKey, Catalog, CatalogError, KeyTerms, NewKey, Role, SharedLimit};
+use ringfort_catalog::{
+    AccessKey, Catalog, CatalogError, IdentityKind, KeyTerms, NewKey, Role, SharedLimit, Sighting,
+    Sightings,
+};
 use ringfort_policy::Policy;
 use ringfort_site::Sites;
+use std::collections::BTreeSet;
 
 pub(crate) async fn create(
     state: AdminState,
@@ -27,15 +31,28 @@ pub(crate) async fn create(
         .unwrap_or(DEFAULT_ACCOUNT);
     caller.require_for(Right::ManageAccounts, account)?;
     state.sites.admit_change(account, false).await?;
-    // A list of buckets can reach into other accounts, and all accounts share one space of ids.
-    if request.buckets.is_some() || request.access_key.is_some() || request.secret_key.is_some() {
+    // All accounts share one space of ids.
+    if request.access_key.is_some() || request.secret_key.is_some() {
         caller.require(Right::ManageAccounts)?;
     }
     match request.new_account {
         true => accounts::require_new(catalog, account).await?,
         false => accounts::require_existing(catalog, account).await?,
     }
+    // A list reaches into other accounts only for an operator who has named the key's account.
+    let may_reach = caller.has(Right::ManageAccounts) && request.owner.is_some();
+    let is_confined = request.own_buckets_only || !may_reach;
+    let confined = request.buckets.as_ref().filter(|_| is_confined);
+    for name in confined.into_iter().flatten() {
+        let bucket = bucket_lookup::lookup(&state, name).await?;
+        if bucket.is_some_and(|it| it.owner != account) {
+            let why = format!("the bucket {name:?} belongs to another account than {account:?}");
+            return Err(ApiError::invalid(why));
+        }
+    }
     let terms = KeyTerms {
+        // With no owner on record, the list grants no bucket that another account creates meanwhile.
+        bucket_owners: confined.map(|_| Default::default()),
         expires_ms: request.expires_ms,
         policy: request.policy,
         ..KeyTerms::default()
@@ -72,7 +89,9 @@ pub(crate) async fn create(
             ));
         }
     };
-    tracing::info!(access_key = %key.id, role = key.role.name(), "created an access key");
+    if request.new_account {
+        accounts::require_first(catalog, &key).await?;
+    }
     let what = match &key.terms.user {
         Some(user) => format!("{} user/{}", key.id, user.name),
         None => key.id.clone(),
@@ -96,8 +115,17 @@ pub(crate) async fn list(
     let mut keys = state.catalog.list_keys().await?;
     keys.retain(|key| caller.may_read(&key.owner));
     keys.sort_by(|a, b| a.id.cmp(&b.id));
+    let of_users = keys.iter().filter(|it| it.terms.user.is_some());
+    let mut disabled = Vec::new();
+    for account in BTreeSet::from_iter(of_users.map(|it| &it.owner)) {
+        let users = (state.catalog.identities(account, IdentityKind::User)).await?;
+        let users = users.into_iter().filter(|it| it.is_disabled());
+        disabled.extend(users.map(|it| it.id));
+    }
+    let seen = state.catalog.sightings().await?;
+    let describe = |key| to_info(key, &disabled, &seen);
     Ok(KeyList {
-        keys: keys.into_iter().map(to_info).collect(),
+        keys: keys.into_iter().map(describe).collect(),
     })
 }
 
@@ -110,7 +138,6 @@ pub(crate) async fn delete(
     authorize_change(catalog, &caller, &id).await?;
     let account = account_unless_last(catalog, &state.sites, &id).await?;
     catalog.delete_any_key(&id).await?;
-    tracing::info!(access_key = %id, "deleted an access key");
     caller.changed(&account, "DeleteAccessKey", &id, "");
     Ok(Deleted { deleted: id })
 }
@@ -123,6 +150,10 @@ pub(crate) async fn set_status(
     let catalog = &state.catalog;
     let key = authorize_change(catalog, &caller, &id).await?;
     let account = if status.is_active {
+        if key.iter().any(|it| it.terms.has_expired(state.now_ms())) {
+            let why = "the key has expired, so it cannot be enabled: create a new one";
+            return Err(ApiError::conflict("KeyExpired", why));
+        }
         let account = key.map(|it| it.owner).unwrap_or_default();
         state.sites.admit_change(&account, false).await?;
         catalog
@@ -223,7 +254,9 @@ async fn authorize_change(
                     "you signed in with this key: use another one, so that your account keeps an administrator",
                 ));
             }
-            if key.buckets.is_some() {
+            let owners = key.terms.bucket_owners.as_ref();
+            let is_confined = owners.is_some_and(|it| it.values().all(|it| *it == key.owner));
+            if key.buckets.is_some() && !is_confined {
                 caller.require(Right::ManageAccounts)?;
             }
             caller.require_for(Right::ManageAccounts, &key.owner)?;
@@ -266,7 +299,7 @@ async fn account_unless_last(
 }
 
 fn check_terms(terms: &KeyTerms, now_ms: u64) -> Result<(), ApiError> {
-    if terms.expires_ms.is_some_and(|until_ms| until_ms <= now_ms) {
+    if terms.has_expired(now_ms) {
         return Err(ApiError::invalid(
             "the key would expire at once: choose a later time",
         ));
@@ -281,11 +314,16 @@ fn check_terms(terms: &KeyTerms, now_ms: u64) -> Result<(), ApiError> {
 }
 
 /// Everything but the secret.
-fn to_info(key: AccessKey) -> KeyInfo {
+pub(crate) fn to_info(key: AccessKey, disabled: &[String], seen: &Sightings) -> KeyInfo {
+    let last_used_ms = seen.last(Sighting::Key(&key.id));
+    let since_ms = seen.since_ms.filter(|_| last_used_ms.is_none());
     let holder = Some(key.limit_holder()).filter(|it| *it != key.id);
     let limit_holder = holder.map(str::to_owned);
     KeyInfo {
+        last_used_ms,
+        unused_since_ms: since_ms.map(|it| it.max(key.created_ms)),
         limit_holder,
+        is_user_disabled: (key.terms.user.as_ref()).is_some_and(|it| disabled.contains(&it.id)),
         is_operator: key.is_operator(),
         role: of_role(key.role),
         access_key: key.id,

@@ -55,13 +55,17 @@ pub(crate) async fn audit(
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN
     );
     if is_refused || !client.method.is_safe() || uri.path().starts_with("/admin/v1/backup/") {
+        let caller = response.extensions().get::<Caller>();
+        let key = caller.and_then(|it| it.key.as_deref());
         ringfort_catalog::audit_line!(
             "admin";
             client = client.origin.address.map(|address| address.to_string()).unwrap_or_default(),
             method = shortened(client.method.as_str()),
             path = shortened(uri.path()),
             status = response.status().as_u16(),
-            by = response.extensions().get().map(Caller::audit_name).unwrap_or_default()
+            by = caller.map(Caller::audit_name).unwrap_or_default(),
+            user = key.map_or("", |it| it.audit_user()),
+            account = key.map_or("", |it| it.owner.as_str())
         );
     }
     response

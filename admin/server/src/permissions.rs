@@ -42,6 +42,9 @@ pub(crate) struct PermissionsQuery {
 pub(crate) struct Permissions {
     /// Such as `s3:PutObject`. It includes actions that hold only for some keys, headers or tags.
     actions: Vec<String>,
+    /// Rises with the bucket's settings, except its tags. A change of them with this value in `x-ringfort-if-generation` is refused
+    /// once it has risen.
+    generation: String,
 }
 
 /// Where a caller who may not list all buckets can start.
@@ -84,6 +87,7 @@ pub(crate) async fn in_bucket(
     });
     Ok(Permissions {
         actions: actions.collect(),
+        generation: bucket.reference.generation.0.to_string(),
     })
 }
 

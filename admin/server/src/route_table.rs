@@ -121,7 +121,7 @@ impl RouteTable {
             if is_followed {
                 methods = methods.route_layer(map_response_with_state(state.clone(), site::warn));
             }
-            if let Rule::Operator(_) = rule {
+            if let Rule::Operator(_) | Rule::Or(_, Rule::Operator(_)) = rule {
                 methods =
                     methods.route_layer(GlobalConcurrencyLimitLayer::new(CONCURRENT_REQUESTS_MAX));
             }

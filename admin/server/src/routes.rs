@@ -1,7 +1,7 @@
 //! Every route of the admin API, and who may call it. A handler names its endpoint, and so its method and path, in its arguments.
 
 use crate::auth::rule::Rule::{
-    AccountInPath, Bucket, BucketAdmin, Operator, OwnAccount, Public, SignedIn,
+    AccountInPath, Bucket, BucketAdmin, Operator, Or, OwnAccount, Public, SignedIn,
 };
 use crate::auth::{oidc, sign_in};
 use crate::route_table::{Limits, RouteTable};
@@ -38,8 +38,8 @@ pub(crate) fn table() -> RouteTable {
         // The handler applies the caller's policies, to each key.
         .add(SignedIn, search::page)
 
-        .add(OwnAccount(Right::ReadAccounts), quotas::accounts).or(Right::SetLimits)
-        .add(OwnAccount(Right::ReadAccounts), buckets::list).or(Right::SetLimits)
+        .add(Or(Right::SetLimits, &OwnAccount(Right::ReadAccounts)), quotas::accounts)
+        .add(Or(Right::SetLimits, &OwnAccount(Right::ReadAccounts)), buckets::list)
         .add_plain(OwnAccount(Right::ReadAccounts), routes!(usage_metrics::show))
         .add(OwnAccount(Right::ReadAccounts), keys::list)
         .add(OwnAccount(Right::ManageAccounts), keys::create).followed()
@@ -53,7 +53,7 @@ pub(crate) fn table() -> RouteTable {
         .add(AccountInPath(Right::ManageAccounts), roles::create).followed()
         .add(AccountInPath(Right::ManageAccounts), roles::delete).followed()
 
-        .add(Bucket(Right::ReadAccounts, "s3:ListBucket"), buckets::info).or(Right::SetLimits)
+        .add(Or(Right::SetLimits, &Bucket(Right::ReadAccounts, "s3:ListBucket")), buckets::info)
         .add(Bucket(Right::ReadAccounts, "s3:GetLifecycleConfiguration"), lifecycle::rules)
         .add(Bucket(Right::InspectObjects, "s3:ListBucketVersions"), lifecycle::preview)
         .add(Bucket(Right::InspectObjects, "s3:ListBucketVersions"), usage::page)
@@ -89,7 +89,7 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::ReadCluster), layout::show)
         .add(Operator(Right::ReadCluster), layout::plan)
         .add(Operator(Right::ChangeLayout), layout::change)
-        .add(Operator(Right::ReadCluster), kms::list).or(Right::ManageKms)
+        .add(Or(Right::ManageKms, &Operator(Right::ReadCluster)), kms::list)
         .add(Operator(Right::ManageKms), kms::create)
         .add(Operator(Right::ManageKms), kms::rotate)
         .add(Operator(Right::ManageKms), crate::kms_retire::retire)
@@ -113,7 +113,7 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::ManageAccounts), clones::start)
         .add(Operator(Right::ManageAccounts), clones::cancel)
 
-        .add(Operator(Right::ReadCluster), rewrite::list).or(Right::ManageKms)
+        .add(Or(Right::ManageKms, &Operator(Right::ReadCluster)), rewrite::list)
         .add(Operator(Right::ManageKms), rewrite::start)
         .add(Operator(Right::ManageKms), rewrite::cancel)
         .add(Operator(Right::ManageKms), rewrite::preview_relocation)

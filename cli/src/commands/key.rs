@@ -18,13 +18,14 @@ use ringfort_admin_api::message::{
 use ringfort_wire::environment::Environment;
 use std::path::PathBuf;
 
-const HEADER: [&str; 8] = [
+const HEADER: [&str; 9] = [
     "ACCESS KEY",
     "NAME",
     "ROLE",
     "ACCOUNT",
     "BUCKETS",
     "CREATED",
+    "LAST USED",
     "RESTRICTIONS",
     "LIMIT",
 ];
@@ -59,7 +60,7 @@ pub(crate) struct CreateArgs {
     /// The role: what the key can do
     #[arg(long, value_enum, default_value_t = RoleArg::ReadWrite)]
     role: RoleArg,
-    /// Only this bucket (repeatable) [default: all buckets of its account]
+    /// Only this bucket (repeatable); for a tenant's bucket, also give --owner [default: all buckets of its account]
     #[arg(long = "bucket", value_name = "BUCKET")]
     buckets: Vec<String>,
     /// Create the key for this user of the account; the user's policies define what it can do, not --role or --bucket. See
@@ -154,6 +155,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
         buckets: Some(args.buckets).filter(|buckets| !buckets.is_empty()),
         owner: args.owner,
         new_account: false,
+        own_buckets_only: false,
         access_key: args.access_key,
         secret_key: args
             .secret_key_file
@@ -244,6 +246,11 @@ fn row(key: &KeyInfo) -> Vec<String> {
         key.owner.clone(),
         buckets_of(key),
         moment(key.created_ms),
+        match (key.last_used_ms, key.unused_since_ms) {
+            (Some(at_ms), _) => moment(at_ms),
+            (None, Some(since_ms)) => format!("no record since {}", moment(since_ms)),
+            (None, None) => "unknown".to_owned(),
+        },
         terms(key),
         limit,
     ]
@@ -270,6 +277,7 @@ async fn set_active(args: &KeyArgs, is_active: bool) -> Result<(), Failure> {
 /// What limits a key beside its role and its buckets.
 fn terms(key: &KeyInfo) -> String {
     let off = key.is_inactive.then(|| "disabled".to_owned());
+    let off = off.or(key.is_user_disabled.then(|| "user disabled".to_owned()));
     let until = key
         .expires_ms
         .map(|until| format!("expires {}", moment(until)));

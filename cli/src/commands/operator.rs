@@ -197,6 +197,7 @@ async fn grant(
         buckets: None,
         owner: Some(OPERATORS_ACCOUNT.to_owned()),
         new_account: false,
+        own_buckets_only: false,
         access_key: None,
         secret_key: None,
         user: Some(name.to_owned()),

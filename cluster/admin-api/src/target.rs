@@ -172,6 +172,9 @@ pub struct TargetInfo {
     /// The dialect of its rules and messages, likewise.
     #[serde(default)]
     pub format: Option<MessageFormat>,
+    /// Whether it has a password or a token, which a replacement must give again.
+    #[serde(default)]
+    pub has_login: bool,
     /// Whether every account may use it.
     pub all_accounts: bool,
     /// Otherwise, those that may.

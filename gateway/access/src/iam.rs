@@ -4,6 +4,7 @@
 //! their policies allow, as with S3.
 
 mod access;
+mod delete;
 mod groups;
 mod keys;
 mod own_keys;
@@ -28,6 +29,9 @@ type IamResult = Result<Reply, QueryError>;
 const REVOKING: [&str; 3] = ["DeleteAccessKey", "DeleteRole", "DeleteUser"];
 
 /// Every action. Handlers and policies see only the parameters that are listed here.
+///
+/// AWS lacks two of them, which make an action of the console one request. `Force` also deletes what is in the way, and `Replaces`
+/// is the document that the client has seen.
 #[rustfmt::skip]
 pub const ACTIONS: &[Action] = &[
     ("AddUserToGroup", &["GroupName", "UserName"], |call| groups::add_user(call).boxed()),
@@ -37,19 +41,19 @@ pub const ACTIONS: &[Action] = &[
     ("CreateAccessKey", &["UserName"], |call| keys::create(call).boxed()),
     ("CreateGroup", &["Path", "GroupName"], |call| groups::create(call).boxed()),
     ("CreatePolicy", &["PolicyName", "Path", "PolicyDocument", "Description", "Tags"], |call| policies::create(call).boxed()),
-    ("CreatePolicyVersion", &["PolicyArn", "PolicyDocument", "SetAsDefault"], |call| policy_versions::create(call).boxed()),
+    ("CreatePolicyVersion", &["PolicyArn", "PolicyDocument", "SetAsDefault", "Force", "Replaces"], |call| policy_versions::create(call).boxed()),
     ("CreateRole", &["Path", "RoleName", "AssumeRolePolicyDocument", "Description", "MaxSessionDuration", "PermissionsBoundary", "Tags"],
         |call| roles::create(call).boxed()),
     ("CreateUser", &["Path", "UserName", "PermissionsBoundary", "Tags"], |call| users::create(call).boxed()),
     ("DeleteAccessKey", &["UserName", "AccessKeyId"], |call| keys::delete(call).boxed()),
-    ("DeleteGroup", &["GroupName"], |call| groups::delete(call).boxed()),
+    ("DeleteGroup", &["GroupName", "Force"], |call| delete::identity(call, IdentityKind::Group).boxed()),
     ("DeleteGroupPolicy", &["GroupName", "PolicyName"], |call| policies::delete_inline(call, IdentityKind::Group).boxed()),
     ("DeleteLoginProfile", &["UserName"], |call| users::no_login_profile(call).boxed()),
-    ("DeletePolicy", &["PolicyArn"], |call| policies::delete(call).boxed()),
+    ("DeletePolicy", &["PolicyArn", "Force"], |call| policies::delete(call).boxed()),
     ("DeletePolicyVersion", &["PolicyArn", "VersionId"], |call| policy_versions::delete(call).boxed()),
-    ("DeleteRole", &["RoleName"], |call| roles::delete(call).boxed()),
+    ("DeleteRole", &["RoleName", "Force"], |call| delete::identity(call, IdentityKind::Role).boxed()),
     ("DeleteRolePolicy", &["RoleName", "PolicyName"], |call| policies::delete_inline(call, IdentityKind::Role).boxed()),
-    ("DeleteUser", &["UserName"], |call| users::delete(call).boxed()),
+    ("DeleteUser", &["UserName", "Force"], |call| delete::identity(call, IdentityKind::User).boxed()),
     ("DeleteUserPolicy", &["UserName", "PolicyName"], |call| policies::delete_inline(call, IdentityKind::User).boxed()),
     ("DetachGroupPolicy", &["GroupName", "PolicyArn"], |call| policies::detach(call, IdentityKind::Group).boxed()),
     ("DetachRolePolicy", &["RoleName", "PolicyArn"], |call| policies::detach(call, IdentityKind::Role).boxed()),
@@ -95,9 +99,12 @@ pub const ACTIONS: &[Action] = &[
     ("ListUsers", &["PathPrefix", "Marker", "MaxItems"], |call| users::list(call).boxed()),
     ("ListUserTags", &["UserName", "Marker", "MaxItems"], |call| tags::list(call, IdentityKind::User).boxed()),
     ("ListVirtualMFADevices", &["Marker", "MaxItems"], |call| users::no_virtual_mfa_devices(call).boxed()),
-    ("PutGroupPolicy", &["GroupName", "PolicyName", "PolicyDocument"], |call| policies::put_inline(call, IdentityKind::Group).boxed()),
-    ("PutRolePolicy", &["RoleName", "PolicyName", "PolicyDocument"], |call| policies::put_inline(call, IdentityKind::Role).boxed()),
-    ("PutUserPolicy", &["UserName", "PolicyName", "PolicyDocument"], |call| policies::put_inline(call, IdentityKind::User).boxed()),
+    ("PutGroupPolicy", &["GroupName", "PolicyName", "PolicyDocument", "Replaces"],
+        |call| policies::put_inline(call, IdentityKind::Group).boxed()),
+    ("PutRolePolicy", &["RoleName", "PolicyName", "PolicyDocument", "Replaces"],
+        |call| policies::put_inline(call, IdentityKind::Role).boxed()),
+    ("PutUserPolicy", &["UserName", "PolicyName", "PolicyDocument", "Replaces"],
+        |call| policies::put_inline(call, IdentityKind::User).boxed()),
     ("RemoveUserFromGroup", &["GroupName", "UserName"], |call| groups::remove_user(call).boxed()),
     ("SetDefaultPolicyVersion", &["PolicyArn", "VersionId"], |call| policy_versions::set_default(call).boxed()),
     ("TagPolicy", &["PolicyArn", "Tags"], |call| tags::tag_policy(call).boxed()),
@@ -107,7 +114,7 @@ pub const ACTIONS: &[Action] = &[
     ("UntagRole", &["RoleName", "TagKeys"], |call| tags::untag(call, IdentityKind::Role).boxed()),
     ("UntagUser", &["UserName", "TagKeys"], |call| tags::untag(call, IdentityKind::User).boxed()),
     ("UpdateAccessKey", &["UserName", "AccessKeyId", "Status"], |call| keys::update(call).boxed()),
-    ("UpdateAssumeRolePolicy", &["RoleName", "PolicyDocument"], |call| roles::update_trust(call).boxed()),
+    ("UpdateAssumeRolePolicy", &["RoleName", "PolicyDocument", "Replaces"], |call| roles::update_trust(call).boxed()),
     ("UpdateGroup", &["GroupName", "NewPath", "NewGroupName"], |call| rename::update(call, IdentityKind::Group, "NewGroupName").boxed()),
     ("UpdateRole", &["RoleName", "Description", "MaxSessionDuration"], |call| roles::update(call).boxed()),
     ("UpdateRoleDescription", &["RoleName", "Description"], |call| roles::update_description(call).boxed()),
@@ -236,6 +243,7 @@ fn note(call: &QueryRequest, action: &str, what: &str, value: &str, code: &str) 
     let key = call.key.as_deref();
     call.service.catalog().audit_log().record(&AuditEvent {
         by: key.map_or("", |key| &key.id),
+        user: key.map_or("", |key| key.audit_user()),
         client: call.origin.address,
         request_id: &call.request_id,
         account: key.map_or("", |key| &key.owner),

@@ -241,10 +241,13 @@ impl People {
         self.require_account().await?;
         let linked = self.catalog.linked_groups(self.account()).await?;
         if person.policies.is_empty() && linked.matching(person, &person.groups).is_empty() {
-            return Err(SignInError::Denied(format!(
-                "None of your groups has rights here: ask an administrator to link one of [{}]",
-                excerpt(&person.groups.join("; "))
-            )));
+            return Err(SignInError::Denied(match person.groups.is_empty() {
+                true => "You are in no group: ask an administrator to add you to one".to_owned(),
+                false => format!(
+                    "None of your groups has rights here: ask an administrator to link one of [{}]",
+                    excerpt(&person.groups.join("; "))
+                ),
+            }));
         }
         Ok(())
     }

@@ -377,6 +377,7 @@ pub(super) fn to_bucket(name: &BucketName, record: &BucketRecord) -> Result<Buck
         snapshots: Arc::new(snapshots),
         snapshot_schedule: record.snapshot_schedule().map_err(corrupt)?,
         as_of: None,
+        required_generation: None,
     })
 }
 

@@ -21,6 +21,7 @@ const ORIGIN: Extension<BucketOrigin> = Extension::new(ORIGIN_TAG);
 #[cfg(test)]
 ringfort_pins::pin!("catalog-closed-bucket", extensions: [IMPORT, ORIGIN]);
 
+const OVERTAKEN: &str = "Someone else has just changed this bucket. Look at it again.";
 const CLOSED: &str = "The bucket is read-only while it is being imported. \
     `ringfort import finish` opens it, and `ringfort import cancel` ends the import.";
 const BEING_CLONED: &str = "The bucket is read-only until its clone is complete. \
@@ -116,8 +117,11 @@ impl BucketRecord {
         self
     }
 
-    /// Refuses a change by somebody who looked the bucket up before a fence or its opening.
+    /// Refuses a change by somebody who looked the bucket up before a fence or its opening, or who requires another generation.
     pub(super) fn check_fence(&self, seen: &Bucket) -> Result<(), CatalogError> {
+        if seen.required_generation.unwrap_or(self.generation) != self.generation {
+            return Err(CatalogError::InvalidState(OVERTAKEN));
+        }
         if self.import().is_ok_and(|import| import == seen.import) {
             Ok(())
         } else {

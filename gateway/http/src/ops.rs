@@ -435,6 +435,7 @@ async fn run_in_bucket(
     document: &Bytes,
 ) -> Result<Response, OperationError> {
     for _ in 0..ATTEMPTS_MAX {
+        request.require_generation(&mut bucket)?;
         let mut failure = match dispatch::dispatch(request, &bucket, document).await {
             Ok(response) => return Ok(response),
             Err(failure) => failure,

@@ -22,6 +22,8 @@ pub(crate) enum Rule {
     BucketAdmin(Right),
     /// Also members of that account who have this S3 permission for the bucket.
     Bucket(Right, &'static str),
+    /// Whom the inner rule admits, and an operator with this right: whoever may change something may see it.
+    Or(Right, &'static Self),
 }
 
 impl Rule {
@@ -34,6 +36,8 @@ impl Rule {
     ) -> Result<(), ApiError> {
         match self {
             Self::Public | Self::SignedIn => Ok(()),
+            Self::Or(right, _) if caller.has(right) => Ok(()),
+            Self::Or(_, rule) => Box::pin(rule.check(state, caller, subject)).await,
             Self::OwnAccount(_) if caller.administered_account().is_some() => Ok(()),
             Self::Operator(right) | Self::OwnAccount(right) => caller.require(right),
             Self::AccountInPath(right) => caller.require_for(right, subject),
@@ -63,6 +67,7 @@ impl Rule {
     pub(crate) const fn right(self) -> Option<Right> {
         match self {
             Self::Public | Self::SignedIn => None,
+            Self::Or(_, rule) => rule.right(),
             Self::Operator(right)
             | Self::OwnAccount(right)
             | Self::AccountInPath(right)
@@ -79,6 +84,7 @@ impl Rule {
             Self::Operator(_) => "nobody",
             Self::OwnAccount(_) | Self::AccountInPath(_) | Self::BucketAdmin(_) => "account-admin",
             Self::Bucket(_, action) => action,
+            Self::Or(_, rule) => rule.others(),
         }
     }
 }

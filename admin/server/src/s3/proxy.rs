@@ -35,6 +35,7 @@ const REQUEST_HEADERS: &[&str] = &[
     "expires",
     "user-agent",
     "referer",
+    "x-ringfort-if-generation",
 ];
 /// The signer sets these.
 const SIGNATURE_HEADERS: &[&str] = &["x-amz-date", "x-amz-content-sha256", "x-amz-security-token"];

@@ -1,6 +1,7 @@
 //! Only a request that says so creates an account.
 
 use super::*;
+use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
 use ringfort_catalog::Quota;
 
 async fn names(process: &Process, operator: &AccessKey) -> Vec<Value> {
@@ -92,5 +93,37 @@ async fn the_name_of_an_ended_account_is_free_again() {
             created.body["access_key"].as_str().unwrap()
         );
         process.send_as(&operator, &route, &Value::Null).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn of_two_requests_for_one_new_account_at_most_one_gets_a_key() {
+    let node = OneNode::default();
+    let process = Process::new(&node);
+    let operator = process
+        .user(OPERATORS_ACCOUNT, json!({"Action": "admin:*"}))
+        .await;
+    // The rival's key is stored after this request has found the name free.
+    let catalog = process.catalog.clone();
+    node.interrupt("key/LATECOMER", async move {
+        let new = NewKey {
+            owner: Some("acme".to_owned()),
+            ..NewKey::drawn(Role::Admin)
+        };
+        catalog.create_key(new).await.unwrap();
+    });
+    let first = |owner| json!({"role": "admin", "owner": owner, "new_account": true, "access_key": "LATECOMER", "secret_key": "a-long-secret"});
+    for owner in ["acme", "Acme", OPERATORS_ACCOUNT] {
+        let reply = process.send_as(&operator, "POST keys", &first(owner)).await;
+        assert_eq!(reply.body["code"], "AccountAlreadyExists", "{owner}");
+        assert!(node.was_interrupted());
+        assert!(
+            process
+                .catalog
+                .stored_key("LATECOMER")
+                .await
+                .unwrap()
+                .is_none()
+        );
     }
 }

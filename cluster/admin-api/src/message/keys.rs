@@ -62,6 +62,9 @@ pub struct CreateKey {
     /// Only these buckets; `None`: all.
     #[serde(default)]
     pub buckets: Option<Vec<String>>,
+    /// Whether to refuse a list that names another account's bucket. Otherwise the list grants that bucket.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub own_buckets_only: bool,
     /// The account that owns what it makes, and whose buckets it is good for; `None`: the first key's.
     #[serde(default)]
     pub owner: Option<String>,
@@ -165,12 +168,19 @@ pub struct KeyInfo {
     /// Whether it is switched off.
     #[serde(default)]
     pub is_inactive: bool,
+    /// Whether its user is disabled, so that it can do nothing.
+    #[serde(default)]
+    pub is_user_disabled: bool,
     /// When it expires, in milliseconds since 1970; `None`: never.
     #[serde(default)]
     pub expires_ms: Option<u64>,
     /// A policy that must allow whatever the key does.
     #[serde(default)]
     pub policy: Option<String>,
+    /// Its last recorded use at this site, or that of its sessions, in milliseconds since 1970. It may be five minutes early.
+    pub last_used_ms: Option<u64>,
+    /// If it has none: since when every process has recorded uses. `None` in both: its use is unknown.
+    pub unused_since_ms: Option<u64>,
 }
 
 /// The access keys.

@@ -64,6 +64,23 @@ pub(super) fn require_new(
     }
 }
 
+/// Whether the form has `Force`, which stands for these further actions on the resource.
+///
+/// # Errors
+/// `AccessDenied`, if it has and the requester may not perform them all.
+pub(super) fn is_forced(
+    call: &QueryRequest,
+    actions: &[&str],
+    resource: &str,
+    tags: &[(String, String)],
+) -> Result<bool, QueryError> {
+    let is_forced = call.form.get("Force") == Some("true");
+    for action in actions.iter().filter(|_| is_forced) {
+        require_action(call, &format!("iam:{action}"), resource, tags)?;
+    }
+    Ok(is_forced)
+}
+
 fn require_action(
     call: &QueryRequest,
     action: &str,
@@ -199,7 +216,7 @@ pub(super) async fn named(
     }
     let identity = settled_if_gone(call, found.map_err(QueryError::from)).await?;
     let pinned = catalog.pinned_to(&identity, kind);
-    Ok((identity, pinned))
+    Ok((identity, pinned.replacing(call.form.get("Replaces"))))
 }
 
 /// Passes on the result of looking up a call's subject. If the call would delete or rename a missing subject, first waits until no

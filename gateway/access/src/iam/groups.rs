@@ -58,13 +58,6 @@ pub(super) async fn list_of_user(call: &QueryRequest) -> IamResult {
     }))
 }
 
-pub(super) async fn delete(call: &QueryRequest) -> IamResult {
-    let (group, catalog) = subject(call, KIND).await?;
-    let deleted = catalog.delete_identity(&group.account, KIND, &group.name);
-    deleted.await?;
-    Ok(Reply::default())
-}
-
 pub(super) async fn add_user(call: &QueryRequest) -> IamResult {
     set_membership(call, true).await
 }

@@ -1,7 +1,9 @@
 //! Inline policies, managed policies and their attachments.
 
 use super::IamResult;
-use super::access::{arn, name_of, require, require_new, settled_if_gone, signer, subject, whose};
+use super::access::{
+    arn, is_forced, name_of, require, require_new, settled_if_gone, signer, subject, whose,
+};
 use super::paging::page;
 use super::{tags, write};
 use crate::query_api::{QueryError, QueryRequest, Reply};
@@ -44,7 +46,12 @@ pub(super) async fn own_policy(
         return Err(QueryError::denied("AWS managed policies cannot be changed"));
     }
     let pinned = call.service.catalog().pinned_to_policy(&policy);
-    Ok((policy, pinned))
+    Ok((policy, pinned.replacing(call.form.get("Replaces"))))
+}
+
+/// Whether the request also deletes the versions of the policy that are in its way.
+pub(super) fn drops_versions(call: &QueryRequest, of: &ManagedPolicy) -> Result<bool, QueryError> {
+    is_forced(call, &["DeletePolicyVersion"], &of.arn(), &of.tags)
 }
 
 fn count(attached: &[IdentityRef], policy: &ManagedPolicy) -> usize {
@@ -119,7 +126,7 @@ pub(super) async fn list(call: &QueryRequest) -> IamResult {
 
 pub(super) async fn delete(call: &QueryRequest) -> IamResult {
     let (policy, catalog) = own_policy(call).await?;
-    if policy.versions.len() > 1 {
+    if policy.versions.len() > 1 && !drops_versions(call, &policy)? {
         let why = "This policy has more than one version. Before you delete a policy, you must delete the policy's versions.";
         return Err(QueryError::new(409, "DeleteConflict", why));
     }

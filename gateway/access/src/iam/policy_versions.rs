@@ -1,9 +1,10 @@
 //! Versions of managed policies, of which one is in effect.
 
 use super::paging::page;
-use super::policies::{own_policy, policy};
+use super::policies::{drops_versions, own_policy, policy};
 use super::{IamResult, write};
 use crate::query_api::{QueryError, QueryRequest, Reply};
+use ringfort_catalog::identity_rules::VERSIONS_MAX;
 
 /// The number in the form, such as `v2`.
 fn number(call: &QueryRequest) -> Result<u32, QueryError> {
@@ -18,7 +19,8 @@ pub(super) async fn create(call: &QueryRequest) -> IamResult {
     let document = call.form.require("PolicyDocument")?;
     let is_default = call.form.get("SetAsDefault") == Some("true");
     let (account, name) = (&policy.account, &policy.name);
-    let changed = catalog.add_policy_version(account, name, document, is_default, false);
+    let makes_room = policy.versions.len() >= VERSIONS_MAX && drops_versions(call, &policy)?;
+    let changed = catalog.add_policy_version(account, name, document, is_default, makes_room);
     let changed = changed.await?;
     let mut reply = Reply::default();
     if let Some(version) = changed.versions.last() {

@@ -86,13 +86,6 @@ pub(super) async fn update_trust(call: &QueryRequest) -> IamResult {
     Ok(Reply::default())
 }
 
-pub(super) async fn delete(call: &QueryRequest) -> IamResult {
-    let (role, catalog) = subject(call, KIND).await?;
-    let deleted = catalog.delete_identity(&role.account, KIND, &role.name);
-    deleted.await?;
-    Ok(Reply::default())
-}
-
 /// Ringfort has no instances, so it has no instance profiles. Tools that delete a role list them first.
 pub(super) async fn no_instance_profiles(call: &QueryRequest) -> IamResult {
     subject(call, KIND).await?;

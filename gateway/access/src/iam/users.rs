@@ -53,13 +53,6 @@ pub(super) async fn list(call: &QueryRequest) -> IamResult {
     }))
 }
 
-pub(super) async fn delete(call: &QueryRequest) -> IamResult {
-    let (user, catalog) = subject(call, KIND).await?;
-    let deleted = catalog.delete_identity(&user.account, KIND, &user.name);
-    deleted.await?;
-    Ok(Reply::default())
-}
-
 /// An empty list of something that users cannot have here. Tools that delete a user ask for it first.
 pub(super) async fn none_of(call: &QueryRequest, name: &'static str) -> IamResult {
     user_or_self(call).await?;

@@ -168,6 +168,8 @@ impl Catalog {
         check_document(document)?;
         let change = |identity: &mut Identity| {
             let inline = &mut identity.inline;
+            let stored = inline.iter().find(|(name, _)| name == policy);
+            self.check_replaced(stored.map_or("", |(_, document)| document))?;
             inline.retain(|(name, _)| name != policy);
             inline.push((policy.to_owned(), document.to_owned()));
             inline.sort();

@@ -113,6 +113,7 @@ impl Catalog {
         check_document(document)?;
         let now_ms = self.coordinator.environment().now_ms();
         let change = |policy: &mut ManagedPolicy| {
+            self.check_replaced(policy.document())?;
             policy.add_version(document, is_default, makes_room, now_ms)
         };
         let changed = self.change_policy(account, name, change).await;

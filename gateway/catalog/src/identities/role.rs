@@ -187,6 +187,7 @@ impl Catalog {
             .await?;
         let change = |role: &mut Identity| {
             let mut stored = role.stored()?;
+            self.check_replaced(&stored.terms.trust)?;
             document.clone_into(&mut stored.terms.trust);
             role.store(&stored);
             role.set_shared_limit(shared.as_ref());

@@ -21,7 +21,7 @@ pub const KEYS_MAX: usize = 100;
 /// Groups per user, and managed policies per user or group.
 pub const LINKS_MAX: usize = 100;
 /// Versions per managed policy.
-pub(super) const VERSIONS_MAX: usize = 5;
+pub const VERSIONS_MAX: usize = 5;
 /// Managed policies per account.
 pub const POLICIES_MAX: usize = 1_500;
 /// The longest name of a policy.

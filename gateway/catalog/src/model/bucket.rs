@@ -78,6 +78,8 @@ pub struct Bucket {
     pub snapshots: Arc<Snapshots>,
     /// Set if this value stands for one of them: see [`Bucket::at_snapshot`].
     pub as_of: Option<Generation>,
+    /// If set, a change of settings through this value is refused unless the stored bucket still has this generation.
+    pub required_generation: Option<Generation>,
 }
 
 impl Bucket {

@@ -85,6 +85,7 @@ pub fn bucket(name: &str, owner: &str) -> Bucket {
         kept: None,
         snapshot_schedule: None,
         as_of: None,
+        required_generation: None,
         sharing: crate::Sharing::new(ObjectOwnership::default(), owner),
     }
 }

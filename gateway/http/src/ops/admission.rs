@@ -9,6 +9,7 @@ use crate::rate_limits::Throttle;
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, SWITCHING};
 use ringfort_minio::extension::Extension;
+use ringfort_ring::id::Generation;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::operation::Operation;
 use ringfort_s3::unsupported::check_expected_owner;
@@ -58,6 +59,18 @@ pub(super) fn may_be_stale(failure: &OperationError) -> bool {
 impl RequestContext {
     pub(super) fn is_forced_delete(&self) -> bool {
         self.extension == Some(Extension::ForceDelete)
+    }
+
+    /// Makes a change of settings depend on the generation that the console has read them at, if the request names one.
+    pub(super) fn require_generation(&self, bucket: &mut Arc<Bucket>) -> Result<(), S3Error> {
+        if reads_bucket_itself(self.routed.operation)
+            && let Some(value) = self.headers().get("x-ringfort-if-generation")
+        {
+            let number = value.to_str().ok().and_then(|it| it.parse().ok());
+            let number = number.ok_or(ErrorCode::InvalidArgument)?;
+            Arc::make_mut(bucket).required_generation = Some(Generation(number));
+        }
+        Ok(())
     }
 
     async fn admit(&self, bucket: &Bucket, pace: &mut Throttle) -> Result<(), OperationError> {

@@ -467,6 +467,7 @@ mod tests {
                 snapshot_schedule: None,
                 snapshots: Default::default(),
                 as_of: None,
+                required_generation: None,
                 sharing: Sharing::new(ObjectOwnership::default(), ""),
             };
             (Ok(Some(Arc::new(bucket))), name(text))

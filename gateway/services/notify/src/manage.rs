@@ -183,8 +183,10 @@ impl Notifier {
 
     /// A definition that cannot be opened is shown as the target's error, so that the others are still listed.
     async fn info(&self, target: DefinitionHead, buckets: Vec<TargetUse>) -> TargetInfo {
+        let mut has_login = false;
         let described = match self.definitions().inspect(&target.name).await {
             Ok(Some((_, stored))) => stored.and_then(|it| {
+                has_login = it.0.password.is_some() || it.0.token.is_some();
                 let described = describe(&it.0).map_err(|error| error.to_string())?;
                 Ok((described, it.0.format.unwrap_or_default()))
             }),
@@ -201,6 +203,7 @@ impl Notifier {
             kind,
             address,
             format,
+            has_login,
             all_accounts: accounts.is_none(),
             accounts: accounts.unwrap_or_default(),
             defined_ms: target.defined_ms,

@@ -159,6 +159,7 @@ impl<'a> Administrator<'a> {
             buckets: None,
             owner: None,
             new_account: false,
+            own_buckets_only: false,
             access_key: None,
             secret_key: None,
             user: Some(user.to_owned()),

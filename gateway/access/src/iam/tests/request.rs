@@ -413,3 +413,56 @@ async fn a_repeated_deletion_fails_until_every_gateway_can_know() {
         assert_eq!(code(&service, &admin, form).await, "NoSuchEntity");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_forced_deletion_needs_the_rights_of_its_steps_and_is_whole_or_refused() {
+    let service = service();
+    let admin = key_of(&service, "admin", ALL, KeyTerms::default()).await;
+    let deletes =
+        r#"{"Effect": "Allow", "Action": ["iam:DeleteGroup", "iam:DeleteUser"], "Resource": "*"}"#;
+    let weak = key_of(&service, "weak", deletes, KeyTerms::default()).await;
+    key_of(&service, "x", ALL, KeyTerms::default()).await;
+    for action in ["CreateGroup", "AddUserToGroup", "AttachGroupPolicy"] {
+        assert_eq!(code(&service, &admin, &form_for_x(action, "")).await, "");
+    }
+    for (kind, stored) in [("Group", IdentityKind::Group), ("User", IdentityKind::User)] {
+        let plain = format!("Action=Delete{kind}&{kind}Name=x");
+        let forced = format!("{plain}&Force=true");
+        let read = async || service.catalog().identity("root", stored, "x").await.ok();
+        let before = read().await;
+        assert_eq!(code(&service, &admin, &plain).await, "DeleteConflict");
+        assert_eq!(code(&service, &weak, &forced).await, "AccessDenied");
+        assert!(before.is_some() && read().await == before);
+        assert_eq!(code(&service, &admin, &forced).await, "");
+        assert!(read().await.is_none());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_policy_is_written_only_over_the_document_that_its_client_has_seen() {
+    let service = service();
+    let admin = key_of(&service, "admin", ALL, KeyTerms::default()).await;
+    for action in ["CreateUser", "CreateRole", "CreatePolicy", "PutUserPolicy"] {
+        assert_eq!(
+            code(&service, &admin, &form_for_x(action, "Policy")).await,
+            ""
+        );
+    }
+    for action in [
+        "PutUserPolicy",
+        "CreatePolicyVersion",
+        "UpdateAssumeRolePolicy",
+    ] {
+        let form = form_for_x(action, "Policy");
+        let stored = QueryParameters::parse(form.as_bytes()).unwrap();
+        let stored = stored.get("PolicyDocument").unwrap();
+        for (seen, expected) in [
+            ("", "EntityAlreadyExists"),
+            ("{}", "EntityAlreadyExists"),
+            (stored, ""),
+        ] {
+            let form = format!("{form}&Replaces={seen}");
+            assert_eq!(code(&service, &admin, &form).await, expected, "{form}");
+        }
+    }
+}

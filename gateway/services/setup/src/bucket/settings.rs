@@ -86,6 +86,7 @@ impl Settings {
             import: _,
             snapshots: _,
             as_of: _,
+            required_generation: _,
         } = bucket;
         let mut table = settings.clone();
         if let Some(rules) = &mut table.replication {

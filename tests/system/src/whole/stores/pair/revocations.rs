@@ -77,6 +77,7 @@ pub(super) fn new_key() -> CreateKey {
         buckets: None,
         owner: None,
         new_account: false,
+        own_buckets_only: false,
         access_key: None,
         secret_key: None,
         user: None,

@@ -34,7 +34,7 @@ pub(super) fn draw(action: &Action, scene: &mut Scene) -> Option<Call> {
     let number = scene.random.between(1, 3);
     for &parameter in action.1 {
         let value = match parameter {
-            "PermissionsBoundary" | "NewGroupName" => continue,
+            "PermissionsBoundary" | "NewGroupName" | "Force" | "Replaces" => continue,
             "Tags" => {
                 form += &format!("&Tags.member.1.Key=t&Tags.member.1.Value={number}");
                 continue;
