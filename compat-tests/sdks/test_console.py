@@ -87,6 +87,11 @@ def test_scenario(name):
         run_scenario(name, cluster)
 
 
+def test_scenario_of_actions():
+    with three_nodes() as cluster:
+        run_scenario("actions", cluster)
+
+
 def test_scenario_with_bulk_changes():
     with three_nodes() as cluster:
         run_scenario("bulk", cluster)

@@ -59,6 +59,7 @@ test("a dropped folder keeps its shape, and nothing is replaced unasked", async 
   expect(await get("drops", "taken")).toBe("new");
 
   mkdirSync(`${setup.folder}/tree/branch`, { recursive: true });
+  mkdirSync(`${setup.folder}/tree/bare`);
   writeFileSync(`${setup.folder}/tree/branch/leaf`, "green");
   writeFileSync(`${setup.folder}/tree/empty`, "");
   const devtools = await page.context().newCDPSession(page);
@@ -70,7 +71,8 @@ test("a dropped folder keeps its shape, and nothing is replaced unasked", async 
       data: { items: [], files: [`${setup.folder}/tree`], dragOperationsMask: 1 },
     });
   }
-  await see("3 of 3 files uploaded");
+  await see("4 of 4 files uploaded");
+  expect(await get("drops", "tree/bare/")).toBe("");
   expect([await get("drops", "tree/branch/leaf"), await get("drops", "tree/empty")]).toEqual(["green", ""]);
 });
 

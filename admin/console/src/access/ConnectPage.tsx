@@ -1,5 +1,6 @@
 import { useState } from "react";
 import { Tab, TabList, TabPanel, Tabs } from "react-aria-components";
+import { usePlaces } from "../buckets/permissions";
 import { s3Endpoint, useSession } from "../session/session";
 import { Field } from "../ui/fields";
 import { Page } from "../ui/layout";
@@ -10,6 +11,7 @@ export function ConnectPage() {
   const session = useSession();
   const [endpoint, setEndpoint] = useState(s3Endpoint(session));
   const [id, setId] = useState((session.kind === "key" && session.access_key) || "");
+  const place = usePlaces().data?.places[0];
   return (
     <Page title="Connect" summary="Any S3 client works. Copy the lines, and fill in your secret key.">
       <div className="card stack">
@@ -21,6 +23,7 @@ export function ConnectPage() {
           endpoint={endpoint}
           region={session.region}
           id={id || "YOUR-ACCESS-KEY"}
+          place={place}
           secret="YOUR-SECRET-KEY"
         />
       </div>

@@ -1,5 +1,6 @@
 import { IdCard, Plus, User, Users } from "lucide-react";
 import { useRef, useState } from "react";
+import { getPermissions } from "../buckets/permissions";
 import { dateTime } from "../lib/format";
 import { oneBucketPolicy, policyOf } from "../policy/documents";
 import { PolicyEditor } from "../policy/PolicyEditor";
@@ -13,7 +14,7 @@ import { Checkbox, Field, Select } from "../ui/fields";
 import { NameLink, Page } from "../ui/layout";
 import { Empty, Loaded } from "../ui/states";
 import { FilteredTable } from "../ui/Table";
-import { iam, identityHref, type Kind, nameParameter, useIamList, useIdentities } from "./iam";
+import { iam, identityHref, type Kind, nameParameter, putInline, useIamList, useIdentities } from "./iam";
 import { PersonBadge } from "./people";
 import { createUserKey } from "./UserKeys";
 
@@ -98,17 +99,14 @@ function CreateIdentity({ kind }: { kind: Kind }) {
   // If a later step fails, the next attempt continues with the identity that exists.
   const created = useRef<string>(null);
   async function create(values: FormValues) {
-    const name = values.text("name").trim();
+    const [name, bucket] = [values.text("name").trim(), values.text("bucket").trim()];
     const own = nameParameter({ kind, name });
+    // This fails for a bucket that does not exist.
+    if (isOneBucket) await getPermissions(bucket);
     if (created.current !== name)
       await iam(`Create${kind}`, { ...own, AssumeRolePolicyDocument: values.text("document") || undefined });
     created.current = name;
-    if (isOneBucket)
-      await iam(`Put${kind}Policy`, {
-        ...own,
-        PolicyName: "one-bucket",
-        PolicyDocument: oneBucketPolicy(values.text("bucket").trim(), policy === "write-one"),
-      });
+    if (isOneBucket) await putInline({ kind, name }, "one-bucket", oneBucketPolicy(bucket, policy === "write-one"));
     else if (policy) await iam(`Attach${kind}Policy`, { ...own, PolicyArn: `arn:aws:iam::aws:policy/${policy}` });
     if (values.has("key")) await createUserKey(name);
   }

@@ -1,15 +1,14 @@
 import { Trash2 } from "lucide-react";
 import { duration } from "../lib/format";
 import { navigate } from "../lib/route";
-import { PolicyEditor } from "../policy/PolicyEditor";
+import { PolicyForm } from "../policy/PolicyForm";
 import { text } from "../s3/xml";
 import { Button } from "../ui/Button";
 import { confirmAction } from "../ui/Dialog";
-import { Form } from "../ui/Form";
 import { Card, Page } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { AttachedPolicies, InlinePolicies } from "./IdentityPolicies";
-import { deleteIdentity, type Identity, iam, identityHref, nameParameter, useIam } from "./iam";
+import { type Identity, iam, identityHref, nameParameter, useIam } from "./iam";
 import { Membership } from "./Membership";
 import { GroupLinks, PersonCard } from "./people";
 import { UserKeys } from "./UserKeys";
@@ -31,7 +30,8 @@ export function IdentityPage({ identity }: { identity: Identity }) {
       submit: action,
       done: `${kind} deleted`,
       effect: LOSSES[kind],
-      onSubmit: () => deleteIdentity(identity).then(() => navigate(identityHref(kind))),
+      onSubmit: () =>
+        iam(`Delete${kind}`, { ...nameParameter(identity), Force: "true" }).then(() => navigate(identityHref(kind))),
     });
   return (
     <Page
@@ -69,20 +69,14 @@ export function IdentityPage({ identity }: { identity: Identity }) {
 
 function Trust({ name, role }: { name: string; role: Element }) {
   const document = decodeURIComponent(text(role, "AssumeRolePolicyDocument"));
+  const save = (PolicyDocument: string, Replaces: string) =>
+    iam("UpdateAssumeRolePolicy", { RoleName: name, PolicyDocument, Replaces });
   return (
     <Card
       title="Who may assume this role"
       summary={`A session lasts up to ${duration(Number(text(role, "MaxSessionDuration")))}.`}
     >
-      <Form
-        submit="Save policy"
-        done="Policy saved"
-        onSubmit={(values) =>
-          iam("UpdateAssumeRolePolicy", { RoleName: name, PolicyDocument: values.text("document") })
-        }
-      >
-        <PolicyEditor key={document} kind="trust" initial={document} />
-      </Form>
+      <PolicyForm kind="trust" initial={document} onSave={save} />
     </Card>
   );
 }

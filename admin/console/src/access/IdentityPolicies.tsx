@@ -1,6 +1,8 @@
+import { useQuery } from "@tanstack/react-query";
 import { Plus, ScrollText, X } from "lucide-react";
+import { useId } from "react";
 import { href } from "../lib/route";
-import { EXAMPLE_POLICY } from "../policy/documents";
+import { EXAMPLE_POLICY, policyOf } from "../policy/documents";
 import { PolicyEditor } from "../policy/PolicyEditor";
 import { text } from "../s3/xml";
 import { ActionMenu, Button, IconButton } from "../ui/Button";
@@ -8,7 +10,7 @@ import { confirmAction, FormDialog, openDialog } from "../ui/Dialog";
 import { Field, type Option, Select } from "../ui/fields";
 import { Card, NameLink } from "../ui/layout";
 import { Loaded } from "../ui/states";
-import { type Identity, iam, nameParameter, useIam, useIamList } from "./iam";
+import { type Identity, iam, nameParameter, putInline, useIamList } from "./iam";
 import { MemberList } from "./MemberList";
 
 export function AttachedPolicies({ identity }: { identity: Identity }) {
@@ -73,29 +75,24 @@ function Attach({ identity }: { identity: Identity }) {
   );
 }
 
-const putInline = (identity: Identity, PolicyName: string, PolicyDocument: string) =>
-  iam(`Put${identity.kind}Policy`, { ...nameParameter(identity), PolicyName, PolicyDocument });
+const OWN_KEYS = policyOf({
+  Effect: "Allow",
+  Action: ["iam:CreateAccessKey", "iam:DeleteAccessKey", "iam:ListAccessKeys"],
+  Resource: `arn:aws:iam::*:user/\${aws:username}`,
+});
 
 export function InlinePolicies({ identity }: { identity: Identity }) {
   const own = nameParameter(identity);
   const inline = useIamList(`List${identity.kind}Policies`, own);
-  const isTaken = (name: string) =>
-    inline.data?.some((policy) => policy.textContent.toLowerCase() === name.toLowerCase());
-  const add = () =>
+  const add = (name = "", document = EXAMPLE_POLICY) =>
     openDialog(
       <FormDialog
         title="Add an inline policy"
         submit="Save"
-        onSubmit={(values) => putInline(identity, values.text("name"), values.text("document"))}
+        onSubmit={(values) => putInline(identity, values.text("name"), values.text("document"), "")}
       >
-        <Field
-          label="Name"
-          name="name"
-          isRequired
-          autoFocus
-          validate={(name) => (isTaken(name) ? "This name is taken." : null)}
-        />
-        <PolicyEditor kind="identity" initial={EXAMPLE_POLICY} />
+        <Field label="Name" name="name" defaultValue={name} isRequired autoFocus />
+        <PolicyEditor kind="identity" initial={document} />
       </FormDialog>,
     );
   const remove = (PolicyName: string) =>
@@ -109,9 +106,12 @@ export function InlinePolicies({ identity }: { identity: Identity }) {
     <Card
       title="Inline policies"
       actions={
-        <Button icon={Plus} onPress={add}>
-          Add
-        </Button>
+        <>
+          {identity.kind !== "Role" && <Button onPress={() => add("own-keys", OWN_KEYS)}>Allow own keys</Button>}
+          <Button icon={Plus} onPress={() => add()}>
+            Add
+          </Button>
+        </>
       }
     >
       <MemberList query={inline}>
@@ -133,16 +133,21 @@ export function InlinePolicies({ identity }: { identity: Identity }) {
 }
 
 function EditInline({ identity, name }: { identity: Identity; name: string }) {
-  const policy = useIam(`Get${identity.kind}Policy`, { ...nameParameter(identity), PolicyName: name });
+  // A reload must not change the document that the edit began with.
+  const policy = useQuery({
+    queryKey: ["inline-policy", useId()],
+    queryFn: () => iam(`Get${identity.kind}Policy`, { ...nameParameter(identity), PolicyName: name }),
+    staleTime: "static",
+  });
   const document = decodeURIComponent(text(policy.data ?? null, "PolicyDocument"));
   return (
     <FormDialog
       title={name}
       submit="Save"
       isDisabled={!policy.data}
-      onSubmit={(values) => putInline(identity, name, values.text("document"))}
+      onSubmit={(values) => putInline(identity, name, values.text("document"), document)}
     >
-      <Loaded query={policy}>{() => <PolicyEditor key={document} kind="identity" initial={document} />}</Loaded>
+      <Loaded query={policy}>{() => <PolicyEditor kind="identity" initial={document} />}</Loaded>
     </FormDialog>
   );
 }

@@ -82,6 +82,7 @@ function KeyTable({ mayChange }: { mayChange: boolean }) {
               isWideOnly: true,
               cell: (key) => describeRateLimit(key.rate_limit),
             },
+            { title: "Last used", isWideOnly: true, cell: lastUse },
             { title: "State", cell: state },
             mayChange && { title: "Actions", kind: "controls", cell: (key) => menu(key, mayLimit) },
           ]}
@@ -96,7 +97,13 @@ function permissions({ role, buckets, policy, is_operator }: Key) {
   return `${role === "by-policy" ? "Those of its user" : ROLES[role]}${buckets ? ` in ${buckets.join(", ")}` : ""}${policy ? ", limited by a policy" : ""}`;
 }
 
-function state({ expires_ms, is_inactive }: Key) {
+function lastUse({ last_used_ms, unused_since_ms }: Key) {
+  if (last_used_ms) return dateTime(last_used_ms);
+  return unused_since_ms ? `No record since ${dateTime(unused_since_ms)}` : "Unknown";
+}
+
+function state({ expires_ms, is_inactive, is_user_disabled }: Key) {
+  if (is_user_disabled) return <Badge tone="warn">User disabled</Badge>;
   if (expires_ms && expires_ms < Date.now()) return <Badge tone="warn">Expired</Badge>;
   return is_inactive ? <Badge>Disabled</Badge> : <Badge tone="good">Enabled</Badge>;
 }
@@ -107,6 +114,7 @@ function menu({ access_key: id, is_inactive, rate_limit }: Key, mayLimit: boolea
     <KeyMenu
       id={id}
       isActive={!is_inactive}
+      mayRotate
       onLimit={mayLimit && (() => editRateLimit("key", id, rate_limit))}
       onToggle={() => unwrap(admin.PUT("/admin/v1/keys/{id}", { params, body: { is_active: is_inactive } }))}
       onDelete={() => unwrap(admin.DELETE("/admin/v1/keys/{id}", { params }))}
@@ -124,6 +132,7 @@ function CreateKey() {
       role: values.text("role") as Schemas["KeyRole"],
       owner: values.text("account").trim() || account,
       buckets: buckets.length > 0 ? buckets : undefined,
+      own_buckets_only: true,
       expires_ms: days ? Date.now() + days * 86_400_000 : undefined,
     };
     const key = await unwrap(admin.POST("/admin/v1/keys", { body }));

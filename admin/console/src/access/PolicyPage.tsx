@@ -1,18 +1,16 @@
 import { useQuery } from "@tanstack/react-query";
 import { Trash2 } from "lucide-react";
-import { hasStatus } from "../api/error";
 import { href, navigate } from "../lib/route";
 import { indent } from "../policy/indent";
-import { PolicyEditor } from "../policy/PolicyEditor";
+import { PolicyForm } from "../policy/PolicyForm";
 import { text } from "../s3/xml";
 import { Button } from "../ui/Button";
 import { confirmAction } from "../ui/Dialog";
-import { Form } from "../ui/Form";
 import { Card, Page } from "../ui/layout";
 import { Snippet } from "../ui/Snippet";
 import { Loaded } from "../ui/states";
 import { Badge } from "../ui/status";
-import { iam, iamList, identityHref, useIamList } from "./iam";
+import { iam, identityHref, useIamList } from "./iam";
 import { MemberList } from "./MemberList";
 
 export const isBuiltIn = (arn: string) => arn.startsWith("arn:aws:iam::aws:");
@@ -22,6 +20,8 @@ export function PolicyPage({ arn }: { arn: string }) {
   const policy = useQuery({ queryKey: ["policy", arn], queryFn: () => getDocument(arn) });
   const holders = useIamList("ListEntitiesForPolicy", { PolicyArn: arn });
   const isAttached = Boolean(holders.data?.length);
+  const save = (PolicyDocument: string, Replaces: string) =>
+    iam("CreatePolicyVersion", { PolicyArn: arn, PolicyDocument, Replaces, SetAsDefault: "true", Force: "true" });
   const remove = () =>
     confirmAction({
       title: `Delete ${name}?`,
@@ -30,7 +30,7 @@ export function PolicyPage({ arn }: { arn: string }) {
       effect: isAttached
         ? "Detach it from all users, groups and roles first."
         : "The document and its earlier versions will be lost.",
-      onSubmit: () => deletePolicy(arn).then(() => navigate(href(["policies"]))),
+      onSubmit: () => iam("DeletePolicy", { PolicyArn: arn, Force: "true" }).then(() => navigate(href(["policies"]))),
     });
   return (
     <Page
@@ -60,13 +60,7 @@ export function PolicyPage({ arn }: { arn: string }) {
               {isBuiltIn(arn) ? (
                 <Snippet label="policy" text={indent(document)} />
               ) : (
-                <Form
-                  submit="Save policy"
-                  done="Policy saved"
-                  onSubmit={(values) => putDocument(arn, values.text("document"))}
-                >
-                  <PolicyEditor key={document} kind="identity" initial={document} />
-                </Form>
+                <PolicyForm kind="identity" initial={document} onSave={save} />
               )}
             </Card>
             <Card title="Attached to">
@@ -93,30 +87,4 @@ function holder(member: Element) {
 async function getDocument(PolicyArn: string) {
   const VersionId = text(await iam("GetPolicy", { PolicyArn }), "DefaultVersionId");
   return decodeURIComponent(text(await iam("GetPolicyVersion", { PolicyArn, VersionId }), "Document"));
-}
-
-/** Oldest first. */
-async function unusedVersions(PolicyArn: string) {
-  const versions = await iamList("ListPolicyVersions", { PolicyArn });
-  return versions
-    .filter((version) => text(version, "IsDefaultVersion") !== "true")
-    .map((version) => text(version, "VersionId"))
-    .sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
-}
-
-async function putDocument(PolicyArn: string, PolicyDocument: string) {
-  const create = () => iam("CreatePolicyVersion", { PolicyArn, PolicyDocument, SetAsDefault: "true" });
-  try {
-    await create();
-  } catch (error) {
-    const unused = hasStatus(error, 409) ? await unusedVersions(PolicyArn) : [];
-    if (unused.length < 4) throw error;
-    await iam("DeletePolicyVersion", { PolicyArn, VersionId: unused[0] });
-    await create();
-  }
-}
-
-async function deletePolicy(PolicyArn: string) {
-  for (const VersionId of await unusedVersions(PolicyArn)) await iam("DeletePolicyVersion", { PolicyArn, VersionId });
-  await iam("DeletePolicy", { PolicyArn });
 }

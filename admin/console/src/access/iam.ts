@@ -25,6 +25,10 @@ export async function iam(Action: string, parameters: Query = {}): Promise<Eleme
   return xmlOf(await send("POST", url, { body, headers: { "content-type": "application/x-www-form-urlencoded" } }));
 }
 
+/** Writes an inline policy over the document that the page has seen; an empty one means that it must be new. */
+export const putInline = (identity: Identity, PolicyName: string, PolicyDocument: string, Replaces?: string) =>
+  iam(`Put${identity.kind}Policy`, { ...nameParameter(identity), PolicyName, PolicyDocument, Replaces });
+
 /** The members of all pages of a list. */
 export async function iamList(action: string, parameters: Query = {}): Promise<Element[]> {
   const members: Element[] = [];
@@ -68,33 +72,4 @@ export function useMayList(what: `${Kind}s` | "Policies" | "AccessKeys"): boolea
     enabled: !isAdmin,
   });
   return isAdmin || probe.data === true;
-}
-
-/** IAM deletes only an identity that has nothing left. */
-export async function deleteIdentity(identity: Identity) {
-  const { kind } = identity;
-  const own = nameParameter(identity);
-  try {
-    // Trying first keeps someone who may not delete it from stripping it.
-    return await iam(`Delete${kind}`, own);
-  } catch (error) {
-    if (!hasStatus(error, 409)) throw error;
-  }
-  async function removeAll(list: string, remove: string, field: string) {
-    for (const member of await iamList(list, own))
-      await iam(remove, { ...own, [field]: text(member, field) || member.textContent });
-  }
-  // Keys and members go first: removing a policy that denies would widen their rights meanwhile.
-  if (kind === "User") {
-    await removeAll("ListAccessKeys", "DeleteAccessKey", "AccessKeyId");
-    await removeAll("ListGroupsForUser", "RemoveUserFromGroup", "GroupName");
-  }
-  if (kind === "Group") {
-    await removeAll("GetGroup", "RemoveUserFromGroup", "UserName");
-    if ((await iamList("GetGroup", own)).length > 0)
-      throw new Error("People are in this group through its links. Remove those first.");
-  }
-  await removeAll(`ListAttached${kind}Policies`, `Detach${kind}Policy`, "PolicyArn");
-  await removeAll(`List${kind}Policies`, `Delete${kind}Policy`, "PolicyName");
-  return iam(`Delete${kind}`, own);
 }

@@ -1,25 +1,59 @@
-import { s3Endpoint, useSession } from "../session/session";
+import { useQuery } from "@tanstack/react-query";
+import { admin, unwrap } from "../api/admin";
+import { Remark } from "../services/parts";
+import { s3Endpoint, signIn, useSession } from "../session/session";
 import { ActionMenu } from "../ui/Button";
-import { confirmAction, InfoDialog } from "../ui/Dialog";
-import { Snippet } from "../ui/Snippet";
-import { Notice } from "../ui/status";
+import { confirmAction, InfoDialog, openDialog } from "../ui/Dialog";
+import { Secret, Snippet } from "../ui/Snippet";
 import { ClientSetup } from "./ConnectPage";
 
-export function NewKey({ id, secret }: { id: string; secret: string }) {
+type Key = { id: string; secret: string };
+
+export const KeyPair = ({ id, secret }: Key) => (
+  <div className="stack tight">
+    <h3>Access key ID</h3>
+    <Snippet label="access key ID" text={id} />
+    <Secret title="Secret key" text={secret} />
+  </div>
+);
+
+export function NewKey({ id, secret, warnings = [] }: Key & { warnings?: string[] }) {
   const session = useSession();
+  const headers = { authorization: `Bearer ${id}:${secret}` };
+  // Not `unwrap`: the refusal of a disabled key would end this session. Its lines then name no bucket.
+  const places = useQuery({
+    queryKey: ["places", id],
+    queryFn: () => admin.GET("/admin/v1/session/places", { headers }),
+  });
+  const connection = { endpoint: s3Endpoint(session), region: session.region, id, secret };
   return (
     <InfoDialog title="Your new access key">
-      <Notice tone="warn">Copy the secret key now. You cannot see it again.</Notice>
-      <div className="stack tight">
-        <h3>Access key ID</h3>
-        <Snippet label="access key ID" text={id} />
-        <h3>Secret key</h3>
-        <Snippet label="secret key" text={secret} />
-      </div>
-      <ClientSetup endpoint={s3Endpoint(session)} region={session.region} id={id} secret={secret} />
+      <KeyPair id={id} secret={secret} />
+      {warnings.map((text) => (
+        <Remark key={text} tone="warn" text={text} />
+      ))}
+      {!places.isPending && <ClientSetup {...connection} place={places.data?.data?.places[0]} />}
     </InfoDialog>
   );
 }
+
+const rotate = (id: string, isSignedInWith: boolean) =>
+  confirmAction({
+    title: `Rotate ${id}?`,
+    submit: "Rotate",
+    effect: "The key gets a new secret. Programs, sessions and shared links that use the old one stop working at once.",
+    async onSubmit() {
+      const { secret_key, warnings } = await unwrap(
+        admin.POST("/admin/v1/keys/{id}/secret", { params: { path: { id } }, body: {} }),
+      );
+      try {
+        // The end of this session would close the dialog.
+        if (isSignedInWith) await signIn({ method: "key", access_key: id, secret_key });
+      } finally {
+        openDialog(<NewKey id={id} secret={secret_key} warnings={warnings} />);
+      }
+    },
+  });
 
 export function KeyMenu({
   id,
@@ -27,14 +61,17 @@ export function KeyMenu({
   onToggle,
   onDelete,
   onLimit = false,
+  mayRotate = false,
 }: {
   id: string;
   isActive: boolean;
   onToggle: false | (() => Promise<unknown>);
   onDelete: () => Promise<unknown>;
   onLimit?: false | (() => void);
+  mayRotate?: boolean;
 }) {
-  const warning = useSession().access_key === id ? "You are signed in with this key. " : "";
+  const isOwn = useSession().access_key === id;
+  const warning = isOwn ? "You are signed in with this key. " : "";
   const users = `${warning}Programs, sessions and shared links that use it`;
   const verb = isActive ? "Disable" : "Enable";
   return (
@@ -42,6 +79,7 @@ export function KeyMenu({
       label={`Actions for ${id}`}
       actions={{
         "Set rate limit": onLimit,
+        Rotate: mayRotate && (() => rotate(id, isOwn)),
         [verb]:
           onToggle &&
           (() =>

@@ -1,7 +1,9 @@
 import { useQuery } from "@tanstack/react-query";
 import { Plus, UserCog } from "lucide-react";
 import { useState } from "react";
+import { KeyPair } from "../access/keyDialogs";
 import { admin, unwrap } from "../api/admin";
+import { shown } from "../api/shown";
 import { ringfort } from "../lib/command";
 import { RIGHTS, useSession } from "../session/session";
 import { openAction } from "../ui/Action";
@@ -10,9 +12,8 @@ import { InfoDialog, openDialog } from "../ui/Dialog";
 import type { FormValues } from "../ui/Form";
 import { Checkbox, Field, Select } from "../ui/fields";
 import { Page } from "../ui/layout";
-import { Snippet } from "../ui/Snippet";
 import { Empty, Loaded } from "../ui/states";
-import { Badge, Notice } from "../ui/status";
+import { Badge } from "../ui/status";
 import { FilteredTable } from "../ui/Table";
 import {
   ALL_RIGHTS,
@@ -141,13 +142,7 @@ async function createKey(user: string) {
   );
   openDialog(
     <InfoDialog title={`The key of ${user}`}>
-      <Notice tone="warn">Copy the secret key now. You cannot see it again.</Notice>
-      <div className="stack tight">
-        <h3>Access key ID</h3>
-        <Snippet label="access key ID" text={key.access_key} />
-        <h3>Secret key</h3>
-        <Snippet label="secret key" text={key.secret_key} />
-      </div>
+      <KeyPair id={key.access_key} secret={key.secret_key} />
       <p>
         They sign in here with it. Commands take <code>ACCESS_KEY:SECRET_KEY</code> as the admin token.
       </p>
@@ -184,6 +179,7 @@ function menu({ name, inline, access_keys, is_disabled }: Operator) {
           openAction({
             title: `Rights of ${name}`,
             submit: "Save",
+            replaces: shown<{ users: Operator[] }>(["operators"], ({ users }) => users.find((it) => it.name === name)),
             effect: "This applies at once, also to their open sessions.",
             fields: <RightsFields initial={inline.flatMap((it) => grantedBy(it) ?? [])} />,
             command: (values) => command("set", name, values),

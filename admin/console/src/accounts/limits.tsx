@@ -1,6 +1,7 @@
 // The dialogs for quotas and rate limits, which accounts, buckets and keys share.
 
 import { admin, type Received, unwrap } from "../api/admin";
+import { shown } from "../api/shown";
 import { ringfort } from "../lib/command";
 import { bytes, count, exactBytes } from "../lib/format";
 import { given, givenBytes, shownBytes } from "../services/fields";
@@ -11,47 +12,20 @@ import { Field } from "../ui/fields";
 type Quota = Received<"QuotaInfo">;
 type RateLimit = Received<"RateLimitInfo">;
 
-const readCount = (values: FormValues, name: string) => (values.text(name) ? Number(values.text(name)) : null);
-const readSize = (values: FormValues) => givenBytes(values, "size") ?? null;
-const flag = (values: FormValues, name: string) => given(values, name) ?? "none";
-const sizeFlag = (values: FormValues) => shownBytes(values, "size") ?? "none";
-const sizeText = (size: number | null) => (size === null ? "" : exactBytes(size));
+type Holder = "account" | "bucket" | "key";
+type Limited = { name: string; access_key?: string; quota?: Quota; rate_limit: RateLimit };
 
-export const editQuota = (of: "account" | "bucket", name: string, quota: Quota) =>
-  openAction({
-    title: `Quota of ${name}`,
-    submit: "Save",
-    effect: "Writes beyond the quota are refused. Nothing is deleted.",
-    fields: (
-      <div className="fields">
-        <Field
-          label="Size"
-          name="size"
-          placeholder="No limit"
-          hint="Such as 500 GiB."
-          defaultValue={sizeText(quota.bytes)}
-        />
-        <Field
-          label="Objects"
-          name="objects"
-          placeholder="No limit"
-          type="number"
-          min={0}
-          defaultValue={quota.objects?.toString()}
-        />
-      </div>
-    ),
-    command: (values) => ringfort(`${of} quota`, [name], { bytes: sizeFlag(values), objects: flag(values, "objects") }),
-    async onSubmit(values) {
-      const body = { bytes: readSize(values), objects: readCount(values, "objects") };
-      const request = { params: { path: { name } }, body };
-      await unwrap(
-        of === "account"
-          ? admin.PUT("/admin/v1/accounts/{name}/quota", request)
-          : admin.PUT("/admin/v1/buckets/{name}/quota", request),
-      );
-    },
-  });
+const KINDS = {
+  quota: { title: "Quota", verb: "quota", unit: "objects", count: "Objects", min: 0, size: "Size" },
+  rate_limit: {
+    title: "Rate limit",
+    verb: "limit",
+    unit: "requests",
+    count: "Requests per second",
+    min: 1,
+    size: "Bytes per second",
+  },
+};
 
 const COVERS = {
   account: "All keys and sessions of the account share it, including those that it creates later.",
@@ -59,40 +33,50 @@ const COVERS = {
   key: "The key shares it with its sessions, and with the keys that it creates.",
 };
 
-export const editRateLimit = (of: keyof typeof COVERS, name: string, limit: RateLimit) =>
+export function editQuota(of: "account" | "bucket", name: string, quota: Quota) {
+  const effect = "Writes beyond the quota are refused. Nothing is deleted.";
+  ask("quota", of, name, effect, [quota.objects, quota.bytes], ([objects, bytes]) =>
+    unwrap(admin.PUT(`/admin/v1/${of}s/{name}/quota`, { params: { path: { name } }, body: { objects, bytes } })),
+  );
+}
+
+export function editRateLimit(of: Holder, name: string, limit: RateLimit) {
+  const effect = `${COVERS[of]} Each gateway counts alone: with three behind a load balancer, set a third of the total.`;
+  ask("rate_limit", of, name, effect, [limit.requests, limit.bytes], ([requests, bytes]) => {
+    const body = { requests, bytes };
+    if (of === "key") return unwrap(admin.PUT("/admin/v1/keys/{id}/limit", { params: { path: { id: name } }, body }));
+    return unwrap(admin.PUT(`/admin/v1/${of}s/{name}/limit`, { params: { path: { name } }, body }));
+  });
+}
+
+/** `null` is no limit. */
+type Pair = [count: number | null, bytes: number | null];
+type Save = (limits: Pair) => Promise<unknown>;
+
+function ask(kind: keyof typeof KINDS, of: Holder, name: string, effect: string, stored: Pair, save: Save) {
+  const { title, verb, unit, count, min, size } = KINDS[kind];
+  const [storedCount, storedSize] = [stored[0]?.toString(), stored[1] === null ? "" : exactBytes(stored[1])];
+  const inList = (list: Record<string, Limited[]>) => list[`${of}s`]?.find((it) => (it.access_key ?? it.name) === name);
+  const flags = (it: FormValues) => ({ [unit]: given(it, "count") ?? "none", bytes: shownBytes(it, "size") ?? "none" });
   openAction({
-    title: `Rate limit of ${name}`,
+    title: `${title} of ${name}`,
     submit: "Save",
-    effect: `${COVERS[of]} Each gateway counts alone: with three behind a load balancer, set a third of the total.`,
+    effect,
+    replaces:
+      of === "bucket"
+        ? shown<Limited>(["bucket", name], (it) => it[kind])
+        : shown<Record<string, Limited[]>>([`${of}s`], (list) => inList(list)?.[kind]),
     fields: (
       <div className="fields">
-        <Field
-          label="Requests per second"
-          name="requests"
-          placeholder="No limit"
-          type="number"
-          min={1}
-          defaultValue={limit.requests?.toString()}
-        />
-        <Field
-          label="Bytes per second"
-          name="size"
-          placeholder="No limit"
-          hint="Such as 50 MiB."
-          defaultValue={sizeText(limit.bytes)}
-        />
+        <Field label={count} name="count" placeholder="No limit" type="number" min={min} defaultValue={storedCount} />
+        <Field label={size} name="size" placeholder="No limit" hint="Such as 500 MiB." defaultValue={storedSize} />
       </div>
     ),
-    command: (values) =>
-      ringfort(`${of} limit`, [name], { requests: flag(values, "requests"), bytes: sizeFlag(values) }),
-    async onSubmit(values) {
-      const body = { requests: readCount(values, "requests"), bytes: readSize(values) };
-      const request = { params: { path: { name } }, body };
-      if (of === "account") await unwrap(admin.PUT("/admin/v1/accounts/{name}/limit", request));
-      else if (of === "bucket") await unwrap(admin.PUT("/admin/v1/buckets/{name}/limit", request));
-      else await unwrap(admin.PUT("/admin/v1/keys/{id}/limit", { params: { path: { id: name } }, body }));
-    },
+    command: (values) => ringfort(`${of} ${verb}`, [name], flags(values)),
+    onSubmit: async (it) =>
+      save([given(it, "count") ? Number(it.text("count")) : null, givenBytes(it, "size") ?? null]),
   });
+}
 
 /** Empty if nothing is limited. */
 export const describeRateLimit = (limit: RateLimit) =>

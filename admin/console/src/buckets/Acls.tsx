@@ -1,8 +1,9 @@
 // Access control lists: whether a bucket has them, and those of the bucket and of its objects.
 
 import { useQuery } from "@tanstack/react-query";
+import { shown } from "../api/shown";
 import { type ObjectRef, s3, s3Xml } from "../s3/request";
-import { ownership, useSetting } from "../s3/settings";
+import { ownership, replaceSetting, useSetting } from "../s3/settings";
 import { all, text } from "../s3/xml";
 import { Button } from "../ui/Button";
 import { FormDialog, openDialog } from "../ui/Dialog";
@@ -27,7 +28,7 @@ export function OwnershipCard({ bucket }: { bucket: string }) {
       <FormDialog
         title="Object ownership"
         submit="Save"
-        onSubmit={(values) => ownership.put(bucket, values.text("it"))}
+        onSubmit={(values) => replaceSetting(ownership, bucket, setting.data, values.text("it"))}
       >
         <Select
           label="Ownership"
@@ -69,6 +70,7 @@ export function AclCard({ bucket, object }: { bucket: string; object?: ObjectRef
       <FormDialog
         title="Replace the ACL"
         submit="Replace"
+        replaces={shown(["acl", target])}
         onSubmit={(values) => s3("PUT", `Put${name}`, target, { query, headers: { "x-amz-acl": values.text("acl") } })}
       >
         <Notice tone="warn">All present grants are lost.</Notice>

@@ -1,6 +1,7 @@
 // A bucket's compression, and the store's default for new buckets.
 
-import { admin, unwrap } from "../api/admin";
+import { admin, type Received, unwrap } from "../api/admin";
+import { shown } from "../api/shown";
 import { ringfort } from "../lib/command";
 import { bytes } from "../lib/format";
 import { useSession } from "../session/session";
@@ -44,6 +45,7 @@ export function CompressionCard({ bucket }: { bucket: string }) {
 const editCompression = (name: string, setting: string) =>
   choose(setting, {
     title: `Compression of ${name}`,
+    replaces: shown<Received<"BucketInfo">>(["bucket", name], (it) => it.compression),
     effect: "Existing objects stay as they are, until `ringfort rewrite relocate --recompress` converts them.",
     command: (values) => ringfort("bucket compression", [name, values.text("compression")]),
     onSubmit(values) {

@@ -1,7 +1,7 @@
 import { type ReactNode, useState } from "react";
 import { ensureKey, isMissing, useKeyList } from "../kms/keyList";
 import { encryptExisting } from "../kms/rewriteActions";
-import { encryption, setDefaultEncryption, useSetting } from "../s3/settings";
+import { type Encryption, encryption, setDefaultEncryption, useSetting } from "../s3/settings";
 import { useSession } from "../session/session";
 import { Button } from "../ui/Button";
 import { FormDialog, openDialog } from "../ui/Dialog";
@@ -49,13 +49,13 @@ export function EncryptionCard({ bucket }: { bucket: string }) {
   );
 }
 
-function EditEncryption({ bucket, current }: { bucket: string; current: Awaited<ReturnType<typeof encryption.get>> }) {
+function EditEncryption({ bucket, current }: { bucket: string; current: Encryption }) {
   const { can } = useSession();
   async function save(values: FormValues) {
     const key = values.text("key").trim();
     // As at AWS, the server accepts any name, and then refuses every upload.
     if (key && can("ReadCluster")) await ensureKey(key, values.has("create"));
-    await setDefaultEncryption(bucket, values.text("algorithm"), key);
+    await setDefaultEncryption(bucket, current, values.text("algorithm"), key);
   }
   const offer = (name: string) =>
     can("ManageKms") && (

@@ -1,18 +1,15 @@
 import { useQuery } from "@tanstack/react-query";
-import { Plus, Send } from "lucide-react";
+import { Send } from "lucide-react";
 import { admin, unwrap } from "../api/admin";
 import { type EventRule, notifications, targetArn, targetName } from "../s3/notifications";
-import { changeRule, useSetting } from "../s3/settings";
+import { changeRule } from "../s3/settings";
 import { useSession } from "../session/session";
-import { ActionMenu, Button } from "../ui/Button";
-import { confirmAction, FormDialog, openDialog } from "../ui/Dialog";
+import { FormDialog } from "../ui/Dialog";
 import type { FormValues } from "../ui/Form";
 import { Checkbox, Field } from "../ui/fields";
-import { Card } from "../ui/layout";
-import { Empty, Loaded } from "../ui/states";
-import { Table } from "../ui/Table";
+import { Empty } from "../ui/states";
 import { FeedCard } from "./FeedCard";
-import { usePermissions } from "./permissions";
+import { RulesCard } from "./RulesCard";
 
 const EVENTS: Record<string, string> = {
   "s3:ObjectCreated:*": "Created",
@@ -27,71 +24,29 @@ const nameOf = (event: string) => EVENTS[event] ?? event;
 
 export const EventsTab = ({ bucket }: { bucket: string }) => (
   <>
-    <Rules bucket={bucket} />
+    <RulesCard
+      bucket={bucket}
+      setting={notifications}
+      title="Event notifications"
+      summary="Which changes this bucket reports, and to which webhook or queue."
+      label="Event rules"
+      empty={
+        <Empty icon={Send} title="No event rules">
+          A rule needs a target, which an operator creates under <a href="#/targets">Event targets</a>.
+        </Empty>
+      }
+      columns={[
+        { title: "Target", cell: ({ arn }) => <bdi>{targetName(arn)}</bdi> },
+        { title: "Events", cell: ({ events }) => <bdi>{events.map(nameOf).join(", ")}</bdi> },
+        { title: "Keys", cell: ({ prefix, suffix }) => <bdi>{prefix || suffix ? `${prefix}…${suffix}` : "All"}</bdi> },
+      ]}
+      Editor={EditRule}
+      nameOf={({ arn }) => targetName(arn)}
+      lossOf={({ arn }) => `${targetName(arn)} no longer gets these events, including those that still wait.`}
+    />
     <FeedCard bucket={bucket} />
   </>
 );
-
-function Rules({ bucket }: { bucket: string }) {
-  const mayEdit = usePermissions(bucket)("PutBucketNotification");
-  const setting = useSetting(notifications, bucket);
-  const edit = (rule?: EventRule) => openDialog(<EditRule bucket={bucket} rule={rule} />);
-  const remove = (rule: EventRule) =>
-    confirmAction({
-      title: "Delete this rule?",
-      submit: "Delete rule",
-      effect: `${targetName(rule.arn)} no longer gets these events, including those that still wait.`,
-      onSubmit: () => changeRule(notifications, bucket, rule, undefined),
-    });
-  return (
-    <Card
-      title="Event notifications"
-      summary="Which changes this bucket reports, and to which webhook or queue."
-      actions={
-        mayEdit &&
-        setting.data && (
-          <Button icon={Plus} onPress={() => edit()}>
-            Add rule
-          </Button>
-        )
-      }
-    >
-      <Loaded query={setting}>
-        {(rules) =>
-          rules.length === 0 ? (
-            <Empty icon={Send} title="No event rules">
-              A rule needs a target, which an operator creates under <a href="#/targets">Event targets</a>.
-            </Empty>
-          ) : (
-            <Table
-              label="Event rules"
-              rows={rules}
-              rowKey={({ id }) => id}
-              columns={[
-                { title: "Target", cell: ({ arn }) => <bdi>{targetName(arn)}</bdi> },
-                { title: "Events", cell: ({ events }) => <bdi>{events.map(nameOf).join(", ")}</bdi> },
-                {
-                  title: "Keys",
-                  cell: ({ prefix, suffix }) => <bdi>{prefix || suffix ? `${prefix}…${suffix}` : "All"}</bdi>,
-                },
-                mayEdit && {
-                  title: "Actions",
-                  kind: "controls",
-                  cell: (rule) => (
-                    <ActionMenu
-                      label={`Actions for ${targetName(rule.arn)}`}
-                      actions={{ Edit: () => edit(rule), Delete: () => remove(rule) }}
-                    />
-                  ),
-                },
-              ]}
-            />
-          )
-        }
-      </Loaded>
-    </Card>
-  );
-}
 
 function EditRule({ bucket, rule }: { bucket: string; rule?: EventRule }) {
   const targets = useQuery({

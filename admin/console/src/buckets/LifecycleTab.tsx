@@ -1,81 +1,39 @@
-import { Hourglass, Plus } from "lucide-react";
+import { Hourglass } from "lucide-react";
 import { bytes, capitalize, count } from "../lib/format";
 import { type LifecycleRule, lifecycle } from "../s3/lifecycle";
-import { changeRule, useSetting } from "../s3/settings";
-import { ActionMenu, Button } from "../ui/Button";
-import { confirmAction, openDialog } from "../ui/Dialog";
+import { useSetting } from "../s3/settings";
 import { Card } from "../ui/layout";
-import { Empty, Loaded } from "../ui/states";
+import { Empty } from "../ui/states";
 import { Badge } from "../ui/status";
-import { Table } from "../ui/Table";
 import { EditLifecycleRule } from "./EditLifecycleRule";
 import { LifecyclePreview } from "./LifecyclePreview";
-import { usePermissions } from "./permissions";
+import { RulesCard } from "./RulesCard";
 
 export function LifecycleTab({ bucket }: { bucket: string }) {
-  const mayEdit = usePermissions(bucket)("PutLifecycleConfiguration");
   const setting = useSetting(lifecycle, bucket);
-  const edit = (rule?: LifecycleRule) => openDialog(<EditLifecycleRule bucket={bucket} stored={rule} />);
-  const remove = (rule: LifecycleRule) =>
-    confirmAction({
-      title: `Delete the rule ${rule.id}?`,
-      submit: "Delete rule",
-      effect: "It no longer applies. What it has deleted or moved does not come back.",
-      onSubmit: () => changeRule(lifecycle, bucket, rule, undefined),
-    });
   return (
     <>
-      <Card
+      <RulesCard
+        bucket={bucket}
+        setting={lifecycle}
         title="Lifecycle rules"
         summary="Delete objects, older versions and unfinished uploads as they age, or move data to a tier."
-        actions={
-          mayEdit &&
-          setting.data && (
-            <Button icon={Plus} onPress={() => edit()}>
-              Add rule
-            </Button>
-          )
+        label="Rules"
+        empty={
+          <Empty icon={Hourglass} title="No lifecycle rules">
+            Everything stays until someone deletes it.
+          </Empty>
         }
-      >
-        <Loaded query={setting}>
-          {(rules) =>
-            rules.length === 0 ? (
-              <Empty icon={Hourglass} title="No lifecycle rules">
-                Everything stays until someone deletes it.
-              </Empty>
-            ) : (
-              <Table
-                label="Rules"
-                rows={rules}
-                rowKey={({ id }) => id}
-                columns={[
-                  {
-                    title: "Rule",
-                    cell: ({ id, isEnabled }) => (
-                      <>
-                        <bdi>{id}</bdi> {!isEnabled && <Badge>Disabled</Badge>}
-                      </>
-                    ),
-                  },
-                  { title: "Applies to", cell: (rule) => <bdi>{scope(rule)}</bdi> },
-                  { title: "Deletes", cell: effect },
-                  ...(rules.some(moves) ? [{ title: "Moves", cell: moves }] : []),
-                  mayEdit && {
-                    title: "Actions",
-                    kind: "controls",
-                    cell: (rule) => (
-                      <ActionMenu
-                        label={`Actions for ${rule.id}`}
-                        actions={{ Edit: () => edit(rule), Delete: () => remove(rule) }}
-                      />
-                    ),
-                  },
-                ]}
-              />
-            )
-          }
-        </Loaded>
-      </Card>
+        columns={[
+          { title: "Rule", cell: heading },
+          { title: "Applies to", cell: (rule) => <bdi>{scope(rule)}</bdi> },
+          { title: "Deletes", cell: effect },
+          Boolean(setting.data?.some(moves)) && { title: "Moves", cell: moves },
+        ]}
+        Editor={({ rule }) => <EditLifecycleRule bucket={bucket} stored={rule} />}
+        nameOf={({ id }) => id}
+        lossOf={({ id }) => `The rule ${id} no longer applies. What it has deleted or moved does not come back.`}
+      />
       {setting.data?.some((rule) => rule.isEnabled) && (
         <Card title="Preview" summary="What these rules will delete or move, of what is stored now.">
           <LifecyclePreview bucket={bucket} />
@@ -84,6 +42,12 @@ export function LifecycleTab({ bucket }: { bucket: string }) {
     </>
   );
 }
+
+const heading = ({ id, isEnabled }: LifecycleRule) => (
+  <>
+    <bdi>{id}</bdi> {!isEnabled && <Badge>Disabled</Badge>}
+  </>
+);
 
 function scope({ prefix, tags, sizeAbove, sizeBelow }: LifecycleRule): string {
   return (

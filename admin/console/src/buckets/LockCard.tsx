@@ -1,6 +1,6 @@
 import { count } from "../lib/format";
 import { RetentionMode } from "../objects/RetentionMode";
-import { objectLock, useSetting, versioning } from "../s3/settings";
+import { objectLock, replaceSetting, useSetting, versioning } from "../s3/settings";
 import { Button } from "../ui/Button";
 import { FormDialog, openDialog } from "../ui/Dialog";
 import { Field, Select } from "../ui/fields";
@@ -20,7 +20,7 @@ export function LockCard({ bucket }: { bucket: string }) {
         title="Object lock"
         submit="Save"
         onSubmit={(values) =>
-          objectLock.put(bucket, {
+          replaceSetting(objectLock, bucket, lock, {
             mode: values.text("mode"),
             period: values.text("period"),
             unit: values.text("unit"),

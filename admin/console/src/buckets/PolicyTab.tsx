@@ -1,8 +1,7 @@
-import { PolicyEditor } from "../policy/PolicyEditor";
-import { policy, useSetting } from "../s3/settings";
+import { PolicyForm } from "../policy/PolicyForm";
+import { policy, replaceSetting, useSetting } from "../s3/settings";
 import { Button } from "../ui/Button";
 import { confirmAction } from "../ui/Dialog";
-import { Form } from "../ui/Form";
 import { Card } from "../ui/layout";
 import { Snippet } from "../ui/Snippet";
 import { Loaded } from "../ui/states";
@@ -19,11 +18,11 @@ export function PolicyTab({ bucket }: { bucket: string }) {
       title: "Delete the policy?",
       submit: "Delete policy",
       effect: "The document will be lost. What it allows and what it denies no longer apply.",
-      onSubmit: () => policy.put(bucket, ""),
+      onSubmit: () => replaceSetting(policy, bucket, setting.data, ""),
     });
-  async function save(document: string) {
+  async function save(document: string, seen: string) {
     if (!document.trim()) throw new Error("The document is empty.");
-    await policy.put(bucket, document);
+    await replaceSetting(policy, bucket, seen, document);
   }
   return (
     <>
@@ -45,9 +44,7 @@ export function PolicyTab({ bucket }: { bucket: string }) {
             !may("PutBucketPolicy") ? (
               <Snippet label="policy" text={document || "No policy."} />
             ) : (
-              <Form submit="Save policy" done="Policy saved" onSubmit={(values) => save(values.text("document"))}>
-                <PolicyEditor key={document} kind="bucket" bucket={bucket} initial={document} />
-              </Form>
+              <PolicyForm kind="bucket" bucket={bucket} initial={document} onSave={save} />
             )
           }
         </Loaded>

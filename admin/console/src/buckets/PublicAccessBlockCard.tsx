@@ -1,4 +1,4 @@
-import { BLOCKS, publicAccessBlock, useSetting } from "../s3/settings";
+import { BLOCKS, publicAccessBlock, replaceSetting, useSetting } from "../s3/settings";
 import { Button } from "../ui/Button";
 import { FormDialog, openDialog } from "../ui/Dialog";
 import { Checkbox } from "../ui/fields";
@@ -22,7 +22,9 @@ export function PublicAccessBlockCard({ bucket }: { bucket: string }) {
       <FormDialog
         title="Public access block"
         submit="Save"
-        onSubmit={(values) => publicAccessBlock.put(bucket, values.getAll("block").map(String))}
+        onSubmit={(values) =>
+          replaceSetting(publicAccessBlock, bucket, setting.data, values.getAll("block").map(String))
+        }
       >
         {BLOCKS.map((name) => (
           <Checkbox

@@ -24,14 +24,15 @@ export function RemovalCard({ bucket }: { bucket: string }) {
       effect: "Its policy, settings and unfinished uploads will be lost, and any account can take its name.",
       onSubmit: () => s3("DELETE", "DeleteBucket", { bucket }).then(() => navigate(href(["buckets"]))),
     });
-  if (!may("DeleteObject") && !may("DeleteBucket")) return null;
+  const mayEmpty = may("ListBucketVersions") && may("DeleteObjectVersion");
+  if (!mayEmpty && !may("DeleteBucket")) return null;
   return (
     <Card
       title="Empty or delete"
       summary="Only an empty bucket can be deleted."
       actions={
         <>
-          {may("DeleteObject") && (
+          {mayEmpty && (
             <Button variant="danger" onPress={() => openDialog(<EmptyBucket bucket={bucket} />)}>
               Empty bucket
             </Button>

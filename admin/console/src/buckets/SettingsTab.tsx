@@ -1,4 +1,4 @@
-import { bucketTags, useSetting } from "../s3/settings";
+import { bucketTags, replaceSetting, useSetting } from "../s3/settings";
 import { TagsCard } from "../ui/TagsCard";
 import { CompressionCard } from "./CompressionCard";
 import { EncryptionCard } from "./EncryptionCard";
@@ -27,7 +27,7 @@ export function SettingsTab({ bucket }: { bucket: string }) {
             tags={tags}
             max={50}
             mayEdit={may("PutBucketTagging")}
-            onSave={(tags) => bucketTags.put(bucket, tags)}
+            onSave={(next) => replaceSetting(bucketTags, bucket, tags.data, next)}
           />
         )}
       </div>

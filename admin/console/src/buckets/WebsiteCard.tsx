@@ -1,6 +1,6 @@
 import { useState } from "react";
 import { count } from "../lib/format";
-import { useSetting, type Website, website } from "../s3/settings";
+import { replaceSetting, useSetting, type Website, website } from "../s3/settings";
 import { Button } from "../ui/Button";
 import { FormDialog, openDialog } from "../ui/Dialog";
 import type { FormValues } from "../ui/Form";
@@ -45,10 +45,10 @@ export function WebsiteCard({ bucket }: { bucket: string }) {
 function EditWebsite({ bucket, current }: { bucket: string; current: Website | null }) {
   const [mode, setMode] = useState(current?.host ? "redirect" : "pages");
   async function save(values: FormValues) {
-    if (mode === "off") return website.put(bucket, null);
-    const rules = mode === "pages" ? ((await website.get(bucket))?.rules ?? []) : [];
+    if (mode === "off") return replaceSetting(website, bucket, current, null);
+    const rules = mode === "pages" ? (current?.rules ?? []) : [];
     const text = (name: string) => values.text(name).trim();
-    return website.put(bucket, {
+    return replaceSetting(website, bucket, current, {
       index: text("index"),
       error: text("error"),
       host: text("host"),

@@ -7,13 +7,15 @@ import { useBucketInfo } from "./queries";
 
 const CLOSED = ["importing", "cloning", "read-only"];
 
+export const getPermissions = (name: string, prefix = "") =>
+  unwrap(admin.GET("/admin/v1/buckets/{name}/permissions", { params: { path: { name }, query: { prefix } } }));
+
 /** Tells whether an S3 action, without `s3:`, can be allowed. `prefix` is the folder or the object in view. */
 export function usePermissions(name: string, prefix = "") {
   const { is_account_admin } = useSession();
   const { data, isError } = useQuery({
     queryKey: ["permissions", name, prefix],
-    queryFn: () =>
-      unwrap(admin.GET("/admin/v1/buckets/{name}/permissions", { params: { path: { name }, query: { prefix } } })),
+    queryFn: () => getPermissions(name, prefix),
   });
   const isClosed = useBucketInfo(name).data?.traits.some((trait) => CLOSED.includes(trait));
   return (action: string) => {

@@ -70,7 +70,7 @@ export function RedundancyPage() {
               />
               <Card
                 title="Existing objects"
-                summary="They keep their earlier form until you convert them."
+                summary="They keep their earlier form until you convert them. Encryption keys lists each conversion, and the old space returns with garbage collection."
                 actions={can("ManageKms") && <Button onPress={() => openDialog(<Convert />)}>Convert</Button>}
               />
               <Level features={status.features} mayChange={mayChange} />

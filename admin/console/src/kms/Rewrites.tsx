@@ -16,7 +16,7 @@ const KINDS = {
   encrypt: "Encrypt",
   reencrypt: "Encrypt again",
   rewrap: "Rewrap",
-  relocate: "Relocate",
+  relocate: "Convert",
   recompress: "Recompress",
 };
 

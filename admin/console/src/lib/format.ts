@@ -13,8 +13,10 @@ export function bytes(value: number): string {
 
 /** A size that `parseBytes` reads back without rounding. */
 export function exactBytes(value: number): string {
-  const power = value === 0 ? 0 : UNITS.findLastIndex((_, power) => value % 1024 ** power === 0);
-  return `${value / 1024 ** power} ${UNITS[power]}`;
+  const power = (base: number) => (value === 0 ? 0 : UNITS.findLastIndex((_, power) => value % base ** power === 0));
+  const [binary, decimal] = [power(1024), power(1000)];
+  if (decimal > binary) return `${value / 1000 ** decimal} ${UNITS[decimal]?.replace("i", "")}`;
+  return `${value / 1024 ** binary} ${UNITS[binary]}`;
 }
 
 export function parseBytes(text: string): number {

@@ -1,3 +1,4 @@
+import { shown } from "../api/shown";
 import { usePermissions } from "../buckets/permissions";
 import { capitalize, dateTime } from "../lib/format";
 import { putLegalHold, putRetention } from "../s3/object";
@@ -8,6 +9,8 @@ import type { FormValues } from "../ui/Form";
 import { Checkbox, Field } from "../ui/fields";
 import { Card, Facts } from "../ui/layout";
 import { RetentionMode } from "./RetentionMode";
+
+const retentionOf = (it: HeaderMap) => [it["x-amz-object-lock-mode"], it["x-amz-object-lock-retain-until-date"]];
 
 export function Protection({ object, headers }: { object: ObjectRef; headers: HeaderMap }) {
   const may = usePermissions(object.bucket, object.key);
@@ -38,7 +41,7 @@ export function Protection({ object, headers }: { object: ObjectRef; headers: He
 
   const editRetention = () =>
     openDialog(
-      <FormDialog title="Set retention" submit="Save" onSubmit={save}>
+      <FormDialog title="Set retention" submit="Save" replaces={shown(["object"], retentionOf)} onSubmit={save}>
         <RetentionMode label="Mode" initial={mode}>
           <Field
             label="Keep until"

@@ -1,4 +1,5 @@
 import { useQuery } from "@tanstack/react-query";
+import { requireUnchanged } from "../api/shown";
 import { usePermissions } from "../buckets/permissions";
 import { getTags, putTags } from "../s3/object";
 import type { ObjectRef } from "../s3/request";
@@ -12,7 +13,10 @@ export function Tags({ object }: { object: ObjectRef }) {
       tags={tags}
       max={10}
       mayEdit={may(object.version ? "PutObjectVersionTagging" : "PutObjectTagging")}
-      onSave={(tags) => putTags(object, tags)}
+      onSave={async (next) => {
+        requireUnchanged(tags.data, await getTags(object));
+        await putTags(object, next);
+      }}
     />
   );
 }

@@ -29,3 +29,7 @@ test("a name that only begins like a folder's is no overlap", () => {
   expect(check(["a/b/"], "a/", "")).not.toThrow();
   expect(() => refuseOverlap([placeAs(item("a"), "", "ab")])).not.toThrow();
 });
+
+test("a folder cannot be renamed to a slash", () => {
+  expect(() => placeAs({ kind: "folder", key: "a/" }, "", "/")).toThrow("cannot begin with a slash");
+});

@@ -20,6 +20,7 @@ export const unlessEdited = (original: string, typed: string, read = (text: stri
 export function placeAs({ kind, key }: Item, folder: string, name: string): Placement {
   if (kind === "object" && name.endsWith("/") && name !== ownName(key))
     throw new Error("Only the name of a folder can end in a slash.");
+  if (name.startsWith("/") && name !== ownName(key)) throw new Error("A name cannot begin with a slash.");
   return { kind, key, to: folder + (kind === "folder" && !name.endsWith("/") ? `${name}/` : name) };
 }
 

@@ -11,10 +11,13 @@ type Validation = Schemas["ValidatePolicy"];
 
 export const validatePolicy = (body: Validation) => unwrap(admin.POST("/admin/v1/policy/validate", { body }));
 
+type Props = Omit<Validation, "document"> & { initial: string; value?: string; onChange?: (text: string) => void };
+
 /** The field `document`. The server's own parser checks it while the user types. */
-export function PolicyEditor({ initial, kind, bucket }: Omit<Validation, "document"> & { initial: string }) {
+export function PolicyEditor({ initial, kind, bucket, value, onChange }: Props) {
   const id = useId();
-  const [text, setText] = useState(initial);
+  const [typed, setTyped] = useState(initial);
+  const [text, setText] = [value ?? typed, onChange ?? setTyped];
   const document = useDebounced(text);
   const check = useQuery({
     queryKey: ["validate", kind, bucket, document],
@@ -36,7 +39,7 @@ export function PolicyEditor({ initial, kind, bucket }: Omit<Validation, "docume
         {isValid && <Badge tone="good">Valid</Badge>}
         <Button onPress={() => setText(indent(text))}>Format</Button>
       </div>
-      <div className="editor">
+      <div className="editor" data-unsaved={text !== initial || undefined}>
         <div>
           {/* An invisible copy wraps like the text above it, and carries the line numbers and marks. */}
           <div aria-hidden>

@@ -1,5 +1,6 @@
 import { Plus } from "lucide-react";
 import { admin, type Received, unwrap } from "../api/admin";
+import { shown } from "../api/shown";
 import { ringfort } from "../lib/command";
 import { bytes, exactBytes } from "../lib/format";
 import {
@@ -96,6 +97,8 @@ export function defineRemote(old?: Remote, next?: (remote: Remote) => void) {
   openAction({
     title: old ? `Replace ${old.name}` : creating,
     submit: old ? "Replace" : "Create",
+    replaces:
+      old && shown<{ remotes: Remote[] }>(["remotes"], ({ remotes }) => remotes.find((it) => it.name === old.name)),
     done: "Remote saved",
     effect: `The key is tested, and stored encrypted. The accounts that may use the remote can write wherever that key can.${old ? " Give a private certificate authority again." : ""}`,
     fields: (values) => (

@@ -1,4 +1,5 @@
 import { admin, type Received, type Schemas, unwrap } from "../api/admin";
+import { shown } from "../api/shown";
 import { ringfort } from "../lib/command";
 import { count, exactBytes, splitList } from "../lib/format";
 import {
@@ -63,7 +64,10 @@ export const invite = () =>
   });
 
 export const setSchedule = (schedule: Schedule | null) =>
-  askForSchedule(schedule, "site schedule", [], (body) => unwrap(admin.PUT("/admin/v1/site/schedule", { body })));
+  askForSchedule(schedule, "site schedule", [], {
+    replaces: shown<Received<"SiteStatus">>(["site"], (it) => it.schedule),
+    save: (body) => unwrap(admin.PUT("/admin/v1/site/schedule", { body })),
+  });
 
 export const endSchedule = () =>
   openAction({

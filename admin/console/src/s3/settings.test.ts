@@ -8,6 +8,7 @@ import { writeXml } from "./xml";
 const MINIMUM_SIZE = { "x-amz-transition-default-minimum-object-size": "varies_by_storage_class" };
 
 vi.mock("./request", () => ({ s3: vi.fn(async () => ({ headers: MINIMUM_SIZE })), s3Xml: vi.fn(), s3Url: vi.fn() }));
+vi.mock("../buckets/permissions", () => ({ getPermissions: async () => ({ generation: "7" }) }));
 
 beforeEach(() => {
   vi.clearAllMocks();
@@ -48,15 +49,11 @@ test("saving lifecycle rules keeps what the form does not show", async () => {
 });
 
 test("removing the default encryption keeps the block on SSE-C", async () => {
-  vi.spyOn(encryption, "get").mockResolvedValue({
-    algorithm: "AES256",
-    key: "",
-    bucketKey: "false",
-    blocked: ["SSE-C"],
-  });
-  await setDefaultEncryption("b", "", "");
+  const stored = { algorithm: "AES256", key: "", bucketKey: "false", blocked: ["SSE-C"] };
+  vi.spyOn(encryption, "get").mockResolvedValue(stored);
+  await setDefaultEncryption("b", stored, "", "");
   expect(sent()).toMatchObject([
-    { method: "DELETE" },
+    { method: "DELETE", headers: { "x-ringfort-if-generation": "7" } },
     { method: "PUT", body: expect.stringMatching(/<Rule><BlockedEncryptionTypes><EncryptionType>SSE-C</) },
   ]);
 });

@@ -1,20 +1,39 @@
 // A bucket's settings, each a subresource of S3 with a plain value.
 
 import { useQuery } from "@tanstack/react-query";
+import { cache } from "../api/cache";
 import { hasStatus } from "../api/error";
+import { requireUnchanged } from "../api/shown";
+import { getPermissions } from "../buckets/permissions";
 import { readTags, tagElements } from "./object";
-import { s3, s3Xml } from "./request";
+import { type HeaderMap, s3, s3Xml } from "./request";
 import { all, text, texts, treeOf, type XmlTree } from "./xml";
 
 export interface Setting<T> {
   name: string;
   get(bucket: string): Promise<T>;
-  put(bucket: string, value: T): Promise<unknown>;
+  /** Overwrites whatever is stored. A form uses `replaceSetting` or `changeSetting` instead. */
+  put(bucket: string, value: T, condition?: HeaderMap): Promise<unknown>;
 }
 
 export function useSetting<T>(setting: Setting<T>, bucket: string) {
   return useQuery({ queryKey: ["setting", bucket, setting.name], queryFn: () => setting.get(bucket) });
 }
+
+/** Computes a setting from the stored one. The server refuses the write if the bucket changes in between. */
+export async function changeSetting<T>(setting: Setting<T>, bucket: string, change: (stored: T) => T) {
+  const { generation } = await getPermissions(bucket);
+  await setting.put(bucket, change(await setting.get(bucket)), { "x-ringfort-if-generation": generation });
+  // The next form must start from the new value.
+  await cache.refetchQueries({ queryKey: ["setting", bucket, setting.name] });
+}
+
+/** Replaces a setting, unless it differs from what the page has shown. */
+export const replaceSetting = <T>(setting: Setting<T>, bucket: string, seen: T | undefined, next: T) =>
+  changeSetting(setting, bucket, (stored) => {
+    requireUnchanged(seen, stored);
+    return next;
+  });
 
 function nullIfUnset(error: unknown): null {
   if (hasStatus(error, 404) && error.code !== "NoSuchBucket") return null;
@@ -31,17 +50,18 @@ export function xmlSetting<T>(
   read: (root: Element | null) => T,
   write: (value: T) => XmlTree | null,
   header?: string,
-): Setting<T> {
+): Setting<T> & { permission: string } {
   const query = { [name]: "" };
   return {
     name,
+    permission,
     get: async (bucket) => read(await s3Xml("GET", `Get${permission}`, { bucket }, { query }).catch(nullIfUnset)),
-    async put(bucket, value) {
+    async put(bucket, value, condition) {
       const xml = write(value) ?? undefined;
       const stored =
         xml && header ? await s3("GET", `Get${permission}`, { bucket }, { query }).catch(nullIfUnset) : null;
       const kept = header && stored?.headers[header];
-      const headers = header && kept ? { [header]: kept } : {};
+      const headers = header && kept ? { ...condition, [header]: kept } : condition;
       return s3(xml ? "PUT" : "DELETE", `Put${permission}`, { bucket }, { query, xml, headers });
     },
   };
@@ -97,12 +117,13 @@ export const encryption = xmlSetting(
       : null,
 );
 
+export type Encryption = Awaited<ReturnType<typeof encryption.get>>;
+
 /** A rule keeps what it does not mention, so only a deletion removes the default. That also lifts the block on SSE-C. */
-export async function setDefaultEncryption(bucket: string, algorithm: string, key: string) {
-  const stored = await encryption.get(bucket);
-  if (algorithm) return encryption.put(bucket, { ...stored, algorithm, key, blocked: [] });
+export async function setDefaultEncryption(bucket: string, stored: Encryption, algorithm: string, key: string) {
+  if (algorithm) return replaceSetting(encryption, bucket, stored, { ...stored, algorithm, key, blocked: [] });
   const none = { algorithm: "", key: "", bucketKey: "", blocked: [] };
-  await encryption.put(bucket, none);
+  await replaceSetting(encryption, bucket, stored, none);
   if (stored.blocked.length === 0) return;
   await encryption.put(bucket, { ...none, blocked: stored.blocked }).catch((cause) => {
     throw new Error("The default is removed, but so is the bucket’s rule on SSE-C. Set it again with an S3 client.", {
@@ -182,43 +203,20 @@ export const ownership = xmlSetting(
   (ObjectOwnership) => ({ OwnershipControls: { Rule: { ObjectOwnership } } }),
 );
 
-/** Whether an ACL can make an object public. The bucket's policy status says nothing about objects. */
-export async function honoursPublicAcls(bucket: string): Promise<boolean> {
-  const [mode, blocks] = await Promise.all([ownership.get(bucket), publicAccessBlock.get(bucket)]);
-  return mode !== "BucketOwnerEnforced" && !blocks.includes("IgnorePublicAcls");
-}
-
 export const policy: Setting<string> = {
   name: "policy",
   get: async (bucket) =>
     (await s3("GET", "GetBucketPolicy", { bucket }, { query: { policy: "" } }).catch(nullIfUnset))?.body ?? "",
-  put: (bucket, body) =>
+  put: (bucket, body, headers) =>
     body
-      ? s3("PUT", "PutBucketPolicy", { bucket }, { query: { policy: "" }, body })
-      : s3("DELETE", "DeleteBucketPolicy", { bucket }, { query: { policy: "" } }),
+      ? s3("PUT", "PutBucketPolicy", { bucket }, { query: { policy: "" }, body, headers })
+      : s3("DELETE", "DeleteBucketPolicy", { bucket }, { query: { policy: "" }, headers }),
 };
 
-export function useIsPublic(bucket: string) {
-  return useQuery({
-    queryKey: ["public", bucket],
-    async queryFn() {
-      const root = await s3Xml("GET", "GetBucketPolicyStatus", { bucket }, { query: { policyStatus: "" } }).catch(
-        nullIfUnset,
-      );
-      return text(root, "IsPublic").toLowerCase() === "true";
-    },
-  });
-}
-
 /** Adds, replaces or removes one rule. It reads the list again, to keep what others have changed since it was shown. */
-export async function changeRule<T>(
-  setting: Setting<T[]>,
-  bucket: string,
-  before: T | undefined,
-  after: T | undefined,
-) {
-  const rules = await setting.get(bucket);
-  const index = before ? rules.findIndex((rule) => JSON.stringify(rule) === JSON.stringify(before)) : rules.length;
-  if (index < 0) throw new Error("Someone else has changed this rule. Close this dialog and look at it again.");
-  await setting.put(bucket, after ? rules.toSpliced(index, 1, after) : rules.toSpliced(index, 1));
-}
+export const changeRule = <T>(setting: Setting<T[]>, bucket: string, before: T | undefined, after: T | undefined) =>
+  changeSetting(setting, bucket, (rules) => {
+    const index = before ? rules.findIndex((rule) => JSON.stringify(rule) === JSON.stringify(before)) : rules.length;
+    requireUnchanged(before, rules[index]);
+    return after ? rules.toSpliced(index, 1, after) : rules.toSpliced(index, 1);
+  });

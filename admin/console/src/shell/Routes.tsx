@@ -31,7 +31,7 @@ export function Routes() {
   const current = useSection();
   const section = findSection(current);
   if (!section) return NOT_FOUND;
-  if (section.right && !can(section.right)) return OPERATORS_ONLY;
+  if (section.rights && !section.rights.some(can)) return OPERATORS_ONLY;
   return (
     <Suspense fallback={<Loading />}>
       <section.Page />

@@ -64,7 +64,9 @@ function Links({ group, onFollow }: { group: Group; onFollow: () => void }) {
     Roles: useMayList("Roles"),
     Policies: useMayList("Policies"),
   };
-  const sections = group.sections.filter(({ right, lists }) => (!right || can(right)) && (!lists || mayList[lists]));
+  const sections = group.sections.filter(
+    ({ rights, lists }) => (rights?.some(can) ?? true) && (!lists || mayList[lists]),
+  );
   const [wasOpened, setOpened] = useState(false);
   if (sections.length === 0) return null;
   return (

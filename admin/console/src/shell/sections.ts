@@ -37,8 +37,8 @@ export interface Section {
   icon: LucideIcon;
   /** Reads the rest of the address with `useRoute`. */
   Page: ComponentType;
-  /** Without this right there is neither link nor page. */
-  right?: Right;
+  /** Without one of these rights there is neither link nor page. */
+  rights?: Right[];
   /** The link is offered only to those who may list these. */
   lists?: "AccessKeys" | "Users" | "Groups" | "Roles" | "Policies";
 }
@@ -58,21 +58,21 @@ const access = () => import("../access/routes");
 // biome-ignore format: One line per page.
 export const GROUPS: Group[] = [
   { title: "Cluster", sections: [
-    { path: "overview", label: "Overview", icon: ShieldCheck, right: "ReadCluster", Page: page(() => import("../cluster/OverviewPage"), "OverviewPage") },
-    { path: "nodes", label: "Nodes", icon: Server, right: "ReadCluster", Page: page(() => import("../cluster/NodesPage"), "NodesPage") },
-    { path: "jobs", label: "Jobs", icon: Activity, right: "ReadCluster", Page: page(() => import("../cluster/JobsPage"), "JobsPage") },
-    { path: "trace", label: "Requests", icon: Timer, right: "InspectAudit", Page: page(() => import("../cluster/TracePage"), "TracePage") },
+    { path: "overview", label: "Overview", icon: ShieldCheck, rights: ["ReadCluster"], Page: page(() => import("../cluster/OverviewPage"), "OverviewPage") },
+    { path: "nodes", label: "Nodes", icon: Server, rights: ["ReadCluster"], Page: page(() => import("../cluster/NodesPage"), "NodesPage") },
+    { path: "jobs", label: "Jobs", icon: Activity, rights: ["ReadCluster"], Page: page(() => import("../cluster/JobsPage"), "JobsPage") },
+    { path: "trace", label: "Requests", icon: Timer, rights: ["InspectAudit"], Page: page(() => import("../cluster/TracePage"), "TracePage") },
   ] },
   { title: "Storage", sections: [
     { path: "buckets", label: "Buckets", icon: Database, Page: page(() => import("../buckets/routes"), "BucketRoutes") },
     { path: "connect", label: "Connect", icon: Terminal, Page: page(access, "ConnectPage") },
   ] },
   { title: "Data services", sections: [
-    { path: "kms", label: "Encryption keys", icon: LockKeyhole, right: "ReadCluster", Page: page(() => import("../kms/KmsPage"), "KmsPage") },
-    { path: "targets", label: "Event targets", icon: Send, right: "ReadCluster", Page: page(() => import("../targets/TargetsPage"), "TargetsPage") },
-    { path: "replication", label: "Replication", icon: CopyPlus, right: "ReadCluster", Page: page(() => import("../replication/ReplicationPage"), "ReplicationRoutes") },
-    { path: "tiers", label: "Tiers", icon: Archive, right: "ReadCluster", Page: page(() => import("../tiers/TiersPage"), "TiersPage") },
-    { path: "imports", label: "Moving in", icon: Import, right: "ReadCluster", Page: page(() => import("../imports/ImportsPage"), "ImportRoutes") },
+    { path: "kms", label: "Encryption keys", icon: LockKeyhole, rights: ["ReadCluster", "ManageKms"], Page: page(() => import("../kms/KmsPage"), "KmsPage") },
+    { path: "targets", label: "Event targets", icon: Send, rights: ["ReadCluster"], Page: page(() => import("../targets/TargetsPage"), "TargetsPage") },
+    { path: "replication", label: "Replication", icon: CopyPlus, rights: ["ReadCluster"], Page: page(() => import("../replication/ReplicationPage"), "ReplicationRoutes") },
+    { path: "tiers", label: "Tiers", icon: Archive, rights: ["ReadCluster"], Page: page(() => import("../tiers/TiersPage"), "TiersPage") },
+    { path: "imports", label: "Moving in", icon: Import, rights: ["ReadCluster"], Page: page(() => import("../imports/ImportsPage"), "ImportRoutes") },
   ] },
   { title: "Access", sections: [
     { path: "keys", label: "Access keys", icon: KeyRound, lists: "AccessKeys", Page: page(access, "KeysPage") },
@@ -83,12 +83,12 @@ export const GROUPS: Group[] = [
     { path: "explain", label: "Why denied?", icon: CircleHelp, Page: page(access, "ExplainPage") },
   ] },
   { title: "Administration", isFolded: true, sections: [
-    { path: "accounts", label: "Accounts", icon: Building2, right: "ReadAccounts", Page: page(() => import("../accounts/AccountsPage"), "AccountsPage") },
-    { path: "operators", label: "Operators", icon: UserCog, right: "ReadAccounts", Page: page(() => import("../accounts/OperatorsPage"), "OperatorsPage") },
-    { path: "audit", label: "Audit log", icon: ListChecks, right: "InspectAudit", Page: page(() => import("../accounts/AuditPage"), "AuditPage") },
-    { path: "redundancy", label: "Redundancy", icon: Layers, right: "ReadCluster", Page: page(() => import("../cluster/RedundancyPage"), "RedundancyPage") },
-    { path: "damage", label: "Damaged objects", icon: FileWarning, right: "InspectObjects", Page: page(() => import("../cluster/DamagePage"), "DamagePage") },
-    { path: "backups", label: "Backups", icon: Save, right: "Backup", Page: page(() => import("../backups/BackupsPage"), "BackupsPage") },
+    { path: "accounts", label: "Accounts", icon: Building2, rights: ["ReadAccounts", "SetLimits"], Page: page(() => import("../accounts/AccountsPage"), "AccountsPage") },
+    { path: "operators", label: "Operators", icon: UserCog, rights: ["ReadAccounts"], Page: page(() => import("../accounts/OperatorsPage"), "OperatorsPage") },
+    { path: "audit", label: "Audit log", icon: ListChecks, rights: ["InspectAudit"], Page: page(() => import("../accounts/AuditPage"), "AuditPage") },
+    { path: "redundancy", label: "Redundancy", icon: Layers, rights: ["ReadCluster"], Page: page(() => import("../cluster/RedundancyPage"), "RedundancyPage") },
+    { path: "damage", label: "Damaged objects", icon: FileWarning, rights: ["InspectObjects"], Page: page(() => import("../cluster/DamagePage"), "DamagePage") },
+    { path: "backups", label: "Backups", icon: Save, rights: ["Backup"], Page: page(() => import("../backups/BackupsPage"), "BackupsPage") },
   ] },
 ];
 

@@ -5,28 +5,32 @@ import { useEffect, useLayoutEffect, useRef } from "react";
 import { cache } from "../api/cache";
 import { count } from "../lib/format";
 import { createStore } from "../lib/store";
+import { drafts } from "../policy/drafts";
 import { identityOf, type Session } from "../session/session";
 import { clearTasks, stopTasks, useTasks } from "../tasks/list";
 import { IconButton } from "../ui/Button";
+import { holdsUnsaved } from "../ui/Dialog";
 import { clearOptions } from "../uploads/options";
 import { cancelUploads, clearUploads, useUploads } from "../uploads/queue";
 
 const dropped = createStore("");
 
-export const cancelWork = () => Promise.all([cancelUploads(), stopTasks()]);
+export const cancelWork = () => Promise.all([cancelUploads(), stopTasks(), drafts.set({})]);
 
 /** Such as "3 uploads and 1 task", or empty. */
 export function useUnfinishedWork(): string {
   const uploads = useUploads().filter(({ isActive }) => isActive).length;
   const tasks = useTasks().filter(({ isActive }) => isActive).length;
-  return [uploads && count(uploads, "upload"), tasks && count(tasks, "task")].filter(Boolean).join(" and ");
+  const edits = Object.values(drafts.useValue()).filter(Boolean).length;
+  const counts = Object.entries({ upload: uploads, task: tasks, "unsaved edit": edits });
+  return counts.flatMap(([noun, number]) => (number ? count(number, noun) : [])).join(" and ");
 }
 
 /** Asks before the tab closes on unfinished work, and drops all of it when someone else signs in. */
 export function useWorkGuards(session: Session | null | undefined) {
   const unfinished = useUnfinishedWork();
   useEffect(() => {
-    const warn = (event: Event) => unfinished && event.preventDefault();
+    const warn = (event: Event) => (unfinished || holdsUnsaved()) && event.preventDefault();
     addEventListener("beforeunload", warn);
     return () => removeEventListener("beforeunload", warn);
   }, [unfinished]);
@@ -47,6 +51,7 @@ export function useWorkGuards(session: Session | null | undefined) {
     void clearUploads();
     clearOptions();
     clearTasks();
+    drafts.set({});
     // A sign-in in another tab leaves the answers to the previous identity here.
     void cache.resetQueries({ predicate: ({ queryKey }) => queryKey[0] !== "session" });
   }, [identity, unfinished]);

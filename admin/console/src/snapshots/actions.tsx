@@ -1,4 +1,5 @@
 import { admin, type Received, unwrap } from "../api/admin";
+import { type Shown, shown } from "../api/shown";
 import { ringfort } from "../lib/command";
 import { navigate } from "../lib/route";
 import { folderHref } from "../objects/links";
@@ -51,9 +52,10 @@ export const deleteSnapshot = (name: string, snapshot: string) =>
   });
 
 export const editSchedule = (bucket: string, schedule: Schedule | null) =>
-  askForSchedule(schedule, "snapshot schedule set", [bucket], (body) =>
-    unwrap(admin.PUT("/admin/v1/buckets/{name}/snapshot-schedule", { ...inBucket(bucket), body })),
-  );
+  askForSchedule(schedule, "snapshot schedule set", [bucket], {
+    replaces: shown<Received<"SnapshotList">>(["snapshots", bucket], (list) => list.schedule),
+    save: (body) => unwrap(admin.PUT("/admin/v1/buckets/{name}/snapshot-schedule", { ...inBucket(bucket), body })),
+  });
 
 export type Schedule = Received<"SnapshotSchedule">;
 
@@ -61,7 +63,7 @@ export function askForSchedule(
   schedule: Schedule | null,
   command: string,
   args: string[],
-  save: (body: Schedule) => Promise<unknown>,
+  { replaces, save }: { replaces: Shown; save: (body: Schedule) => Promise<unknown> },
 ) {
   const { every_seconds, keep } = schedule ?? { every_seconds: UNITS.d, keep: 7 };
   const [unit, seconds] = Object.entries(UNITS).find(([, seconds]) => every_seconds % seconds === 0) ?? ["s", 1];
@@ -69,6 +71,7 @@ export function askForSchedule(
     Number(values.text("every")) * UNITS[values.text("unit") as keyof typeof UNITS];
   openAction({
     title: "Schedule of snapshots",
+    replaces,
     submit: "Save",
     effect: "The schedule deletes its oldest snapshots beyond this number. Those that you take yourself stay.",
     fields: (

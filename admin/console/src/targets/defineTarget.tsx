@@ -1,4 +1,5 @@
 import { admin, type Schemas, unwrap } from "../api/admin";
+import { shown } from "../api/shown";
 import {
   AccountsFields,
   AuthorityField,
@@ -10,11 +11,11 @@ import {
   NameField,
   SecretField,
 } from "../services/fields";
-import { Remark, showResult } from "../services/parts";
+import { showResult } from "../services/parts";
 import { openAction } from "../ui/Action";
 import type { FormValues } from "../ui/Form";
 import { Checkbox, Field, Select } from "../ui/fields";
-import { Snippet } from "../ui/Snippet";
+import { Secret, Snippet } from "../ui/Snippet";
 import { CHECKS, type Target } from "./actions";
 import { targetCommand } from "./command";
 
@@ -34,6 +35,7 @@ export function defineTarget(old?: Target) {
   openAction({
     title: old ? `Replace ${old.name}` : "Create a target",
     submit: old ? "Replace" : "Create",
+    replaces: old && shown<{ targets: Target[] }>(["targets"], ({ targets }) => targets.map((it) => it.defined_ms)),
     effect: old
       ? "Give the whole definition again, because secrets are never shown. Waiting events go to the new address."
       : "The target is stored once it has acknowledged a test event.",
@@ -74,16 +76,7 @@ export function defineTarget(old?: Target) {
             <h3>ARN</h3>
             <Snippet label="ARN" text={arn} />
           </div>
-          {signing_secret && (
-            <div className="stack tight">
-              <h3>Signing secret</h3>
-              <Snippet label="signing secret" text={signing_secret} />
-              <Remark
-                tone="warn"
-                text="The receiver checks signatures with it. Copy it now: you cannot see it again."
-              />
-            </div>
-          )}
+          {signing_secret && <Secret title="Signing secret" text={signing_secret} />}
         </>,
       );
     },
@@ -124,6 +117,13 @@ function TargetFields({ old, values }: { old?: Target; values: FormValues }) {
         </div>
       )}
       {kind !== "webhook" && <LoginFields />}
+      {old?.has_login && !values.text("password") && !values.text("token") && (
+        <Checkbox
+          label="Remove its password or token"
+          required
+          hint="To keep it, type it again. See also More options."
+        />
+      )}
       <MoreOptions>
         {kind === "webhook" && <LoginFields />}
         {(kind === "webhook" || kind === "nats") && <SecretField label="Token" name="token" />}

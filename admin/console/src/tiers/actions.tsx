@@ -1,4 +1,5 @@
 import { admin, type Received, type Schemas, unwrap } from "../api/admin";
+import { shown } from "../api/shown";
 import { ringfort } from "../lib/command";
 import { bytes } from "../lib/format";
 import {
@@ -27,6 +28,8 @@ export const defineTier = (classes: string[], old?: Tier) =>
   openAction({
     title: old ? `Replace ${old.name}` : "Create a tier",
     submit: old ? "Replace" : "Create",
+    replaces:
+      old && shown<Received<"TierList">>(["tiers"], ({ tiers }) => tiers.map((it) => [it.settings, it.accounts])),
     done: "Tier saved",
     effect: old
       ? "While the tier holds data, its bucket and folder must stay, and a new address must lead to that data. Give a private certificate authority again."

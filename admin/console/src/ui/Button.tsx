@@ -1,5 +1,5 @@
 import { Ellipsis, type LucideIcon } from "lucide-react";
-import type { ReactNode } from "react";
+import type { MouseEvent, ReactNode } from "react";
 import {
   Button as AriaButton,
   type ButtonProps,
@@ -18,12 +18,20 @@ interface Props extends ButtonProps {
   children: ReactNode;
 }
 
+/** The second half of a double click would repeat an action that has ended already, or press a button of the next dialog. */
+function ignoreRepeat(event: MouseEvent) {
+  if (event.detail < 2 || !event.currentTarget.closest("form, .modal")) return;
+  event.preventDefault();
+  event.stopPropagation();
+}
+
 export function Button({ variant, icon: Icon, children, isPending, onPress, ...props }: Props) {
   // React Aria's own pending state leaves a dangling label behind when its dialog closes.
   return (
     <AriaButton
       className={`button ${variant ?? ""}`}
       aria-disabled={isPending}
+      onClickCapture={ignoreRepeat}
       onPress={isPending ? undefined : onPress}
       {...props}
     >

@@ -19,12 +19,17 @@ export function closeDialog() {
   current.set(null);
 }
 
+/** Whether the dialog shows a new secret or an edited policy. Then only its buttons close it. */
+export const holdsUnsaved = () => document.querySelector(".modal [data-unsaved]") !== null;
+
+const dismiss = () => holdsUnsaved() || closeDialog();
+
 export function DialogHost() {
   const dialog = current.useValue();
-  useEffect(() => onNavigation(closeDialog), []);
+  useEffect(() => onNavigation(dismiss), []);
   useEffect(() => closeDialog, []);
   return (
-    <ModalOverlay className="overlay" isOpen={dialog !== null} onOpenChange={closeDialog}>
+    <ModalOverlay className="overlay" isOpen={dialog !== null} onOpenChange={dismiss}>
       <Modal className="modal">{dialog}</Modal>
     </ModalOverlay>
   );

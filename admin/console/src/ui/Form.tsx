@@ -1,7 +1,8 @@
 import { useMutation } from "@tanstack/react-query";
-import type { ReactNode } from "react";
+import { type ReactNode, useRef, useState } from "react";
 import { Form as AriaForm } from "react-aria-components";
 import { refresh } from "../api/cache";
+import type { Shown } from "../api/shown";
 import { Button } from "./Button";
 import { Failure } from "./states";
 import { toast } from "./Toast";
@@ -20,6 +21,8 @@ export class FormValues extends FormData {
 export interface FormProps {
   submit: string;
   onSubmit: (values: FormValues) => Promise<unknown>;
+  /** What the form replaces, as it was shown when the form opened. */
+  replaces?: Shown;
   /** Announced after success. */
   done?: string;
   isDestructive?: boolean;
@@ -31,6 +34,7 @@ export interface FormProps {
 export function Form({
   submit,
   onSubmit,
+  replaces,
   done,
   isDestructive,
   isDisabled,
@@ -38,8 +42,11 @@ export function Form({
   onSuccess,
   onCancel,
 }: FormProps & { onSuccess?: () => void; onCancel?: () => void }) {
+  const [guard] = useState(() => replaces);
+  // `isPending` changes only with the next render.
+  const isSending = useRef(false);
   const mutation = useMutation({
-    mutationFn: onSubmit,
+    mutationFn: (values: FormValues) => (guard ? guard(() => onSubmit(values)) : onSubmit(values)),
     onSuccess: () => done && toast(done),
     // A change that failed may have taken effect in part.
     onSettled: () => void refresh(),
@@ -49,7 +56,10 @@ export function Form({
       className="stack"
       onSubmit={(event) => {
         event.preventDefault();
-        if (!mutation.isPending) mutation.mutate(new FormValues(event.currentTarget), { onSuccess });
+        if (isSending.current) return;
+        isSending.current = true;
+        const onSettled = () => (isSending.current = false);
+        mutation.mutate(new FormValues(event.currentTarget), { onSuccess, onSettled });
       }}
     >
       {children}

@@ -1,6 +1,7 @@
 import { Copy } from "lucide-react";
 import { useRef } from "react";
 import { IconButton } from "./Button";
+import { Notice } from "./status";
 import { toast } from "./Toast";
 
 /** Text with a button that copies it. */
@@ -21,5 +22,16 @@ export function Snippet({ label, text }: { label: string; text: string }) {
       <pre ref={element}>{text}</pre>
       <IconButton icon={Copy} label={`Copy ${label}`} onPress={copy} />
     </figure>
+  );
+}
+
+/** A secret that is shown only once. It keeps its dialog open. */
+export function Secret({ title, text }: { title: string; text: string }) {
+  return (
+    <div className="stack tight" data-unsaved>
+      <h3>{title}</h3>
+      <Snippet label={title.toLowerCase()} text={text} />
+      <Notice tone="warn">Copy it now. You cannot see it again.</Notice>
+    </div>
   );
 }

@@ -15,6 +15,8 @@ export class Upload {
   /** `committing`: the server has every byte, so it is too late to cancel. `exists`: the user must allow a replacement. */
   state: "waiting" | "sending" | "committing" | "done" | "exists" | "failed" | "cancelled" = "waiting";
   error?: Error;
+  /** An attempt got no response, so an object of this name may be its own. */
+  mayHaveArrived = false;
   /** The user's options, as headers. */
   options: HeaderMap = {};
   private uploadId?: string;
@@ -63,6 +65,7 @@ export class Upload {
       if (hasStatus(error, 412)) return this.enter("exists");
       // A lifecycle rule or another client has aborted the upload.
       if (hasStatus(error, 404)) this.forgetParts();
+      this.mayHaveArrived ||= hasStatus(error, 0);
       this.error = asError(error);
       this.enter("failed");
     }

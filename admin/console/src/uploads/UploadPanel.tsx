@@ -73,7 +73,9 @@ function UploadRow({ upload }: { upload: Upload }) {
     sending: `${bytes(upload.sentBytes)} of ${bytes(upload.file.size)}`,
     committing: "Finishing",
     done: "Uploaded",
-    exists: "This name is taken. Replacing discards the stored content.",
+    exists: upload.mayHaveArrived
+      ? "The earlier attempt may have arrived: this name now exists. Replacing discards the stored content."
+      : "This name is taken. Replacing discards the stored content.",
     failed: "Failed",
     cancelled: "Cancelled",
   }[state];
