@@ -40,12 +40,51 @@ test("a prefix becomes public and private again, and the editor marks errors", a
   await press("Save policy");
   await see("Policy saved");
   await press("Make public");
-  await submit("Make public", { "Only keys that start with": "logs/", "Type “site” to confirm": "site" });
+  await submit("Make public", { "Only this folder": "logs/", "Type “site” to confirm": "site" });
   expect(await statuses()).toEqual([200, 403]);
   await press("Make private");
   await submit("Make private");
   expect(await statuses()).toEqual([403, 403]);
   expect(await api("GET", "s3/site", { policy: "" })).toContain("Deny");
+});
+
+test("folders open as previewed, and close one by one", async () => {
+  await openTab("album", "policy");
+  const keys = ["photos/a", "photos-private/a", "logs/a"];
+  for (const key of keys) await put("album", key);
+  const statuses = () => Promise.all(keys.map(async (key) => (await fetch(`${setup.s3}/album/${key}`)).status));
+  const confirmation = { "Type “album” to confirm": "album" };
+  await press("Make public");
+  for (const typed of ["photos/*", "/photos/", "photos"]) {
+    await fill({ "Only this folder": "" });
+    await see("Anyone can download: album/*", dialog());
+    await fill({ "Only this folder": typed });
+    await see("Anyone can download: album/photos/*", dialog());
+  }
+  await submit("Make public", confirmation);
+  await press("Make public");
+  await submit("Make public", { "Only this folder": "logs", ...confirmation });
+  await see("album/logs/*", region("This bucket is public"));
+  expect(await statuses()).toEqual([200, 403, 200]);
+
+  await press("Make private");
+  await dialog().getByLabel("album/photos/*").uncheck();
+  await submit("Make private");
+  expect(await statuses()).toEqual([200, 403, 403]);
+
+  await follow("Objects");
+  await choose("photos/", "Rename");
+  await see(/This closes what is public.*album\/photos\/\*/, dialog());
+});
+
+test("a block that would defeat a public folder is named, and nothing is stored", async () => {
+  await openTab("blocked", "policy");
+  await press("Edit", region("Public access block"));
+  await page.getByLabel("Restrict a public policy").check();
+  await submit("Save");
+  await press("Make public");
+  await see(/This would open nothing.*RestrictPublicBuckets/, dialog());
+  expect(await dialog().getByRole("button", { name: "Make public" }).isDisabled()).toBe(true);
 });
 
 test("making a bucket private also covers the ACLs of its objects", async () => {

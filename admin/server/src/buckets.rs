@@ -4,7 +4,7 @@ use crate::caller::{Caller, DEFAULT_ACCOUNT};
 use crate::error::ApiError;
 use crate::quotas::{self, usage_of};
 use crate::rate_limits;
-use crate::{AdminState, bucket_traits, compression};
+use crate::{AdminState, bucket_traits, compression, policy, public_access};
 use ringfort_admin_api::message::{
     BucketInfo, BucketList, DeleteBucket, Deleted, GetBucket, GetBuckets, PostBucket,
 };
@@ -76,7 +76,11 @@ pub(crate) async fn info(
     let usage = usage_of(&state.coordinator, &[bucket.reference]).await;
     let saved = state.coordinator.saved_bytes(&[bucket.reference]).await;
     let usage = usage.into_iter().zip(saved).next().unwrap_or_default();
-    Ok(to_info(&state, &caller, &bucket, usage))
+    let account_quota = state.catalog.account_quota(&bucket.owner).await?;
+    Ok(BucketInfo {
+        account_quota: Some(quotas::to_info(account_quota)),
+        ..to_info(&state, &caller, &bucket, usage)
+    })
 }
 
 pub(crate) async fn delete(
@@ -97,6 +101,8 @@ fn to_info(
     bucket: &Bucket,
     (usage, saved_bytes): (Option<UsageInfo>, Option<u64>),
 ) -> BucketInfo {
+    let access = public_access::describe(state, caller, bucket);
+    let may = |action: &str| policy::may_see(state, caller, bucket, action);
     BucketInfo {
         name: bucket.name.as_str().to_owned(),
         id: bucket.reference.id.to_string(),
@@ -109,7 +115,9 @@ fn to_info(
         rate_limit: rate_limits::to_info(bucket.rate_limit),
         compression: Some(bucket.compression.unwrap_or_default().to_string()),
         saved_bytes,
-        traits: bucket_traits::visible(state, caller, bucket),
+        traits: bucket_traits::visible(bucket, &access, may),
+        account_quota: None,
+        public_access: may("s3:GetBucketPolicy").then_some(access),
     }
 }
 

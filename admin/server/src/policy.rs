@@ -10,6 +10,7 @@ use ringfort_access::authorization::{
     AccessList, AccessRequest, Decision, Permission, RequestFacts, decide, granted, judge,
     request_to,
 };
+use ringfort_admin_api::figures::moment;
 use ringfort_admin_api::policy::{
     ExplainRequest, ExplainedStatement, Explanation, PostExplain, PostExplainSelf,
 };
@@ -17,10 +18,16 @@ use ringfort_admin_api::rights::Right;
 use ringfort_catalog::{
     AccessKey, Bucket, CatalogError, IdentityKind, IdentityRef, NamedPolicy, check_key_id,
 };
-use ringfort_policy::{Effect, Policy, Request, Statement};
+use ringfort_objects::System;
+use ringfort_policy::{Effect, Policy, Request, ResourceType, Statement};
+use ringfort_ring::register::lock::Held;
 use ringfort_s3::access_list::allows::is_by_object;
+use ringfort_s3::names::VersionId;
+use ringfort_s3::object_lock::mode_name;
 use ringfort_s3::origin::Origin;
 use ringfort_s3::sigv4::SignatureInfo;
+use ringfort_types::id::ObjectKey;
+use ringfort_types::locks::lock;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -31,6 +38,7 @@ const CONNECTION_KEYS: [&str; 4] = [
     "aws:referer",
     "aws:useragent",
 ];
+const VERSION_KEY: &str = "s3:versionid";
 
 pub(crate) async fn explain(
     state: AdminState,
@@ -61,19 +69,61 @@ pub(crate) async fn explain(
         region: &bucket.region,
     };
     let mut explained = evaluate(&facts, &bucket, &body, true, &CONNECTION_KEYS)?;
-    let paused = requester.as_deref().filter(|it| !it.works_at(facts.now_ms));
-    if let Some(person) = paused.and_then(|it| it.principal.as_ref()?.person.as_deref()) {
-        explained.reason = format!(
-            "{}; apart from that, {}",
-            why_paused(person),
-            explained.reason
-        );
-        (explained.is_allowed, explained.depends_on) = (false, Vec::new());
+    if let Some(key) = requester.as_deref().filter(|it| !it.works_at(facts.now_ms)) {
+        let why = match key.principal.as_ref().and_then(|it| it.person.as_deref()) {
+            _ if key.terms.is_inactive => "the access key is disabled".to_owned(),
+            Some(person) if key.terms.hold_at(facts.now_ms) => why_paused(person),
+            _ => "the access key has expired".to_owned(),
+        };
+        deny(&mut explained, &why);
     }
+    with_lock(&state, &bucket, &body, true, explained).await
+}
+
+fn deny(explained: &mut Explanation, why: &str) {
+    explained.reason = format!("{why}; apart from that, {}", explained.reason);
+    (explained.is_allowed, explained.depends_on) = (false, Vec::new());
+}
+
+/// Denies the deletion of a locked version, which the condition `s3:versionid` names.
+async fn with_lock(
+    state: &AdminState,
+    bucket: &Bucket,
+    request: &ExplainRequest,
+    shows_lock: bool,
+    mut explained: Explanation,
+) -> Result<Explanation, ApiError> {
+    let deletes = Permission::find(&request.action) == Some(Permission::DeleteObjectVersion);
+    let key = request.key.as_deref().and_then(ObjectKey::parse);
+    let Some(key) = key.filter(|_| deletes && explained.is_allowed && bucket.lock.is_some()) else {
+        return Ok(explained);
+    };
+    let mut conditions = request.conditions.iter();
+    let id = conditions.find(|(name, _)| name.eq_ignore_ascii_case(VERSION_KEY));
+    let Some(id) = id.and_then(|(_, id)| VersionId::parse(id).ok()) else {
+        explained.depends_on.push(VERSION_KEY.to_owned());
+        return Ok(explained);
+    };
+
+    let objects = state.objects();
+    let object = objects.object(&System, bucket, &key);
+    let found = object.find_if_present(&id, false).await;
+    let found = found.map_err(|error| ApiError::unavailable(error.describe()))?;
+    let lock = found.map_or_else(Default::default, |it| lock(&it.head.extensions));
+    let why = match (lock.removal(state.now_ms()), lock.retention) {
+        (Ok(_), _) => return Ok(explained),
+        (Err(Held::Hold), _) if shows_lock => "the version is under a legal hold".to_owned(),
+        (_, Some(held)) if shows_lock => {
+            let (mode, end) = (mode_name(held.mode), moment(held.until_ms));
+            format!("the version is locked in {mode} mode until {end}")
+        }
+        _ => "object lock protects the version".to_owned(),
+    };
+    deny(&mut explained, &why);
     Ok(explained)
 }
 
-/// An access key that works, or that would work if its person's provider confirmed them.
+/// An access key, even if it does not work now.
 async fn key_by_id(state: &AdminState, id: &str) -> Result<Arc<AccessKey>, CatalogError> {
     let catalog = &state.catalog;
     if let Some(key) = catalog.access_key(id).await? {
@@ -81,11 +131,9 @@ async fn key_by_id(state: &AdminState, id: &str) -> Result<Arc<AccessKey>, Catal
     }
     check_key_id(id).map_err(|_| CatalogError::NoSuchKey)?;
     let stored = catalog.stored_key(id).await?;
-    let stored = stored.filter(|it| it.terms.hold_at(state.now_ms()));
     let key = catalog
         .with_principal(stored.ok_or(CatalogError::NoSuchKey)?)
         .await?;
-    let key = key.filter(|it| it.confirmation().is_some() && !it.works_at(state.now_ms()));
     key.map(Arc::new).ok_or(CatalogError::NoSuchKey)
 }
 
@@ -117,18 +165,33 @@ pub(crate) async fn explain_self(
             "trying conditions other than s3:… needs s3:GetBucketPolicy",
         ));
     }
-    evaluate(&facts, &bucket, &body, shows_policy, &[])
+    let explained = evaluate(&facts, &bucket, &body, shows_policy, &[])?;
+    let mut reading = body.clone();
+    "s3:GetObjectRetention".clone_into(&mut reading.action);
+    let shows_lock = allows_request(&facts, &bucket, &reading);
+    with_lock(&state, &bucket, &body, shows_lock, explained).await
 }
 
-/// Policies judge a key as it is stored, which may be without its leading slashes.
+/// Refuses a request that no client can send. Policies judge a key as it is stored, which may be without its leading slashes.
 async fn with_stored_key(
     state: &AdminState,
     request: ExplainRequest,
 ) -> Result<ExplainRequest, ApiError> {
     let typed = request.key.as_deref().unwrap_or_default();
+    let resource = Permission::find(&request.action).map(Permission::resource);
+    if resource.is_some_and(|it| (it == ResourceType::Object) == typed.is_empty()) {
+        let why = "an action on objects needs a key, and one on the bucket itself takes none";
+        return Err(ApiError::invalid(why));
+    }
     let stored = state.catalog.without_dropped_slash(typed).await?;
-    let key = stored.map(str::to_owned).or(request.key);
+    let key = (!typed.is_empty()).then(|| stored.unwrap_or(typed).to_owned());
     Ok(ExplainRequest { key, ..request })
+}
+
+/// Whether the caller may learn what this S3 action shows about the bucket.
+pub(crate) fn may_see(state: &AdminState, caller: &Caller, bucket: &Bucket, action: &str) -> bool {
+    let is_allowed = |key| allows(&caller.client.facts(state, key), bucket, action);
+    caller.has(Right::ReadAccounts) || caller.key.as_deref().is_none_or(is_allowed)
 }
 
 /// Whether the requester has an S3 permission for the bucket itself.

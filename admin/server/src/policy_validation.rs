@@ -1,12 +1,16 @@
 //! Checks a policy without storing it.
 
-use crate::AdminState;
+use crate::bucket_lookup::lookup;
 use crate::caller::Caller;
 use crate::error::ApiError;
+use crate::policy::may_see;
+use crate::{AdminState, public_access};
 use ringfort_admin_api::endpoints;
-use ringfort_catalog::CatalogError;
+use ringfort_admin_api::policy::PublicAccess;
+use ringfort_catalog::BucketPolicy;
 use ringfort_policy::{Policy, PolicyError};
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 use utoipa::ToSchema;
 
 /// A policy to check.
@@ -37,6 +41,8 @@ pub(crate) struct PolicyValidation {
     warnings: Vec<PolicyDiagnostic>,
     /// Whether it would make its bucket public.
     is_public: bool,
+    /// What its bucket would allow without signing in; `None`: the caller may not read that bucket's policy.
+    public_access: Option<PublicAccess>,
 }
 
 /// A problem and its position.
@@ -88,20 +94,22 @@ pub(crate) async fn validate(
         }
     };
     let is_public = request.kind == PolicyKind::Bucket && policy.is_public();
-    let mut dead_denial = policy.new_dead_denial(None).cloned();
-    if dead_denial.is_some()
-        && let Some(name) = &request.bucket
-    {
-        let bucket = match state.catalog.require_bucket(name).await {
-            Err(CatalogError::NoSuchBucket) => None,
-            found => Some(found?),
-        };
-        // Another account must learn nothing about the stored policy.
-        let key = caller.key.as_deref();
-        let bucket = bucket.filter(|it| key.is_none_or(|key| key.owner == it.owner));
-        let stored = bucket.as_ref().and_then(|it| it.policy.as_ref());
-        dead_denial = policy.new_dead_denial(stored.map(|it| &it.rules)).cloned();
-    }
+    let bucket = match &request.bucket {
+        Some(name) if request.kind == PolicyKind::Bucket => lookup(&state, name).await?,
+        _ => None,
+    };
+    // Another account must learn nothing about the stored policy.
+    let key = caller.key.as_deref();
+    let own = (bucket.as_ref()).filter(|it| key.is_none_or(|key| key.owner == it.owner));
+    let stored = own.and_then(|it| it.policy.as_ref());
+    let dead_denial = policy.new_dead_denial(stored.map(|it| &it.rules)).cloned();
+
+    let bucket = bucket.filter(|it| may_see(&state, &caller, it, "s3:GetBucketPolicy"));
+    let public_access = bucket.map(Arc::unwrap_or_clone).map(|mut draft| {
+        let (text, rules) = (request.document, policy.clone());
+        draft.policy = Some(Arc::new(BucketPolicy { text, rules }));
+        public_access::describe(&state, &caller, &draft)
+    });
     let diagnostics = policy.diagnostics;
     Ok(PolicyValidation {
         errors: diagnostics
@@ -112,5 +120,6 @@ pub(crate) async fn validate(
             .collect(),
         warnings: diagnostics.warnings.into_iter().map(Into::into).collect(),
         is_public,
+        public_access,
     })
 }

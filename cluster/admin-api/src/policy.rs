@@ -72,3 +72,33 @@ pub struct ExplainedStatement {
     #[serde(default)]
     pub depends_on: Vec<String>,
 }
+
+/// What a bucket allows to requests without a signature.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PublicAccess {
+    /// The answer in a line.
+    pub summary: String,
+    /// What is allowed, and then the denials that limit it. Empty: the policy and the bucket's ACL allow nothing.
+    pub rules: Vec<PublicRule>,
+    /// Whether an object's own ACL can make it public too.
+    pub honours_acls: bool,
+    /// Which part of the public access block defeats a public policy, in a sentence.
+    pub blocked_by: Option<String>,
+}
+
+/// What a statement or the bucket's ACL allows or denies for one resource.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PublicRule {
+    /// The statement's place in the policy, from 0; `None`: the ACL.
+    pub statement: Option<usize>,
+    /// Whether it denies.
+    pub is_denial: bool,
+    /// Such as `GetObject`.
+    pub actions: Vec<String>,
+    /// As the policy writes it. For a `NotResource`, `anything but` and its resources.
+    pub resource: String,
+    /// What a request must fulfil: each is a key, an operator and its values.
+    pub conditions: Vec<String>,
+    /// All that, for people.
+    pub sentence: String,
+}

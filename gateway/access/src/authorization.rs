@@ -14,7 +14,7 @@ mod permission;
 mod request_keys;
 
 pub use context::{RequestFacts, request_to};
-pub use decision::{AccessList, AccessRequest, Decision, decide, judge};
+pub use decision::{AccessList, AccessRequest, Decision, decide, is_restricted, judge};
 pub use granted::granted;
 pub use permission::{in_snapshot, needed};
 pub use request_keys::{

@@ -166,7 +166,7 @@ function Decision({ is_allowed, reason, depends_on }: Omit<Received<"Explanation
         <Prose text={capitalize(reason)} />
       </p>
       {is_allowed ? (
-        <small>A retention, a legal hold, a quota or an object’s ACL can still refuse the request.</small>
+        <small>A quota, an object’s ACL or a retention that it would shorten can still refuse it.</small>
       ) : (
         <small>
           A request needs a permission that covers it, and no Deny that applies. An administrator of the account can

@@ -6,7 +6,7 @@ import { Button } from "../ui/Button";
 import { confirmAction, openDialog } from "../ui/Dialog";
 import { Card } from "../ui/layout";
 import { Badge } from "../ui/status";
-import { iam, useIamList } from "./iam";
+import { iam, useIamList, useIdentities } from "./iam";
 import { KeyMenu, NewKey } from "./keyDialogs";
 import { MemberList } from "./MemberList";
 import { describePause } from "./people";
@@ -20,6 +20,7 @@ export async function createUserKey(UserName?: string) {
 export function UserKeys({ user }: { user?: string }) {
   const keys = useIamList("ListAccessKeys", { UserName: user });
   const { person } = useSession();
+  const barred = useIdentities()?.users.find((it) => it.name === user)?.is_disabled ? "User disabled" : null;
   const self = user ? null : person;
   const create = () =>
     confirmAction({
@@ -49,7 +50,9 @@ export function UserKeys({ user }: { user?: string }) {
             <>
               <div className="row">
                 <code>{own.AccessKeyId}</code>
-                <Badge tone={isActive ? "good" : "neutral"}>{isActive ? "Enabled" : "Disabled"}</Badge>
+                <Badge tone={isActive && !barred ? "good" : "neutral"}>
+                  {isActive ? (barred ?? "Enabled") : "Disabled"}
+                </Badge>
                 <small>Created {dateTime(text(key, "CreateDate"))}</small>
               </div>
               <KeyMenu

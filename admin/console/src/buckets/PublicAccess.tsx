@@ -1,135 +1,109 @@
+// Who can do what without signing in. The server says so, also for a policy that is not stored yet.
+
 import { useQuery } from "@tanstack/react-query";
-import { hasStatus } from "../api/error";
-import { pretty, statementsOf, withPublicRead, withStatements } from "../policy/documents";
+import { useState } from "react";
+import type { Received } from "../api/admin";
+import { folderPrefix } from "../objects/placement";
+import { statementsOf, withoutGrants, withPublicRead } from "../policy/documents";
 import { validatePolicy } from "../policy/PolicyEditor";
-import { honoursPublicAcls, policy, publicAccessBlock, useIsPublic } from "../s3/settings";
+import { changeSetting, policy, publicAccessBlock, replaceSetting } from "../s3/settings";
 import { Button } from "../ui/Button";
 import { FormDialog, openDialog } from "../ui/Dialog";
 import type { FormValues } from "../ui/Form";
 import { Checkbox, Field, TypeToConfirm } from "../ui/fields";
 import { Card } from "../ui/layout";
-import { Snippet } from "../ui/Snippet";
 import { Loaded } from "../ui/states";
 import { Notice } from "../ui/status";
 import { usePermissions } from "./permissions";
+import { useBucketInfo } from "./queries";
 
-/** Someone who may not read the settings cannot rule it out. */
-function useMayHavePublicAcls(bucket: string) {
-  return useQuery({
-    queryKey: ["public-acls", bucket],
-    queryFn: () => honoursPublicAcls(bucket).catch((error) => hasStatus(error, 403) || Promise.reject(error)),
-  });
-}
+const Rules = ({ rules }: { rules: Received<"PublicRule">[] }) =>
+  [...new Set(rules.map((it) => it.sentence))].map((sentence) => <p key={sentence}>{sentence}</p>);
 
 export function PublicAccess({ bucket }: { bucket: string }) {
   const mayEdit = usePermissions(bucket)("PutBucketPolicy");
-  const status = useIsPublic(bucket);
-  const acls = useMayHavePublicAcls(bucket);
-  const makePrivate = mayEdit && (
-    <Button onPress={() => openDialog(<MakePrivate bucket={bucket} />)}>Make private</Button>
+  const access = useBucketInfo(bucket).data?.public_access;
+  if (!access) return null;
+  const { summary, rules, honours_acls, blocked_by } = access;
+  const actions = (
+    <>
+      {(rules.length > 0 || honours_acls) && (
+        <Button onPress={() => openDialog(<MakePrivate bucket={bucket} hasAcls={honours_acls} />)}>Make private</Button>
+      )}
+      <Button variant="danger" onPress={() => openDialog(<MakePublic bucket={bucket} />)}>
+        Make public
+      </Button>
+    </>
   );
-  const makePublic = mayEdit && (
-    <Button variant="danger" onPress={() => openDialog(<MakePublic bucket={bucket} />)}>
-      Make public
-    </Button>
-  );
-  function card(isPublic: boolean, mayHavePublicAcls: boolean) {
-    if (isPublic)
-      return (
-        <Card
-          title="This bucket is public"
-          summary="Its policy or ACL gives access to anyone who can reach the server."
-          actions={makePrivate}
-        />
-      );
-    if (mayHavePublicAcls)
-      return (
-        <Card
-          title="Single objects may be public"
-          summary="The bucket gives no access to everyone, but an object’s own ACL can."
-          actions={
-            <>
-              {makePrivate}
-              {makePublic}
-            </>
-          }
-        />
-      );
-    return (
-      <Card
-        title="This bucket is private"
-        summary="Neither its policy nor an ACL gives access to everyone."
-        actions={makePublic}
-      />
-    );
-  }
   return (
-    <Loaded query={status}>
-      {(isPublic) => <Loaded query={acls}>{(mayHavePublicAcls) => card(isPublic, mayHavePublicAcls)}</Loaded>}
-    </Loaded>
+    <Card title={summary} summary={blocked_by ?? "What is possible without signing in."} actions={mayEdit && actions}>
+      <Rules rules={rules} />
+      {honours_acls && <p className="muted">An object’s own ACL can make it public.</p>}
+    </Card>
   );
 }
 
+/** The stored policy, and what it allows. With a prefix, a last statement opens that too. */
+function usePreview(bucket: string, prefix?: string) {
+  async function queryFn() {
+    const seen = await policy.get(bucket);
+    const document = prefix === undefined ? seen : withPublicRead(seen, bucket, prefix);
+    const access = (await validatePolicy({ kind: "bucket", bucket, document })).public_access;
+    return { seen, document, rules: access?.rules ?? [], block: access?.blocked_by };
+  }
+  return useQuery({ queryKey: ["public-preview", bucket, prefix], gcTime: 0, queryFn });
+}
+
 function MakePublic({ bucket }: { bucket: string }) {
+  const [folder, setFolder] = useState("");
+  const preview = usePreview(bucket, folderPrefix(folder.replace(/\*$/, "")));
+  const { seen = "", document = "", rules = [], block } = preview.data ?? {};
+  const added = rules.filter((it) => it.statement === statementsOf(seen).length);
   return (
     <FormDialog
       title={`Make ${bucket} public?`}
       submit="Make public"
       isDestructive
-      onSubmit={async (values) =>
-        policy.put(bucket, withPublicRead(await policy.get(bucket), bucket, values.text("prefix")))
-      }
+      isDisabled={added.length === 0}
+      onSubmit={() => replaceSetting(policy, bucket, seen, document)}
     >
-      <Notice tone="warn">
-        Anyone who can reach the server can then download these objects without signing in, including those that you add
-        later. This does not let them list or change anything.
-      </Notice>
-      <Field label="Only keys that start with" name="prefix" placeholder="All objects" />
+      <Field label="Only this folder" name="folder" placeholder="All objects" value={folder} onChange={setFolder} />
+      <Loaded query={preview}>
+        {() =>
+          added.length === 0 ? (
+            <Notice tone="bad">
+              This would open nothing. {block ?? "The policy denies it, or would be too long."}
+            </Notice>
+          ) : (
+            <Notice tone="warn">
+              <Rules rules={[...added, ...rules.filter((it) => it.is_denial)]} />
+              <p>This needs no sign-in, and includes objects that you add later.</p>
+            </Notice>
+          )
+        }
+      </Loaded>
       <TypeToConfirm word={bucket} />
     </FormDialog>
   );
 }
 
-/** Asks the server which statements are public. One that is limited to a network is not, for example. */
-async function splitPolicy(bucket: string) {
-  const document = await policy.get(bucket);
-  const statements = statementsOf(document);
-  const checks = await Promise.all(
-    statements.map((statement) =>
-      validatePolicy({ kind: "bucket", bucket, document: withStatements(document, [statement]) }),
-    ),
-  );
-  const removed = statements.filter((_, index) => checks[index]?.is_public);
-  const kept = statements.filter((statement) => !removed.includes(statement));
-  return { removed, rest: withStatements(document, kept) };
-}
-
-function MakePrivate({ bucket }: { bucket: string }) {
-  const split = useQuery({ queryKey: ["public-statements", bucket], gcTime: 0, queryFn: () => splitPolicy(bucket) });
-  const acls = useMayHavePublicAcls(bucket);
+function MakePrivate({ bucket, hasAcls }: { bucket: string; hasAcls: boolean }) {
+  const preview = usePreview(bucket);
+  const { seen = "", rules = [] } = preview.data ?? {};
+  const grants = rules.filter((it) => !it.is_denial && it.statement !== null);
+  const idOf = ({ statement, resource }: Received<"PublicRule">) => `${statement} ${resource}`;
   async function save(values: FormValues) {
-    const { removed, rest } = await splitPolicy(bucket);
-    if (removed.length > 0) await policy.put(bucket, rest);
-    if (values.has("acls"))
-      await publicAccessBlock.put(bucket, [...(await publicAccessBlock.get(bucket)), "IgnorePublicAcls"]);
-    else if (removed.length === 0)
-      throw new Error(
-        "No statement of the policy is public. To remove a public ACL, run `aws s3api put-bucket-acl --acl private`.",
-      );
+    const chosen = grants.filter((it) => values.has(idOf(it)));
+    if (chosen.length > 0) await replaceSetting(policy, bucket, seen, withoutGrants(seen, chosen));
+    if (values.has("acls")) await changeSetting(publicAccessBlock, bucket, (it) => [...it, "IgnorePublicAcls"]);
   }
   return (
-    <FormDialog title={`Make ${bucket} private?`} submit="Make private" isDisabled={!split.data} onSubmit={save}>
-      <Loaded query={split}>
-        {({ removed }) =>
-          removed.length > 0 && (
-            <>
-              <p>Public links stop working. The policy loses these statements:</p>
-              <Snippet label="statements" text={pretty(removed)} />
-            </>
-          )
-        }
+    <FormDialog title={`Make ${bucket} private?`} submit="Make private" isDisabled={!preview.data} onSubmit={save}>
+      <p>Choose what to end. Its public links stop working.</p>
+      <Loaded query={preview}>
+        {() => grants.map((it) => <Checkbox key={idOf(it)} name={idOf(it)} label={it.sentence} defaultChecked />)}
       </Loaded>
-      {acls.data && (
+      {hasAcls && (
         <Checkbox
           name="acls"
           defaultChecked
@@ -138,5 +112,19 @@ function MakePrivate({ bucket }: { bucket: string }) {
         />
       )}
     </FormDialog>
+  );
+}
+
+/** A policy names its folders, so a public one does not stay public under another name. */
+export function ClosingNotice({ bucket, keys }: { bucket: string; keys: string[] }) {
+  const rules = useBucketInfo(bucket).data?.public_access?.rules ?? [];
+  const isNamed = (resource: string) => keys.some((key) => resource.startsWith(`arn:aws:s3:::${bucket}/${key}`));
+  const lost = rules.filter((it) => !it.is_denial && isNamed(it.resource));
+  if (lost.length === 0) return null;
+  return (
+    <Notice tone="warn">
+      <p>This closes what is public, because these rules stay with the old name:</p>
+      <Rules rules={lost} />
+    </Notice>
   );
 }

@@ -1,5 +1,5 @@
 import { describeRateLimit, editQuota, editRateLimit } from "../accounts/limits";
-import { bytes, number } from "../lib/format";
+import { bytes, count, number } from "../lib/format";
 import { useSession } from "../session/session";
 import { Button } from "../ui/Button";
 import { Card } from "../ui/layout";
@@ -11,6 +11,8 @@ export function QuotaCard({ bucket }: { bucket: string }) {
   const info = useBucketInfo(bucket);
   const mayEdit = useSession().can("SetLimits");
   const quota = info.data?.quota;
+  const { bytes: size = null, objects = null } = info.data?.account_quota ?? {};
+  const shared = [size !== null && bytes(size), objects !== null && count(objects, "object")].filter(Boolean);
   return (
     <Card
       title="Usage and quota"
@@ -25,6 +27,7 @@ export function QuotaCard({ bucket }: { bucket: string }) {
           </div>
         )}
       </Loaded>
+      {shared.length > 0 && <p>All buckets of its account may hold {shared.join(" and ")} together.</p>}
     </Card>
   );
 }
@@ -60,7 +63,7 @@ function Usage({
       <small>{label}</small>
       <p>
         <strong>{used === undefined ? "Counting" : format(used)}</strong>{" "}
-        <span className="muted">{limit === null ? "· no limit" : `of ${format(limit)}`}</span>
+        <span className="muted">{limit === null ? "· no limit of its own" : `of ${format(limit)}`}</span>
       </p>
       {limit !== null && used !== undefined && (
         <Bar label={`${label} used`} value={used} total={limit} tone={fillTone(used, limit)} />

@@ -1,6 +1,7 @@
 import { useQuery } from "@tanstack/react-query";
 import { useState } from "react";
 import { hasStatus } from "../api/error";
+import { ClosingNotice } from "../buckets/PublicAccess";
 import { useBuckets } from "../buckets/queries";
 import { useDebounced } from "../lib/useDebounced";
 import { type Copy, copyObject, moveObject } from "../s3/copy";
@@ -82,6 +83,7 @@ export function CopyObjects({ action, bucket, prefix, entries, onDone }: Props) 
         label="Replace objects of the same name"
         hint="Without this, such objects are skipped and listed. A replaced object is lost, unless its bucket keeps versions."
       />
+      {action !== "Copy" && <ClosingNotice bucket={bucket} keys={entries.map(({ key }) => key)} />}
       <Loaded query={extent}>
         {(amount) => (
           <Notice tone="info">

@@ -48,9 +48,20 @@ export const statementsOf = (document: string): Statement[] =>
   document ? [JSON.parse(document).Statement].flat() : [];
 
 /** The document with other statements. Without any, there is no policy. */
-export function withStatements(document: string, Statement: Statement[]): string {
+function withStatements(document: string, Statement: Statement[]): string {
   if (Statement.length === 0) return "";
   return document ? pretty({ ...JSON.parse(document), Statement }) : policyOf(...Statement);
+}
+
+/** The document without some resources of some statements. One with a `NotResource` goes as a whole. */
+export function withoutGrants(document: string, grants: { statement: number | null; resource: string }[]): string {
+  const kept = statementsOf(document).flatMap((statement, index) => {
+    const lost = grants.filter((it) => it.statement === index).map((it) => it.resource);
+    const Resource = [statement.Resource ?? []].flat().filter((it) => !lost.includes(String(it)));
+    if (lost.length === 0) return statement;
+    return Resource.length > 0 ? { ...statement, Resource } : [];
+  });
+  return withStatements(document, kept);
 }
 
 export function withPublicRead(document: string, bucket: string, prefix: string): string {

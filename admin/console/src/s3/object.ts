@@ -101,7 +101,7 @@ export async function deleteObjects<T extends Deletion>(bucket: string, objects:
     const outcome = outcomes[index];
     if (!outcome || legible(text(outcome, "Key")) !== legible(object.key))
       throw new Error(`The server did not say whether it deleted “${object.key}”.`);
-    const request = { action: `s3:${action}`, bucket, key: object.key };
+    const request = { action: `s3:${action}`, bucket, key: object.key, "s3:versionid": object.version };
     const isRefused = outcome.localName === "Error";
     return {
       object,

@@ -47,6 +47,7 @@ export async function s3(
     bucket: target.bucket,
     key: target.key ?? explainKey,
     "s3:prefix": query?.prefix,
+    "s3:versionid": target.version,
   });
 }
 

@@ -2,6 +2,7 @@
 
 use super::Deleted;
 use crate::endpoints;
+use crate::policy::PublicAccess;
 use crate::quota::{QuotaInfo, UsageInfo};
 use crate::rate_limit::RateLimitInfo;
 use serde::{Deserialize, Serialize};
@@ -46,6 +47,12 @@ pub struct BucketInfo {
     /// How much it may hold.
     #[serde(default)]
     pub quota: QuotaInfo,
+    /// How much all buckets of its account may hold together. Lists leave it out.
+    #[serde(default)]
+    pub account_quota: Option<QuotaInfo>,
+    /// What it allows without signing in; `None`: the caller may not read its policy.
+    #[serde(default)]
+    pub public_access: Option<PublicAccess>,
     /// Rate limits.
     #[serde(default)]
     pub rate_limit: RateLimitInfo,

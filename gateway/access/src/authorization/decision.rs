@@ -197,7 +197,8 @@ fn undoes_policy(key: &AccessKey, asked: &AccessRequest<'_>) -> bool {
     is_owners && key.role == Role::Admin && is_about_policy
 }
 
-fn is_restricted(bucket: &Bucket) -> bool {
+/// Whether the public access block shuts out everybody but the bucket's account.
+pub fn is_restricted(bucket: &Bucket) -> bool {
     let block = bucket.access_block();
     let policy = bucket.policy.as_ref();
     block.restrict && policy.is_some_and(|policy| policy.rules.is_public())
