@@ -73,6 +73,6 @@ export async function replicate(Bucket: string) {
   await act("Replicate", { Bucket });
   await press("Check");
   await act("Check");
-  await see(`Everything has arrived at dr/${Bucket}.`);
+  await see(new RegExp(`to dr/${Bucket}: everything before .* has arrived`), dialog());
   await submit("Done");
 }

@@ -25,12 +25,21 @@ pub(super) fn group(findings: &[Finding]) -> Vec<Finding> {
         let root = roots[*at];
         (roots.iter().position(|it| *it == root), root != *at)
     });
-    let placed = order.into_iter().map(|at| Finding {
+    // A consequence may put more at risk than its cause would alone.
+    let risk = |at: usize| {
+        let members = order.iter().filter(|it| **it == at || roots[**it] == at);
+        let all = members.map(|it| &findings[*it]);
+        let risky =
+            all.filter(|it| !it.risk.is_empty() && it.is_problem == findings[at].is_problem);
+        risky.min_by_key(|it| it.claim).map(|it| it.risk.clone())
+    };
+    let placed = order.iter().map(|&at| Finding {
         caused_by: (roots[at] != at).then(|| Cause {
             code: findings[roots[at]].code.clone(),
             about: findings[roots[at]].about.clone(),
         }),
         summary: findings[at].first_clause().to_owned(),
+        risk: risk(at).unwrap_or_default(),
         ..findings[at].clone()
     });
     placed.collect()

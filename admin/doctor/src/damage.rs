@@ -162,7 +162,8 @@ fn verification(
         Some(status.at_ms.saturating_sub(at_ms))
     };
     if age(pass.confirmed_ms).is_some_and(|ms| ms <= pass.period_ms.saturating_mul(2)) {
-        return None;
+        let why = "Objects have not been checked yet: there were none at the last pass.";
+        return (pass.versions == 0).then(|| (why.to_owned(), None));
     }
     let still_ms = age(pass.advanced_ms).map_or(0, |ms| match pass.running_since_ms {
         Some(_) => ms,
@@ -242,6 +243,7 @@ mod tests {
                 verification: VerificationState {
                     period_ms: 7 * DAY_MS,
                     confirmed_ms: Some(10 * DAY_MS),
+                    versions: 1,
                     advanced_ms: Some(10 * DAY_MS),
                     ..VerificationState::default()
                 },
@@ -273,6 +275,13 @@ mod tests {
         check(&status, Unknown, &["verification-overdue"]);
         status.partitions.whole = 3;
         check(&status, Unknown, &[]);
+    }
+
+    #[test]
+    fn a_pass_over_no_objects_confirms_nothing() {
+        let mut status = on_day(12, 9);
+        status.damage.get_or_insert_default().verification.versions = 0;
+        assert_eq!(check(&status, Unknown, &[]), []);
     }
 
     #[test]

@@ -159,11 +159,8 @@ fn paragraph(report: &Diagnosis, cause: &Finding, is_verbose: bool) -> Vec<Strin
             lines.push(format!("   Also: {}.", it.first_clause()));
         }
     }
-    // A consequence may put more at risk than its cause would alone.
-    let all = std::iter::once(cause).chain(report.consequences(cause));
-    let risky = all.filter(|it| !it.risk.is_empty() && it.is_problem == cause.is_problem);
-    if let Some(worst) = risky.min_by_key(|it| it.claim) {
-        lines.push(format!("   At risk: {}", worst.risk));
+    if !cause.risk.is_empty() {
+        lines.push(format!("   At risk: {}", cause.risk));
     }
     let own = unprinted_steps(report, cause);
     let problems = report.causes().filter(|it| it.is_problem);

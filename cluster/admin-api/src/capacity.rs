@@ -281,7 +281,7 @@ pub fn code_warnings(before: &Layout, outcome: &Layout) -> Vec<String> {
         {
             let [now, then] = [was, &section].map(FaultTolerance::from);
             warnings.push(format!(
-                "{pool} will survive less. Now: {now}. Afterwards: {then}"
+                "{pool} will survive less, even with all nodes up. Before: {now}. Afterwards: {then}"
             ));
         }
     }

@@ -177,7 +177,7 @@ pub struct Finding {
     /// The kind of claim that it speaks against; `None`: the server's release does not say.
     #[serde(default)]
     pub claim: Option<ClaimKind>,
-    /// What is at risk; empty: nothing beyond what is wrong.
+    /// What is at risk, by it or by its worst consequence; empty: nothing beyond what is wrong.
     #[serde(default)]
     pub risk: String,
     /// The problem that it is a part of, and with which it ends. That one has no cause itself.

@@ -196,6 +196,9 @@ pub enum LinkState {
     Paused,
 }
 
+/// What a rule without any limit selects.
+pub const ALL_OBJECTS: &str = "all objects";
+
 /// The replication of one bucket to one destination.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LinkInfo {
@@ -230,6 +233,15 @@ pub struct LinkInfo {
     /// What is known about the copy; `None`: the server's release does not say.
     #[serde(default)]
     pub evidence: Option<CopyEvidence>,
+    /// What each of its rules selects, in words. Nothing else is sent.
+    #[serde(default)]
+    pub rules: Vec<String>,
+    /// Its state, as `replication show` prints it.
+    #[serde(default)]
+    pub summary: String,
+    /// Whether `doctor` has a remedy for it, or its last check has failed.
+    #[serde(default)]
+    pub needs_action: bool,
 }
 
 impl LinkInfo {
@@ -282,6 +294,9 @@ impl LinkInfo {
                 "keys whose current version there is not here: {}",
                 evidence.extra_keys
             ));
+        }
+        if !self.rules.is_empty() && self.rules.iter().all(|it| it != ALL_OBJECTS) {
+            parts.push(format!("this covers only {}", self.rules.join(", and ")));
         }
         format!(
             "{} to {}: {}",

@@ -252,7 +252,7 @@ pub struct KeyDifference {
 pub enum KeyChangeKind {
     /// Only the second point has an object.
     Added,
-    /// They have different versions, possibly with the same content.
+    /// Their objects differ in size or ETag.
     Changed,
     /// Only the first point has an object.
     Deleted,

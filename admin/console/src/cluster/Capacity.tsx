@@ -37,7 +37,7 @@ export function CapacityTable({ capacity, isPlanned }: { capacity: Received<"Cap
         columns={[
           { title: "Data", cell: (row) => row.name },
           { title: "Stored as", cell: (row) => row.scheme },
-          { title: "Can fail", cell: (row) => canFail(row.tolerance) },
+          { title: isPlanned ? "Can fail then, with all nodes up" : "Can fail", cell: (row) => canFail(row.tolerance) },
           { title: isPlanned ? "Room in all" : "Room left", kind: "number", cell: (row) => row.room },
         ]}
       />

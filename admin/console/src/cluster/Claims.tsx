@@ -13,7 +13,7 @@ const PROMISES: Record<Claim["kind"], string> = {
   tier: "The tier has every body",
   redundant: "All replicas exist",
   snapshots: "Snapshots are final and on schedule",
-  remote_copy: "The remote copy is complete",
+  remote_copy: "The remote has what its rules select",
   events: "Events are delivered",
   import: "The import needs nothing",
   jobs: "Jobs make progress",

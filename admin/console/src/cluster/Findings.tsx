@@ -55,7 +55,7 @@ function Finding({ cause: { code, claim, is_problem, what, risk, remedy, steps =
       )}
       {risk && <Detail label="At risk" text={risk} />}
       {steps.length > 0 ? <Steps steps={steps} /> : <Detail label="To do" text={remedy} />}
-      {page?.right && can(page.right) && (
+      {page?.rights?.some(can) && (
         <p>
           <a href={href([page.path])}>Go to {page.label}</a>
         </p>

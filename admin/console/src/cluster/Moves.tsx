@@ -1,3 +1,4 @@
+import { useRef } from "react";
 import { bytes, count, duration } from "../lib/format";
 import { useSession } from "../session/session";
 import { openAction } from "../ui/Action";
@@ -6,12 +7,17 @@ import { Card } from "../ui/layout";
 import { Bar } from "../ui/status";
 import type { Status } from "./health";
 import { layoutCommand } from "./layoutCommand";
-import { changeLayout } from "./PlanDialog";
+import { changeLayout, planLayout } from "./PlanDialog";
+import { useLive } from "./queries";
 
-export function Moves({ status: { partitions, replication } }: { status: Status }) {
+export function Moves({ status: { replication } }: { status: Status }) {
   const { can } = useSession();
-  const { is_balancing_paused: isPaused, bytes_per_s, left_s } = replication;
-  if (partitions.moving === 0 && !isPaused) return null;
+  const { is_balancing_paused: isPaused, bytes_per_s } = replication;
+  // A plan without changes is what is left to move, as in `ringfort status`.
+  const left = useLive("moves", () => planLayout(), 5000).data;
+  const most = useRef(0);
+  most.current = left?.replicas ? Math.max(most.current, left.replicas) : 0;
+  if (!left || (left.replicas === 0 && !isPaused)) return null;
   const verb = isPaused ? "Resume" : "Pause";
   const toggle = () =>
     openAction({
@@ -24,11 +30,11 @@ export function Moves({ status: { partitions, replication } }: { status: Status 
   return (
     <Card
       title={isPaused ? "Rebalancing is paused" : "Moving data"}
-      summary={`${count(partitions.moving, "partition")} on the move at ${bytes(bytes_per_s)}/s${left_s ? `, about ${duration(left_s)} left` : ""}.`}
+      summary={`${count(left.partitions, "partition")} still to move: ${bytes(left.bytes)}, about ${duration(left.seconds)}. Now at ${bytes(bytes_per_s)}/s.`}
       actions={can("ChangeLayout") && <Button onPress={toggle}>{verb}</Button>}
     >
-      {partitions.moving > 0 && (
-        <Bar label="Partitions at rest" value={partitions.total - partitions.moving} total={partitions.total} />
+      {left.replicas > 0 && (
+        <Bar label="Moved since this page was opened" value={most.current - left.replicas} total={most.current} />
       )}
     </Card>
   );

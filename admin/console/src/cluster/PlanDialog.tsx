@@ -15,7 +15,7 @@ import { type Change, layoutCommand } from "./layoutCommand";
 export const changeLayout = (change: Change, preview?: string) =>
   unwrap(admin.POST("/admin/v1/layout/changes", { body: { changes: [change], preview } }));
 
-const planLayout = (change: Change) => unwrap(admin.POST("/admin/v1/layout/plan", { body: { changes: [change] } }));
+export const planLayout = (...changes: Change[]) => unwrap(admin.POST("/admin/v1/layout/plan", { body: { changes } }));
 
 /** What must still hold when the user agrees. Sizes change with every write. */
 const outcome = (plan?: Received<"LayoutPlan">) => JSON.stringify([plan?.after, plan?.warnings.length]);

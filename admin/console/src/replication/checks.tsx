@@ -5,7 +5,7 @@ import { pause, Remark, Subject, showResult } from "../services/parts";
 import { openAction } from "../ui/Action";
 import { Checkbox } from "../ui/fields";
 import { FilteredTable } from "../ui/Table";
-import { destinationOf, faultsOf, type Link, linkState } from "./state";
+import { describeLink, destinationOf, type Link, linkState } from "./state";
 
 export const checkCopies = (bucket: string) =>
   openAction({
@@ -20,28 +20,19 @@ export const checkCopies = (bucket: string) =>
         );
       let answer = await ask();
       while (!answer.is_checked) {
-        const stuck = answer.links.find(
-          (link) => link.state === "paused" || link.state === "failing" || link.parked_keys > 0,
-        );
-        progress(stuck ? `Waiting for ${describe(stuck)}` : "Waiting until everything is sent…");
+        const stuck = answer.links.find((link) => link.needs_action);
+        progress(stuck ? `Waiting for ${describeLink(stuck)}` : "Waiting until everything is sent…");
         await pause();
         answer = await ask(answer.position);
       }
       showResult(
         "The result of the check",
-        answer.links.map((link) => {
-          const [tone] = linkState(link);
-          const text = tone === "good" ? `Everything has arrived at ${destinationOf(link)}.` : describe(link);
-          return <Remark key={destinationOf(link)} tone={tone} text={text} />;
-        }),
+        answer.links.map((link) => (
+          <Remark key={destinationOf(link)} tone={linkState(link)[0]} text={describeLink(link)} />
+        )),
       );
     },
   });
-
-function describe(link: Link) {
-  const reasons = [linkState(link)[1].toLowerCase(), link.error ?? link.evidence?.error ?? [], faultsOf(link)];
-  return `${destinationOf(link)}: ${reasons.flat().join("; ")}`;
-}
 
 const DIFFERENCES = {
   missing: "The destination lacks a version",

@@ -1,6 +1,6 @@
 import { admin, type Received, unwrap } from "../api/admin";
 import { useLive } from "../cluster/queries";
-import { count } from "../lib/format";
+import { withLocalTimes } from "../lib/format";
 import type { State } from "../services/parts";
 
 export type Link = Received<"LinkInfo">;
@@ -37,29 +37,14 @@ export const useRemotes = () => useLive("remotes", () => unwrap(admin.GET("/admi
 
 export const destinationOf = (link: Link) => `${link.remote}/${link.target_bucket}`;
 
-/** What checks have found wrong at the destination. */
-export function faultsOf({ evidence }: Link): string[] {
-  if (!evidence) return [];
-  const { is_replaced, missing_keys, unforwarded_keys, different_keys, overwritten_keys } = evidence.faults;
-  const missing = missing_keys + unforwarded_keys;
-  return [
-    is_replaced && "it is no longer the bucket that got the copy",
-    missing > 0 && `it lacks versions of ${count(missing, "key")}`,
-    different_keys > 0 && `it has another current version of ${count(different_keys, "key")}`,
-    overwritten_keys > 0 && `clients have overwritten ${count(overwritten_keys, "key")} there`,
-  ].filter((fault) => fault !== false);
+export function linkState({ state, needs_action }: Link): State {
+  if (needs_action) return ["bad", state === "paused" ? "Paused" : "Needs attention"];
+  return state === "copying" ? ["accent", "Copying"] : ["good", "Following"];
 }
 
-export function linkState(link: Link): State {
-  const { state, evidence, parked_keys } = link;
-  if (state === "paused") return ["bad", "Paused"];
-  if (state === "failing") return ["bad", "Failing"];
-  if (faultsOf(link).length > 0) return ["bad", "Incomplete"];
-  if (parked_keys > 0) return ["warn", "Some keys fail"];
-  if (evidence?.gap_ms || evidence?.withholds_deletes) return ["warn", "Deletions may be missing"];
-  if (state === "copying") return ["accent", "Copying"];
-  return evidence?.error ? ["warn", "Not confirmed"] : ["good", "Following"];
-}
+/** The server's verdict, as `ringfort replication show` prints it. */
+export const describeLink = (link: Link) =>
+  [withLocalTimes(link.summary), link.error ?? link.evidence?.error ?? []].flat().join(": ");
 
 const ROLES: Record<Role["role"], State> = {
   copy: ["neutral", "Copy"],

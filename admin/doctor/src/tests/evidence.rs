@@ -186,6 +186,9 @@ pub(crate) fn confirmed_link() -> LinkInfo {
         parked_keys: 0,
         error: None,
         next_unsent: None,
+        rules: Default::default(),
+        summary: String::new(),
+        needs_action: false,
         backlog: None,
         evidence: Some(CopyEvidence {
             period_ms: 300_000,

@@ -188,11 +188,13 @@ impl Objects {
 }
 
 fn change_of(from: Option<&HistoryEntry>, to: Option<&HistoryEntry>) -> Option<KeyChangeKind> {
+    let content = |it| describe(it).map(|shown| (shown.bytes, shown.etag));
     match (from, to) {
         (None, None) => None,
         (None, Some(_)) => Some(KeyChangeKind::Added),
         (Some(_), None) => Some(KeyChangeKind::Deleted),
-        (Some(from), Some(to)) => (from.position != to.position).then_some(KeyChangeKind::Changed),
+        // A restored object is a new version with the old content.
+        (Some(from), Some(to)) => (content(from) != content(to)).then_some(KeyChangeKind::Changed),
     }
 }
 
@@ -222,16 +224,17 @@ fn count_space(history: &KeyHistory, generations: &[Generation], page: &mut Spac
     let shown: Vec<_> = shown.collect();
     let mut spaces = page.snapshots.iter_mut();
     // Group the snapshots by the version that they show. Snapshots that show the same version are always adjacent in the list.
-    for sharers in shown.chunk_by(|one, other| change_of(*one, *other).is_none()) {
+    let position = |version: Option<&HistoryEntry>| version.map(|it| it.position);
+    for sharers in shown.chunk_by(|one, other| position(*one) == position(*other)) {
         let version = sharers.first().copied().flatten();
         let object = version.and_then(|it| it.object.as_ref());
         let usage = object.map_or_else(UsageInfo::default, |it| UsageInfo {
             objects: 1,
             bytes: it.size,
         });
-        let held = match change_of(version, history.versions.last()) {
-            Some(_) => usage,
-            None => UsageInfo::default(),
+        let held = match position(version) == position(history.versions.last()) {
+            false => usage,
+            true => UsageInfo::default(),
         };
 
         page.held += held;

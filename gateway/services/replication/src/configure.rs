@@ -69,7 +69,7 @@ impl Replicator {
     }
 
     /// Adds a rule, or replaces the one with the same destination and filter. Creates the destination, and enables versioning on
-    /// both sides. A link that exists already gets a full copy: its destination may be new.
+    /// both sides. Refuses keys that another bucket sends there. A link that exists already gets a full copy: its destination may be new.
     #[boxed]
     pub async fn add_rule(
         &self,
@@ -84,6 +84,20 @@ impl Replicator {
                 bucket: bucket.name.as_str().to_owned(),
             });
         let rules = with_rule(&bucket, &destination, request)?;
+        let (mut links, prefix) = (self.links().await?, request.prefix.as_str());
+        links.retain(|it| it.destination() == destination.to_string());
+        for other in links {
+            let source = self.bucket(&other.bucket).await?;
+            let theirs = source.settings.replication.clone().unwrap_or_default();
+            let mut taken = theirs.rules_to(&destination).map(ReplicationRule::prefix);
+            let overlaps = taken.any(|it| it.starts_with(prefix) || prefix.starts_with(it));
+            if source.name != bucket.name && overlaps {
+                return Err(ReplicationError::Invalid(format!(
+                    "the bucket {} is replicated there already, and objects of the same name would replace each other: choose another destination, or prefixes that do not overlap",
+                    other.bucket
+                )));
+            }
+        }
         let link = self.prepare_destination(&bucket, &destination).await?;
         link.test(&rules).await?;
         self.catalog.keep_versions(&bucket).await?;

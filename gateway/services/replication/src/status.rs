@@ -10,12 +10,13 @@ use crate::state::record::{
 use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use ringfort_admin_api::figures::moment;
 use ringfort_admin_api::replication::{
-    CopyEvidence, LinkInfo, LinkState, ParkedKeyInfo, ParkedPage,
+    ALL_OBJECTS, CopyEvidence, LinkInfo, LinkState, ParkedKeyInfo, ParkedPage,
 };
 use ringfort_catalog::{Bucket, DefinitionError, DefinitionKind as _};
 use ringfort_feed::SubscriptionStatus;
-use ringfort_s3::replication::ReplicationDestination;
+use ringfort_s3::replication::{ReplicationDestination, ReplicationRule};
 use ringfort_wire::cause::FailureCause;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
@@ -160,7 +161,9 @@ impl Replicator {
             backlog.estimate_ms = None;
         }
         let next_event = (feed.backlog_batches > 0).then_some(to_position(feed.next));
-        let info = LinkInfo {
+        let rules = bucket.settings.replication.iter();
+        let rules = rules.flat_map(|it| it.rules_to(&name.destination));
+        let mut info = LinkInfo {
             bucket: bucket.name.as_str().to_owned(),
             remote: name.destination.remote.clone(),
             target_bucket: name.destination.bucket.clone(),
@@ -174,7 +177,12 @@ impl Replicator {
             next_unsent: next_event.into_iter().chain(tickets.position()).min(),
             backlog: Some(backlog),
             evidence: Some(evidence),
+            rules: rules.map(selection).collect(),
+            summary: String::new(),
+            needs_action: false,
         };
+        info.summary = info.sentence();
+        info.needs_action = !info.problems().is_empty() || info.last_error().is_some();
         Ok(Some(SurveyedLink {
             bucket,
             name: name.clone(),
@@ -246,5 +254,17 @@ impl Replicator {
         let found = status.subscriptions.into_iter().find(|it| it.name == name);
         let found = found.ok_or_else(|| ReplicationError::NotFound(format!("{name} has ended")))?;
         Ok((found, status.clock_ms))
+    }
+}
+
+/// Which objects a rule sends, in words.
+fn selection(rule: &ReplicationRule) -> String {
+    let prefix = (!rule.prefix().is_empty()).then(|| format!("under {:?}", rule.prefix()));
+    let tags = (rule.filter.tags.iter()).map(|(key, value)| format!("tagged {key:?}={value:?}"));
+    let since = (rule.floor_ms() > 0).then(|| format!("written since {}", moment(rule.floor_ms())));
+    let kms = (rule.kms_objects == Some(false)).then(|| "without SSE-KMS".to_owned());
+    match &Vec::from_iter(prefix.into_iter().chain(tags).chain(since).chain(kms))[..] {
+        [] => ALL_OBJECTS.to_owned(),
+        limits => format!("objects {}", limits.join(" ")),
     }
 }

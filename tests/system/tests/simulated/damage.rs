@@ -187,12 +187,14 @@ fn a_suspicion_is_no_loss_while_a_holder_is_away() {
 #[test]
 fn a_restore_lists_the_bodies_that_no_copy_has() {
     on_cluster(8, async |cluster| {
-        restart_gateways(&cluster, Duration::from_hours(24));
+        // The first pass may find no objects. The second confirms them, and the test ends before the third.
+        let period = 4 * RECHECKS;
+        restart_gateways(&cluster, period);
         let mut store = Store::new(&cluster).await;
         for path in ["/plain/a", "/plain/b"] {
             store.put(path, CHUNKED).await;
         }
-        sleep(RECHECKS / 2).await;
+        sleep(period + RECHECKS / 2).await;
         assert_eq!(readable(&cluster).await, ClaimState::Confirmed);
         store.lose_chunk("plain", "a").await;
         assert_eq!(open(&cluster).await, []);
