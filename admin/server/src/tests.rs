@@ -3,6 +3,7 @@
 mod accounts;
 mod console;
 mod endpoints;
+mod keys;
 mod limits;
 mod lost_key;
 mod people;

@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, time::Duration};
 
 pub(crate) const REGISTER: &str = "sighting/all";
-/// How many sightings the register keeps, in 12 bytes each. It forgets the oldest.
-const KEPT_MAX: usize = 16_000;
+/// How many sightings the register keeps. At 11 bytes each, it stays within the usual size of an inline body. It forgets the oldest.
+const KEPT_MAX: usize = 11_500;
 /// A time is renewed only once it is this old, so that a busy key causes few writes.
 const STEP_MS: u64 = 5 * 60 * 1_000;
 
@@ -31,7 +31,7 @@ pub enum Sighting<'a> {
 }
 
 /// The last time of each sighting, by its hash, in milliseconds since 1970.
-pub(crate) type Times = BTreeMap<[u8; 6], u64>;
+pub(crate) type Times = BTreeMap<[u8; 5], u64>;
 
 /// What the processes have seen. The default knows nothing.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -65,7 +65,7 @@ impl Sightings {
     }
 }
 
-fn hash(sighting: Sighting<'_>) -> [u8; 6] {
+fn hash(sighting: Sighting<'_>) -> [u8; 5] {
     let hash = blake3::hash(&encode(&sighting));
     std::array::from_fn(|at| hash.as_bytes()[at])
 }
@@ -182,9 +182,12 @@ mod tests {
             since_ms: Some(0),
             times: Times::new(),
         };
-        assert!(all.merge(&(0..16_010).map(entry).collect()));
-        assert!(all.times == (10..16_010).map(entry).collect::<Times>());
+        assert!(all.merge(&(0..11_510).map(entry).collect()));
+        assert!(all.times == (10..11_510).map(entry).collect::<Times>());
         assert_eq!(all.since_ms, Some(9 + 2 * STEP_MS));
+
+        all.times.values_mut().for_each(|it| *it = (1 << 42) - 1);
+        assert!(encode(&all).len() < 127 * 1024);
     }
 
     /// Other hashes would make every key look unused.

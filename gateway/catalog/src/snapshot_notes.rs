@@ -21,7 +21,7 @@ impl Catalog {
             it.notes.has_hidden |= !it.list.is_empty();
             it.notes.has_hidden
         };
-        self.note(bucket, admit).await
+        self.change_notes(bucket, admit).await
     }
 
     /// Keeps the schedule from deleting a snapshot for a day, or ends that. `reader` names a restore or a clone.
@@ -42,7 +42,7 @@ impl Catalog {
                 it.notes.pins.insert(pin, recent.unwrap_or(now_ms));
             }
         };
-        self.note(bucket, change).await
+        self.change_notes(bucket, change).await
     }
 
     /// Reads a bucket, after giving it the site's present schedule if it follows the paired site.
@@ -64,12 +64,12 @@ impl Catalog {
         } else if bucket.snapshots.notes.site_schedule == wanted {
             return Ok(found);
         }
-        let noted = self.note(bucket, |it| it.notes.site_schedule = wanted);
+        let noted = self.change_notes(bucket, |it| it.notes.site_schedule = wanted);
         noted.await?;
         self.bucket_fresh(name).await
     }
 
-    async fn note<T: Send>(
+    async fn change_notes<T: Send>(
         &self,
         bucket: &Bucket,
         change: impl Fn(&mut Snapshots) -> T + Sync,

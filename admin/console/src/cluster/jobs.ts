@@ -39,6 +39,7 @@ const TITLES: Record<string, string> = {
   "move-partitions": "Moving data between disks",
   "publish-layout": "Publishing the layout",
   "rebuild-fragments": "Rebuilding erasure-coded data",
+  "record-use": "Recording the use of access keys",
   "record-damage": "Recording damaged objects",
   "reload-certificates": "Reloading TLS certificates",
   "renew-vault-token": "Renewing the Vault token",
