@@ -160,7 +160,9 @@ pub(crate) async fn change(
         done += &format!(", but that has no effect: people become users of the account {theirs}");
     }
     let (what, value) = in_audit_log(&change);
-    caller.changed(&account, action, &what, value);
+    // A caveat is part of what has happened: a link may keep a removed member in the group.
+    let caveat = done.split_once(", but ").filter(|_| value.is_empty());
+    caller.changed(&account, action, &what, caveat.map_or(value, |it| it.1));
     Ok(IdentityChanged { account, done })
 }
 
