@@ -54,6 +54,22 @@ test("an empty store says what to do, and an account gets limits that the audit 
   await inspect("audit");
 });
 
+test("the audit page says who deleted an object, and the keys say when they were used", async () => {
+  await signIn();
+  await api("PUT", "s3/audited");
+  await put("audited", "gone");
+  await api("DELETE", "s3/audited", { "x-key": "gone" });
+  await follow("Audit log");
+  await page.getByLabel("Who deleted").fill("audited/gone");
+  await press("Search");
+  await see("DeleteObject");
+  await see("feed is off");
+  await inspect("audit-deleted");
+  await follow("Access keys");
+  await see("Last used");
+  await api("DELETE", "s3/audited");
+});
+
 test("requests are traced and summed up, and their names stay text", async () => {
   await signIn();
   await api("PUT", "s3/traced");
