@@ -48,7 +48,7 @@ def audit_lines(process, marker):
 
 
 def test_each_process_says_who_deleted_and_only_what_was_there(cluster, bucket):
-    ann, bob = (s3_client(endpoint, new_key(cluster, name)) for endpoint, name in zip(cluster.endpoints, ("ann", "bob")))
+    ann, bob = (s3_client(endpoint, new_key(cluster, name)) for endpoint, name in zip(cluster.endpoints, ("ann", "bob"), strict=True))
     for key in ("a/1", "a/2", "b"):
         ann.put_object(Bucket=bucket, Key=key)
     ann.delete_object(Bucket=bucket, Key="a/1")
@@ -72,7 +72,7 @@ def test_each_process_says_who_deleted_and_only_what_was_there(cluster, bucket):
 def test_the_feed_outlasts_a_gateway_and_silent_processes_are_named(cluster, bucket):
     cluster.admin("bucket", "feed", "enable", bucket)
     keys = new_key(cluster, "carol")
-    for endpoint, key in zip(cluster.endpoints, ("remembered", "forgotten")):
+    for endpoint, key in zip(cluster.endpoints, ("remembered", "forgotten"), strict=True):
         s3_client(endpoint, keys).put_object(Bucket=bucket, Key=key)
         s3_client(endpoint, keys).delete_object(Bucket=bucket, Key=key)
     now_ms = cluster.status()["at_ms"]
