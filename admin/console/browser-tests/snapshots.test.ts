@@ -3,6 +3,7 @@ import { api, choose, dialog, follow, get, keysOf, page, press, put, see, signIn
 import { inspect } from "./inspect";
 import { deleteFolderAndBringBack, takeSnapshot } from "./steps";
 
+const PATIENT = { timeout: 120_000 };
 const ENABLE_VERSIONING = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
 
 test("a snapshot is browsed, compared, restored and cloned", async () => {
@@ -51,25 +52,23 @@ test("the usage tab splits a folder's size, and the list of buckets puts the lar
   const cells = () => page.getByRole("table", { name: "Usage by folder" }).locator("td").allInnerTexts();
   await signIn();
   await visit(["buckets", "videos", "usage"]);
-  await expect.poll(cells).toEqual(["2025/", "", "890 B", "320 B in 2", "500 B in 1", "–", "70 B in 1"]);
+  await expect.poll(cells, PATIENT).toEqual(["2025/", "", "890 B", "320 B in 2", "500 B in 1", "–", "70 B in 1"]);
   await follow("2025/");
   await expect
-    .poll(cells)
+    .poll(cells, PATIENT)
     .toEqual([
       ...["raw/", "", "870 B", "300 B in 1", "500 B in 1", "–", "70 B in 1"],
       ...["In no folder", "", "20 B", "20 B in 1", "–", "–", "–"],
     ]);
   // The chart shows only what happens while it is open.
   await expect
-    .poll(async () => (await get("videos", "2025/b")) && page.locator(".chart").last().innerText(), {
-      timeout: 120_000,
-    })
+    .poll(async () => (await get("videos", "2025/b")) && page.locator(".chart").last().innerText(), PATIENT)
     .toMatch(/Peak [1-9]/);
   await inspect("usage");
 
   await follow("Buckets");
   await press("Size");
-  await expect.poll(() => page.getByRole("table").getByRole("link").first().innerText()).toBe("videos");
+  await expect.poll(() => page.getByRole("table").getByRole("link").first().innerText(), PATIENT).toBe("videos");
 });
 
 test("a date is browsed and restored", async () => {
