@@ -15,7 +15,6 @@ from harness.imports import running_target
 
 pytestmark = pytest.mark.skipif("RINGFORT_ENDPOINTS" in os.environ, reason="needs the admin API")
 
-SEEDS = int(os.environ.get("RINGFORT_CLAIM_SEEDS", "40"))
 KEYS = ["photos/a", "photos/secret/b", "photos-private/c", "d.key", "by-acl"]
 PATTERNS = ["/*", "/photos/*", "/photos*", "/photos/secret/*", "/*.key", "/?.key", "//photos/*", "/${aws:username}/*"]
 ACTIONS = ["s3:GetObject", "s3:GetObject", "s3:Get*", "s3:*", ["s3:GetObject", "s3:ListBucket"], ["s3:PutObject", "s3:DeleteObject"]]
@@ -91,9 +90,10 @@ def draw_bucket(draw, s3, bucket):
     return document, block
 
 
-def test_the_statement_about_public_access_agrees_with_what_a_stranger_gets(cluster, s3, make_bucket):
+@pytest.mark.parametrize("seeds", [range(40), range(140)], ids=["few", "many"])
+def test_the_statement_about_public_access_agrees_with_what_a_stranger_gets(cluster, s3, make_bucket, seeds):
     summaries, outcomes = set(), set()
-    for seed in range(SEEDS):
+    for seed in seeds:
         bucket = make_bucket(ObjectOwnership="ObjectWriter")
         document, block = draw_bucket(random.Random(seed), s3, bucket)
         preview = call(cluster, "POST policy/validate", kind="bucket", bucket=bucket, document=document)

@@ -7,7 +7,7 @@ export class ApiError extends Error {
     readonly code: string,
     message: string,
     /** The S3 request, for "Why was this denied?". */
-    readonly request?: { action: string; bucket: string; key?: string; "s3:prefix"?: string },
+    readonly request?: { action: string; bucket: string; key?: string; "s3:prefix"?: string; "s3:versionid"?: string },
   ) {
     super(inConsoleTerms(message, code));
   }

@@ -55,11 +55,11 @@ function withStatements(document: string, Statement: Statement[]): string {
 
 /** The document without some resources of some statements. One with a `NotResource` goes as a whole. */
 export function withoutGrants(document: string, grants: { statement: number | null; resource: string }[]): string {
-  const kept = statementsOf(document).flatMap((statement, index) => {
+  const kept = statementsOf(document).flatMap((statement, index): Statement[] => {
     const lost = grants.filter((it) => it.statement === index).map((it) => it.resource);
     const Resource = [statement.Resource ?? []].flat().filter((it) => !lost.includes(String(it)));
-    if (lost.length === 0) return statement;
-    return Resource.length > 0 ? { ...statement, Resource } : [];
+    if (lost.length === 0) return [statement];
+    return Resource.length > 0 ? [{ ...statement, Resource }] : [];
   });
   return withStatements(document, kept);
 }
