@@ -37,10 +37,11 @@ export function CapacityTable({ capacity, isPlanned }: { capacity: Received<"Cap
         columns={[
           { title: "Data", cell: (row) => row.name },
           { title: "Stored as", cell: (row) => row.scheme },
-          { title: isPlanned ? "Can fail then, with all nodes up" : "Can fail", cell: (row) => canFail(row.tolerance) },
+          { title: "Can fail", cell: (row) => canFail(row.tolerance) },
           { title: isPlanned ? "Room in all" : "Room left", kind: "number", cell: (row) => row.room },
         ]}
       />
+      {isPlanned && <small>This holds once the change is done, with all nodes up.</small>}
       {capacity.shared_hardware && <p>{capacity.shared_hardware}</p>}
     </>
   );
