@@ -73,8 +73,9 @@ test("a stale Policy tab keeps its edits, and does not make a private bucket pub
 });
 
 test("stale forms overwrite no block, quota or inline policy", async () => {
-  await openBucket("forms");
-  await follow("Policy");
+  await api("PUT", "s3/forms");
+  await signIn();
+  await visit(["buckets", "forms", "policy"]);
   await press("Edit", region("Public access block"));
   const block =
     "<PublicAccessBlockConfiguration><BlockPublicPolicy>true</BlockPublicPolicy></PublicAccessBlockConfiguration>";
@@ -119,7 +120,7 @@ test("a group with a link and a member is deleted by one request", async () => {
 });
 
 test("neither a new account nor a list of buckets reaches another tenant", async () => {
-  await signIn(setup.key);
+  await signIn();
   await visit(["accounts"]);
   await press("Create account");
   await send("POST", "keys", { role: "admin", owner: "acme", new_account: true });
@@ -168,7 +169,7 @@ test("an operator who rotates their own key sees its secret, and stays signed in
 test("replacing a target asks before it drops the token", async () => {
   const { url } = await startWebhook();
   await send("PUT", "targets/hook", { definition: { url, token: "secret" } });
-  await signIn(setup.key);
+  await signIn();
   await visit(["targets"]);
   await choose("hook", "Replace");
   await fill({ Address: url });
