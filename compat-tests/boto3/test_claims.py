@@ -198,14 +198,15 @@ def test_a_disabled_user_and_the_quota_of_an_account_show(cluster, bucket):
     cluster.admin("bucket", "delete", name)
 
 
-def test_a_restored_object_is_no_longer_a_change(cluster, s3, bucket):
+def test_a_restored_object_has_the_same_content(cluster, s3, bucket):
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     first = s3.put_object(Bucket=bucket, Key="a", Body=b"good")["VersionId"]
     cluster.admin("snapshot", "create", bucket, "one", "--wait")
     s3.put_object(Bucket=bucket, Key="a", Body=b"evil")
     assert [it["kind"] for it in call(cluster, f"GET buckets/{bucket}/diff?from=one")["changes"]] == ["changed"]
     s3.copy_object(Bucket=bucket, Key="a", CopySource={"Bucket": bucket, "Key": "a", "VersionId": first})
-    assert call(cluster, f"GET buckets/{bucket}/diff?from=one")["changes"] == []
+    [change] = call(cluster, f"GET buckets/{bucket}/diff?from=one")["changes"]
+    assert change["from"]["etag"] == change["to"]["etag"]
     cluster.admin("snapshot", "delete", bucket, "one")
 
 

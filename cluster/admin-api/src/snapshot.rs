@@ -252,7 +252,7 @@ pub struct KeyDifference {
 pub enum KeyChangeKind {
     /// Only the second point has an object.
     Added,
-    /// Their objects differ in size or ETag.
+    /// They have different versions, possibly with the same content.
     Changed,
     /// Only the first point has an object.
     Deleted,

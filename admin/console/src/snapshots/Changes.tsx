@@ -98,7 +98,11 @@ export function Changes({ bucket, point, prefix, snapshots }: Props) {
                 }
                 columns={[
                   { title: "Object", cell: ({ key }) => name(key) },
-                  { title: "Change", cell: ({ kind }) => <ChangeBadge kind={kind} /> },
+                  {
+                    title: "Change",
+                    cell: ({ kind, from, to }) =>
+                      from?.etag === to?.etag ? "Same content" : <ChangeBadge kind={kind} />,
+                  },
                   { title: "Then", kind: "number", cell: version("from") },
                   { title: to ? "Later" : "Now", kind: "number", isWideOnly: true, cell: version("to") },
                 ]}

@@ -110,10 +110,15 @@ impl Objects {
             if let Some(folder) = folder {
                 page.folders.push(folder.to_owned());
             } else if let Some(version) = then.and_then(describe) {
+                // A restored object is a new version with the old content.
+                let now = history.object_at(Moment::Now);
+                let is_same = now
+                    .and_then(describe)
+                    .is_some_and(|it| it.etag == version.etag);
                 page.objects.push(PastObject {
                     key: key.to_owned(),
                     version,
-                    since: change_of(then, history.object_at(Moment::Now)),
+                    since: change_of(then, now).filter(|_| !is_same),
                 });
             }
             (page.objects.len() + page.folders.len(), folder.map(end_of))
@@ -188,13 +193,11 @@ impl Objects {
 }
 
 fn change_of(from: Option<&HistoryEntry>, to: Option<&HistoryEntry>) -> Option<KeyChangeKind> {
-    let content = |it| describe(it).map(|shown| (shown.bytes, shown.etag));
     match (from, to) {
         (None, None) => None,
         (None, Some(_)) => Some(KeyChangeKind::Added),
         (Some(_), None) => Some(KeyChangeKind::Deleted),
-        // A restored object is a new version with the old content.
-        (Some(from), Some(to)) => (content(from) != content(to)).then_some(KeyChangeKind::Changed),
+        (Some(from), Some(to)) => (from.position != to.position).then_some(KeyChangeKind::Changed),
     }
 }
 
@@ -224,17 +227,16 @@ fn count_space(history: &KeyHistory, generations: &[Generation], page: &mut Spac
     let shown: Vec<_> = shown.collect();
     let mut spaces = page.snapshots.iter_mut();
     // Group the snapshots by the version that they show. Snapshots that show the same version are always adjacent in the list.
-    let position = |version: Option<&HistoryEntry>| version.map(|it| it.position);
-    for sharers in shown.chunk_by(|one, other| position(*one) == position(*other)) {
+    for sharers in shown.chunk_by(|one, other| change_of(*one, *other).is_none()) {
         let version = sharers.first().copied().flatten();
         let object = version.and_then(|it| it.object.as_ref());
         let usage = object.map_or_else(UsageInfo::default, |it| UsageInfo {
             objects: 1,
             bytes: it.size,
         });
-        let held = match position(version) == position(history.versions.last()) {
-            false => usage,
-            true => UsageInfo::default(),
+        let held = match change_of(version, history.versions.last()) {
+            Some(_) => usage,
+            None => UsageInfo::default(),
         };
 
         page.held += held;
