@@ -5,7 +5,7 @@ from harness.cluster import FEW_PARTITIONS, Cluster
 
 
 def test_the_only_member_is_removed_and_its_successor_admits_nodes():
-    cluster = Cluster(nodes=1, replicas=1, gateways=0, settings=FEW_PARTITIONS).start()
+    cluster = Cluster(nodes=1, replicas=1, gateways=1, settings=FEW_PARTITIONS).start()
     try:
         cluster.join_node("n2")
         cluster.wait_node_ready(1)
