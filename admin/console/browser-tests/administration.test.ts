@@ -59,7 +59,7 @@ test("the audit page says who deleted an object, and the keys say when they were
   await api("PUT", "s3/audited");
   await put("audited", "gone");
   await api("DELETE", "s3/audited", { "x-key": "gone" });
-  await follow("Audit log");
+  await visit(["audit"]);
   await page.getByLabel("Who deleted").fill("audited/gone");
   await press("Search");
   await see("DeleteObject");
