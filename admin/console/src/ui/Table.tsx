@@ -26,7 +26,8 @@ export function Table<T>({ label, rows, rowKey, columns }: Props<T>) {
   const shown = columns.filter((column) => column !== false);
   const classOf = (column: Column<T>) => `${column.kind ?? ""} ${column.isWideOnly ? "wide-only" : ""}`;
   return (
-    <div className="table">
+    // biome-ignore lint/a11y/noNoninteractiveTabindex: a keyboard must be able to scroll a wide table
+    <div className="table" tabIndex={0}>
       <table aria-label={label}>
         <thead>
           <tr>
