@@ -22,7 +22,7 @@ pub(crate) async fn diff(
     let range = key_range(query.prefix.as_deref(), query.after.as_deref())?;
     for _ in 0..ATTEMPTS_MAX {
         let bucket = state.catalog.require_bucket(&name).await?;
-        check_listing(&state, &caller, &bucket, range)?;
+        check_listing(&state, &caller, &bucket, range, LIST_VERSIONS)?;
         let (from, to) = moments(&bucket, &query)?;
         if let Some(page) = settled(state.objects().diff_page(&bucket, from, to, range).await)? {
             return Ok(page);
@@ -39,7 +39,7 @@ pub(crate) async fn past(
     let range = key_range(query.prefix.as_deref(), query.after.as_deref())?;
     for _ in 0..ATTEMPTS_MAX {
         let bucket = state.catalog.require_bucket(&name).await?;
-        check_listing(&state, &caller, &bucket, range)?;
+        check_listing(&state, &caller, &bucket, range, LIST_VERSIONS)?;
         check_versioned(&bucket)?;
         let page = state.objects().past_page(&bucket, query.at_ms, range).await;
         if let Some(page) = settled(page)? {
@@ -57,7 +57,7 @@ pub(crate) async fn space(
     let range = key_range(None, query.after.as_deref())?;
     for _ in 0..ATTEMPTS_MAX {
         let bucket = state.catalog.require_bucket(&name).await?;
-        check_listing(&state, &caller, &bucket, range)?;
+        check_listing(&state, &caller, &bucket, range, LIST_VERSIONS)?;
         if let Some(page) = settled(state.objects().space_page(&bucket, range.after).await)? {
             return Ok(page);
         }
@@ -89,23 +89,26 @@ pub(crate) fn key_range<'a>(
     }
 }
 
-/// A page shows what ListObjectVersions with this prefix would, and a policy may depend on the prefix.
+pub(crate) const LIST_VERSIONS: &str = "s3:ListBucketVersions";
+
+/// A page shows what the S3 listing behind `action` would with this prefix, and a policy may depend on the prefix.
 pub(crate) fn check_listing(
     state: &AdminState,
     caller: &Caller,
     bucket: &Bucket,
     range: KeyRange<'_>,
+    action: &str,
 ) -> Result<(), ApiError> {
     let rights = SearchRights {
         state,
         caller,
         bucket,
     };
-    if rights.may_list("s3:ListBucketVersions", range.prefix) {
+    if rights.may_list(action, range.prefix) {
         return Ok(());
     }
     Err(ApiError::access_denied(format!(
-        "{} lacks the permission s3:ListBucketVersions for this prefix",
+        "{} lacks the permission {action} for this prefix",
         caller.name()
     )))
 }

@@ -1,7 +1,7 @@
 //! Counts a page of a bucket's versions or open uploads by folder. Like a search, it needs no index, and the caller holds the position.
 
 use crate::AdminState;
-use crate::bucket_history::{check_listing, key_range, settled};
+use crate::bucket_history::{LIST_VERSIONS, check_listing, key_range, settled};
 use crate::caller::Caller;
 use crate::error::ApiError;
 use ringfort_admin_api::quota::UsageInfo;
@@ -38,7 +38,9 @@ pub(crate) async fn page(
     let stage = stage.ok_or_else(|| ApiError::invalid("`after` is not the `next` of a page"))?;
     for _ in 0..ATTEMPTS_MAX {
         let bucket = state.catalog.require_bucket(&name).await?;
-        check_listing(&state, &caller, &bucket, range)?;
+        for action in [LIST_VERSIONS, "s3:ListBucketMultipartUploads"] {
+            check_listing(&state, &caller, &bucket, range, action)?;
+        }
         let page = count(&state.coordinator, bucket.reference, range.prefix, &stage);
         if let Some(page) = settled(page.await)? {
             return Ok(page);

@@ -111,6 +111,10 @@ async fn no_route_answers_without_its_right() {
             .unwrap()
     };
     check_admitted(&process, "anonymous", None, &[PUBLIC]).await;
+    // Usage shows open uploads too.
+    let lister = user("mine", &["s3:ListBucketVersions"]).await;
+    let usage = process.send_as(&lister, "GET buckets/mine/usage", &serde_json::Value::Null);
+    assert_eq!(usage.await.status, 403);
     for (who, key, more) in [
         ("plain user", user("mine", &["s3:GetObject"]).await, vec![]),
         (
