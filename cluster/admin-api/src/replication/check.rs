@@ -304,6 +304,9 @@ impl LinkInfo {
             error: None,
             next_unsent: None,
             backlog: None,
+            rules: Vec::new(),
+            summary: String::new(),
+            needs_action: false,
             evidence: Some(CopyEvidence {
                 period_ms: 300_000,
                 checked_ms: Some(5_000),
