@@ -35,8 +35,9 @@ const COVERS = {
 
 export function editQuota(of: "account" | "bucket", name: string, quota: Quota) {
   const effect = "Writes beyond the quota are refused. Nothing is deleted.";
+  const route = of === "account" ? "/admin/v1/accounts/{name}/quota" : "/admin/v1/buckets/{name}/quota";
   ask("quota", of, name, effect, [quota.objects, quota.bytes], ([objects, bytes]) =>
-    unwrap(admin.PUT(`/admin/v1/${of}s/{name}/quota`, { params: { path: { name } }, body: { objects, bytes } })),
+    unwrap(admin.PUT(route, { params: { path: { name } }, body: { objects, bytes } })),
   );
 }
 
@@ -45,7 +46,8 @@ export function editRateLimit(of: Holder, name: string, limit: RateLimit) {
   ask("rate_limit", of, name, effect, [limit.requests, limit.bytes], ([requests, bytes]) => {
     const body = { requests, bytes };
     if (of === "key") return unwrap(admin.PUT("/admin/v1/keys/{id}/limit", { params: { path: { id: name } }, body }));
-    return unwrap(admin.PUT(`/admin/v1/${of}s/{name}/limit`, { params: { path: { name } }, body }));
+    const route = of === "account" ? "/admin/v1/accounts/{name}/limit" : "/admin/v1/buckets/{name}/limit";
+    return unwrap(admin.PUT(route, { params: { path: { name } }, body }));
   });
 }
 
