@@ -265,6 +265,7 @@ def test_the_printed_steps_remove_a_kept_copy_whose_body_is_lost(sites, tmp_path
             flip(record.path, record.payload_at, 0)
     follower.start()
     follower.run("verify", "--objects")
+    wait_until(lambda: follower.ringfort("damage", "list", codes=(0, 1))["versions"], "the loss in the follower's log", 60)
 
     refused = leader.run("replication", "failover", "--all", timeout_seconds=180)
     assert refused.returncode != 0 and "ringfort damage accept" in refused.stderr, refused
