@@ -43,6 +43,10 @@ impl SiteView {
             }
         }
         for key in items(&get_json(end, "/keys").await?, "keys") {
+            // Each site records the uses that it has served.
+            let mut key = serde_json::json!(key);
+            key["last_used_ms"].take();
+            key["unused_since_ms"].take();
             site.identities
                 .insert(format!("key {}", key["access_key"]), key.to_string());
         }
