@@ -12,6 +12,7 @@ test.each<[object, string, string]>([
   [{}, "good", "Your data is safe"],
   [{ claims: [{ state: "unknown" }] }, "info", "No problems so far"],
   [{ can_fail: { disks: 0 } }, "warn", "No problems, but no disk may fail"],
+  [{ can_fail: { disks: 0 }, claims: [{ state: "unknown" }] }, "warn", "No problems, but no disk may fail"],
   [{ state: "degraded", headline: "n3 is down." }, "warn", "n3 is down"],
   [{ state: "critical", headline: "2 versions are lost." }, "bad", "2 versions are lost"],
   [{ state: undefined }, "warn", "The state of your data is unknown"],

@@ -15,8 +15,10 @@ export function clusterVerdict({ state, headline, claims, can_fail }: Report): V
   if (state === "critical" || state === "degraded")
     return [state === "critical" ? "bad" : "warn", headline.replace(/\.$/, "")];
   if (state !== "healthy") return ["warn", "The state of your data is unknown"];
-  if (claims.some((claim) => claim.state !== "confirmed")) return ["info", "No problems so far"];
-  return can_fail?.disks ? ["good", "Your data is safe"] : ["warn", "No problems, but no disk may fail"];
+  // A new store's objects stay unchecked for days, which must not hide this warning.
+  if (can_fail?.disks === 0) return ["warn", "No problems, but no disk may fail"];
+  const isConfirmed = can_fail && claims.every((claim) => claim.state === "confirmed");
+  return isConfirmed ? ["good", "Your data is safe"] : ["info", "No problems so far"];
 }
 
 /** The findings that follow from no other, each with the problems that follow from it. */
